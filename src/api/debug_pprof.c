@@ -86,7 +86,7 @@ static void write_stacks_text(struct pprof_run *run, struct profile_names *names
                    run->profiler->thread(names, thread));
         for (size_t i = 0; i < depth; i++) {
             const char *function = run->profiler->function(names, called_from(frames, i));
-            buf_printf(&run->out, "\t%#llx %s\n", (unsigned long long)frames[i],
+            buf_printf(&run->out, "\t0x%llx %s\n", (unsigned long long)frames[i],
                        function == NULL ? "?" : function);
         }
         buf_append_byte(&run->out, '\n');

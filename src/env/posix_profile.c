@@ -18,6 +18,7 @@
 #include <sched.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -34,7 +35,7 @@
 
 #define THREADS_MAX 256
 #define WORDS_MAX ((size_t)4 * 1024 * 1024) /* 32 MiB, of which only what is used is ever touched */
-#define ANSWER_TRIES 100                    /* milliseconds for all threads to say where they are */
+#define ANSWER_TRIES 500                    /* milliseconds for all threads to run the handler */
 
 struct recording {
     uint64_t *words;
@@ -236,6 +237,47 @@ static bool is_running(void)
     return atomic_load(&is_taken);
 }
 
+/* The address at which a thread waits in the kernel, or 0 if it is runnable. It is the last field
+ * of the thread's "syscall" file (proc(5)). */
+static uint64_t blocked_at(pid_t thread)
+{
+    char text[256];
+    snprintf(text, sizeof(text), "/proc/self/task/%d/syscall", (int)thread);
+    FILE *file = fopen(text, "re");
+    if (file == NULL) {
+        return 0;
+    }
+    const char *last = fgets(text, sizeof(text), file) == NULL ? NULL : strrchr(text, ' ');
+    fclose(file);
+    return last == NULL ? 0 : strtoull(last, NULL, 16);
+}
+
+static bool has_sample(const struct profile *profile, pid_t wanted)
+{
+    const uint64_t *frames = NULL;
+    uint64_t thread = 0;
+    size_t depth = 0;
+    for (size_t at = 0; profile_next(profile, &at, &thread, &frames, &depth);) {
+        if (thread == (uint64_t)wanted) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A thread that waits for a slow disk cannot run the handler, and it is the thread that an operator
+ * looks for. It gets a sample of one frame. */
+static void add_unresponsive(struct profile *profile, const pid_t *threads, size_t count)
+{
+    for (size_t i = 0; i < count && profile->len + 3 <= WORDS_MAX; i++) {
+        if (!has_sample(profile, threads[i])) {
+            profile->words[profile->len++] = 1;
+            profile->words[profile->len++] = (uint64_t)threads[i];
+            profile->words[profile->len++] = blocked_at(threads[i]);
+        }
+    }
+}
+
 static enum err profile_threads(struct profile *out, struct errbuf *why)
 {
     pid_t threads[THREADS_MAX];
@@ -250,6 +292,7 @@ static enum err profile_threads(struct profile *out, struct errbuf *why)
         nanosleep(&pause, NULL);
     }
     end(out);
+    add_unresponsive(out, threads, count);
     return ERR_OK;
 }
 

@@ -39,7 +39,8 @@ struct profiler {
     FALLIBLE (*start)(unsigned rate_hz, struct errbuf *why);
     void (*stop)(struct profile *out); /* only after start() */
     bool (*is_running)(void);
-    /* One sample of every thread, as they are now. */
+    /* One sample of every thread, as they are now. A thread that cannot be interrupted, as in a
+     * sync, has only its innermost frame. */
     FALLIBLE (*threads)(struct profile *out, struct errbuf *why);
 
     struct profile_names *(*names_open)(void);
