@@ -527,7 +527,8 @@ static void add_remedy(enum err err, struct errbuf *why)
     } else if (err == ERR_NOSPACE) {
         say_remedy(why, err, "make room on its file system, and start again");
     } else if (err == ERR_IO) {
-        say_remedy(why, err, "repair the disk, and start again");
+        say_remedy(why, err,
+                   "repair the disk, mount its file system again, and restart the member");
     }
 }
 

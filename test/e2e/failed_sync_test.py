@@ -6,6 +6,7 @@ still be read from the page cache, and never reach the disk. A member that start
 them: what it acknowledges after that has to be there when the cache is gone, as after a reboot. Needs
 root and loop devices."""
 import atexit
+import errno
 import glob
 import os
 import re
@@ -108,6 +109,16 @@ def holds(server, acked, but=None):
     equal(lost, [], "acknowledged and lost")
 
 
+def is_readable(path):
+    try:
+        with open(path, "rb") as file:
+            file.read()
+    except OSError as error:
+        equal(error.errno, errno.EIO)
+        return False
+    return True
+
+
 def refuses_and_recovers(kind, make):
     if os.geteuid() != 0:
         raise Skip("not root: cannot mount")
@@ -132,14 +143,26 @@ def refuses_and_recovers(kind, make):
         must(client.kv("Put", put_request(b"first/%d" % number, b"v")))
     client.close()
     os.sync()
-    punch(image, glob.glob(os.path.join(server.data_dir, "member/wal/*.wal"))[0])
+    segment = glob.glob(os.path.join(server.data_dir, "member/wal/*.wal"))[0]
+    punch(image, segment)
     fill(filler)
     acked, unsure = puts_until_it_ends(server, 30000)
     equal(server.process.wait(20), 1, server.logged()[-1000:])
     contains(server.logged().strip().splitlines()[-1], "fdatasync")
     server.stop()
     os.unlink(filler)  # the disk is well again; the page cache is as it was
-    server.start()
+    server.start(wait=False)
+    try:
+        server.wait_healthy()
+    except AssertionError:
+        # Once the cache is dropped, ext4 in recent kernels returns EIO to every reader of the blocks that it
+        # failed to write. The member must not take that for the end of its WAL: it names the remedy, which works.
+        equal(server.process.returncode, 1)
+        equal(is_readable(segment), False, server.logged()[-1000:])
+        contains(server.logged().strip().splitlines()[-1], "input/output error; repair the disk, mount its file system again")
+        unmount(point)
+        mount(point, "-o", "loop", image)
+        server.start()
     holds(server, acked, unsure)
     client = Client(server)
     for number in range(30):
