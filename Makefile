@@ -15,11 +15,15 @@ NINJA := ninja -j $(JOBS)
 # user has; CI sets WERROR=true for it as well.
 WERROR ?= false
 
+# Without dpkg-dev, Meson picks lib64 even on Debian, where neither the loader nor the packages look.
+# Expanded late: the compiler may only just have been installed.
+LIBDIR_OPTION = $(addprefix --libdir=lib/,$(shell cc -print-multiarch 2>/dev/null))
+
 # What Meson is told for build/<kind>. A build type would win over -Doptimization and -Ddebug beside
 # it, so there is one or the other; release is -O3 without -g.
 OPTIONS_debug := --buildtype=debug --werror
-OPTIONS_release := --buildtype=release -Dwerror=$(WERROR) --prefix=/usr/local -Db_lto=true \
-    -Dtests=disabled -Dbenches=false
+OPTIONS_release = --buildtype=release -Dwerror=$(WERROR) --prefix=/usr/local $(LIBDIR_OPTION) \
+    -Db_lto=true -Dtests=disabled -Dbenches=false
 OPTIONS_asan := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=address,undefined \
     -Db_lundef=false -Dbenches=false
 OPTIONS_tsan := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=thread -Db_lundef=false \
@@ -52,7 +56,7 @@ endif
 
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build asan tsan fuzz-build run cluster test test-long check unit corpus \
-        e2e fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
         bench-instructions cover clean deps deps-test deb dist image
 
 help: ## this list
@@ -127,29 +131,17 @@ test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transc
 	@$(MAKE) --no-print-directory asan lint-new release failpoints sim-build
 	@tools/run-tests
 
-test-long: test ## `make test`, the long form of what has one, and every fuzz target for TIME seconds
+# End-to-end programs that have a long form, and those that put a cluster under load for TSan.
+LONG_E2E := image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease \
+    client_check client_programs kubernetes patroni chaos five_members backup_storm cluster_settings sim
+TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm
+
+test-long: test ## `make test`, end-to-end tests under sanitizers, long forms, every fuzz target for TIME seconds
 	@tools/setup long
-	@ETCDC_LONG=1 tools/run-tests e2e image
-	@ETCDC_LONG=1 tools/run-tests e2e packages
-	@ETCDC_LONG=1 tools/run-tests e2e releases
-	@ETCDC_LONG=1 tools/run-tests e2e cross
+	@$(MAKE) --no-print-directory e2e-asan e2e-tsan
 	@ETCDC_LONG=1 build/asan/test/server_crash_test
 	@ETCDC_LONG=1 build/asan/test/raft_sim_test
-	@ETCDC_LONG=1 tools/run-tests e2e exchange
-	@ETCDC_LONG=1 tools/run-tests e2e kill
-	@ETCDC_LONG=1 tools/run-tests e2e failpoint
-	@ETCDC_LONG=1 tools/run-tests e2e power
-	@ETCDC_LONG=1 tools/run-tests e2e bitrot
-	@ETCDC_LONG=1 tools/run-tests e2e watch
-	@ETCDC_LONG=1 tools/run-tests e2e lease
-	@ETCDC_LONG=1 tools/run-tests e2e client_check
-	@ETCDC_LONG=1 tools/run-tests e2e client_programs
-	@ETCDC_LONG=1 tools/run-tests e2e kubernetes
-	@ETCDC_LONG=1 tools/run-tests e2e patroni
-	@ETCDC_LONG=1 tools/run-tests e2e chaos
-	@ETCDC_LONG=1 tools/run-tests e2e five_members
-	@ETCDC_LONG=1 tools/run-tests e2e cluster_settings
-	@ETCDC_LONG=1 tools/run-tests e2e sim
+	@for name in $(LONG_E2E); do ETCDC_LONG=1 tools/run-tests e2e $$name || exit; done
 	@tools/fuzz-all $(TIME)
 
 check: test ## the same as `make test`
@@ -162,6 +154,14 @@ corpus: asan ## replay every fuzz corpus
 
 e2e: asan release failpoints sim-build ## only the tests that start the real binary; T=book for one
 	@tools/run-tests e2e $(T)
+
+e2e-asan: asan release failpoints sim-build ## the same under ASan and UBSan
+	@tools/run-tests asan $(T)
+
+e2e-tsan: asan ## clusters under load, under TSan; T=book for another program
+	$(call configure,tsan)
+	@$(NINJA) -C build/tsan programs
+	@tools/run-tests tsan $(or $(T),$(TSAN_E2E))
 
 fuzz-build: deps
 	@tools/setup fuzz

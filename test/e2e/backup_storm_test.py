@@ -12,13 +12,14 @@ from acked import hash_kv
 from backups import Backup
 from cluster import Cluster, Load
 from datadir import long_form
-from harness import BUILD, Server, equal, run, test
+from harness import BUILD, Server, equal, pick_seed, run, test
 from pbtiny import Client, message
 
 SECONDS, SAMPLES = (600, 50) if long_form() else (15, 5)
 PUTS = 2000  # a second
 BEHIND = 5000  # revisions that a compaction leaves
 SOON_SECONDS = 2
+random.seed(pick_seed())
 
 
 class Samples(threading.Thread):

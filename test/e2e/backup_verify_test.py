@@ -4,7 +4,7 @@ import random
 import subprocess
 
 import backup_files
-from harness import ETCDCTL, Server, binaries, contains, ctl, equal, run, scratch, test
+from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
 from pbtiny import Client
 
 
@@ -20,7 +20,7 @@ def verify(folder, *args, server=None):
 
 def filled(server, parts=4):
     """A folder with a snapshot, so many change files with a hash each, and another snapshot in between."""
-    dice = random.Random(3)
+    dice = random.Random(pick_seed(3))
     folder = scratch("backup")
     client = Client(server)
     last = backup_files.add_snapshot(folder, server)

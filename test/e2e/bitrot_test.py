@@ -15,11 +15,11 @@ from collections import Counter
 
 from acked import everything, hash_kv
 from datadir import long_form
-from harness import Server, equal, run, scratch, test
+from harness import Server, equal, pick_seed, run, scratch, test
 from pbtiny import Client, delete_request, message, op, put_request, txn_request
 
 LONG = long_form()
-SEED = int(os.environ.get("ETCDC_SEED", "1"))
+SEED = pick_seed(1)
 END_SECONDS = 20  # starting takes 0.1 s; what takes this long hangs
 PAGE = 4096
 FLAGS = ["--snapshot-count", "50", "--snapshot-catchup-entries", "5", "--log-level", "warn",

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 
 from cluster import Cluster
-from harness import ROOT, Skip, run, test
+from harness import ETCD, ROOT, Skip, pick_seed, run, test
 from history import Log, Wrong
 from mounts import fill, mounted
 from netns import Host, Network, Unavailable
@@ -126,7 +126,7 @@ class Faults:
             """The member looks every second whether there is room, and raises the alarm again until then."""
             os.unlink(filler)
             end = time.monotonic() + RECOVERY_SECONDS
-            if host.process.poll() is not None:  # Go etcd ends on a full disk
+            if host.binary != ETCD and host.process.poll() is not None:  # upstream exits on a full disk
                 host.start(wait=False)
             while self.probers[host.number].put(1) == 0:
                 if time.monotonic() > end:
@@ -228,7 +228,7 @@ def a_cluster_under_faults_is_one_store_to_its_clients() -> None:
         network = Network(3)
     except Unavailable as why:
         raise Skip(str(why)) from None
-    seed = int(os.environ.get("ETCDC_SEED", "0")) or random.randrange(1, 1 << 31)
+    seed = pick_seed()
     for number in range(ROUNDS):
         this = Round(network, seed + number)
         try:

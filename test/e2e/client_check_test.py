@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from client_common import Running, ctl, servers
-from harness import ETCDCTL, Server, Skip, equal, run, test, which
+from harness import ETCDCTL, LONG_ONLY, Server, Skip, equal, run, test, which
 
 LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 
@@ -69,7 +69,7 @@ def the_time_that_is_left_never_grows_while_the_bar_stands():
 @test
 def perf_writes_for_a_minute():
     if not LONG:
-        raise Skip("a minute for each server: ETCDC_LONG=1")
+        raise Skip(LONG_ONLY)
     for server in servers():
         one = Running(server, "check", "perf")
         status = one.process.wait(150)

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import BUILD, ETCDCTL, ROOT, Server, Skip, scratch, which
+from harness import BUILD, ETCDCTL, ROOT, Server, built, scratch, which
 from harness import ctl as harness_ctl
 
 WAIT_SECONDS = 20
@@ -107,10 +107,7 @@ def installed():
 
 def sanitized(program):
     """The path of one of test/etcdclient_*.c."""
-    path = os.path.join(os.environ.get("ETCDC_SANITIZED", os.path.join(ROOT, "build/asan")), "test", program)
-    if not os.access(path, os.X_OK):
-        raise Skip("build/asan is not built: make asan")
-    return path
+    return built(os.path.join(os.environ.get("ETCDC_SANITIZED", os.path.join(ROOT, "build/asan")), "test", program))
 
 
 def await_no_lease(server):

@@ -3,7 +3,7 @@ import os
 import subprocess
 
 from client_common import servers
-from harness import BUILD, ROOT, Skip, ctl, equal, run, scratch, test
+from harness import BUILD, ROOT, built, ctl, equal, run, scratch, test
 
 
 def output(server, name):
@@ -74,9 +74,7 @@ def tasks_report_and_the_dead_are_missed():
 
 @test
 def money_moves_with_the_library():
-    program = os.path.join(BUILD, "examples/transfer")
-    if not os.access(program, os.X_OK):
-        raise Skip(f"{program} is not built")
+    program = built(os.path.join(BUILD, "examples/transfer"))
     for server in servers():
         done = subprocess.run([program, server.url[7:]], capture_output=True, text=True, timeout=30, check=True)
         equal(done.stdout, "30: moved\n50: moved\n90: the transaction was given up by its body\n"

@@ -4,7 +4,7 @@ import os
 import subprocess
 
 from client_common import beside, installed
-from harness import ROOT, Server, Skip, equal, run, test, which
+from harness import ROOT, Server, built, equal, run, test, which
 
 NAMES = ["requests", "transactions", "async", "threads", "closing", "watches", "watch_calls_back",
          "watch_held_back", "leases", "locks", "lock_refusals", "session_is_lost", "elections",
@@ -12,9 +12,7 @@ NAMES = ["requests", "transactions", "async", "threads", "closing", "watches", "
 
 
 def checker():
-    path = os.path.join(ROOT, "build/asan/test/etcdclient_check")
-    if not os.access(path, os.X_OK):
-        raise Skip("build/asan is not built: make asan")
+    path = built(os.path.join(ROOT, "build/asan/test/etcdclient_check"))
     return path
 
 

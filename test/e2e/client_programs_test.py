@@ -5,7 +5,7 @@ import subprocess
 import time
 
 from client_common import beside, ctl, go_on, hang, installed, sanitized
-from harness import ROOT, Skip, contains, run, scratch, test, which
+from harness import LONG_ONLY, ROOT, Skip, contains, run, scratch, test, which
 
 LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 ROUNDS = 10 if LONG else 3
@@ -69,7 +69,7 @@ def compiled(flags):
 @test
 def the_same_under_valgrind():
     if not LONG:
-        raise Skip("a minute: ETCDC_LONG=1")
+        raise Skip(LONG_ONLY)
     valgrind = [which("valgrind"), "--quiet", "--error-exitcode=99", "--leak-check=full", "--errors-for-leak-kinds=definite"]
     _, env, flags = installed()
     commands = [[*valgrind, program] for program in compiled(flags)]

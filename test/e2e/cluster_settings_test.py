@@ -3,7 +3,7 @@ import os
 import time
 
 from cluster import Cluster, same_state, status
-from harness import Skip, ctl, equal, run, test
+from harness import LONG_ONLY, Skip, ctl, equal, run, test
 from peer_gate import PeerGate
 
 
@@ -36,7 +36,7 @@ def a_member_that_was_cut_off_disturbs_only_without_pre_vote():
 def a_checkpointed_lease_keeps_its_rest_under_the_next_leader():
     """Without a checkpoint the whole time would begin anew. Checkpoints are made every five minutes."""
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
-        raise Skip("takes five minutes: make test-long")
+        raise Skip(LONG_ONLY)
     cluster = Cluster(flags=["--experimental-enable-lease-checkpoint",
                              "--experimental-enable-lease-checkpoint-persist"]).start()
     lease = cluster.ctl("lease", "grant", "1000")[1].split()[1]

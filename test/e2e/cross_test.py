@@ -3,7 +3,7 @@ that machine and one of this machine use the same directory. Only with ETCDC_LON
 import os
 import subprocess
 
-from harness import ETCD, ROOT, Server, Skip, ctl, equal, run, test, which
+from harness import ETCD, LONG_ONLY, ROOT, Server, Skip, ctl, equal, run, test, which
 
 MACHINES = {"arm64": "aarch64", "s390x": "s390x"}
 # What reads and writes files and messages. Tests with threads and clocks take too long under qemu.
@@ -13,7 +13,7 @@ UNITS = ("bytes", "bolt", "pbwire", "pb", "json", "raftpb", "wal", "snap", "mvcc
 def build(arch: str) -> str:
     """The folder of a build with tests."""
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
-        raise Skip("some ten minutes: ETCDC_LONG=1")
+        raise Skip(LONG_ONLY)
     which(f"qemu-{MACHINES[arch]}-static")
     which(f"{MACHINES[arch]}-linux-gnu-gcc")
     subprocess.run([f"{ROOT}/tools/sysroot", arch], check=True)

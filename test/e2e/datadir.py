@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import time
 
-from harness import BUILD, ROOT, START_SECONDS, Server, equal, scratch, which
+from harness import BUILD, ROOT, START_SECONDS, Server, equal, scratch, skipped_part, which
 from pbtiny import Client, message, parse, range_request
 
 GOPATH = "/usr/share/gocode"
@@ -41,10 +41,10 @@ def bboltcheck():
             env.setdefault("GOCACHE", "/var/tmp/etcdc-go-cache")
             done = subprocess.run(["go", "build", "-o", out, "main.go"], env=env, text=True, capture_output=True,
                                   cwd=os.path.join(ROOT, "test/go/bboltcheck"), check=False)
-            if done.returncode != 0:
-                note(f"bboltcheck does not build: {done.stderr.strip()[-200:]}")
-            else:
-                _bbolt[0] = out
+            equal(done.returncode, 0, f"test/go/bboltcheck does not build: {done.stderr}")
+            _bbolt[0] = out
+        else:
+            skipped_part("bbolt's check of database files", "Go or golang-github-coreos-bbolt-dev is not installed")
     return _bbolt[0]
 
 

@@ -12,7 +12,7 @@ import time
 
 from datadir import (Directory, check_db, consistent_index, files, long_form, must, need, note, observe, revision,
                      rows, same)
-from harness import Server, alarm_comes, contains, ctl, equal, run, scratch, test, which
+from harness import Server, alarm_comes, contains, ctl, equal, pick_seed, run, scratch, test, which
 from pbtiny import Client, compare, delete_request, message, op, parse, put_request, txn_request
 
 ROUNDS = 24 if long_form() else 2
@@ -22,7 +22,7 @@ exchanges = [0]
 
 def work(server, seed, count=60):
     """Random changes of every kind; all of them acknowledged."""
-    rng = random.Random(seed)
+    rng = random.Random(pick_seed(1) - 1 + seed)
     client = Client(server)
 
     def key():

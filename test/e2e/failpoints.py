@@ -2,7 +2,7 @@
 import http.client
 import os
 
-from harness import ROOT, Skip, equal, free_port
+from harness import ROOT, built, equal, free_port
 
 ETCD = os.path.join(os.environ.get("ETCDC_FAILPOINTS", os.path.join(ROOT, "build/failpoints")), "etcd")
 POINTS = ["afterCommit", "afterStartDBTxn", "afterWritebackBuf", "applyAfterOpenSnapshot", "applyBeforeOpenSnapshot",
@@ -26,13 +26,8 @@ UNDER_LOAD = [point for point in POINTS
               if point not in IN_DEFRAG + AT_FOUNDING + BY_CLIENTS + IN_SNAPSHOT + ON_FOLLOWERS]
 
 
-def is_built():
-    return os.path.exists(ETCD)
-
-
 def need_build():
-    if not is_built():
-        raise Skip(f"no build with failpoints at {ETCD}: make failpoints")
+    built(ETCD)
 
 
 class Failpoints:

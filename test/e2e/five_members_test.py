@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 
 from cluster import Cluster, added, status
-from harness import ETCD, ROOT, Skip, ctl, equal, official, run, test
+from harness import ETCD, ROOT, Skip, ctl, equal, official, pick_seed, run, skipped_part, test
 from netns import Host, Network, Unavailable
 from pbtiny import delete_request, parse
 from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, connect, judge
@@ -43,7 +43,7 @@ class Story:
         try:
             return official("3.6") + "/etcd"
         except Skip as why:
-            print(f"# without members of Go's etcd: {why}", flush=True)
+            skipped_part("upstream members", why)
             return None
 
     def say(self, text: str) -> None:
@@ -220,7 +220,7 @@ def five_members_that_change_are_one_store_to_their_clients() -> None:
         network = Network(SIZE + 1)
     except Unavailable as why:
         raise Skip(str(why)) from None
-    seed = int(os.environ.get("ETCDC_SEED", "0")) or random.randrange(1, 1 << 31)
+    seed = pick_seed()
     story = Story(network, seed)
     for number in range(1, CHAPTERS + 1):
         story.chapter(number, seed + number)

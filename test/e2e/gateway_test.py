@@ -186,8 +186,6 @@ def the_rest_of_the_methods_that_a_single_member_has_answer():
     _, _, alarms = post(server, "/v3/maintenance/alarm", {"action": "GET"})
     assert "alarms" not in alarms
     _, _, lease = post(server, "/v3/lease/grant", {"TTL": 60, "ID": "7587"})
-    if lease.get("code") == 12:
-        raise Skip("leases are not built yet")
     assert lease["ID"] == "7587" and lease["TTL"] == "60", lease
 
 
@@ -215,17 +213,9 @@ def stream(server, path, body):
     return conn, conn.getresponse()
 
 
-def needs_watch(server):
-    conn, reply = stream(server, "/v3/watch", {"create_request": {"key": b64("x")}})
-    conn.close()
-    if reply.status == 501:
-        raise Skip("watch is not built yet")
-
-
 @test
 def a_watch_is_one_json_object_a_line_and_goes_on_while_the_body_has_ended():
     server = shared()
-    needs_watch(server)
     conn, reply = stream(server, "/v3/watch", {"create_request": {"key": b64("gw/w"), "prev_kv": True}})
     assert reply.status == 200 and reply.headers["Transfer-Encoding"] == "chunked"
     created = json.loads(reply.readline())["result"]
@@ -243,7 +233,6 @@ def a_watch_is_one_json_object_a_line_and_goes_on_while_the_body_has_ended():
 @test
 def several_requests_in_one_body_make_several_watches_on_one_stream():
     server = shared()
-    needs_watch(server)
     conn = http.client.HTTPConnection("127.0.0.1", server.port, timeout=20)
     body = "\n".join(json.dumps({"create_request": {"key": b64(f"gw/m{i}"), "watch_id": str(7 + i)}}) for i in range(3))
     conn.request("POST", "/v3/watch", body)
@@ -353,7 +342,6 @@ def over_websocket_a_unary_call_is_one_message_each_way_and_the_connection_close
 @test
 def over_websocket_watches_are_made_and_canceled_while_events_come():
     server = shared()
-    needs_watch(server)
     ws = Socket(server, "/v3/watch", ["Sec-WebSocket-Protocol: Bearer, sometoken"])
     assert "Sec-WebSocket-Protocol: Bearer" in ws.head, ws.head
     ws.send(json.dumps({"create_request": {"key": b64("gw/x")}}))
@@ -656,8 +644,6 @@ def python3_etcd3gw_works_keys_prefixes_transactions_and_what_it_needs_of_leases
     assert client.delete("gw3/c") and not client.delete("gw3/c")
     assert client.status()["version"].startswith("3.")
     assert client.members()[0]["name"] == "default"
-    if post(server, "/v3/lease/grant", {"TTL": 5})[0] == 501:
-        raise Skip("leases are not built yet; keys and transactions passed")
     lease = client.lease(ttl=60)
     client.put("gw3/l", "x", lease=lease)
     assert lease.keys() == [b"gw3/l"] and 0 < lease.ttl() <= 60 and lease.refresh() > 0
@@ -683,8 +669,6 @@ def python3_tooz_s_etcd3gw_driver_takes_and_gives_back_a_lock():
     # Debian's tooz names an argument that Debian's etcd3gw.client() does not pass on.
     etcd3gw.client = etcd3gw.Etcd3Client
     server = shared()
-    if post(server, "/v3/lease/grant", {"TTL": 5})[0] == 501:
-        raise Skip("leases are not built yet")
     one = coordination.get_coordinator(f"etcd3+http://127.0.0.1:{server.port}?api_version=v3", b"one")
     two = coordination.get_coordinator(f"etcd3+http://127.0.0.1:{server.port}?api_version=v3", b"two")
     one.start()

@@ -17,8 +17,9 @@ USER = ["-user", "root", "-password", "secret"]
 def program(client: str = "") -> str:
     """The load generator, with Go's clientv3 of today or with the named one."""
     done = subprocess.run([f"{ROOT}/tools/go-load", *client.split()], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
+    if done.returncode == 1:  # no Go, or no modules
         raise Skip(done.stderr.strip())
+    equal(done.returncode, 0, done.stderr)
     return done.stdout.strip()
 
 

@@ -3,10 +3,15 @@
 A test program imports this, writes functions that assert, registers them with @test, and ends in
 run(). Servers bind to loopback, are waited for through /health, and are stopped by process id, also
 when a test fails. Data lives under $TMPDIR or /var/tmp: on a disk, never on tmpfs by choice.
+
+Every child process is supervised (see Process): a crash, a sanitizer report, or an exit of one of our
+programs that the test did not ask for fails the test, even if the test itself noticed nothing.
 """
 import atexit
+import glob
 import json
 import os
+import random
 import shutil
 import signal
 import socket
@@ -25,6 +30,9 @@ ETCD = os.path.join(BUILD, "etcd")
 ETCDCTL = os.path.join(BUILD, "etcdctl")
 START_SECONDS = 30
 STOP_SECONDS = 30
+# Set by tools/run-tests for a build with sanitizers, whose memory use and speed mean nothing.
+IS_SANITIZED = os.environ.get("ETCDC_SANITIZER", "") != ""
+LONG_ONLY = "long test: make test-long runs it"
 
 _scratch = tempfile.mkdtemp(prefix="etcdc-e2e-", dir=os.environ.get("TMPDIR", "/var/tmp"))
 _servers = []
@@ -35,7 +43,126 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 class Skip(Exception):
-    """Raised by a test that cannot run here; its text is printed."""
+    """Raised by a test that needs a missing outside tool or privilege; never because our own code is broken or
+    not built. The summary groups skips by this text, so it names the cause and not the test."""
+
+
+class Timeout(AssertionError):
+    """Something did not happen in time. Only this kind of failure may be retried (tools/run-tests)."""
+
+
+def skipped_part(what, why):
+    """Reports that a test continues without one of its parts. The part is counted as skipped."""
+    print(f"# skipped part: {what}: {why}", flush=True)
+
+
+def built(path):
+    """The path of a program that `make test` builds. Its absence is a failure, not a reason to skip."""
+    if not os.access(path, os.X_OK):
+        raise AssertionError(f"{path} is not built: run the test through `make e2e`")
+    return path
+
+
+_seeds_printed = set()
+
+
+def pick_seed(default=None):
+    """The seed of a random test, printed once: $ETCDC_SEED, or else the default, or else a new one."""
+    chosen = int(os.environ.get("ETCDC_SEED") or 0) or (_SEED if default is None else default)
+    if chosen not in _seeds_printed:
+        _seeds_printed.add(chosen)
+        print(f"# ETCDC_SEED={chosen}", flush=True)
+    return chosen
+
+
+_SEED = random.SystemRandom().randrange(1, 1 << 31)
+
+CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGSYS)
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGKILL)
+# Arguments of the etcdctl commands that run until they are stopped: for them even status 0 is a failure.
+SERVICE_COMMANDS = ({"backup", "run"}, {"make-mirror"}, {"ui"})
+_OUR_DIRECTORIES = tuple(os.path.realpath(path) + "/" for path in (BUILD, os.path.join(ROOT, "build"), _scratch))
+_SANITIZER_LOG = os.path.join(_scratch, "sanitizer")
+_supervised = []
+
+# Reports go to files, which are found even if the program ran in a shell pipeline or its stderr was discarded.
+# Some tests preload a library of their own, ahead of ASan's.
+for _name, _options in (("ASAN", "abort_on_error=1:verify_asan_link_order=0"), ("TSAN", "halt_on_error=1:abort_on_error=1"),
+                        ("UBSAN", "halt_on_error=1:abort_on_error=1:print_stacktrace=1")):
+    os.environ[f"{_name}_OPTIONS"] = f"{os.environ.get(f'{_name}_OPTIONS', '')}:{_options}:log_path={_SANITIZER_LOG}"
+
+
+class Process(subprocess.Popen):
+    """Replaces subprocess.Popen, and so also serves subprocess.run(), to judge how our programs exit.
+
+    A test asks for an exit in one of three ways: it sends a stop signal, it waits for the process and so
+    receives the status, or it calls expect_exit(). An exit that poll() finds first was not asked for; this
+    covers cleanup code such as `if process.poll() is None: process.kill()`. A crash always needs expect_exit()."""
+
+    def __init__(self, args, *more, **options):
+        words = [args] if isinstance(args, (str, bytes, os.PathLike)) else list(args)
+        self.words = [os.fsdecode(word) for word in words]
+        # Our program may follow a wrapper such as nsenter.
+        programs = [word for word in self.words if word.startswith("/") and os.path.isfile(word) and
+                    os.access(word, os.X_OK) and os.path.realpath(word).startswith(_OUR_DIRECTORIES)]
+        self.is_ours = bool(programs)
+        self.is_service = (any(os.path.basename(program) == "etcd" for program in programs) or
+                           any(command <= set(self.words) for command in SERVICE_COMMANDS))
+        self.is_awaited = False
+        self.allowed = set()  # exit statuses, as subprocess gives them
+        self.output = getattr(options.get("stderr"), "name", None)
+        super().__init__(args, *more, **options)
+        if self.is_ours or options.get("shell") or {"sh", "bash"} & set(self.words):
+            _supervised.append(self)
+
+    def expect_exit(self, *statuses):
+        """Declares that the process may exit with one of these statuses; negative ones are signals."""
+        self.allowed.update(statuses)
+
+    def send_signal(self, sig):
+        if sig in STOP_SIGNALS and self.poll() is None:
+            self.expect_exit(0, -sig, 128 + sig)
+        super().send_signal(sig)
+
+    def wait(self, timeout=None):
+        is_first = self.returncode is None and not self.allowed
+        status = super().wait(timeout)
+        self.is_awaited |= is_first
+        return status
+
+    def complaint(self):
+        """Why the exit of this process is a failure, or None."""
+        status = self.returncode
+        if status in self.allowed:
+            return None
+        if -status in CRASH_SIGNALS or status - 128 in CRASH_SIGNALS:  # a shell reports a signal as 128 + N
+            what = f"crashed with {signal.Signals(-status if status < 0 else status - 128).name}"
+        elif self.is_ours and not self.is_awaited and (status != 0 or self.is_service):
+            what = f"exited with status {status}, which the test did not ask for"
+        else:
+            return None
+        tail = ""
+        if isinstance(self.output, str) and os.path.isfile(self.output):
+            with open(self.output, encoding="utf-8", errors="replace") as output:
+                tail = "\n" + output.read()[-3000:]
+        return f"{' '.join(self.words)[:500]}\n  {what}{tail}"
+
+
+subprocess.Popen = Process
+
+
+def _unexpected_exits():
+    """Describes the unexpected exits and sanitizer reports since the last call."""
+    found = []
+    for process in list(_supervised):
+        if process.poll() is not None:
+            _supervised.remove(process)
+            found.append(process.complaint())
+    for path in glob.glob(_SANITIZER_LOG + ".*"):
+        with open(path, encoding="utf-8", errors="replace") as report:
+            found.append("sanitizer report:\n" + report.read()[:8000])
+        os.unlink(path)
+    return [text for text in found if text]
 
 
 def scratch(name):
@@ -113,6 +240,7 @@ class Server:
         end = time.monotonic() + START_SECONDS
         while time.monotonic() < end:
             if self.process.poll() is not None:
+                self.process.is_awaited = True  # the exception reports it
                 raise AssertionError(f"server ended with {self.process.returncode}:\n{self.logged()[-4000:]}")
             try:
                 if json.loads(self.get("/health")[2])["health"] == "true":
@@ -120,7 +248,7 @@ class Server:
             except (OSError, ValueError):
                 pass
             time.sleep(0.02)
-        raise AssertionError(f"server is not healthy after {START_SECONDS} s:\n{self.logged()[-4000:]}")
+        raise Timeout(f"server is not healthy after {START_SECONDS} s:\n{self.logged()[-4000:]}")
 
     def get(self, path, method="GET", headers=None, data=None):
         """(status, headers, body as text); HTTP errors are answers, not exceptions."""
@@ -146,7 +274,7 @@ class Server:
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
-            raise AssertionError(f"server did not stop within {STOP_SECONDS} s of signal {signum}")
+            raise Timeout(f"server did not stop within {STOP_SECONDS} s of signal {signum}")
         finally:
             if self in _servers:
                 _servers.remove(self)
@@ -193,7 +321,7 @@ def binaries():
     try:
         yield os.path.join(official("3.7"), "etcd")
     except Skip as why:
-        print(f"# without Go's etcd 3.7: {why}")
+        skipped_part("comparison with upstream 3.7", why)
 
 
 def equal(got, want, what=""):
@@ -220,7 +348,13 @@ def test(function):
     return function
 
 
+def _comment(text):
+    print("".join(f"# {line}\n" for line in text.splitlines()), end="", flush=True)
+
+
 def _clean():
+    """Also judges the exits of test programs that print their own TAP, and exits after the last test."""
+    late = _unexpected_exits()
     for server in list(_servers):
         try:
             server.process.kill()
@@ -228,6 +362,10 @@ def _clean():
         except (OSError, subprocess.TimeoutExpired):
             pass
     shutil.rmtree(_scratch, ignore_errors=True)
+    if late:
+        _comment("\n".join(late))
+        print("not ok - no program exited unexpectedly", flush=True)
+        os._exit(1)  # an exit handler has no other way to set the status
 
 
 atexit.register(_clean)
@@ -242,14 +380,23 @@ def run():
     for number, function in enumerate(tests, 1):
         title = function.__name__.replace("_", " ")
         began = time.monotonic()
+        errors, skip = [], None
         try:
             function()
-            print(f"ok {number} - {title} # {time.monotonic() - began:.1f} s", flush=True)
         except Skip as why:
-            print(f"ok {number} - {title} # SKIP {why}", flush=True)
-        except Exception:  # pylint: disable=broad-except
+            skip = " ".join(str(why).split())
+        except Exception as error:  # pylint: disable=broad-except
+            errors.append(error)
+            _comment(traceback.format_exc())
+        for text in _unexpected_exits():
+            errors.append(text)
+            _comment(text)
+        if errors:
             failed += 1
-            for line in traceback.format_exc().splitlines():
-                print(f"# {line}")
-            print(f"not ok {number} - {title}", flush=True)
+            is_timeout = all(isinstance(error, (Timeout, subprocess.TimeoutExpired)) for error in errors)
+            print(f"not ok {number} - {title}{' # TIMEOUT' if is_timeout else ''}", flush=True)
+        elif skip is not None:
+            print(f"ok {number} - {title} # SKIP {skip}", flush=True)
+        else:
+            print(f"ok {number} - {title} # {time.monotonic() - began:.1f} s", flush=True)
     sys.exit(1 if failed else 0)

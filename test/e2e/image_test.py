@@ -10,7 +10,7 @@ import signal
 import subprocess
 import tarfile
 
-from harness import BUILD, ROOT, Server, Skip, contains, ctl, equal, run, scratch, test
+from harness import BUILD, LONG_ONLY, ROOT, Server, Skip, contains, ctl, equal, run, scratch, test
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 
@@ -79,7 +79,7 @@ class Container(Server):
 @test
 def the_programs_need_nothing_but_the_image():
     if not IS_LONG:
-        raise Skip("builds static programs: part of make test-long")
+        raise Skip(LONG_ONLY)
     subprocess.run(["make", "dist"], cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
     root = scratch("root")
     config, tar = opened(image(glob.glob(f"{ROOT}/build/dist/*.tar.gz")[0]))

@@ -12,12 +12,12 @@ import time
 
 from datadir import (Directory, check_db, everything, files, first, hash_kv, long_form, must, note, observe,
                      revision, same, serving)
-from failpoints import ETCD, UNDER_LOAD, Failpoints, is_built
-from harness import Server, equal, run, test
+from failpoints import ETCD, UNDER_LOAD, Failpoints
+from harness import Server, equal, pick_seed, run, test
 from pbtiny import Client, compare, delete_request, message, op, put_request, range_request, txn_request
 
 KILLS = 200 if long_form() else 12
-SEED = int(os.environ.get("ETCDC_SEED", "0")) or random.SystemRandom().randrange(1, 1 << 32)
+SEED = pick_seed()
 WRITERS = 4
 SHARED = [b"shared/%d" % i for i in range(6)]  # always written together, with one value
 COUNTS = {"kills": 0, "deaths at failpoints": 0, "quiet kills": 0, "kills while starting": 0, "writes": 0, "compactions": 0, "lost at the kill": 0,
@@ -229,7 +229,7 @@ class Death:
     def __init__(self):
         self.turn = 0
         self.ours = None
-        self.points = UNDER_LOAD if is_built() else []
+        self.points = UNDER_LOAD
         self.died_at = set()
         self.failpoints = None
         self.point = None
@@ -247,6 +247,7 @@ class Death:
     def come(self, server):
         """A point that nobody passes within a few seconds is given up."""
         if self.point is not None:
+            server.process.expect_exit(2)  # the point may also be passed between the timeout and the kill
             self.failpoints.arm(self.point, "panic")
             try:
                 equal(server.process.wait(5), 2, server.logged()[-1000:])
@@ -273,7 +274,6 @@ def load_and_kill(server, writers, rng, death):
 
 @test
 def nothing_acknowledged_is_lost_by_kills_under_load():
-    note(f"ETCDC_SEED={SEED}")
     rng = random.Random(SEED)
     server = Server()
     writers = [Writer(i) for i in range(WRITERS)]

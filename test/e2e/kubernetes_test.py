@@ -11,7 +11,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import ETCD, ROOT, Server, Skip, equal, run, scratch, test, which
+from harness import ETCD, LONG_ONLY, ROOT, Server, Skip, equal, run, scratch, test, which
 
 STORAGE, KUBERNETES = "v0.37.3", "v1.37.3"  # the same release
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME", os.path.expanduser("~/.cache")), "etcdc-kubernetes")
@@ -22,7 +22,7 @@ MANIFESTS = f"{ROOT}/examples/kubernetes"
 
 def need_time() -> None:
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
-        raise Skip("some ten minutes: ETCDC_LONG=1")
+        raise Skip(LONG_ONLY)
 
 
 def module(name: str, version: str) -> str:

@@ -10,7 +10,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, run, test, which  # noqa: E402
+from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, run, test, which  # noqa: E402
 
 try:
     import grpc
@@ -471,7 +471,7 @@ def leases_and_what_is_left_of_them_change_hands_with_go():
 def a_checkpoint_in_the_log_of_go_shortens_the_lease_here_and_there():
     """Go checkpoints only every five minutes, so ours writes the row: by an entry of Go's form."""
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
-        raise Skip("takes five minutes: make test-long")
+        raise Skip(LONG_ONLY)
     one = Server().start()
     there = Leases(one)
     there.grant(1000, ident=5)

@@ -11,7 +11,7 @@ import time
 
 from cluster import Cluster
 from grpc_proxy import Proxy
-from harness import Server, contains, ctl, equal, official, run, test
+from harness import Server, contains, ctl, equal, official, pick_seed, run, test
 from history import Log, Operation, check_operations
 from pbtiny import Client, compare, delete_request, message, op, parse, put_request, range_request, txn_request
 from recorder import PREFIX, Recorder, read_log, rows_of
@@ -59,7 +59,7 @@ class SlowLink:
     """In front of a server: what it says takes up to DELAY_SECONDS to arrive, on each connection another time."""
 
     def __init__(self, server: Server, seed: int) -> None:
-        self.server, self.random = server, random.Random(seed)
+        self.server, self.random = server, random.Random(f"{pick_seed(1)}/{seed}")
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.hears = threading.Event()  # else nothing arrives
         self.hears.set()

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import ETCDCTL, Server, Skip, contains, ctl, equal, official, run, scratch, test
+from harness import ETCDCTL, Server, Skip, contains, ctl, equal, official, run, scratch, skipped_part, test
 
 WAIT_SECONDS = 20
 CHECKPOINT = "mirror/checkpoint"
@@ -107,7 +107,8 @@ def prefixes_are_mapped_as_by_the_official_one():
              (("--dest-prefix=all/",), ["all/foo/a", "all/foo/b", "all/fop", "all/x"])]
     try:
         binaries = [ETCDCTL, os.path.join(official("3.7"), "etcdctl")]
-    except Skip:
+    except Skip as why:
+        skipped_part("upstream's make-mirror", why)
         binaries = [ETCDCTL]
     for binary in binaries:
         for flags, wanted in cases:

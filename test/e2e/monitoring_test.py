@@ -9,7 +9,7 @@ import urllib.parse
 import urllib.request
 
 from cluster import Cluster, Load
-from harness import ETCDCTL, ROOT, Skip, equal, free_port, official, run, scratch, test, which
+from harness import ETCDCTL, ROOT, Skip, equal, free_port, official, run, scratch, skipped_part, test, which
 
 PLACE = os.path.join(ROOT, "monitoring")
 # What the alerts and dashboards of etcd's own mixin use (contrib/mixin of etcd 3.6), with the labels they need.
@@ -119,8 +119,8 @@ def prometheus_finds_all_that_rules_and_dashboards_ask_for():
     try:
         theirs = official("3.6") + "/etcd"
         clusters["etcd-go"] = Cluster(flags=["--metrics=extensive"], binaries=[theirs] * 3)
-    except Skip:
-        pass
+    except Skip as why:
+        skipped_part("an upstream cluster", why)
     loads = [Load(cluster.start().members, writers=2) for cluster in clusters.values()]
     watches = [subprocess.Popen([ETCDCTL, "--endpoints", cluster.endpoints, "watch", "writer/", "--prefix"],
                                 stdout=subprocess.DEVNULL) for cluster in clusters.values()]

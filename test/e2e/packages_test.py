@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 from alone import ALONE, be_alone
-from harness import ROOT, Skip, contains, equal, run, scratch, test, which
+from harness import LONG_ONLY, ROOT, Skip, contains, equal, run, scratch, test, which
 from machine import DEBS, Machine, make_packages, ours
 
 FRESH = os.path.join(ROOT, "build/fresh-debian")
@@ -127,7 +127,7 @@ def a_first_installation_keeps_its_data_through_a_purge(machine=None):
 @test
 def packages_of_an_older_release_are_upgraded():
     if not IS_LONG:
-        raise Skip("builds an older release: ETCDC_LONG=1")
+        raise Skip(LONG_ONLY)
     older = f"{ROOT}/build/older"
     shutil.rmtree(older, ignore_errors=True)
     for command in (["git", "clone", "-q", ROOT, older], ["git", "-C", older, "checkout", "-q", OLDER], ["make", "-C", older, "deb"]):

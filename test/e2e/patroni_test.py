@@ -11,14 +11,14 @@ import sys
 import time
 import urllib.request
 
-from harness import Server, free_port, run, scratch, test
+from harness import LONG_ONLY, Server, free_port, run, scratch, test
 
 BIN = "/usr/lib/postgresql/15/bin"
 
 
 def reason_to_skip():
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
-        return "takes minutes: make test-long runs it"
+        return LONG_ONLY
     if os.geteuid() != 0 or not shutil.which("runuser"):
         return "PostgreSQL must not run as root, and only root can become another user"
     if not shutil.which("patroni") or not os.path.isdir(BIN):

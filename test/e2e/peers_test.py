@@ -7,17 +7,10 @@ import subprocess
 import time
 import urllib.request
 
-from harness import ROOT, Server, Skip, contains, ctl, equal, free_port, run, scratch, test
+from harness import ROOT, Server, built, contains, ctl, equal, free_port, official, run, scratch, test
 
 MEMBER = os.path.join(ROOT, "build/asan/test/peer_member")
 SECONDS = 30
-
-
-def official(version):
-    done = subprocess.run([f"{ROOT}/tools/go-etcd", version], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise Skip(done.stderr.strip())
-    return done.stdout.strip()
 
 
 class Member:
@@ -71,8 +64,7 @@ def members_of(server):
 def cluster(version):
     """An official etcd and our half of a member beside it."""
     folder = official(version)
-    if not os.access(MEMBER, os.X_OK):
-        raise Skip("build/asan/test/peer_member is not built")
+    built(MEMBER)
     port = free_port()
     server = Server(binary=folder + "/etcd", name="go")
     server.flags = ["--initial-cluster", f"go={server.peer_url},half=http://127.0.0.1:{port}"]

@@ -21,14 +21,14 @@ import time
 
 from acked import Load, hash_kv
 from datadir import long_form, note
-from harness import Server, Skip, equal, run, scratch, test, which
+from harness import Server, Skip, equal, pick_seed, run, scratch, skipped_part, test, which
 from mounts import own_mounts
 from pbtiny import Client
 
 FS_IOC_GOINGDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
 CUTS = 200 if long_form() else 8
-SEED = int(os.environ.get("ETCDC_SEED", "1"))
+SEED = pick_seed(1)
 MEBIBYTE = 1 << 20
 FLAGS = ["--snapshot-count", "200", "--snapshot-catchup-entries", "50", "--compaction-batch-limit", "40",
          "--backend-batch-interval", "20ms", "--log-level", "warn"]
@@ -181,6 +181,7 @@ def cuts(kind):
         for number in range(CUTS):
             load.start()
             time.sleep(draw.uniform(0.05, 0.6))
+            server.process.expect_exit(1)  # it may notice the cut before it is killed
             disk.cut(load)
             # It may find out by itself and stop with a sentence, or be gone with the power.
             time.sleep(draw.choice([0, 0, 0.05]))
@@ -233,6 +234,7 @@ def the_cuts_find_a_server_that_does_not_sync():
             server.start()
             load = Load(server).start()
             time.sleep(0.4)
+            server.process.expect_exit(1)  # it may notice the cut before it is killed
             disk.cut()
             server.kill()
             load.stop()
@@ -262,13 +264,14 @@ def a_member_founded_just_before_a_cut_starts_again():
         try:
             disk = Disk(kind)
         except Skip as why:
-            print(f"# {kind}: {why}", flush=True)
+            skipped_part(kind, why)
             continue
         try:
             for _ in range(25 if CUTS > 8 else 5):
                 server = Server(data_dir=os.path.join(disk.point, "data"), flags=FLAGS)
                 server.start(wait=False)
                 time.sleep(draw.uniform(0.0, 0.12))
+                server.process.expect_exit(1)  # it may notice the cut before it is killed
                 disk.cut()
                 server.kill()
                 disk.back()

@@ -6,7 +6,7 @@ import subprocess
 import threading
 import time
 
-from harness import Server, equal, run, test
+from harness import Server, equal, pick_seed, run, test
 
 try:
     import grpc
@@ -18,6 +18,7 @@ from pbtiny import message, put_request, range_request  # noqa: E402
 
 SECONDS = 3
 THREADS = 4
+random.seed(pick_seed())
 
 server = Server().start()
 channel = grpc.insecure_channel(f"127.0.0.1:{server.port}")

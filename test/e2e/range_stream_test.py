@@ -3,7 +3,7 @@ import random
 import threading
 
 import grpc
-from harness import Server, contains, ctl, equal, official, run, test
+from harness import Server, contains, ctl, equal, official, pick_seed, run, test
 from pbtiny import Client, op, parse, put_request, range_request, txn_request, without_identity
 
 KEYS = 6000
@@ -14,7 +14,7 @@ LARGE = 1_400_000
 
 def fill(server: Server) -> None:
     """Rows of all sizes: empty values, and some that are larger than a message of the stream."""
-    rng = random.Random(7)
+    rng = random.Random(pick_seed(7))
     there = Client(server)
     for start in range(0, KEYS, 100):
         equal(there.kv("Txn", txn_request(success=[

@@ -7,7 +7,7 @@ import subprocess
 import time
 
 import backup_files
-from harness import ETCDCTL, Server, binaries, contains, ctl, equal, run, scratch, test
+from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
 from pbtiny import Client
 
 
@@ -24,7 +24,7 @@ def etcdctl(*args, server=None):
 def filled(server, count=150):
     """A folder with two snapshots and the changes of so many revisions behind each, the last revision of the first
     half, and the last of all."""
-    dice = random.Random(11)
+    dice = random.Random(pick_seed(11))
     folder = scratch("backup")
     client = Client(server)
     ends = [backup_files.add_snapshot(folder, server)]

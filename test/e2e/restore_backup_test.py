@@ -12,7 +12,7 @@ import backup_files
 import pbtiny
 from cluster import Cluster
 from datadir import check_db, db_path
-from harness import BUILD, Server, binaries, contains, ctl, equal, run, scratch, test
+from harness import BUILD, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
 from backup_files import hash_kv, revision_of, write_something
 from pbtiny import Client, message, parse
 
@@ -33,7 +33,7 @@ def restore(folder, *args, server=None, check=True, stdin=None):
 @test
 def the_hash_at_each_revision_is_the_clusters():
     for binary in binaries():
-        dice = random.Random(1)
+        dice = random.Random(pick_seed(1))
         server = Server(binary=binary).start()
         client = Client(server)
         lease = dict(parse(client.call("/etcdserverpb.Lease/LeaseGrant", message(f1=500))[2]))[2]

@@ -6,7 +6,7 @@ import select
 import subprocess
 import time
 
-from harness import BUILD, Skip, contains, equal, run, scratch, test, which
+from harness import BUILD, contains, equal, run, scratch, test, which
 
 PROGRAMS = ("etcd", "etcdctl", "etcdutl", "benchmark")
 # A line as it is typed, and the candidates for its last word.
@@ -109,8 +109,7 @@ def zsh_completes():
 def manual_pages_have_every_flag_and_no_fault():
     for name in PROGRAMS:
         page = f"{BUILD}/docs/{name}.1"
-        if not os.path.exists(page):
-            raise Skip("was built for another machine")
+        assert os.path.exists(page), f"{page} is not built"
         # As lintian asks.
         done = subprocess.run([which("man"), "--warnings", "-E", "UTF-8", "-l", "-Tutf8", page], capture_output=True, text=True,
                               check=False, env={"PATH": PATH, "LC_ALL": "C.UTF-8", "MANROFFSEQ": "", "MANWIDTH": "100"})

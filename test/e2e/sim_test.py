@@ -7,7 +7,7 @@ import re
 import subprocess
 
 from datadir import long_form
-from harness import Skip, contains, equal, run, test
+from harness import built, contains, equal, run, test
 
 TOOL = "tools/sim"
 PROGRAM = os.environ.get("SIM_PROGRAM", "build/sim/sim/sim")
@@ -19,8 +19,7 @@ BUG_SEEDS = 2000
 
 
 def simulate(*arguments: str) -> tuple[int, str]:
-    if not os.access(PROGRAM, os.X_OK):
-        raise Skip(f"{PROGRAM} is not built: make sim-build")
+    built(PROGRAM)
     done = subprocess.run([TOOL, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           errors="replace", check=False)
     return done.returncode, done.stdout
@@ -47,9 +46,7 @@ def a_seed_does_the_same_twice() -> None:
 @test
 def a_day_needs_no_hand_the_long_form_a_week() -> None:
     """sim/week_test.c."""
-    if not os.access(WEEK, os.X_OK):
-        raise Skip(f"{WEEK} is not built: make sim-build")
-    done = subprocess.run([WEEK], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    done = subprocess.run([built(WEEK)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     equal(done.returncode, 0, done.stdout)
 
 

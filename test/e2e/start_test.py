@@ -14,7 +14,7 @@ import threading
 import time
 
 from cluster import wait_for_log
-from harness import Server, Skip, contains, ctl, equal, run, test
+from harness import Server, Skip, contains, ctl, equal, run, test, which
 
 
 def b64(text):
@@ -151,16 +151,15 @@ def a_signal_ends_a_long_start_at_once():
 
 def as_process_1(server):
     """Starts the server as the first process of a namespace; returns its id out here."""
-    if shutil.which("unshare") is None or os.geteuid() != 0:
-        raise Skip("unshare --pid needs root")
+    if subprocess.run([which("unshare"), "--pid", "--fork", "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("no permission to create PID namespaces")
     plain = server.command
     server.command = lambda: ["unshare", "--pid", "--fork", "--kill-child"] + plain()
     server.start(wait=False)
     children = f"/proc/{server.process.pid}/task/{server.process.pid}/children"
     end = time.monotonic() + 10
     while time.monotonic() < end:
-        if server.process.poll() is not None:
-            raise Skip(f"no namespace: {server.logged()[-200:]}")
+        equal(server.process.poll(), None, server.logged()[-2000:])
         with open(children, encoding="ascii") as file:
             pids = file.read().split()
         if pids and os.readlink(f"/proc/{pids[0]}/exe") == os.path.realpath(server.binary):

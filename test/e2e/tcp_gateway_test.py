@@ -8,7 +8,7 @@ import threading
 import time
 
 from cluster import Cluster
-from harness import ETCD, contains, ctl, equal, free_port, run, scratch, test
+from harness import ETCD, contains, ctl, equal, free_port, pick_seed, run, scratch, test
 
 SIZE = 40_000_000
 
@@ -95,7 +95,7 @@ def clients_use_a_cluster_through_it():
 def all_bytes_arrive_and_an_end_is_passed_on_alone():
     server = Server(answer_digest)
     gateway = Gateway(f"127.0.0.1:{server.port}")
-    data = random.Random(3).randbytes(SIZE)
+    data = random.Random(pick_seed(3)).randbytes(SIZE)
     sock = gateway.connect()
     sock.sendall(data)
     sock.shutdown(socket.SHUT_WR)

@@ -6,10 +6,10 @@ import re
 from base64 import b64encode
 from urllib.parse import quote, urlencode
 
-from harness import equal, run, test
+from harness import equal, pick_seed, run, test
 from v2lib import V2, ours, plain, stock
 
-SEEDS = (1, 2, 3)
+SEEDS = range(pick_seed(1), pick_seed(1) + 3)
 STEPS = 1500
 PARTS = ["a", "b", "_h", "dir", "x y", "\u00e9", "q"]
 TRUE = ["true", "1", "t", "TRUE"]

@@ -55,7 +55,8 @@ def build_oracle(tmp):
     env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="")
     env.setdefault("GOCACHE", "/var/tmp/etcdc-go-cache")
     done = run("go", "build", "-o", out, "main.go", cwd=os.path.join(ROOT, "test/go/waldump"), env=env)
-    return (out, "") if done.returncode == 0 else (None, "the oracle does not build: " + done.stderr.strip()[-200:])
+    assert done.returncode == 0, "test/go/waldump does not build: " + done.stderr
+    return out, ""
 
 
 def start_etcd(data, port, *flags):

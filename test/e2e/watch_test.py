@@ -7,7 +7,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, Server, Skip, contains, equal, run, test, which  # noqa: E402
+from harness import ETCD, Server, Skip, contains, equal, pick_seed, run, test, which  # noqa: E402
 from pbtiny import Client, delete_request, put_request  # noqa: E402
 from watch_history import (FLAGS, LONG, SMALL_WINDOW, Log, Txn, Watcher, check_metrics, history,  # noqa: E402
                            metric)
@@ -32,13 +32,13 @@ def lone(events_wanted, kills, seed):
 def histories_under_load_compaction_kills_and_slow_readers():
     if LONG:
         total = 0
-        seed = 0
+        seed = pick_seed(1)
         while total < 1000000:
             total += lone(150000, 3, seed)
             seed += 1
         print(f"# {total} events in all", flush=True)
     else:
-        lone(50000, 2, 1)
+        lone(50000, 2, pick_seed(1))
 
 
 # ---- the checker is checked ---------------------------------------------------------------------
