@@ -71,6 +71,7 @@ def what_is_restored_has_the_hash_of_the_cluster_whatever_was_killed():
     puts = subprocess.Popen([os.path.join(BUILD, "benchmark"), "put", "--endpoints", cluster.endpoints, f"--rate={PUTS}",
                              f"--total={PUTS * SECONDS}", "--clients=20", "--conns=4", "--key-space-size=10000", "--val-size=100"],
                             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    puts.expect_exit(1)  # if it finishes, it reports the puts that failed when a member was killed
     backup = Backup(cluster.endpoints, f"--snapshot-interval={SECONDS // 5}s")
     backup.start()
     samples.start()

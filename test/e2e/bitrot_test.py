@@ -225,7 +225,7 @@ def outcome(original, server, name):
     """What the server makes of its directory: refused, same, wrong; raises for what may never be."""
     if os.path.exists(server.log):
         os.unlink(server.log)
-    server.start(wait=False)
+    server.start(wait=False).process.expect_exit(1)
     client = None
     end = time.monotonic() + END_SECONDS
     try:

@@ -97,10 +97,11 @@ def closing_the_client_first_is_named():
     program, env = compiled("open.c", source=LEFT_OPEN)
     server = Server().start()
     for args, named in ((["session"], "are_sessions_closed"), ([], "are_watches_closed")):
-        done = subprocess.run([program, server.url[7:], *args], env=env, cwd=os.path.dirname(program), capture_output=True,
-                              text=True, check=False)
-        equal(done.returncode, -signal.SIGABRT)
-        contains(done.stderr, "assertion failed: " + named)
+        process = subprocess.Popen([program, server.url[7:], *args], env=env, cwd=os.path.dirname(program),
+                                   stderr=subprocess.PIPE, text=True)
+        process.expect_exit(-signal.SIGABRT)
+        contains(process.communicate()[1], "assertion failed: " + named)
+        equal(process.returncode, -signal.SIGABRT)
 
 
 @test

@@ -1,7 +1,6 @@
 """Members whose data differ are found: restored from two snapshots that differ in one value."""
 import os
 import subprocess
-import time
 
 from cluster import Cluster
 from harness import BUILD, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, run, scratch, test
@@ -64,11 +63,7 @@ def a_member_that_differs_does_not_start_when_asked_to_check():
         member.wait_healthy()
     wrong = cluster.members[2]
     wrong.flags.append("--feature-gates=InitialCorruptCheck=true")
-    wrong.start(wait=False)
-    end = time.monotonic() + STOP_SECONDS
-    while wrong.process.poll() is None and time.monotonic() < end:
-        time.sleep(0.05)
-    equal(wrong.stop(), 1)
+    equal(wrong.start(wait=False).process.wait(STOP_SECONDS), 1)
     contains(wrong.logged(), "found data inconsistency with peers")
     cluster.stop()
 

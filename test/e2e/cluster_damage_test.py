@@ -106,7 +106,7 @@ def a_damaged_member_that_checks_itself_first_does_not_serve():
         ctl(damaged, "put", "a", "sound")
         damage(damaged)
         damaged.flags += ["--feature-gates=InitialCorruptCheck=true"]
-        damaged.start(wait=False)
+        damaged.start(wait=False).process.expect_exit(1)
         end = time.monotonic() + STOP_SECONDS
         while damaged.process.poll() is None and time.monotonic() < end:
             try:

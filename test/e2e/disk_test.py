@@ -201,7 +201,7 @@ def is_healthy(server):
 
 def refuses_or_has_all(server, target, what):
     """Nothing between: with a sentence that names the file and what helps, or with everything."""
-    server.start(wait=False)
+    server.start(wait=False).process.expect_exit(1)
     end = time.monotonic() + 30
     while server.process.poll() is None and time.monotonic() < end:
         if is_healthy(server):

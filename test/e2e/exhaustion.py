@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 
 from cluster import Cluster
-from harness import Server, equal, test
+from harness import Server, equal, memory_within, test
 from hostile import memory_mib, peak_reset
 from pbtiny import Client, parse, put_request, range_request
 
@@ -144,7 +144,8 @@ class Beside:
         grown = {member.name: memory_mib(member, "VmHWM") - before[member.name] for member in members}
         p99 = max(sorted(times)[len(times) * 99 // 100] for times, _ in reports) * 1000
         self.idle_ms = self.idle_ms or p99
-        equal({name: round(size) for name, size in grown.items() if size > mib}, {}, f"MiB grown, of {mib}")
+        for name, size in grown.items():
+            memory_within(size, mib, f"MiB that {name} grew by")
         return (f"{sum(len(times) for times, _ in reports)} calls beside it, p99 {p99:.1f} ms "
                 f"({p99 / self.idle_ms:.1f} of idle), grown by {max(grown.values()):.0f} of {mib} MiB")
 

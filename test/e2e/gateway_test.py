@@ -8,7 +8,7 @@ import struct
 import subprocess
 import time
 
-from harness import Server, Skip, run, test
+from harness import Server, Skip, memory_within, run, test
 
 
 def b64(text):
@@ -575,7 +575,7 @@ def a_large_answer_costs_no_memory_while_its_reader_is_slow():
         slow.append(sock)
     time.sleep(1)
     grown = rss_mib(server) - before
-    assert grown < 60, f"{grown} MiB for 40 answers that nobody reads"
+    memory_within(grown, 59, "MiB for 40 responses that nobody reads")
     reply = http.client.HTTPResponse(slow[0])
     reply.begin()
     assert len(json.loads(reply.read())["kvs"]) == 4000
@@ -604,7 +604,7 @@ def over_websocket_a_large_answer_is_one_message_in_parts_that_waits_for_its_rea
         ws.send(json.dumps(ask))
     time.sleep(1)
     grown = rss_mib(server) - before
-    assert grown < 60, f"{grown} MiB for 40 answers that nobody reads"
+    memory_within(grown, 59, "MiB for 40 responses that nobody reads")
     ws = slow[0]
     text, frames = ws.message(lambda: ws.send("now", opcode=9))
     assert json.loads(text) == whole and frames > 10, frames

@@ -30,7 +30,7 @@ ETCD = os.path.join(BUILD, "etcd")
 ETCDCTL = os.path.join(BUILD, "etcdctl")
 START_SECONDS = 30
 STOP_SECONDS = 30
-# Set by tools/run-tests for a build with sanitizers, whose memory use and speed mean nothing.
+# Set by tools/run-tests for a build with sanitizers, whose memory use means nothing.
 IS_SANITIZED = os.environ.get("ETCDC_SANITIZER", "") != ""
 LONG_ONLY = "long test: make test-long runs it"
 
@@ -115,6 +115,11 @@ class Process(subprocess.Popen):
         if self.is_ours or options.get("shell") or {"sh", "bash"} & set(self.words):
             _supervised.append(self)
 
+    def __exit__(self, *error):
+        super().__exit__(*error)
+        if self in _supervised and self.returncode is not None and self.complaint() is None:
+            _supervised.remove(self)  # or it would keep its input and output in memory until the test ends
+
     def expect_exit(self, *statuses):
         """Declares that the process may exit with one of these statuses; negative ones are signals."""
         self.allowed.update(statuses)
@@ -122,6 +127,8 @@ class Process(subprocess.Popen):
     def send_signal(self, sig):
         if sig in STOP_SIGNALS and self.poll() is None:
             self.expect_exit(0, -sig, 128 + sig)
+            if not self.is_service:
+                self.expect_exit(1)  # an interrupted command reports "context canceled"
         super().send_signal(sig)
 
     def wait(self, timeout=None):
@@ -327,6 +334,12 @@ def binaries():
 def equal(got, want, what=""):
     if got != want:
         raise AssertionError(f"{what}\n  got:  {got!r}\n  want: {want!r}")
+
+
+def memory_within(used, limit, what):
+    """Fails if more memory is used than the limit, in the same unit; except under a sanitizer, which keeps freed memory."""
+    if used > limit and not IS_SANITIZED:
+        raise AssertionError(f"{what}: {used:.0f}, above the limit of {limit}")
 
 
 def contains(text, part, what=""):

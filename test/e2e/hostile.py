@@ -8,7 +8,7 @@ import threading
 import time
 
 from h2raw import PREFACE, Peer, frame, literal, settings
-from harness import equal, test
+from harness import equal, memory_within, test
 from pbtiny import Client, parse, put_request, range_request
 
 # :method POST, :scheme http, and the rest of a call of Range.
@@ -182,8 +182,8 @@ def attack_on(server, mib=32):
             print(f"# {function.__name__}: {time.monotonic() - started:.1f} s, other client: {witness.calls} rounds, "
                   f"slowest {witness.slowest * 1000:.0f} ms; server: {memory_mib(server, 'VmRSS'):.0f} MiB, "
                   f"peak {peak:.0f} MiB, grown by {peak - before:.0f} of {mib}")
-            if peak - before > mib or peak > TOTAL_MIB:
-                raise AssertionError(f"the server's memory has grown from {before:.0f} to {peak:.0f} MiB")
+            memory_within(peak - before, mib, "MiB that the server grew by")
+            memory_within(peak, TOTAL_MIB, "peak MiB of the server")
         wrapped.__name__ = function.__name__
         test(wrapped)
         return function

@@ -13,7 +13,7 @@ import time
 import grpc
 
 from datadir import check_db, hash_kv, must, note, observe, same, serving
-from harness import BUILD, ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, official, run, scratch, test, which
+from harness import BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, memory_within, official, run, scratch, test, which
 from pbtiny import Client, delete_request, parse, put_request, range_request, message
 
 ETCDUTL = os.path.join(BUILD, "etcdutl")
@@ -495,8 +495,7 @@ def streams_are_capped_and_a_client_that_takes_nothing_loses_its_own():
     grown = int(open(f"/proc/{server.process.pid}/statm").read().split()[1]) * 4096 - before
     anonymous = [int(line.split()[1]) for line in open(f"/proc/{server.process.pid}/status") if "RssAnon" in line][0]
     note(f"16 streams that stand still: RSS grew by {grown >> 10} KiB, anonymous {anonymous} KiB")
-    if anonymous > 64 * 1024:
-        raise AssertionError(f"{anonymous} KiB anonymous with 16 streams")
+    memory_within(anonymous, 64 * 1024, "KiB of anonymous memory with 16 streams")
     time.sleep(3)
     data, _, _ = snapshot(server)  # the places are free again
     if len(data) < 3000 * 5000:

@@ -11,7 +11,7 @@ import time
 import grpc
 
 from h2raw import reset
-from harness import Server, contains, equal, run, test, which
+from harness import Server, contains, equal, memory_within, run, test, which
 from pbtiny import (Client, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
 
@@ -183,8 +183,7 @@ def readers_that_never_read_cost_a_window_each():
         equal(client.kv("Range", range_request(b"meanwhile"))[0], "OK")
     growth = memory_mib() - before
     print(f"# {READERS * STREAMS} replies of 16 MiB: {growth:.1f} MiB more")
-    if growth > GROWTH_MAX_MIB:
-        raise AssertionError(f"{growth:.0f} MiB for what nobody reads")
+    memory_within(growth, GROWTH_MAX_MIB, "MiB for responses that nobody reads")
     for sock in socks:
         sock.close()
     wait_for("nothing open", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0)
@@ -253,8 +252,7 @@ def a_reply_of_the_whole_store_makes_neither_it_nor_the_database_resident():
         equal(size > (1 if request.get("keys_only") else 200) << 20, True, f"{request}: {size} bytes")
     growth = peak_mib(large) - before
     print(f"# three replies of 80,000 rows, 200 MiB: the peak grew by {growth:.1f} MiB")
-    if growth >= 16:  # what is promised is 32; the first 64 rows by way of the map were 22
-        raise AssertionError(f"{growth:.0f} MiB")
+    memory_within(growth, 16, "MiB of growth")  # what is promised is 32; the first 64 rows by way of the map were 22
     client.close()
     large.stop()
     shutil.rmtree(large.dir)

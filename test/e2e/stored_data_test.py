@@ -14,7 +14,7 @@ from typing import Any
 
 from certificates import Authority, SecureServer
 from cluster import Cluster
-from harness import ETCDCTL, Server, binaries, contains, ctl, equal, run, scratch, test
+from harness import ETCDCTL, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test
 
 
 def on_all(function: Callable[[Server], None]) -> Callable[[], None]:
@@ -449,8 +449,7 @@ def a_large_store_takes_little_memory(server: Server) -> None:
     with open(told, encoding="utf-8") as file:
         equal(file.read(), "0 created, 0 updated, 0 deleted, 420 unchanged\n")
     os.unlink(exported)
-    if max(peaks) > 80:  # the values take 120
-        raise AssertionError(f"MiB of du, export, import: {peaks}")
+    memory_within(max(peaks), 80, f"MiB of du, export, import {peaks}")  # the values take 120
 
 
 if __name__ == "__main__":

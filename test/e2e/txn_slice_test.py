@@ -4,7 +4,7 @@ import re
 import subprocess
 import threading
 
-from harness import Server, equal, run, test, which
+from harness import Server, equal, memory_within, run, test, which
 from pbtiny import (Client, compare, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
 
@@ -209,8 +209,7 @@ def a_reply_with_large_ranges_takes_no_memory_of_that_size():
     growth = peak_mib() - before
     print(f"# a reply of {len(reply) >> 20} MiB: the peak grew by {growth:.1f} MiB")
     equal(len(reply) > 90 << 20, True)
-    if growth > 32:
-        raise AssertionError(f"{growth:.0f} MiB")
+    memory_within(growth, 32, "MiB of growth")
     client.close()
 
 

@@ -7,7 +7,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, Server, Skip, contains, equal, pick_seed, run, test, which  # noqa: E402
+from harness import ETCD, Server, Skip, contains, equal, memory_within, pick_seed, run, test, which  # noqa: E402
 from pbtiny import Client, delete_request, put_request  # noqa: E402
 from watch_history import (FLAGS, LONG, SMALL_WINDOW, Log, Txn, Watcher, check_metrics, history,  # noqa: E402
                            metric)
@@ -231,7 +231,7 @@ def one_that_never_reads_costs_little_and_slows_nobody():
     reader.events(2200)
     grown = resident(server) - before
     # The store itself has grown by 10 MB of rows; ten watchers that kept a queue would have by 200 MB.
-    assert grown < 40000, f"grown by {grown} kB"
+    memory_within(grown, 40000, "kB of growth")
     assert metric(server, "etcd_debugging_mvcc_slow_watcher_total") == 10
     assert metric(server, "etcdc_watch_lag_revisions") > 1000
     stuck[0].start_reading()
@@ -254,7 +254,7 @@ def a_client_that_asks_and_never_reads_is_not_asked_after():
         stream.send(create_request(b"flood/%d" % (i % 1000)) if i % 2 else progress_request())
     time.sleep(3)
     grown = resident(server) - before
-    assert grown < 20000, f"grown by {grown} kB"
+    memory_within(grown, 20000, "kB of growth")
     client = Client(server)
     equal(client.kv("Put", put_request(b"flood/1"))[0], "OK")
     stream.close()
