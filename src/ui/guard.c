@@ -39,9 +39,8 @@ void guard_init(struct guard *guard, const char *host, const char *port, bool is
     const char *format = strchr(host, ':') != NULL ? "[%s]" : "%s";
     *guard = (struct guard){.is_secure = is_secure};
     hex_text(secrets, guard->token);
-    hex_text(secrets + GUARD_SECRET_LEN, guard->cookie);
+    hex_text(secrets + GUARD_SECRET_LEN, guard->session);
     snprintf(guard->port, sizeof(guard->port), "%s", port);
-    snprintf(guard->cookie_name, sizeof(guard->cookie_name), "etcdctl-ui-%s", guard->port);
     /* A server at all addresses has TLS, and a browser only comes by a name that is in the certificate. */
     if (!is_any_address(host)) {
         snprintf(guard->host, sizeof(guard->host), format, host);
@@ -86,23 +85,6 @@ static bool is_own_origin(const struct guard *guard, struct slice origin, struct
     return slice_starts(origin, scheme) && slice_eq(slice_skip(origin, scheme.len), host);
 }
 
-static bool has_cookie(const struct guard *guard, struct slice cookies)
-{
-    while (cookies.len > 0) {
-        struct slice pair;
-        struct slice name;
-        cookies = slice_split(cookies, ';', &pair);
-        while (pair.len > 0 && pair.data[0] == ' ') {
-            pair = slice_skip(pair, 1);
-        }
-        struct slice value = slice_split(pair, '=', &name);
-        if (slice_eq_str(name, guard->cookie_name) && is_secret(value, guard->cookie)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *request)
 {
     bool is_own_site = request->site.len == 0 || slice_eq_str(request->site, "same-origin") ||
@@ -121,5 +103,6 @@ enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *
         guard->is_token_used = true;
         return GUARD_BEGIN_SESSION;
     }
-    return has_cookie(guard, request->cookie) ? GUARD_SERVE : GUARD_NO_SESSION;
+    return request->is_static || is_secret(request->session, guard->session) ? GUARD_SERVE
+                                                                             : GUARD_NO_SESSION;
 }

@@ -1,11 +1,16 @@
-/* Who may ask the page's server: the browser that was sent to it, and no other page in that browser.
+/* Access control for the web UI's server: only the browser that opened the printed address is served,
+ * and no other origin in that browser.
  *
- * The address that etcdctl prints has a token, which is good once. The browser gets a cookie for it
- * and is led to the address without the token. Every other request needs the cookie, and:
+ * The printed address has a single-use token, which is exchanged for the session secret. The web UI
+ * keeps the secret in localStorage and sends it in GUARD_SESSION_HEADER. A cookie would not do:
+ * browsers send cookies to every port of a host (RFC 6265 section 8.5), whereas storage is scoped to
+ * the origin, port included.
+ *
+ * The UI's static files need no secret, because a browser cannot add a header when it loads them;
+ * they contain nothing about the cluster. Every request must also pass these checks:
  *   Host            is the server's own, so that no other site's name leads here (DNS rebinding)
- *   Origin          is the server's own, or is not there
- *   Sec-Fetch-Site  is not another site's, nor another port's of this machine: browsers send cookies
- *                   to all ports of a host alike
+ *   Origin          is the server's own, or is absent
+ *   Sec-Fetch-Site  names neither another site nor another port of this host
  *
  * Ownership: strings of the guard live as long as it does.
  * Threads:   pure functions. */
@@ -15,13 +20,13 @@
 #include "base/bytes.h"
 
 #define GUARD_SECRET_LEN ((size_t)32)
+#define GUARD_SESSION_HEADER "X-Etcdctl-Session" /* page/session.js has the same name */
 
 struct guard {
-    char token[2 * GUARD_SECRET_LEN + 1];  /* in the address */
-    char cookie[2 * GUARD_SECRET_LEN + 1]; /* the session's */
+    char token[2 * GUARD_SECRET_LEN + 1];   /* in the address */
+    char session[2 * GUARD_SECRET_LEN + 1]; /* in GUARD_SESSION_HEADER */
     bool is_token_used;
-    char cookie_name[32]; /* has the port: cookies of a host are shared by its ports */
-    char host[288];       /* "127.0.0.1:8080"; "" when any name may lead here */
+    char host[288]; /* "127.0.0.1:8080"; "" when any name may lead here */
     char port[8];
     bool is_secure; /* TLS */
 };
@@ -30,15 +35,16 @@ struct guard {
 struct guard_request {
     struct slice host;
     struct slice origin;
-    struct slice site;   /* Sec-Fetch-Site */
-    struct slice cookie; /* the field Cookie */
-    struct slice token;  /* in the address */
-    bool is_entry;       /* GET / */
+    struct slice site;    /* Sec-Fetch-Site */
+    struct slice session; /* GUARD_SESSION_HEADER */
+    struct slice token;   /* in the address */
+    bool is_entry;        /* GET / */
+    bool is_static;       /* GET or HEAD of a file that is compiled into the binary */
 };
 
 enum guard_verdict {
     GUARD_SERVE,
-    GUARD_BEGIN_SESSION, /* the token was good: set the cookie and lead to "/" */
+    GUARD_BEGIN_SESSION, /* the token was good: respond with the session secret */
     GUARD_WRONG_HOST,
     GUARD_OTHER_SITE,
     GUARD_USED_TOKEN, /* or a wrong one */

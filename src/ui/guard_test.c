@@ -19,14 +19,13 @@ static struct guard guard_at(const char *host, const char *port, bool is_secure)
 }
 
 /* A request of the page itself: what the tests change one field of. */
-static struct guard_request good_request(const struct guard *guard, char *cookie, size_t cap)
+static struct guard_request good_request(const struct guard *guard)
 {
-    snprintf(cookie, cap, "theme=dark; %s=%s", guard->cookie_name, guard->cookie);
     return (struct guard_request){
         .host = SLICE("127.0.0.1:8080"),
         .origin = SLICE("http://127.0.0.1:8080"),
         .site = SLICE("same-origin"),
-        .cookie = slice_str(cookie),
+        .session = slice_str(guard->session),
     };
 }
 
@@ -36,7 +35,7 @@ TEST(guard, a_token_begins_one_session)
     struct guard_request request = {
         .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.token), .is_entry = true};
     assert_int_equal(strlen(guard.token), 64);
-    assert_string_not_equal(guard.token, guard.cookie);
+    assert_string_not_equal(guard.token, guard.session);
     assert_int_equal(guard_judge(&guard, &request), GUARD_BEGIN_SESSION);
     assert_int_equal(guard_judge(&guard, &request), GUARD_USED_TOKEN);
 }
@@ -45,7 +44,7 @@ TEST(guard, a_wrong_token_does_not_use_up_the_right_one)
 {
     struct guard guard = guard_at("127.0.0.1", "8080", false);
     struct guard_request request = {
-        .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.cookie), .is_entry = true};
+        .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.session), .is_entry = true};
     assert_int_equal(guard_judge(&guard, &request), GUARD_USED_TOKEN);
     request.token = SLICE("7");
     assert_int_equal(guard_judge(&guard, &request), GUARD_USED_TOKEN);
@@ -61,18 +60,29 @@ TEST(guard, a_token_is_good_at_the_entry_alone)
     assert_int_equal(guard_judge(&guard, &request), GUARD_NO_SESSION);
 }
 
-TEST(guard, a_session_needs_its_cookie)
+TEST(guard, a_session_needs_its_secret)
 {
     struct guard guard = guard_at("127.0.0.1", "8080", false);
-    char cookie[256];
-    struct guard_request request = good_request(&guard, cookie, sizeof(cookie));
+    struct guard other = guard;
+    struct guard_request request = good_request(&other);
     assert_int_equal(guard_judge(&guard, &request), GUARD_SERVE);
-    cookie[strlen(cookie) - 1] ^= 1;
+    other.session[strlen(other.session) - 1] ^= 1;
     assert_int_equal(guard_judge(&guard, &request), GUARD_NO_SESSION);
-    request.cookie = SLICE("etcdctl-ui-8080=");
+    request.session = slice_str(guard.token);
     assert_int_equal(guard_judge(&guard, &request), GUARD_NO_SESSION);
-    request.cookie = SLICE_EMPTY;
+    request.session = SLICE_EMPTY;
     assert_int_equal(guard_judge(&guard, &request), GUARD_NO_SESSION);
+}
+
+TEST(guard, static_files_need_no_secret_but_the_own_origin)
+{
+    struct guard guard = guard_at("127.0.0.1", "8080", false);
+    struct guard_request request = {.host = SLICE("127.0.0.1:8080"), .is_static = true};
+    assert_int_equal(guard_judge(&guard, &request), GUARD_SERVE);
+    request.site = SLICE("same-site");
+    assert_int_equal(guard_judge(&guard, &request), GUARD_OTHER_SITE);
+    request.host = SLICE("evil.example:8080");
+    assert_int_equal(guard_judge(&guard, &request), GUARD_WRONG_HOST);
 }
 
 struct row {
@@ -96,9 +106,8 @@ TEST(guard, other_names_of_the_server_are_refused)
         {"evil.example@127.0.0.1:8080", GUARD_WRONG_HOST},
     };
     struct guard guard = guard_at("127.0.0.1", "8080", false);
-    char cookie[256];
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct guard_request request = good_request(&guard, cookie, sizeof(cookie));
+        struct guard_request request = good_request(&guard);
         request.host = slice_str(rows[i].text);
         request.origin = SLICE_EMPTY;
         assert_int_equal(guard_judge(&guard, &request), rows[i].verdict);
@@ -118,15 +127,14 @@ TEST(guard, other_origins_are_refused)
         {"http://evil.example", GUARD_OTHER_SITE},
     };
     struct guard guard = guard_at("127.0.0.1", "8080", false);
-    char cookie[256];
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct guard_request request = good_request(&guard, cookie, sizeof(cookie));
+        struct guard_request request = good_request(&guard);
         request.origin = slice_str(rows[i].text);
         assert_int_equal(guard_judge(&guard, &request), rows[i].verdict);
     }
 }
 
-/* Browsers send the cookies of a host to all its ports: another port's page is another site. */
+/* "same-site" is what a page on another port of this host sends. */
 TEST(guard, requests_that_other_pages_make_are_refused)
 {
     static const struct row rows[] = {
@@ -138,9 +146,8 @@ TEST(guard, requests_that_other_pages_make_are_refused)
         {"something new", GUARD_OTHER_SITE},
     };
     struct guard guard = guard_at("127.0.0.1", "8080", false);
-    char cookie[256];
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct guard_request request = good_request(&guard, cookie, sizeof(cookie));
+        struct guard_request request = good_request(&guard);
         request.site = slice_str(rows[i].text);
         assert_int_equal(guard_judge(&guard, &request), rows[i].verdict);
     }
@@ -161,10 +168,9 @@ TEST(guard, another_site_does_not_use_up_the_token)
 TEST(guard, a_server_at_all_addresses_takes_any_name_with_its_port)
 {
     static const char *const hosts[] = {"0.0.0.0", "::", ""};
-    char cookie[256];
     for (size_t i = 0; i < ARRAY_LEN(hosts); i++) {
         struct guard guard = guard_at(hosts[i], "443", true);
-        struct guard_request request = good_request(&guard, cookie, sizeof(cookie));
+        struct guard_request request = good_request(&guard);
         request.host = SLICE("node1.example");
         request.origin = SLICE("https://node1.example");
         assert_int_equal(guard_judge(&guard, &request), GUARD_SERVE);
@@ -176,8 +182,7 @@ TEST(guard, a_server_at_all_addresses_takes_any_name_with_its_port)
 TEST(guard, ipv6_hosts_have_brackets)
 {
     struct guard guard = guard_at("::1", "8080", false);
-    char cookie[256];
-    struct guard_request request = good_request(&guard, cookie, sizeof(cookie));
+    struct guard_request request = good_request(&guard);
     request.host = SLICE("[::1]:8080");
     request.origin = SLICE("http://[::1]:8080");
     assert_int_equal(guard_judge(&guard, &request), GUARD_SERVE);

@@ -95,14 +95,19 @@ static const struct ui_file *file_called(struct slice name)
     return NULL;
 }
 
-static void serve_file(struct ui *ui, struct http_request *request, struct slice name)
+/* Returns the static file that is served at `path`, or NULL. */
+static const struct ui_file *file_at(struct slice path)
 {
-    const struct ui_file *file = file_called(name);
-    struct slice known;
-    if (file == NULL) {
-        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "there is no such file");
-        return;
+    const struct slice directory = SLICE("/ui/");
+    if (slice_eq_str(path, "/")) {
+        return file_called(SLICE("index.html"));
     }
+    return slice_starts(path, directory) ? file_called(slice_skip(path, directory.len)) : NULL;
+}
+
+static void serve_file(struct ui *ui, struct http_request *request, const struct ui_file *file)
+{
+    struct slice known;
     const struct http_field fields[] = {
         {SLICE("Content-Type"), slice_str(file->type)},
         {SLICE("ETag"), slice_str(file->tag)},
@@ -142,17 +147,31 @@ static struct slice field_of(const struct http_request *request, const char *nam
     return http_header(request, name, &value) ? value : SLICE_EMPTY;
 }
 
+static bool is_get_or_head(const struct http_request *request)
+{
+    return slice_eq_str(http_method(request), "GET") || slice_eq_str(http_method(request), "HEAD");
+}
+
+/* Responds with index.html and the session secret: in a <meta> element for the web UI, and in a
+ * header for scripts. A redirect to a URL with the secret would leave it in the browser's history.
+ * The response has no ETag, so it is not cached. */
 static void begin_session(struct ui *ui, struct http_request *request)
 {
-    const struct guard *guard = &ui->guard;
-    const char *cookie =
-        arena_printf(http_arena(request), "%s=%s; Path=/; HttpOnly; SameSite=Strict%s",
-                     guard->cookie_name, guard->cookie, guard->is_secure ? "; Secure" : "");
+    static const char slot[] = "<meta name=\"session\" content=\"";
+    struct arena *arena = http_arena(request);
+    const struct ui_file *file = file_at(SLICE("/"));
+    ASSERT(file != NULL);
+    const char *html = arena_strndup(arena, file->data, file->len);
+    const char *rest = strstr(html, slot);
+    ASSERT(rest != NULL);
+    rest += strlen(slot);
+    const char *body =
+        arena_printf(arena, "%.*s%s%s", (int)(rest - html), html, ui->guard.session, rest);
     const struct http_field fields[] = {
-        {SLICE("Location"), SLICE("/")},
-        {SLICE("Set-Cookie"), slice_str(cookie)},
+        {SLICE("Content-Type"), slice_str(file->type)},
+        {SLICE(GUARD_SESSION_HEADER), slice_str(ui->guard.session)},
     };
-    ui__reply(ui, request, 303, fields, ARRAY_LEN(fields), SLICE_EMPTY);
+    ui__reply(ui, request, 200, fields, ARRAY_LEN(fields), slice_str(body));
 }
 
 /* People see the refusal of the page itself, scripts that of the rest. */
@@ -174,8 +193,9 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
         .host = field_of(request, "Host"),
         .origin = field_of(request, "Origin"),
         .site = field_of(request, "Sec-Fetch-Site"),
-        .cookie = field_of(request, "Cookie"),
+        .session = field_of(request, GUARD_SESSION_HEADER),
         .is_entry = is_entry,
+        .is_static = is_get_or_head(request) && file_at(http_path(request)) != NULL,
     };
     if (is_entry) {
         http_query_get(http_query(request), "token", 0, http_arena(request), &asked.token);
@@ -195,8 +215,10 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
                   "requests of other sites are refused: type the address, or let etcdctl open it");
         return false;
     case GUARD_USED_TOKEN:
-        turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
-                  "this address was good once, and has been used: start `etcdctl ui` again");
+        turn_away(
+            ui, request, is_entry, GRPC_UNAUTHENTICATED,
+            "the token in this address is invalid or already used: open the address without it in "
+            "the browser that used it, or start `etcdctl ui` again");
         return false;
     case GUARD_NO_SESSION:
         turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
@@ -211,24 +233,22 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
 
 static void route(struct ui *ui, struct http_request *request)
 {
-    static const char folder[] = "/ui/";
     struct slice path = http_path(request);
-    bool is_get =
-        slice_eq_str(http_method(request), "GET") || slice_eq_str(http_method(request), "HEAD");
+    const struct ui_file *file = file_at(path);
     if (slice_starts(path, SLICE("/v3/")) && !gateway_is_upgrade(request)) {
         ui__call(ui, request);
-    } else if (!is_get || gateway_is_upgrade(request)) {
+    } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
         gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
-    } else if (slice_eq_str(path, "/")) {
-        serve_file(ui, request, SLICE("index.html"));
+    } else if (file != NULL) {
+        serve_file(ui, request, file);
     } else if (slice_eq_str(path, "/ui/info")) {
         serve_info(ui, request);
     } else if (slice_eq_str(path, "/ui/members")) {
         ui_members_serve(ui->members, request);
     } else if (slice_eq_str(path, "/ui/metrics")) {
         ui_scraper_serve(ui->scraper, request);
-    } else if (slice_starts(path, slice_str(folder))) {
-        serve_file(ui, request, slice_skip(path, sizeof(folder) - 1));
+    } else if (slice_starts(path, SLICE("/ui/"))) {
+        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "there is no such file");
     } else {
         gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "there is no such page");
     }

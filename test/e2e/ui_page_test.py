@@ -334,6 +334,61 @@ def types_of_the_modules_fit():
 
 
 @test
+def the_session_survives_a_reload_and_reaches_a_second_tab():
+    server, browser = shared()
+    page = Page(server.url)
+    origin = f"http://127.0.0.1:{page.port}"
+    browser.driver.get(f"{origin}/")
+    browser.shows("This browser has no session here")
+    browser.driver.get(f"{page.address}#/keys/config%2Fapp")
+    browser.address = page.address
+    browser.shows('"pool": 24', ".value")
+    equal(browser.driver.current_url, f"{origin}/#/keys/config%2Fapp")
+    browser.driver.refresh()
+    browser.shows('"pool": 24', ".value")
+    first = browser.driver.current_window_handle
+    browser.driver.switch_to.new_window("tab")
+    try:
+        browser.go("#/live/second-tab")
+        browser.shows("Waiting for changes")
+        put(server, "second-tab/key", "1")
+        browser.shows("second-tab/key", ".live")
+    finally:
+        browser.driver.close()
+        browser.driver.switch_to.window(first)
+        call(server, "kv/deleterange", key=encoded("second-tab/key"))
+    page.stop()
+
+
+@test
+def another_local_port_learns_nothing_of_the_session():
+    received = []
+
+    class Recorder(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            received.append(self.headers)
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+            self.wfile.write(b"<p>another port")
+
+        def log_message(self, *_):
+            pass
+
+    _, browser = shared()
+    browser.find(".tree-row", "config/")
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Recorder) as other:
+        threading.Thread(target=other.serve_forever, daemon=True).start()
+        try:
+            browser.script("location.href = arguments[0]", f"http://127.0.0.1:{other.server_port}/")
+            browser.shows("another port")
+        finally:
+            other.shutdown()
+    equal([received[0][name] for name in ("Cookie", "Referer", "X-Etcdctl-Session")], [None, None, None])
+    equal(browser.script("return [document.cookie, document.referrer, name, localStorage.length, sessionStorage.length]"), ["", "", "", 0, 0])
+
+
+@test
 def a_page_whose_etcdctl_has_ended_says_so():
     server, browser = shared()
     page = Page(server.url)

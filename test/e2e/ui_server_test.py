@@ -10,7 +10,7 @@ import time
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from harness import ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, free_port, run, scratch, test
-from ui_session import Ui, b64
+from ui_session import SESSION_HEADER, Ui, b64
 
 HOSTILE = "</script><img src=x onerror=alert(1)>\r\nSet-Cookie: a=b\x00\x1b[2J\u2028\""
 
@@ -25,19 +25,36 @@ def the_address_is_good_once_and_begins_a_session() -> None:
     with Ui(endpoint(server), opens_session=False) as ui:
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/\?token=[0-9a-f]{64}", ui.address), ui.address
         entry = f"/?{ui.url.query}"
-        equal(ui.raw("GET", "/", {})[0], 403, "without a session")
         equal(ui.raw("GET", "/?token=" + "0" * 64, {})[0], 403, "with another token")
-        equal(ui.raw("HEAD", entry, {})[0], 401, "a look at the address")
-        status, fields, _ = ui.raw("GET", entry, {})
-        equal((status, fields["Location"]), (303, "/"))
-        cookie = fields["Set-Cookie"]
-        for part in ("; HttpOnly", "; SameSite=Strict", "; Path=/"):
-            contains(cookie, part)
-        assert "; Secure" not in cookie and ui.url.query[6:] not in cookie, cookie
-        status, _, text = ui.raw("GET", entry, {})
-        equal(status, 403, "the second time")
-        contains(text, "start `etcdctl ui` again")
-        equal(ui.raw("GET", "/", {"Cookie": cookie.split(";")[0]})[0], 200)
+        assert SESSION_HEADER not in ui.raw("HEAD", entry, {})[1], "HEAD does not spend the token"
+        status, fields, text = ui.raw("GET", entry, {})
+        equal((status, fields["Cache-Control"], fields["Set-Cookie"], fields["Location"]), (200, "no-store", None, None))
+        secret = fields[SESSION_HEADER]
+        assert re.fullmatch("[0-9a-f]{64}", secret) and secret not in ui.address, secret
+        contains(text, f'<meta name="session" content="{secret}">')
+        for path, wanted in ((entry, 403), ("/", 200), ("/?token=", 200), ("/ui/index.html", 200), (f"/ui/index.html?{ui.url.query}", 200)):
+            status, fields, text = ui.raw("GET", path, {})
+            equal((status, secret in f"{fields}{text}"), (wanted, False), path)
+        contains(ui.raw("GET", entry, {})[2], "start `etcdctl ui` again")
+        equal(ui.raw("GET", "/ui/info", {SESSION_HEADER: secret})[0], 200)
+    server.stop()
+
+
+@test
+def only_the_session_header_authorizes_a_request() -> None:
+    server = Server().start()
+    with Ui(endpoint(server), "--write") as ui:
+        secret = ui.session[SESSION_HEADER]
+        key = json.dumps({"key": b64("a")})
+        routes = (("GET", "/ui/info", None), ("HEAD", "/ui/info", None), ("GET", "/ui/members", None), ("POST", "/ui/main.js", key),
+                  ("GET", f"/ui/metrics?endpoint={server.url}", None), ("GET", f"/ui/info?token={secret}", None),
+                  ("POST", "/v3/kv/range", key), ("POST", "/v3/kv/put", key), ("POST", "/v3/maintenance/snapshot", "{}"),
+                  ("POST", "/v3/watch", f'{{"create_request":{key}}}'))
+        for fields in ({}, {"Cookie": f"etcdctl-ui-{ui.url.port}={secret}"}, {"Referer": ui.address},
+                       *({SESSION_HEADER: wrong} for wrong in ("", secret[:-1], secret + "0", ui.url.query.removeprefix("token=")))):
+            for method, path, body in routes:
+                equal(ui.raw(method, path, fields, body)[0], 401, f"{fields} {method} {path}")
+    equal(ctl(server, "get", "a")[1], "")
     server.stop()
 
 
@@ -59,7 +76,7 @@ def files_have_their_types_and_guarding_fields() -> None:
             equal((status, fields["Content-Type"]), (200, kind), name)
         for path in ("/ui/", "/ui/none.js", "/ui/../etcd", "/ui/%2e%2e/x", "/etc/passwd", "//", "/v3"):
             equal(ui.get(path)[0], 404, path)
-        equal(ui.raw("POST", "/ui/info", {"Cookie": ui.cookie}, "{}")[0], 501)
+        equal(ui.raw("POST", "/ui/info", ui.session, "{}")[0], 501)
     server.stop()
 
 
@@ -71,14 +88,12 @@ def other_sites_are_refused() -> None:
         for fields in ({"Host": "evil.example"}, {"Host": f"evil.example:{ui.url.port}"}, {"Origin": "http://evil.example"}, {"Origin": "null"},
                        {"Origin": f"https://{own}"}, {"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}):
             for method, path, body in (("GET", "/ui/info", None), ("GET", "/", None), ("POST", "/v3/kv/range", '{"key":"YQ=="}')):
-                status, answer, text = ui.raw(method, path, {"Cookie": ui.cookie, **fields}, body)
+                status, answer, text = ui.raw(method, path, {**ui.session, **fields}, body)
                 equal(status, 403, f"{fields} {path}")
                 assert "Access-Control-Allow-Origin" not in answer and "kvs" not in text
         for fields in ({"Origin": f"http://{own}", "Sec-Fetch-Site": "same-origin"}, {"Host": f"localhost:{ui.url.port}"}):
-            equal(ui.raw("GET", "/ui/info", {"Cookie": ui.cookie, **fields})[0], 200, str(fields))
-        for cookie in ("", ui.cookie[:-1], ui.cookie + "0", "x" + ui.cookie):
-            equal(ui.raw("GET", "/ui/info", {"Cookie": cookie})[0], 401, cookie)
-        upgrade = {"Cookie": ui.cookie, "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
+            equal(ui.raw("GET", "/ui/info", {**ui.session, **fields})[0], 200, str(fields))
+        upgrade = {**ui.session, "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
                    "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="}
         equal(ui.raw("GET", "/v3/watch", upgrade)[0], 501, "a WebSocket")
     server.stop()
@@ -225,10 +240,10 @@ def tls_reaches_the_cluster_and_the_browser() -> None:
         equal(ui.ask("/v3/kv/range", {"key": b64("a")})[1]["count"], "1")
         equal(ui.ask("/ui/members")[1]["members"][0]["error"], "")
         contains(ui.get(f"/ui/metrics?endpoint={server.url}")[2], "etcd_server_has_leader 1")
-        equal(ui.raw("GET", "/ui/info", {"Cookie": ui.cookie, "Origin": f"http://localhost:{ui.url.port}"})[0], 403)
+        equal(ui.raw("GET", "/ui/info", {**ui.session, "Origin": f"http://localhost:{ui.url.port}"})[0], 403)
         if shutil.which("curl"):
-            said = subprocess.run(["curl", "-sS", "--http2", "--cacert", authority.ca, "-b", ui.cookie, "-w", " %{http_version}",
-                                   f"https://localhost:{ui.url.port}/ui/info"], capture_output=True, text=True, timeout=20, check=True).stdout
+            said = subprocess.run(["curl", "-sS", "--http2", "--cacert", authority.ca, "-H", f"{SESSION_HEADER}: {ui.session[SESSION_HEADER]}",
+                                   "-w", " %{http_version}", f"https://localhost:{ui.url.port}/ui/info"], capture_output=True, text=True, timeout=20, check=True).stdout
             contains(said, '"page":1} 2')
     server.stop()
 

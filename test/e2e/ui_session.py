@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from harness import ETCDCTL
 
 START_SECONDS = 20
+SESSION_HEADER = "X-Etcdctl-Session"
 
 
 class Ui:
@@ -30,11 +31,11 @@ class Ui:
             raise AssertionError(f"no address: {self.stop()}")
         self.url = urlsplit(self.address)
         self.ca = ca
-        self.cookie = ""
+        self.session: dict[str, str] = {}  # the header that authorizes a request
         if opens_session:
             status, fields, _ = self.raw("GET", f"/?{self.url.query}", {})
-            assert status == 303, status
-            self.cookie = fields["Set-Cookie"].split(";")[0]
+            assert status == 200, status
+            self.session = {SESSION_HEADER: fields[SESSION_HEADER]}
 
     def __enter__(self) -> Self:
         return self
@@ -71,20 +72,20 @@ class Ui:
         return answer.status, answer.headers, text
 
     def get(self, path: str, **headers: str) -> tuple[int, http.client.HTTPMessage, str]:
-        return self.raw("GET", path, {"Cookie": self.cookie, **{name.replace("_", "-"): value for name, value in headers.items()}})
+        return self.raw("GET", path, {**self.session, **{name.replace("_", "-"): value for name, value in headers.items()}})
 
     def ask(self, path: str, message: dict[str, Any] | None = None) -> tuple[int, Any]:
         """(status, JSON): GET, or POST of a message."""
         if message is None:
             status, _, text = self.get(path)
         else:
-            status, _, text = self.raw("POST", path, {"Cookie": self.cookie}, json.dumps(message))
+            status, _, text = self.raw("POST", path, self.session, json.dumps(message))
         return status, json.loads(text)
 
     def lines(self, path: str, message: dict[str, Any], count: int, seconds: float = 10) -> list[Any]:
         """The first lines of a stream."""
         connection = self.connect()
-        connection.request("POST", path, json.dumps(message), {"Cookie": self.cookie})
+        connection.request("POST", path, json.dumps(message), self.session)
         answer = connection.getresponse()
         end = time.monotonic() + seconds
         got = []

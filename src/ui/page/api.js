@@ -2,6 +2,7 @@
  * Requests to `etcdctl ui`, which hands those below /v3/ to the cluster: etcd's JSON gateway, where int64
  * are strings, bytes are base64, and fields that are 0 or empty are left out. Failures are a `Refusal`.
  */
+import { SESSION_HEADERS } from './session.js';
 
 /** @typedef {{key: string, value?: string, create_revision: string, mod_revision: string, version: string, lease?: string}} KvMessage */
 /** @typedef {{revision: string, member_id: string, raft_term: string}} Header */
@@ -57,7 +58,7 @@ function refusal(body, status) {
 async function send(path, options) {
   let response;
   try {
-    response = await fetch(path, options);
+    response = await fetch(path, { ...options, headers: SESSION_HEADERS });
   } catch (error) {
     if (options.signal?.aborted) {
       throw error;

@@ -22,6 +22,7 @@ ui_page = files(
   'plot.js',
   'protobuf.js',
   'route.js',
+  'session.js',
   'show.js',
   'signs.js',
   'store.js',
