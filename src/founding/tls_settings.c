@@ -167,7 +167,11 @@ FALLIBLE tls_to_peers(struct env *env, struct loop *loop, const struct config *c
             options.cert_file = tls->client_cert_file;
             options.key_file = tls->client_key_file;
         }
-        options.crl_file = NULL;
+        /* Raft messages also travel over the connections that this member dials, so those must
+         * reject a revoked peer too. Without a TLS listener the flag is ignored, as upstream does. */
+        if (secure_url(&config->listen_peer_urls) == NULL) {
+            options.crl_file = NULL;
+        }
         options.trusts_any = tls->auto_tls && !has(tls->cert_file);
         err = tls_new(env, loop, &options, out, why);
     }

@@ -21,6 +21,7 @@ net_lib = static_library('net', files(
   'rpc_metrics.c',
   'stream.c',
   'tls_context.c',
+  'tls_crl.c',
   'tls_known.c',
   'tls_mixed.c',
   'tls_names.c',

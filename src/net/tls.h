@@ -33,7 +33,7 @@ struct tls_options {
     const char *cert_file; /* shown to peers; a server must have one */
     const char *key_file;
     const char *ca_file;  /* authorities of the peers' certificates; none: the system's */
-    const char *crl_file; /* revoked certificates, by their serial numbers */
+    const char *crl_file; /* one or more revocation lists, PEM or DER */
     bool wants_cert;      /* server: who has no good certificate is turned away */
     bool trusts_any;      /* client: whatever the server shows */
     /* Its own certificate must have no common name: it is shown on behalf of others, and a server may take

@@ -1,7 +1,7 @@
 /* Files become an SSL_CTX, and peers' certificates are judged by etcd's rules.
  *
  * Source: etcd's client/pkg/transport: TLSInfo.baseConfig, ServerConfig, tlsListener.acceptLoop
- * (names and addresses of certificates), checkCRL (serial numbers alone, without a look at the signer). */
+ * (names and addresses of certificates). */
 #include "base/mem.h"
 #include "net/tls_priv.h"
 
@@ -113,40 +113,7 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
                : errf(why, ERR_INVALID, "%s: there is no certificate in it", tls->options.ca_file);
 }
 
-/* The store only keeps it; is_revoked() looks there. */
-static FALLIBLE use_revocations(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
-{
-    const struct buf *text = &tls->files[TLS_FILE_CRL];
-    const uint8_t *bytes = text->data;
-    BIO *lists = reader_of(text);
-    X509_CRL *list = PEM_read_bio_X509_CRL(lists, NULL, no_passphrase, NULL);
-    if (list == NULL) {
-        list = d2i_X509_CRL(NULL, &bytes, (long)text->len);
-    }
-    BIO_free(lists);
-    if (list == NULL) {
-        return errf(why, ERR_INVALID, "%s: x509: malformed crl", tls->options.crl_file);
-    }
-    X509_STORE_add_crl(SSL_CTX_get_cert_store(context), list);
-    X509_CRL_free(list);
-    return ERR_OK;
-}
-
 /* ---- judging a peer's certificate ------------------------------------------------------------ */
-
-static bool is_revoked(X509_STORE *store, X509 *cert)
-{
-    STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(store);
-    for (int i = 0; i < sk_X509_OBJECT_num(objects); i++) {
-        X509_CRL *list = X509_OBJECT_get0_X509_CRL(sk_X509_OBJECT_value(objects, i));
-        X509_REVOKED *found = NULL;
-        if (list != NULL &&
-            X509_CRL_get0_by_serial(list, &found, X509_get_serialNumber(cert)) == 1) {
-            return true;
-        }
-    }
-    return false;
-}
 
 static bool has_common_name(X509 *cert, const struct tls_names *allowed)
 {
@@ -227,7 +194,7 @@ static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
                     peer->address);
     }
     for (int i = 0; i < sk_X509_num(chain); i++) {
-        if (is_revoked(X509_STORE_CTX_get0_store(store), sk_X509_value(chain, i))) {
+        if (tls__is_revoked(X509_STORE_CTX_get0_store(store), sk_X509_value(chain, i))) {
             BIGNUM *serial =
                 ASN1_INTEGER_to_BN(X509_get_serialNumber(sk_X509_value(chain, i)), NULL);
             char *text = BN_bn2hex(serial);
@@ -440,7 +407,8 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
         SSL_CTX_set_default_verify_paths(context);
     }
     if (has(options->crl_file)) {
-        TRY(use_revocations(context, tls, why));
+        TRY(tls__add_crls(SSL_CTX_get_cert_store(context), buf_slice(&tls->files[TLS_FILE_CRL]),
+                          options->crl_file, why));
     }
     SSL_CTX_set_verify(
         context, verifies ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE,

@@ -78,6 +78,11 @@ bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer);
 /* Lets the clients of a server resume their sessions. */
 void tls__keep_sessions(SSL_CTX *context);
 
+/* tls_crl.c: adds every CRL in `text`, the content of the file at `path`, to the store, which only
+ * holds them for tls__is_revoked(). ERR_INVALID: the file has no CRL, or a malformed one. */
+FALLIBLE tls__add_crls(X509_STORE *store, struct slice text, const char *path, struct errbuf *why);
+bool tls__is_revoked(X509_STORE *store, X509 *cert);
+
 /* tls_names.c. Is it an IP address, and no name? */
 bool tls__is_address(const char *host);
 /* By its alternative names alone, never by the common name. */

@@ -15,11 +15,11 @@ def openssl(folder: str, *args: str) -> None:
 
 
 class Authority:
-    def __init__(self) -> None:
+    def __init__(self, name: str = "Test CA") -> None:
         self.dir = scratch("certificates")
         self._key("ca")
         # Python 3.13 believes no authority that does not say what its key is for.
-        openssl(self.dir, "req", "-x509", "-new", "-key", "ca.key", "-subj", "/CN=Test CA", "-days", "30", "-out", "ca.pem",
+        openssl(self.dir, "req", "-x509", "-new", "-key", "ca.key", "-subj", f"/CN={name}", "-days", "30", "-out", "ca.pem",
                 "-addext", "keyUsage=critical,keyCertSign,cRLSign")
         self.ca = os.path.join(self.dir, "ca.pem")
 
