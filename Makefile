@@ -212,6 +212,7 @@ docs-check: ## links, files, functions and flags that the docs name are there
 lint-new: asan ## clang's warnings of all sources, and linters on new files
 	@tools/clang-check build/asan
 	@tools/lint-new build/asan
+	@tools/lint-js
 
 lint: debug layers ## clang-tidy, cppcheck, shellcheck, codespell: those that are installed
 	@tools/lint

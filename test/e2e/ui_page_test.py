@@ -16,7 +16,7 @@ import time
 import harness
 from browser import DESK, PHONE, Browser, Page
 from cluster import Cluster
-from harness import Server, Skip, binaries, contains, ctl, equal, run, test, which
+from harness import Server, binaries, contains, ctl, equal, run, test
 from peer_gate import PeerGate
 from ui_common import call, encoded, fill, put, shared, value_of
 
@@ -322,15 +322,6 @@ def the_binary_has_all_files_of_the_page():
     for name in set(re.findall(r"docs/[\w/-]+\.md", leading)):
         contains(pages, os.path.basename(name))
         assert os.path.exists(os.path.join(harness.ROOT, name)), name
-
-
-@test
-def types_of_the_modules_fit():
-    version = subprocess.run([which("tsc"), "--version"], capture_output=True, text=True, check=True).stdout
-    if int(version.split()[-1].split(".")[0]) < 5:
-        raise Skip(f"tsc is older than 5: {version.strip()}")
-    done = subprocess.run(["tsc", "-p", os.path.join(harness.ROOT, "src/ui/page")], capture_output=True, text=True, check=False)
-    equal(done.stdout, "")
 
 
 @test
