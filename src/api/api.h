@@ -18,6 +18,7 @@
 
 struct api;
 struct audit;
+struct audit_changes;
 struct process_info;
 struct profiler;
 
@@ -26,8 +27,9 @@ struct api_options {
     struct loop *loop;
     struct server *server;
     struct metrics *metrics;
-    struct admission *admission; /* of clients' requests; may be NULL; borrowed */
-    struct audit *audit;         /* NULL without --audit-log; borrowed */
+    struct admission *admission;         /* of clients' requests; may be NULL; borrowed */
+    struct audit *audit;                 /* NULL without --audit-log; borrowed */
+    struct audit_changes *audit_changes; /* the same */
     /* Shown by /debug/vars. */
     const char *const *argv;
     size_t argc;

@@ -187,7 +187,8 @@ void audit_write(struct audit *audit, const struct audit_event *event)
         audit->missing++;
         return;
     }
-    uint8_t *at = buf_reserve(out, head.len + NAMES_LEN + LOG_JSON_LEN_MAX(text_len));
+    uint8_t *at =
+        buf_reserve(out, head.len + NAMES_LEN + event->fields.len + LOG_JSON_LEN_MAX(text_len));
     at = put(at, SLICE("{\"level\":\"info"));
     at = log_json_put(put(at, head), method);
     at = put_text(at, SLICE(",\"user\":"), event->user);
@@ -195,6 +196,7 @@ void audit_write(struct audit *audit, const struct audit_event *event)
     at = put_text(at, SLICE(",\"request\":"), event->request);
     at = put_number(at, SLICE(",\"revision\":"), (uint64_t)event->revision);
     at = put_text(at, SLICE(",\"error\":"), error);
+    at = event->fields.len == 0 ? at : put(at, event->fields);
     at = put(at, SLICE("}\n"));
     out->len = (size_t)(at - out->data);
     audit->filling.events++;
@@ -205,6 +207,25 @@ struct buf *audit_scratch(struct audit *audit)
 {
     buf_reset(&audit->scratch);
     return &audit->scratch;
+}
+
+bool audit_has_room(const struct audit *audit)
+{
+    return audit->filling.text.len <= PENDING_MAX / 2;
+}
+
+void audit_flush_at_exit(struct audit *audit)
+{
+    if (!audit->is_closing) {
+        audit->is_closing = true;
+        timer_stop(audit->loop, &audit->timer);
+        executor_close(&audit->thread);
+    }
+    buf_fini(&audit->writing.text);
+    audit->writing = audit->filling;
+    audit->filling = (struct lines){0};
+    run(&audit->job);
+    note_written(audit);
 }
 
 bool audit_has_reads(const struct audit *audit)
@@ -260,13 +281,7 @@ void audit_close(struct audit **audit_ptr)
         return;
     }
     *audit_ptr = NULL;
-    audit->is_closing = true;
-    timer_stop(audit->loop, &audit->timer);
-    executor_close(&audit->thread);
-    buf_fini(&audit->writing.text);
-    audit->writing = audit->filling;
-    run(&audit->job);
-    note_written(audit);
+    audit_flush_at_exit(audit);
     if (audit->missing > 0) {
         warn_missing(audit);
     }

@@ -1,5 +1,5 @@
-/* --audit-log: who has changed what, a JSON line for each change, login and refusal; with --audit-reads for reads, too.
- * The member that was asked writes it. Keys are in it, values, passwords and tokens never are.
+/* --audit-log: who has changed what, a JSON line for each change, login, refusal and snapshot download; with --audit-reads for reads, too.
+ * The member that was asked writes it (audit_changes.h has the rest). Keys are in it, values, passwords and tokens never are.
  *
  * Lines are collected in memory and written by a thread of their own. What a full disk or a slow one does not take
  * costs lines, never a request: they are counted, and the log and the next line say how many are missing.
@@ -29,10 +29,16 @@ struct audit_event {
     struct slice request; /* in words; empty: the method says enough */
     int64_t revision;     /* that it has made; 0: no key has changed */
     const char *error;    /* NULL: it was done */
+    struct slice fields;  /* further JSON members, each with a leading comma */
 };
 void audit_write(struct audit *audit, const struct audit_event *event);
 /* Empty, for the `request` of the next event: its memory is used again and again. */
 struct buf *audit_scratch(struct audit *audit);
+/* Returns true while at least half of the buffer is free. Lines that can wait do so until then. */
+bool audit_has_room(const struct audit *audit);
+/* Ends the thread and writes the buffer on the caller's, which blocks. Later lines are written by the
+ * next call or by audit_close(). */
+void audit_flush_at_exit(struct audit *audit);
 bool audit_has_reads(const struct audit *audit);
 
 #endif

@@ -1,5 +1,5 @@
 /* What becomes a line of the audit log: each call once, at its end. */
-#include "api/audit.h"
+#include "api/audit_changes.h"
 #include "api/rpc_priv.h"
 #include "api/v2_priv.h"
 
@@ -7,6 +7,7 @@
 #include "base/gotext.h"
 #include "machine/request_text.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 /* Lock and the like have a line for each change of theirs, when it is made, and one more only when they fail. */
@@ -126,18 +127,14 @@ static bool is_wanted(const struct audit *audit, const char *method,
 }
 
 /* `user` may be empty: then the client's certificate names it. */
-static void write_event(struct grpc_call *call, struct slice user, struct slice request,
-                        int64_t revision, const char *error)
+static struct audit_event event_of(struct grpc_call *call, struct slice user, const char *error)
 {
-    const struct audit_event event = {
+    return (struct audit_event){
         .method = rpc__method(call)->spec.name,
         .client = grpc_call_peer(call),
         .user = user.len > 0 ? user : grpc_call_client_name(call),
-        .request = request,
-        .revision = revision,
         .error = error,
     };
-    audit_write(rpc__api(call)->options.audit, &event);
 }
 
 static struct slice user_of(struct grpc_call *call)
@@ -146,23 +143,69 @@ static struct slice user_of(struct grpc_call *call)
     return rpc__who(call, &who) == STATUS_OK ? who.user : SLICE_EMPTY;
 }
 
+void rpc__audit_snapshot_start(struct grpc_call *call)
+{
+    struct audit *audit = rpc__api(call)->options.audit;
+    if (audit == NULL) {
+        return;
+    }
+    const struct rpc_download *download = rpc__snapshot_download(call);
+    struct audit_event event = event_of(call, download->user, NULL);
+    struct buf *fields = audit_scratch(audit);
+    buf_printf(fields, ",\"size\":%" PRIu64, download->size);
+    event.method = "SnapshotStarted";
+    event.fields = buf_slice(fields);
+    audit_write(audit, &event);
+}
+
+static void write_snapshot_end(struct audit *audit, struct grpc_call *call, const char *error)
+{
+    const struct rpc_download *download = rpc__snapshot_download(call);
+    struct audit_event event =
+        event_of(call, download != NULL ? download->user : user_of(call), error);
+    if (download != NULL) {
+        struct buf *fields = audit_scratch(audit);
+        buf_printf(fields, ",\"size\":%" PRIu64 ",\"sent\":%" PRIu64, download->size,
+                   download->sent);
+        event.fields = buf_slice(fields);
+    }
+    audit_write(audit, &event);
+}
+
 void rpc__audit(struct grpc_call *call, const struct server_request *request,
                 enum grpc_status status, const char *text)
 {
-    struct audit *audit = rpc__api(call)->options.audit;
-    const char *error = status == GRPC_OK ? NULL : text != NULL ? text : "failed";
-    if (audit == NULL || !is_wanted(audit, rpc__method(call)->spec.name, request, status)) {
+    const struct api_options *options = &rpc__api(call)->options;
+    struct audit *audit = options->audit;
+    if (audit == NULL) {
+        return;
+    }
+    /* A canceled stream has an empty text, and a line without `error` would claim success. */
+    const char *error = status == GRPC_OK ? NULL
+                        : text == NULL    ? "failed"
+                        : text[0] == 0    ? grpc_status_name(status)
+                                          : text;
+    if (rpc__method(call)->handler == &rpc__snapshot_handler) {
+        write_snapshot_end(audit, call, error);
+        return;
+    }
+    if (!is_wanted(audit, rpc__method(call)->spec.name, request, status)) {
         return;
     }
     if (request == NULL) {
-        write_event(call, user_of(call), SLICE_EMPTY, 0, error);
+        const struct audit_event event = event_of(call, user_of(call), error);
+        audit_write(audit, &event);
         return;
     }
     struct buf *words = audit_scratch(audit);
     write_request(request, words);
     /* A login is not done yet: `request` has the name. */
-    write_event(call, request->kind == REQUEST_AUTHENTICATE ? SLICE_EMPTY : request->who.user,
-                buf_slice(words), request->revision, error);
+    struct audit_event event = event_of(
+        call, request->kind == REQUEST_AUTHENTICATE ? SLICE_EMPTY : request->who.user, error);
+    event.request = buf_slice(words);
+    event.revision = request->revision;
+    audit_changes_write(options->audit_changes, &event, request->kind, request->message,
+                        request->summary);
 }
 
 void rpc__audit_watch(struct grpc_call *call, const void *create, bool is_refused,
@@ -175,7 +218,9 @@ void rpc__audit_watch(struct grpc_call *call, const void *create, bool is_refuse
     struct buf *words = audit_scratch(audit);
     write_fields(create, words);
     cut_blanks(words);
-    write_event(call, user_of(call), buf_slice(words), 0, error);
+    struct audit_event event = event_of(call, user_of(call), error);
+    event.request = buf_slice(words);
+    audit_write(audit, &event);
 }
 
 /* "Basic dXNlcjpwYXNz": the name alone. */
@@ -191,15 +236,43 @@ static struct slice basic_user(struct http_request *request, struct buf *pair)
     return slice_of(pair->data, colon == NULL ? 0 : (size_t)(colon - pair->data));
 }
 
+/* `path` is unescaped. Of the parameters only `recursive` is logged: others hold values. */
+static void write_v2_fields(struct http_request *request, struct slice path, struct buf *out)
+{
+    const struct slice keys = SLICE("/v2/keys");
+    struct slice text = SLICE_EMPTY;
+    bool is_recursive = false;
+    if (!slice_starts(path, keys)) {
+        return;
+    }
+    struct slice key = slice_skip(path, keys.len);
+    while (key.len > 0 && key.data[key.len - 1] == '/') {
+        key.len--;
+    }
+    audit_changes_put_v2_key(key.len == 0 ? SLICE("/") : key, out);
+    if (http_query_get(http_query(request), "recursive", 0, http_arena(request), &text) &&
+        go_parse_bool(text, &is_recursive, NULL) == ERR_OK && is_recursive) {
+        buf_append_str(out, ",\"recursive\":true");
+    }
+}
+
 void web__audit_v2(const struct web *web, struct http_request *request, unsigned status)
 {
     struct audit *audit = web->api->options.audit;
     bool is_read =
         slice_eq_str(http_method(request), "GET") || slice_eq_str(http_method(request), "HEAD");
-    if (audit == NULL || !slice_starts(http_path(request), SLICE("/v2/")) ||
-        (is_read && !audit_has_reads(audit) && status != 401 && status != 403)) {
+    if (audit == NULL || (is_read && !audit_has_reads(audit) && status != 401 && status != 403)) {
         return;
     }
+    struct slice path; /* as the router sees it: "/v%32/keys" is served too */
+    if (http_unescape(http_path(request), false, http_arena(request), &path) != ERR_OK) {
+        path = http_path(request);
+    }
+    if (!slice_starts(path, SLICE("/v2/"))) {
+        return;
+    }
+    struct buf *fields = audit_scratch(audit);
+    write_v2_fields(request, path, fields);
     struct buf pair = {0};
     struct buf method = {0};
     char error[32];
@@ -212,6 +285,7 @@ void web__audit_v2(const struct web *web, struct http_request *request, unsigned
         .user = user.len > 0 ? user : http_common_name(request),
         .request = http_path(request),
         .error = status < 400 ? NULL : error,
+        .fields = buf_slice(fields),
     };
     audit_write(audit, &event);
     buf_fini(&pair);

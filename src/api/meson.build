@@ -2,6 +2,7 @@ api_lib = static_library('api', files(
   'activity.c',
   'api.c',
   'audit.c',
+  'audit_changes.c',
   'audit_events.c',
   'check.c',
   'contend.c',

@@ -92,6 +92,15 @@ const struct server_request *rpc__range_stream_request(const struct grpc_call *c
 /* rpc_snapshot.c: Maintenance.Snapshot */
 #define SNAPSHOT_STREAMS_MAX 16
 extern const struct grpc_handler rpc__snapshot_handler;
+/* A download, for the audit log. */
+struct rpc_download {
+    struct slice user; /* as authenticated at the start: the token may be invalid by the end */
+    uint64_t size;     /* of the database, in bytes; 0: not pinned yet */
+    uint64_t sent;     /* of those, handed to the connection */
+};
+const struct rpc_download *rpc__snapshot_download(const struct grpc_call *call); /* NULL: refused */
+/* audit_events.c: logs the start of a download, so that one that never ends leaves a line too. */
+void rpc__audit_snapshot_start(struct grpc_call *call);
 
 /* rpc_lasting.c: a call that may go on for ever: when the process is about to stop
  * (STATUS_STOPPED), and for a stream that asked for a leader (hasleader) when there has been none

@@ -55,6 +55,7 @@ struct snapshot_stream {
     bool is_canceled;
     enum grpc_status why_canceled;
     bool is_reading;
+    struct rpc_download download;
 
     /* The pool's while is_reading. */
     struct job job;
@@ -130,8 +131,8 @@ static void stream_end(struct snapshot_stream *stream, enum grpc_status status, 
     timer_stop(stream->api->options.loop, &stream->stall);
     server_pin_end(&stream->pin);
     sha256_free(&stream->sha);
+    rpc__finish(call, status, text); /* the audit log reads stream->download */
     mem_free(stream);
-    rpc__finish(call, status, text);
 }
 
 static void stream_fail(struct snapshot_stream *stream)
@@ -215,6 +216,7 @@ static void read_done(struct job *job)
         return;
     }
     piece_send(stream, piece);
+    stream->download.sent = stream->at;
     if (stream->at == stream->size) {
         send_digest(stream);
     } else {
@@ -236,6 +238,8 @@ static void on_pinned(void *ctx, struct bolt_tx *tx)
     struct snapshot_stream *stream = ctx;
     stream->tx = tx;
     stream->size = bolt_tx_size(tx);
+    stream->download.size = stream->size;
+    rpc__audit_snapshot_start(stream->call);
     LOG_INFO(server_log(stream->api->server), "sending database snapshot to client",
              log_u64("total-bytes", stream->size),
              log_str("storage-version", server_storage_version(stream->api->server)));
@@ -271,6 +275,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     struct snapshot_stream *stream = NEW(struct snapshot_stream);
     stream->call = call;
     stream->api = api;
+    stream->download.user = who.user;
     stream->sha = sha256_new();
     stream->began = loop_now(api->options.loop);
     timer_init(&stream->stall, on_stall);
@@ -296,6 +301,12 @@ static void on_cancel(struct grpc_call *call, enum grpc_status why)
         return;
     }
     stream_end(stream, why, "");
+}
+
+const struct rpc_download *rpc__snapshot_download(const struct grpc_call *call)
+{
+    const struct snapshot_stream *stream = grpc_call_data(call);
+    return stream == NULL ? NULL : &stream->download;
 }
 
 const struct grpc_handler rpc__snapshot_handler = {

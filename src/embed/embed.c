@@ -12,7 +12,7 @@
 #include "embed/embed.h"
 
 #include "api/api.h"
-#include "api/audit.h"
+#include "api/audit_changes.h"
 #include "config/startup_log.h"
 #include "env/posix.h"
 #include "env/process_metrics.h"
@@ -45,6 +45,7 @@ struct embed {
     struct server *server;
     struct api *api;
     struct audit *audit;                  /* NULL without --audit-log */
+    struct audit_changes *audit_changes;  /* the same */
     struct http_server *http[KIND_COUNT]; /* NULL where the configuration has no such address */
     size_t http_open;                     /* of them, while stopping, not stopped yet */
     struct address *addresses;            /* in the order of binding */
@@ -354,6 +355,10 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
     };
     TRY(server_open(&server, &member->server, why));
     TRY(audit_open(member->options.env, member->options.loop, config, &member->audit, why));
+    if (member->audit != NULL) {
+        member->audit_changes =
+            audit_changes_new(member->audit, member->server, member->options.loop);
+    }
     struct api_options api = {
         .env = member->options.env,
         .loop = member->options.loop,
@@ -361,6 +366,7 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         .metrics = member->metrics,
         .admission = member->admission,
         .audit = member->audit,
+        .audit_changes = member->audit_changes,
         .argv = member->options.argv,
         .argc = member->options.argc,
         .process_info = member->options.process_info,
@@ -498,6 +504,7 @@ void embed_free(struct embed **member_ptr)
     for (size_t i = 0; i < KIND_COUNT; i++) {
         http_server_free(&member->http[i]);
     }
+    audit_changes_free(&member->audit_changes);
     server_free(&member->server);
     api_free(&member->api);
     audit_close(&member->audit);

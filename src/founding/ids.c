@@ -94,3 +94,8 @@ uint64_t id_generator_next(struct id_generator *gen)
     gen->suffix++;
     return gen->prefix | (gen->suffix & (((uint64_t)1 << SUFFIX_BITS) - 1));
 }
+
+bool id_generator_made(const struct id_generator *gen, uint64_t id)
+{
+    return id != 0 && id >> SUFFIX_BITS == gen->prefix >> SUFFIX_BITS;
+}

@@ -31,5 +31,7 @@ struct id_generator {
 
 void id_generator_init(struct id_generator *gen, uint64_t member_id, int64_t now_ns);
 uint64_t id_generator_next(struct id_generator *gen);
+/* Returns true if `id` has this member's prefix, so also for ids from before a restart. */
+bool id_generator_made(const struct id_generator *gen, uint64_t id);
 
 #endif

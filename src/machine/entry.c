@@ -70,7 +70,8 @@ enum status machine__apply_lease_checkpoint(struct machine *machine, const void 
 /* ---- requests ------------------------------------------------------------------------------- */
 
 static void tell(struct machine *machine, const struct machine_request *request, mono_ns began,
-                 enum status status, struct slice reply, struct reply_stream *stream)
+                 enum status status, struct slice reply, struct reply_stream *stream,
+                 const struct txn_summary *summary)
 {
     int64_t revision = mvcc_revision(machine->mvcc);
     struct machine_done done = {
@@ -82,6 +83,8 @@ static void tell(struct machine *machine, const struct machine_request *request,
         .revision = revision == machine->entry.revision ? 0 : revision,
         .reply = reply,
         .stream = stream,
+        .user = request->who.user,
+        .summary = summary,
     };
     machine->options.hooks.done(machine->options.hooks.ctx, &done);
 }
@@ -105,20 +108,20 @@ static void apply_request(struct machine *machine, const struct machine_request 
                                                : permit_entry(machine, &request->who, request->kind,
                                                               request->message);
     if (allowed != STATUS_OK) {
-        tell(machine, request, began, allowed, SLICE_EMPTY, NULL);
+        tell(machine, request, began, allowed, SLICE_EMPTY, NULL, NULL);
         return;
     }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
     if (type->apply != NULL) {
         enum status status = type->apply(machine, request->message, request->arena, &reply);
-        tell(machine, request, began, status, reply, NULL);
+        tell(machine, request, began, status, reply, NULL, NULL);
         return;
     }
     enum status status =
         txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
                       request->message, request->arena, request->owner != NULL);
     if (status != STATUS_OK) {
-        tell(machine, request, began, status, SLICE_EMPTY, NULL);
+        tell(machine, request, began, status, SLICE_EMPTY, NULL, NULL);
         return;
     }
     machine->entry.is_on = true;
@@ -151,6 +154,7 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
                 .arena = &machine->scratch,
             };
             if (request->header != NULL) {
+                machine->entry.request_id = request->header->id;
                 own.who.user = slice_str(request->header->username);
                 own.who.auth_revision = request->header->auth_revision;
             }
@@ -186,8 +190,10 @@ static bool is_v2(struct slice bytes)
 
 static bool continue_expiry(struct machine *machine, uint64_t *budget)
 {
-    return v2store_expire(machine->v2, machine->entry.cutoff, env_now_wall(machine->options.env),
-                          budget);
+    const struct machine_hooks *hooks = &machine->options.hooks;
+    return v2store_expire_each(machine->v2, machine->entry.cutoff,
+                               env_now_wall(machine->options.env), budget, hooks->v2_expired,
+                               hooks->ctx);
 }
 
 /* The v2 store is in memory only: it gets the entry also when the database has it. */
@@ -201,13 +207,14 @@ static void apply_v2(struct machine *machine, const Etcdserverpb__Request *reque
     }
     if (request->method != NULL && strcmp(request->method, "SYNC") == 0) {
         machine->entry.request = (struct machine_request){.kind = REQUEST_V2};
+        machine->entry.request_id = writes ? request->id : 0;
         machine->entry.cutoff = request->time;
         machine->entry.is_expiry = machine->entry.is_on = !continue_expiry(machine, budget);
     } else if (done.kind == REQUEST_V2) {
         (void)machine__apply_v2_request(machine, request, NULL, NULL);
     }
     if (writes) {
-        tell(machine, &done, began, STATUS_OK, SLICE_EMPTY, NULL);
+        tell(machine, &done, began, STATUS_OK, SLICE_EMPTY, NULL, NULL);
     }
 }
 
@@ -308,6 +315,7 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
     ASSERT(entry->index == machine->applied + 1);
     machine->entry.index = entry->index;
     machine->entry.term = entry->term;
+    machine->entry.request_id = 0;
     if (machine->mvcc != NULL) { /* a migration has no store yet */
         machine->entry.revision = mvcc_revision(machine->mvcc);
     }
@@ -319,7 +327,7 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
         mono_ns began = env_now_mono(machine->options.env);
         enum status status = machine__apply_conf_change(machine, entry, writes);
         if (request != NULL) {
-            tell(machine, request, began, status, SLICE_EMPTY, NULL);
+            tell(machine, request, began, status, SLICE_EMPTY, NULL, NULL);
         }
     } else if (request != NULL && writes) {
         apply_request(machine, request, budget);
@@ -350,9 +358,11 @@ bool machine_step(struct machine *machine, uint64_t *budget)
     if (!txn_exec_step(&entry->exec, budget)) {
         return false;
     }
+    const struct txn_summary *summary =
+        machine->summarizes ? txn_exec_summarize(&entry->exec) : NULL;
     enum status status = txn_exec_end(&entry->exec, &reply, &stream);
     entry->is_on = false;
-    tell(machine, &entry->request, entry->began, status, reply, stream);
+    tell(machine, &entry->request, entry->began, status, reply, stream, summary);
     entry_end(machine);
     return true;
 }

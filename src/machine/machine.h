@@ -55,6 +55,9 @@ struct machine_done {
     int64_t revision;            /* that it has made; 0: no key has changed */
     struct slice reply;          /* or */
     struct reply_stream *stream; /* a large one, to be closed by its owner */
+    struct slice user;           /* who asked for it, as the entry says */
+    /* Of a Txn, DeleteRange or LeaseRevoke that succeeded, if machine.summarizes; else NULL. */
+    const struct txn_summary *summary;
 };
 
 struct machine_hooks {
@@ -69,6 +72,9 @@ struct machine_hooks {
     void (*versions)(void *ctx, bool is_new);
     /* A request has been applied: once for each, also for those of other members. */
     void (*done)(void *ctx, const struct machine_done *done);
+    /* A key of the v2 store expires; not called again for entries that the database has. May be
+     * NULL. */
+    v2_expiry_fn *v2_expired;
     /* A compaction has removed its last row. */
     void (*compacted)(void *ctx, int64_t revision);
     /* watch_hub_step() has work: only note it. */
@@ -86,6 +92,7 @@ struct machine {
     struct machine_options options;
     uint64_t member_id;
     uint64_t cluster_id;
+    bool summarizes; /* machine_done.summary is wanted */
 
     struct backend *backend;
     struct member_set *members;
@@ -110,7 +117,8 @@ struct machine {
         bool is_on;
         raft_index index;
         raft_term term;
-        int64_t revision; /* the store's before it */
+        int64_t revision;    /* the store's before it */
+        uint64_t request_id; /* of one that is decoded here and is new to the database; else 0 */
         struct machine_request request;
         mono_ns began;
         struct txn_exec exec;

@@ -520,6 +520,50 @@ bool txn_exec_step(struct txn_exec *exec, uint64_t *budget)
     return true;
 }
 
+/* ---- the summary ----------------------------------------------------------------------------- */
+
+static void summary_add_lease(struct txn_summary *summary, lease_id lease)
+{
+    if (lease == 0 || summary->lease_count == TXN_SUMMARY_LEASES_MAX) {
+        return;
+    }
+    for (size_t i = 0; i < summary->lease_count; i++) {
+        if (summary->leases[i] == lease) {
+            return;
+        }
+    }
+    summary->leases[summary->lease_count++] = lease;
+}
+
+const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec)
+{
+    ASSERT(exec->stage == TXN_EXEC_END);
+    if (exec->status != STATUS_OK) {
+        return NULL;
+    }
+    struct txn_summary *summary = ARENA_NEW(exec->arena, struct txn_summary);
+    if (exec->kind == TXN_EXEC_REVOKE) {
+        struct lease_info lease;
+        summary->deleted = mvcc_change_count(exec->apply->options.mvcc);
+        summary->is_expiry =
+            lessor_get(exec->apply->options.lessor, exec->lease, &lease) && lease.is_ending;
+        return summary;
+    }
+    size_t leases_max = exec->count < TXN_SUMMARY_LEASES_MAX ? exec->count : TXN_SUMMARY_LEASES_MAX;
+    summary->succeeded = arena_alloc(exec->arena, exec->count * sizeof(bool));
+    summary->leases = arena_alloc(exec->arena, leases_max * sizeof(lease_id));
+    for (size_t i = 0; i < exec->count; i++) {
+        const struct txn_exec_op *op = &exec->ops[i];
+        summary->deleted += op->deleted;
+        if (op->kind == TXN_EXEC_OP_TXN) {
+            summary->succeeded[summary->txn_count++] = op->succeeded;
+        } else if (op->kind == TXN_EXEC_OP_PUT) {
+            summary_add_lease(summary, ((const PutRequest *)op->request)->lease);
+        }
+    }
+    return summary;
+}
+
 /* ---- life ------------------------------------------------------------------------------------ */
 
 static enum txn_exec_op_kind first_kind(enum txn_exec_kind kind)

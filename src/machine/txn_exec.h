@@ -73,6 +73,19 @@ struct txn_exec_op {
     size_t body_len;
 };
 
+/* Further leases of one Txn are left out of its summary. */
+#define TXN_SUMMARY_LEASES_MAX 128
+
+/* What a write did, for the audit log. */
+struct txn_summary {
+    uint64_t deleted; /* keys */
+    bool is_expiry;   /* a LeaseRevoke of a lease that this member, as leader, found expired */
+    bool *succeeded;  /* the branch of each Txn that ran, in preorder */
+    size_t txn_count; /* 0: the request is no Txn */
+    lease_id *leases; /* to which a Txn attached keys, each once */
+    size_t lease_count;
+};
+
 /* Embed; all is private. */
 struct txn_exec {
     struct apply *apply;
@@ -123,6 +136,9 @@ enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_e
                           const void *request, struct arena *arena, bool wants_reply);
 /* True when all is done but the end. */
 bool txn_exec_step(struct txn_exec *exec, uint64_t *budget);
+/* Between the last step and txn_exec_end(). The result is in the request's arena; NULL if the
+ * request failed. */
+const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec);
 /* Makes what was written readable. STATUS_OK: the reply is *pieces_out, to be closed, or, with
  * that NULL, *reply_out. Any other status has changed nothing. */
 enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,

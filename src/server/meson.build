@@ -1,5 +1,6 @@
 server_lib = static_library('server', files(
   'node.c',
+  'observer.c',
   'request.c',
   'server.c',
   'server_applied.c',

@@ -18,6 +18,7 @@
 
 struct peer_call;
 struct server_request;
+struct txn_summary;
 typedef void request_done_fn(struct server_request *request);
 
 /* A large reply that is made while it is sent: `len` bytes in all, and never all of them in memory.
@@ -86,7 +87,8 @@ struct server_request {
     /* The answer: when status is STATUS_OK the encoded response message, or, with a fill function,
      * its source. */
     enum status status;
-    int64_t revision; /* that a write has made; 0: no key has changed */
+    int64_t revision;                  /* that a write has made; 0: no key has changed */
+    const struct txn_summary *summary; /* in the arena, or NULL: see machine_done.summary */
     const char *text; /* STATUS_TOLD, STATUS_MEMORY_SHORT: what happened; in the arena */
     struct slice reply;
     struct reply_source source;

@@ -142,6 +142,7 @@ static struct machine *new_machine(struct server *server)
                   .published = server__published,
                   .versions = server__versions_applied,
                   .done = server__applied,
+                  .v2_expired = server__report_v2_expiry,
                   .compacted = server__compacted,
                   .watch_wake = server__watch_wake},
     };

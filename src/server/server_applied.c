@@ -92,6 +92,9 @@ void server__applied(void *ctx, const struct machine_done *done)
         request->began_at = done->began;
         request->ended_at = ended;
         request->revision = done->revision;
+        request->summary = done->summary;
+    } else if (done->summary != NULL) {
+        server__report_deletion(server, done);
     }
     server_metrics_applied(server->metrics, done->kind, done->status == STATUS_OK, took);
     if ((int64_t)took > server->config->warning_apply_duration_ns) {

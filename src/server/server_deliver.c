@@ -11,6 +11,8 @@
  * Compatibility: as etcd, whose Go members can be at the other end. */
 #include "server/server_priv.h"
 
+#include "storage/bolt.h"
+
 /* A member that has its snapshot asks for the entries behind it within this time, or they may go. */
 #define KEPT_NS (30 * NS_PER_SEC)
 
@@ -56,6 +58,9 @@ static void send_if_ready(struct delivery *delivery)
     if (backend_snapshot_index(delivery->tx) > delivery->message.snapshot->index ||
         !peers_send_snapshot(server->peers, &delivery->message, delivery->tx, on_sent, delivery)) {
         on_sent(delivery, false);
+    } else if (server->observer.sending_snapshot != NULL) {
+        server->observer.sending_snapshot(server->observer.ctx, delivery->message.to,
+                                          bolt_tx_size(delivery->tx));
     }
 }
 

@@ -2,6 +2,7 @@
 #ifndef SERVER_SERVER_PRIV_H
 #define SERVER_SERVER_PRIV_H
 
+#include "server/observer.h"
 #include "server/server.h"
 
 #include "config/startup_log.h"
@@ -84,7 +85,8 @@ struct server {
     struct loop *loop;
     struct log log;
     struct id_generator ids;
-    bool is_restarted; /* the data directory had a member */
+    struct server_observer observer; /* zero: there is none */
+    bool is_restarted;               /* the data directory had a member */
 
     /* Its parts. */
     struct machine *machine;
@@ -224,6 +226,10 @@ void server__backlog_free(struct server *server);
 /* server_applied.c */
 /* machine_hooks.done: metrics, warnings, what the member has to do itself, and the answer. */
 void server__applied(void *ctx, const struct machine_done *done);
+
+/* observer.c: for an entry with a summary and without an owner; machine_hooks.v2_expired. */
+void server__report_deletion(struct server *server, const struct machine_done *done);
+void server__report_v2_expiry(void *ctx, struct slice path);
 
 /* server_watch.c */
 void server__watch_open(struct server *server);

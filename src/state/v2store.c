@@ -609,6 +609,12 @@ static bool has_due(const struct v2store *store, int64_t cutoff)
 
 bool v2store_expire(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget)
 {
+    return v2store_expire_each(store, cutoff, now, budget, NULL, NULL);
+}
+
+bool v2store_expire_each(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget,
+                         v2_expiry_fn *each, void *ctx)
+{
     struct buf path = {0};
     v2store__end_copies(store);
     while (*budget > 0 && has_due(store, cutoff)) {
@@ -621,6 +627,9 @@ bool v2store_expire(struct v2store *store, int64_t cutoff, int64_t now, uint64_t
         }
         buf_reset(&path);
         v2_node__path(node, &path);
+        if (each != NULL) {
+            each(ctx, buf_slice(&path));
+        }
         store->expired++;
         take_away(store, node, V2_EXPIRE, buf_slice(&path), now, &out);
         v2_outcome_fini(&out);

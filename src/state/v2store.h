@@ -149,6 +149,10 @@ void v2store_compare_and_delete(struct v2store *store, const struct v2_change *c
 /* Removes what was to expire up to `cutoff`, one after the other, while the budget lasts. False: there is
  * more. Repeated with the same cutoff, after a part or all of it, it leaves the same store. */
 bool v2store_expire(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget);
+/* The same, and calls `each` with the path of every node before it is removed. */
+typedef void v2_expiry_fn(void *ctx, struct slice path);
+bool v2store_expire_each(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget,
+                         v2_expiry_fn *each, void *ctx);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 

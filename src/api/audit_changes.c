@@ -1,0 +1,364 @@
+#include "api/audit_changes.h"
+
+#include "base/digest.h"
+#include "base/utf8.h"
+#include "machine/apply_v2.h"
+#include "server/server.h"
+
+#include <inttypes.h>
+
+/* Key bytes in a request's own line, and in each line that follows it. A key that does not fit goes
+ * into the next line, alone if necessary: keys are never truncated. */
+#define INLINE_BYTES ((size_t)4096)
+#define FOLLOWING_BYTES ((size_t)32 * 1024)
+/* Rows read for one line, puts included: about 0.1 ms. */
+#define ROWS_MAX 1024
+/* Requests whose keys wait to be listed. Beyond that, keys are only counted, as `unlisted`. It takes
+ * a log disk that stalls while this many large deletes are applied. */
+#define BACKLOG_MAX 4096
+/* How often a full log is checked for room. */
+#define RETRY_NS (10 * NS_PER_MS)
+
+/* A position in the deleted keys of one revision. */
+struct key_cursor {
+    struct revision next;
+    uint64_t left; /* keys that no line has yet */
+};
+
+/* A request with more deleted keys than its line holds. Owns its strings. */
+struct pending_keys {
+    struct list link; /* audit_changes.backlog */
+    struct key_cursor cursor;
+    const char *cause; /* static */
+    char *client;
+    struct buf user;
+};
+
+struct audit_changes {
+    struct audit *audit;
+    struct server *server;
+    struct loop *loop;
+    struct timer timer;
+    struct list backlog; /* struct pending_keys, oldest first */
+    size_t backlog_count;
+    /* Reused for each line. */
+    struct buf fields;
+    struct buf text_keys;
+    struct buf binary_keys;
+};
+
+/* ---- deleted keys ---------------------------------------------------------------------------- */
+
+/* One pass over the rows of a revision, for one line. */
+struct key_scan {
+    struct audit_changes *changes;
+    struct key_cursor *cursor;
+    size_t bytes_left;
+    size_t rows_left;
+    bool takes_any_length; /* of the next key, so that each following line makes progress */
+    bool is_full;
+};
+
+static void put_base64(struct slice bytes, struct buf *out)
+{
+    buf_append_byte(out, '"');
+    base64_encode(bytes, out);
+    buf_append_byte(out, '"');
+}
+
+static void add_key(struct audit_changes *changes, struct slice key)
+{
+    bool is_text = utf8_valid(key);
+    struct buf *out = is_text ? &changes->text_keys : &changes->binary_keys;
+    buf_append_str(out, out->len == 0 ? "" : ",");
+    if (is_text) {
+        log_json_quote(key, out);
+    } else {
+        put_base64(key, out);
+    }
+}
+
+static bool scan_row(void *ctx, struct revision rev, bool is_delete, struct slice raw)
+{
+    struct key_scan *scan = ctx;
+    struct key_cursor *cursor = scan->cursor;
+    struct mvcc_row row;
+    if (rev.main != cursor->next.main) {
+        return false;
+    }
+    cursor->next = rev;
+    scan->is_full = scan->rows_left == 0;
+    if (scan->is_full) {
+        return false;
+    }
+    scan->rows_left--;
+    if (!is_delete || mvcc_row_parse(raw, &row) != ERR_OK) {
+        return true; /* a corrupt tombstone ends up as `unlisted` */
+    }
+    scan->is_full = row.key.len > scan->bytes_left && !scan->takes_any_length;
+    if (scan->is_full) {
+        return false;
+    }
+    scan->bytes_left -= row.key.len < scan->bytes_left ? row.key.len : scan->bytes_left;
+    scan->takes_any_length = false;
+    add_key(scan->changes, row.key);
+    return --cursor->left > 0;
+}
+
+static void put_array(const char *name, const struct buf *items, struct buf *out)
+{
+    if (items->len > 0) {
+        buf_printf(out, ",\"%s\":[", name);
+        buf_append_slice(out, buf_slice(items));
+        buf_append_byte(out, ']');
+    }
+}
+
+static void give_up_keys(struct audit_changes *changes, struct key_cursor *cursor)
+{
+    buf_printf(&changes->fields, ",\"unlisted\":%" PRIu64, cursor->left);
+    LOG_WARN(server_log(changes->server), "the audit log cannot list all deleted keys",
+             log_u64("revision", (uint64_t)cursor->next.main), log_u64("keys", cursor->left));
+    cursor->left = 0;
+}
+
+/* Appends one line's keys to changes->fields and advances the cursor. */
+static void put_keys(struct audit_changes *changes, struct key_cursor *cursor, bool is_inline)
+{
+    struct key_scan scan = {
+        .changes = changes,
+        .cursor = cursor,
+        .bytes_left = is_inline ? INLINE_BYTES : FOLLOWING_BYTES,
+        .rows_left = ROWS_MAX,
+        .takes_any_length = !is_inline,
+    };
+    buf_reset(&changes->text_keys);
+    buf_reset(&changes->binary_keys);
+    server_history_from(changes->server, cursor->next, scan_row, &scan);
+    put_array("deleted_keys", &changes->text_keys, &changes->fields);
+    put_array("deleted_keys_base64", &changes->binary_keys, &changes->fields);
+    if (cursor->left > 0 && !scan.is_full) {
+        give_up_keys(changes, cursor); /* compaction was faster */
+    }
+}
+
+/* ---- the backlog ----------------------------------------------------------------------------- */
+
+static void write_following_line(struct audit_changes *changes)
+{
+    struct pending_keys *pending = CONTAINER_OF(changes->backlog.next, struct pending_keys, link);
+    buf_reset(&changes->fields);
+    buf_printf(&changes->fields, ",\"cause\":\"%s\"", pending->cause);
+    size_t len_without_keys = changes->fields.len;
+    put_keys(changes, &pending->cursor, false);
+    const struct audit_event event = {
+        .method = "KeysDeleted",
+        .client = pending->client,
+        .user = buf_slice(&pending->user),
+        .revision = pending->cursor.next.main,
+        .fields = buf_slice(&changes->fields),
+    };
+    if (changes->fields.len > len_without_keys) {
+        audit_write(changes->audit, &event);
+    }
+    if (pending->cursor.left == 0) {
+        list_del(&pending->link);
+        changes->backlog_count--;
+        mem_free(pending->client);
+        buf_fini(&pending->user);
+        mem_free(pending);
+    }
+}
+
+static void backlog_on_timer(struct timer *timer)
+{
+    struct audit_changes *changes = CONTAINER_OF(timer, struct audit_changes, timer);
+    bool has_room = audit_has_room(changes->audit);
+    if (has_room) {
+        write_following_line(changes);
+    }
+    if (changes->backlog_count > 0) {
+        timer_start(changes->loop, timer, loop_now(changes->loop) + (has_room ? 0 : RETRY_NS));
+    }
+}
+
+static void backlog_add(struct audit_changes *changes, const struct audit_event *event,
+                        const char *cause, struct key_cursor cursor)
+{
+    struct pending_keys *pending = NEW(struct pending_keys);
+    pending->cursor = cursor;
+    pending->cause = cause;
+    pending->client = mem_strdup(event->client);
+    buf_append_slice(&pending->user, event->user);
+    list_add_tail(&changes->backlog, &pending->link);
+    if (changes->backlog_count++ == 0) {
+        timer_start(changes->loop, &changes->timer, loop_now(changes->loop));
+    }
+}
+
+/* ---- a request's own line -------------------------------------------------------------------- */
+
+/* In hexadecimal, as etcdctl prints them; many JSON tools would round a 64-bit number. */
+static void put_leases(const lease_id *leases, size_t count, struct buf *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(out, "%s\"%016" PRIx64 "\"", i == 0 ? ",\"leases\":[" : ",",
+                   (uint64_t)leases[i]);
+    }
+    buf_append_str(out, count > 0 ? "]" : "");
+}
+
+static lease_id lease_named_by(enum request_kind kind, const void *message)
+{
+    if (kind == REQUEST_PUT) {
+        return ((const Etcdserverpb__PutRequest *)message)->lease;
+    }
+    if (kind == REQUEST_LEASE_GRANT) {
+        return ((const Etcdserverpb__LeaseGrantRequest *)message)->id;
+    }
+    return kind == REQUEST_LEASE_REVOKE ? ((const Etcdserverpb__LeaseRevokeRequest *)message)->id
+                                        : 0;
+}
+
+static void put_branches(const struct txn_summary *summary, struct buf *out)
+{
+    buf_append_str(out, summary->succeeded[0] ? ",\"succeeded\":true" : ",\"succeeded\":false");
+    for (size_t i = 1; i < summary->txn_count; i++) {
+        buf_append_str(out, i == 1 ? ",\"nested_succeeded\":[" : ",");
+        buf_append_str(out, summary->succeeded[i] ? "true" : "false");
+    }
+    buf_append_str(out, summary->txn_count > 1 ? "]" : "");
+}
+
+/* Adds to what changes->fields holds already. `cause` is a static string. */
+static void write_first_line(struct audit_changes *changes, struct audit_event event,
+                             const char *cause, lease_id lease, const struct txn_summary *summary)
+{
+    struct buf *fields = &changes->fields;
+    struct key_cursor cursor = {.next = {.main = event.revision},
+                                .left = summary == NULL ? 0 : summary->deleted};
+    put_leases(&lease, lease != 0, fields);
+    if (summary != NULL && summary->txn_count > 0) {
+        put_branches(summary, fields);
+        put_leases(summary->leases, summary->lease_count, fields);
+    }
+    if (cursor.left > 0) {
+        buf_printf(fields, ",\"deleted\":%" PRIu64, cursor.left);
+        put_keys(changes, &cursor, true);
+    }
+    if (cursor.left > 0 && changes->backlog_count == BACKLOG_MAX) {
+        give_up_keys(changes, &cursor);
+    }
+    if (cursor.left > 0) {
+        backlog_add(changes, &event, cause, cursor);
+    }
+    event.fields = buf_slice(fields);
+    audit_write(changes->audit, &event);
+}
+
+void audit_changes_write(struct audit_changes *changes, const struct audit_event *event,
+                         enum request_kind kind, const void *message,
+                         const struct txn_summary *summary)
+{
+    buf_reset(&changes->fields);
+    write_first_line(changes, *event, request_type(kind)->name, lease_named_by(kind, message),
+                     summary);
+}
+
+void audit_changes_put_v2_key(struct slice key, struct buf *out)
+{
+    if (utf8_valid(key)) {
+        buf_append_str(out, ",\"key\":");
+        log_json_quote(key, out);
+    } else {
+        buf_append_str(out, ",\"key_base64\":");
+        put_base64(key, out);
+    }
+}
+
+/* ---- events without a client request ---------------------------------------------------------- */
+
+static void log_deletion(void *ctx, const struct server_deletion *deletion)
+{
+    struct audit_changes *changes = ctx;
+    bool is_expiry = deletion->summary->is_expiry;
+    const char *cause = is_expiry ? "LeaseExpired" : request_type(deletion->kind)->name;
+    const struct audit_event event = {
+        .method = is_expiry ? cause : "KeysDeleted",
+        .client = "",
+        .user = deletion->user,
+        .revision = deletion->revision,
+    };
+    buf_reset(&changes->fields);
+    if (!is_expiry) {
+        buf_printf(&changes->fields, ",\"cause\":\"%s\"", cause);
+    }
+    write_first_line(changes, event, cause, lease_named_by(deletion->kind, deletion->message),
+                     deletion->summary);
+}
+
+static void write_fields_as(struct audit_changes *changes, const char *method)
+{
+    const struct audit_event event = {
+        .method = method, .client = "", .fields = buf_slice(&changes->fields)};
+    audit_write(changes->audit, &event);
+}
+
+static void log_v2_expiry(void *ctx, struct slice path)
+{
+    struct audit_changes *changes = ctx;
+    if (slice_starts(path, SLICE(V2_KEYS "/"))) {
+        buf_reset(&changes->fields);
+        audit_changes_put_v2_key(slice_skip(path, strlen(V2_KEYS)), &changes->fields);
+        write_fields_as(changes, "V2Expired");
+    }
+}
+
+static void log_peer_snapshot(void *ctx, uint64_t member, uint64_t size)
+{
+    struct audit_changes *changes = ctx;
+    buf_reset(&changes->fields);
+    buf_printf(&changes->fields, ",\"member\":\"%" PRIx64 "\",\"size\":%" PRIu64, member, size);
+    write_fields_as(changes, "SnapshotToMember");
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct audit_changes *audit_changes_new(struct audit *audit, struct server *server,
+                                        struct loop *loop)
+{
+    struct audit_changes *changes = NEW(struct audit_changes);
+    const struct server_observer observer = {
+        .ctx = changes,
+        .deleted = log_deletion,
+        .v2_expired = log_v2_expiry,
+        .sending_snapshot = log_peer_snapshot,
+    };
+    changes->audit = audit;
+    changes->server = server;
+    changes->loop = loop;
+    timer_init(&changes->timer, backlog_on_timer);
+    list_init(&changes->backlog);
+    server_set_observer(server, &observer);
+    return changes;
+}
+
+void audit_changes_free(struct audit_changes **changes)
+{
+    struct audit_changes *old = *changes;
+    if (old == NULL) {
+        return;
+    }
+    timer_stop(old->loop, &old->timer);
+    while (old->backlog_count > 0) {
+        if (!audit_has_room(old->audit)) {
+            audit_flush_at_exit(old->audit);
+        }
+        write_following_line(old);
+    }
+    buf_fini(&old->fields);
+    buf_fini(&old->text_keys);
+    buf_fini(&old->binary_keys);
+    mem_free(old);
+    *changes = NULL;
+}
