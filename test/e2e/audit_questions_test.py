@@ -113,6 +113,31 @@ def a_delete_larger_than_the_buffer_is_listed_in_full():
 
 
 @test
+def keys_that_compaction_removes_first_are_counted():
+    """The log is a pipe that nobody reads until the tombstones are gone."""
+    server = Server(flags=AUDIT)
+    path = Path(server.dir, "audit.json")
+    os.mkfifo(path)
+    with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as pipe:
+        client = Client(server.start())
+        keys = [b"a/%05d/" % number + b"k" * 4000 for number in range(3000)]
+        put_keys(client, keys)
+        call(client, "KV/DeleteRange", delete_request(b"a/", b"a0"))
+        put_keys(client, [b"b"])
+        revision = json.loads(ctl(server, "get", "b", "-w", "json")[1])["header"]["revision"]
+        call(client, "KV/Compact", message(f1=revision, f2=True))
+        client.close()
+        os.set_blocking(pipe.fileno(), True)
+        lines = []
+        while not lines or "unlisted" not in lines[-1]:
+            lines.append(json.loads(pipe.readline()))
+        server.stop()
+    listed = deleted_keys(lines)
+    equal((listed == keys[:len(listed)], len(listed) + lines[-1]["unlisted"]), (True, len(keys)))
+    contains(server.logged(), "the audit log cannot list all deleted keys")
+
+
+@test
 def a_lease_is_followed_from_its_grant_to_its_end():
     server = with_users()
     client, ann, bob = Client(server), login(server, "ann"), login(server, "bob")
