@@ -214,7 +214,8 @@ def a_page_that_only_reads_has_no_buttons_for_changes():
         time.sleep(0.5)
         words = browser.script("return [...document.querySelectorAll('button')].map((button) => button.textContent)")
         equal([word for word in words if word in ("New key", "New key here", "Edit", "Delete", "Restore", "Revoke")], [])
-    equal(browser.script("return fetch('/v3/kv/put', {method: 'POST', body: '{\"key\":\"YQ==\"}'}).then((answer) => answer.status)"), 403)
+    equal(browser.script("""return import('/ui/session.js').then((session) => fetch('/v3/kv/put',
+        {method: 'POST', headers: session.SESSION_HEADERS, body: '{"key":"YQ=="}'})).then((answer) => answer.status)"""), 403)
     browser.complaints()
     page.stop()
 
