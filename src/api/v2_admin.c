@@ -120,16 +120,22 @@ static void on_changed(struct server_request *request)
     } else if (request->status == STATUS_MEMBER_EXISTS) {
         v2__reply_message(call->web, call->http, 409, false, "membership: ID exists");
     } else {
+        LOG_WARN(server_log(call->web->api->server), "v2 membership change failed",
+                 log_str("request", request_kind_name(request->kind)),
+                 log_str("remote", http_peer(call->http)),
+                 log_error(status_row(request->status)->text));
         v2__reply_message(call->web, call->http, 500, false, "Internal Server Error");
     }
 }
 
+/* The membership is protected by v3 authentication, and a v2 request has no v3 user, whatever its v2
+ * credentials are. So it is rejected while v3 authentication is enabled, as in upstream 3.5. */
 static void submit(struct members_call *call, enum request_kind kind, const void *message)
 {
     struct server *server = call->web->api->server;
     call->request = (struct server_request){
         .kind = kind,
-        .who = server_own_identity(server),
+        .who = {.user = SLICE_EMPTY},
         .message = message,
         .encoded = pb_encode_arena(message, http_arena(call->http)),
         .arena = http_arena(call->http),

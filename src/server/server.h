@@ -149,7 +149,9 @@ enum status server_identify(struct server *server, struct slice token, struct ar
 bool server_token_is_early(const struct server *server, struct slice token);
 /* Whether all members know a token by the digest of its letters: none is Go's etcd. */
 bool server_hides_tokens(const struct server *server);
-/* The identity for requests of the member itself: everything is allowed. */
+/* The identity for requests of the member itself: it passes every v3 permission check. Use it on behalf
+ * of a client only if the request can neither return nor change what v3 authentication protects: a health
+ * probe, which discards its result, or the v2 store, which has its own users. */
 struct identity server_own_identity(const struct server *server);
 /* The bcrypt text of a user's password. STATUS_AUTH_NOT_ENABLED, STATUS_AUTH_FAILED (no such user),
  * STATUS_NO_PASSWORD_USER. */
