@@ -23,17 +23,6 @@ struct held_call {
     struct rpc_token_wait *wait;
 };
 
-static struct slice token_of(const struct grpc_call *call)
-{
-    struct slice token = SLICE_EMPTY;
-    if (!grpc_call_metadata(call, "token", 0, &token) &&
-        grpc_call_metadata(call, "authorization", 0, &token) &&
-        slice_starts(token, SLICE("Bearer "))) {
-        token = slice_skip(token, strlen("Bearer "));
-    }
-    return token;
-}
-
 enum status rpc__who(struct grpc_call *call, struct identity *out)
 {
     struct api *api = rpc__api(call);
@@ -41,7 +30,7 @@ enum status rpc__who(struct grpc_call *call, struct identity *out)
     if (!server_auth_is_enabled(api->server)) {
         return STATUS_OK; /* whatever is shown */
     }
-    struct slice token = token_of(call);
+    struct slice token = grpc_call_token(call);
     if (token.len == 0 && api->config->client_tls.client_cert_auth) {
         out->user = grpc_call_common_name(call);
         out->auth_revision = out->user.len == 0 ? 0 : server_auth_revision(api->server);
@@ -67,7 +56,7 @@ static void on_token_applied(struct server_request *request)
 struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *due)
 {
     struct api *api = rpc__api(call);
-    if (!server_token_is_early(api->server, token_of(call))) {
+    if (!server_token_is_early(api->server, grpc_call_token(call))) {
         return NULL;
     }
     struct rpc_token_wait *wait = NEW(struct rpc_token_wait);

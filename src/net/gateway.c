@@ -263,16 +263,15 @@ static struct slice lower(struct arena *arena, struct slice name)
     return slice_of(copy, name.len);
 }
 
-/* Authorization, as it is or out of Sec-WebSocket-Protocol, and what Grpc-Metadata- stands
- * before. */
+/* The call's metadata: the token, and the headers with the prefix Grpc-Metadata-. */
 static size_t metadata_of(struct http_request *request, struct grpc_local_field *out)
 {
     static const char prefix[] = "Grpc-Metadata-";
     struct slice name;
     struct slice value;
     size_t count = 0;
-    if (http_header(request, "Authorization", &value) ||
-        (gateway_is_upgrade(request) && gateway__protocol_token(request, &value))) {
+    if ((gateway_is_upgrade(request) && gateway__websocket_token(request, &value)) ||
+        http_header(request, "Authorization", &value)) {
         out[count++] = (struct grpc_local_field){SLICE("authorization"), value};
     }
     for (size_t i = 0; count < METADATA_MAX && http_field_at(request, i, &name, &value); i++) {

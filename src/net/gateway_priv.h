@@ -66,8 +66,8 @@ void gateway__free(struct gateway *gateway);
 /* gateway_ws.c */
 void gateway__upgrade(const struct gateway_host *host, struct http_request *request,
                       const struct method_spec *row);
-/* The token that a browser, which cannot set fields, hides in Sec-WebSocket-Protocol:
- * "Bearer, TOKEN". */
-bool gateway__protocol_token(const struct http_request *request, struct slice *out);
+/* The token of a WebSocket upgrade. Browsers cannot set Authorization there, so they use the cookie
+ * "token" or Sec-WebSocket-Protocol: "Bearer, TOKEN". As upstream, the cookie takes precedence. */
+bool gateway__websocket_token(const struct http_request *request, struct slice *out);
 
 #endif

@@ -50,21 +50,52 @@ bool gateway_is_upgrade(const struct http_request *request)
            has_token(request, "Upgrade", "websocket");
 }
 
-bool gateway__protocol_token(const struct http_request *request, struct slice *out)
+/* "Bearer, TOKEN". Upstream takes everything after the first "Bearer,". */
+static bool protocol_token(const struct http_request *request, struct slice *out)
 {
-    struct slice list;
-    struct slice scheme;
-    struct slice token;
-    if (!http_header(request, "Sec-WebSocket-Protocol", &list)) {
-        return false;
+    struct slice list = SLICE_EMPTY;
+    http_header(request, "Sec-WebSocket-Protocol", &list);
+    while (list.len > 0) {
+        struct slice item;
+        list = slice_split(list, ',', &item);
+        if (slice_eq_str(trim(item), "Bearer") && trim(list).len > 0) {
+            *out = trim(list);
+            return true;
+        }
     }
-    struct slice rest = slice_split(list, ',', &scheme);
-    rest = slice_split(rest, ',', &token);
-    if (!slice_eq_str(trim(scheme), "Bearer") || rest.len > 0 || trim(token).len == 0) {
-        return false;
+    return false;
+}
+
+/* RFC 6265 section 4.2.1: "a=b; token=TOKEN", and the value may be in double quotes. */
+static bool find_token_cookie(struct slice cookies, struct slice *out)
+{
+    while (cookies.len > 0) {
+        struct slice pair;
+        struct slice name;
+        cookies = slice_split(cookies, ';', &pair);
+        struct slice value = slice_split(trim(pair), '=', &name);
+        if (slice_eq_str(name, "token")) {
+            bool is_quoted =
+                value.len >= 2 && value.data[0] == '"' && value.data[value.len - 1] == '"';
+            *out = is_quoted ? slice_of(value.data + 1, value.len - 2) : value;
+            return true;
+        }
     }
-    *out = trim(token);
-    return true;
+    return false;
+}
+
+bool gateway__websocket_token(const struct http_request *request, struct slice *out)
+{
+    struct slice name;
+    struct slice value;
+    for (size_t i = 0; http_field_at(request, i, &name, &value); i++) {
+        if (name.len == strlen("Cookie") &&
+            strncasecmp((const char *)name.data, "Cookie", name.len) == 0 &&
+            find_token_cookie(value, out)) {
+            return true;
+        }
+    }
+    return protocol_token(request, out);
 }
 
 /* ---- lines and messages --------------------------------------------------------------------- */
@@ -174,7 +205,6 @@ void gateway__upgrade(const struct gateway_host *host, struct http_request *requ
 {
     struct slice key;
     struct slice version;
-    struct slice token;
     struct buf accept = {0};
     bool is_good = slice_eq_str(http_method(request), "GET") &&
                    http_header(request, "Sec-WebSocket-Version", &version) &&
@@ -191,7 +221,7 @@ void gateway__upgrade(const struct gateway_host *host, struct http_request *requ
         {SLICE("Sec-WebSocket-Accept"), buf_slice(&accept)},
         {SLICE("Sec-WebSocket-Protocol"), SLICE("Bearer")},
     };
-    size_t count = gateway__protocol_token(request, &token) ? 4 : 3;
+    size_t count = has_token(request, "Sec-WebSocket-Protocol", "Bearer") ? 4 : 3;
     struct socket *socket = ARENA_NEW(http_arena(request), struct socket);
     gateway__init(&socket->gateway, host, request, row, &socket_carrier);
     socket->ws = ws_new(host->body_max, on_message, socket);

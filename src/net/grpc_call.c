@@ -542,16 +542,29 @@ struct http_use *grpc_call_use(const struct grpc_call *call)
     return call->conn == NULL ? NULL : &call->conn->use;
 }
 
+struct slice grpc_strip_bearer(struct slice value)
+{
+    return slice_starts(value, SLICE("Bearer ")) ? slice_skip(value, strlen("Bearer ")) : value;
+}
+
+struct slice grpc_call_token(const struct grpc_call *call)
+{
+    struct slice token = SLICE_EMPTY;
+    bool has_token = grpc_call_metadata(call, "token", 0, &token) ||
+                     grpc_call_metadata(call, "authorization", 0, &token);
+    return has_token ? grpc_strip_bearer(token) : SLICE_EMPTY;
+}
+
+/* Cached, because a stream asks for each of its requests, and the arena lives as long as the stream. */
 struct slice grpc_call_common_name(struct grpc_call *call)
 {
     struct buf name = {0};
-    struct slice out = SLICE_EMPTY;
-    if (call->conn != NULL && !call->conn->stream.is_dead &&
+    if (call->common_name.len == 0 && call->conn != NULL && !call->conn->stream.is_dead &&
         tls_common_name(call->conn->stream.sock, &name)) {
-        out = slice_of(arena_dup(&call->arena, name.data, name.len), name.len);
+        call->common_name = slice_of(arena_dup(&call->arena, name.data, name.len), name.len);
     }
     buf_fini(&name);
-    return out;
+    return call->common_name;
 }
 
 struct slice grpc_call_client_name(struct grpc_call *call)

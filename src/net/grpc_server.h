@@ -70,6 +70,11 @@ void *grpc_call_server_ctx(const struct grpc_call *call); /* http_options.grpc_c
  * False when there are fewer. */
 bool grpc_call_metadata(const struct grpc_call *call, const char *name, size_t index,
                         struct slice *out);
+/* The etcd auth token: metadata "token", else "authorization", without a "Bearer " prefix. Empty if
+ * there is none. Valid as long as the call. */
+struct slice grpc_call_token(const struct grpc_call *call);
+/* Returns `value` without its "Bearer " prefix, if it has one. */
+struct slice grpc_strip_bearer(struct slice value);
 mono_ns grpc_call_started(const struct grpc_call *call);  /* loop time at its headers */
 mono_ns grpc_call_deadline(const struct grpc_call *call); /* UINT64_MAX: none */
 const char *grpc_call_peer(const struct grpc_call *call); /* "127.0.0.1:41234" */

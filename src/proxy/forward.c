@@ -154,17 +154,6 @@ size_t proxy__metadata(const struct grpc_call *call,
     return count;
 }
 
-struct slice proxy__token(const struct grpc_call *call)
-{
-    struct slice token = SLICE_EMPTY;
-    if (!grpc_call_metadata(call, "token", 0, &token) &&
-        grpc_call_metadata(call, "authorization", 0, &token) &&
-        slice_starts(token, SLICE("Bearer "))) {
-        token = slice_skip(token, strlen("Bearer "));
-    }
-    return token;
-}
-
 /* The message as the cluster is to see it. False: the call has been finished. */
 static bool prepare(struct grpc_call *call, struct slice message, struct slice *out)
 {
@@ -246,7 +235,7 @@ static bool reply_from_cache(struct unary *unary)
     struct grpc_call *call = unary->call;
     struct slice request = unary->upstream.request;
     struct slice reply;
-    if (binding_of(call)->method->keys != REWRITE_RANGE || proxy__token(call).len > 0) {
+    if (binding_of(call)->method->keys != REWRITE_RANGE || grpc_call_token(call).len > 0) {
         return false;
     }
     struct grpc_proxy *proxy = proxy__of(call);
@@ -283,7 +272,7 @@ static void start_unary(struct unary *unary)
     bool is_kv = keys != REWRITE_NONE && keys != REWRITE_LEASE;
     if (proxy->leasing != NULL && is_kv) {
         unary->leased = leasing_call_start(proxy->leasing, &unary->upstream, keys,
-                                           proxy__token(unary->call).len > 0);
+                                           grpc_call_token(unary->call).len > 0);
     }
     if (unary->leased == NULL) {
         client_call_start(proxy->client, &unary->upstream);

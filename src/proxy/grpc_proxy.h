@@ -68,8 +68,6 @@ void proxy__reply(struct grpc_call *call, struct slice message);
  * call. Returns how many. */
 size_t proxy__metadata(const struct grpc_call *call,
                        struct grpc_metadata out[CLIENT_METADATA_OWN_MAX]);
-/* The client's token; empty without one. Lives as long as the call. */
-struct slice proxy__token(const struct grpc_call *call);
 
 /* ---- handlers of their own --------------------------------------------------------------------- */
 

@@ -328,7 +328,7 @@ static void call_start(struct grpc_call *call)
     proxy__started(call);
     grpc_call_urgency(call, URGENCY);
     client->call = call;
-    client->stream = stream_get(proxy__of(call)->renewals, proxy__token(call));
+    client->stream = stream_get(proxy__of(call)->renewals, grpc_call_token(call));
     list_init(&client->waiting);
     list_add_tail(&client->stream->clients, &client->link);
     grpc_call_set_data(call, client);

@@ -118,7 +118,7 @@ static void on_start(struct grpc_call *call)
     w->proxy = proxy__of(call);
     w->call = call;
     w->metadata_count = proxy__metadata(call, w->metadata);
-    w->token = proxy__token(call);
+    w->token = grpc_call_token(call);
     etcdserverpb__response_header__init(&w->header);
     list_init(&w->receivers);
     list_init(&w->asking_link);
