@@ -106,6 +106,26 @@ static void on_promoted(struct server_request *request)
     web__reply_error(promotion->web, promotion->http, http, text);
 }
 
+/* An upstream follower forwards its client's token, which is checked here as upstream checks it. An etcd.c
+ * member sends the cluster ID instead: it has checked the permission itself, and may have no token, because
+ * its client used a certificate or because it promotes itself. The cluster ID is no secret. Such a request
+ * is trusted like a Raft message, and like those it is protected only by peer TLS. */
+static enum status may_promote(const struct web *web, struct http_request *http)
+{
+    struct server *server = web->api->server;
+    struct slice value = SLICE_EMPTY;
+    struct identity who;
+    uint64_t cluster_id = 0;
+    if (http_header(http, "X-Etcd-Cluster-Id", &value) &&
+        slice_hex_to_u64(value, &cluster_id) == ERR_OK && cluster_id == server_cluster_id(server)) {
+        return STATUS_OK;
+    }
+    struct slice token =
+        http_header(http, "Authorization", &value) ? grpc_strip_bearer(value) : SLICE_EMPTY;
+    enum status status = server_identify(server, token, http_arena(http), &who);
+    return status == STATUS_OK ? server_permits_admin(server, &who) : status;
+}
+
 static void promote(const struct web *web, struct http_request *http, struct slice id)
 {
     struct promotion *promotion = ARENA_NEW(http_arena(http), struct promotion);
@@ -118,6 +138,14 @@ static void promote(const struct web *web, struct http_request *http, struct sli
         web__reply_error(web, http, 404,
                          arena_printf(http_arena(http), "member %.*s not found in cluster",
                                       (int)id.len, (const char *)id.data));
+        return;
+    }
+    enum status status = may_promote(web, http);
+    if (status != STATUS_OK) {
+        LOG_WARN(server_log(web->api->server), "failed to promote a member",
+                 log_hex("member-id", message.id), log_str("remote", http_peer(http)),
+                 log_error(status_row(status)->text));
+        web__reply_error(web, http, 500, status_row(status)->text); /* upstream's status */
         return;
     }
     *promotion = (struct promotion){

@@ -436,6 +436,9 @@ static void submit(struct rpc_call *rpc)
         hash_password(rpc);
         return;
     }
+    if (rpc->request.kind == REQUEST_MEMBER_PROMOTE && rpc->request.who.user.len > 0) {
+        rpc->request.token = grpc_call_token(rpc->call);
+    }
     rpc->request.started = loop_now(api->options.loop);
     server_submit(api->server, &rpc->request);
 }

@@ -3,9 +3,10 @@
 
 struct peer_call {
     struct peers *peers;
-    struct peer_question question; /* path and body are copies */
+    struct peer_question question; /* path, body and token are copies */
     char *path;
     struct buf body;
+    struct buf token;
     char **urls;
     size_t url_count;
     size_t next_url;
@@ -32,6 +33,7 @@ static void call_free(struct peer_call *call)
     mem_free(call->urls);
     mem_free(call->path);
     buf_fini(&call->body);
+    buf_fini(&call->token);
     buf_fini(&call->answer);
     mem_free(call);
 }
@@ -96,7 +98,7 @@ static const struct http_call_handler handler = {.head = on_head, .body = on_bod
 static void ask_next(struct peer_call *call)
 {
     struct peers *peers = call->peers;
-    struct http_field fields[2];
+    struct http_field fields[3];
     size_t count = 0;
     if (call->is_of_cluster) {
         fields[count++] =
@@ -105,6 +107,9 @@ static void ask_next(struct peer_call *call)
     if (call->question.content_type != NULL) {
         fields[count++] =
             (struct http_field){SLICE("Content-Type"), slice_str(call->question.content_type)};
+    }
+    if (call->token.len > 0) {
+        fields[count++] = (struct http_field){SLICE("Authorization"), buf_slice(&call->token)};
     }
     struct http_call_options options = {
         .url = call->urls[call->next_url++],
@@ -142,6 +147,7 @@ static struct peer_call *ask(struct peers *peers, const char *const *urls, size_
         buf_reserve(&call->body, 1); /* an empty body is one, too */
         buf_append_slice(&call->body, question->body);
     }
+    buf_append_slice(&call->token, question->token);
     call->urls = mem_array(url_count, sizeof(*call->urls));
     for (; call->url_count < url_count; call->url_count++) {
         /* cppcheck-suppress nullPointer ; without urls the count is 0 */

@@ -145,6 +145,7 @@ struct peer_question {
     const char *path;         /* copied */
     const char *content_type; /* of the body; NULL without; borrowed, static */
     struct slice body;        /* copied */
+    struct slice token;       /* a client's, for the Authorization header; may be empty; copied */
     uint64_t timeout_ns;      /* for everything */
     size_t answer_max;        /* bytes of the answer's body */
     bool is_frequent;         /* connections are kept between such questions */

@@ -33,6 +33,10 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
         server__move(server, promotion->request, REQUEST_ASKING);
     } else if (answer->status == 404 || answer->status == 412) {
         server__finish(server, promotion->request, refusal_of(answer));
+    } else {
+        LOG_WARN(&server->log, "the leader did not promote the learner; retrying",
+                 log_hex("leader-member-id", server->leader),
+                 log_u64("status-code", answer->status), log_error(answer->why));
     }
     server__kick(server);
 }
@@ -48,6 +52,7 @@ static void ask(struct server *server, struct server_request *request)
     struct peer_question question = {
         .method = "POST",
         .path = path,
+        .token = request->token, /* an upstream leader checks the permission again */
         .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
         .answer_max = ANSWER_MAX,
     };
