@@ -261,6 +261,9 @@ static void unary_done(struct client_call *upstream, const struct client_result 
         proxy__finish(call, result->status, result->message);
         return;
     }
+    if (strcmp(binding_of(call)->method->name, "Authenticate") == 0) {
+        logins_record(proxy__of(call)->logins, upstream->request, reply);
+    }
     range_cache_fill(proxy__of(call)->cache, upstream->request, unary->ticket, reply);
     reply_with(call, reply);
 }

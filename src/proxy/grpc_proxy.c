@@ -342,6 +342,7 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
     process_metrics_new(proxy->metrics, posix_process_info);
     TRY(find_endpoints(proxy, why));
     TRY(connect_cluster(proxy, why));
+    proxy->logins = logins_new(env_random_u64(proxy->env));
     proxy->cache = range_cache_new(proxy->env, proxy->loop, proxy->metrics);
     proxy->watches = feed_hub_new(proxy);
     proxy->renewals = renewals_new(proxy);

@@ -21,6 +21,7 @@
 #include "net/grpc_client.h"
 #include "net/http.h"
 #include "net/rpc_metrics.h"
+#include "proxy/logins.h"
 #include "proxy/range_cache.h"
 #include "proxy/rewrite.h"
 
@@ -42,6 +43,7 @@ struct grpc_proxy {
     struct list asking; /* watch_serve.c: streams whose clients want to know how far they are */
     struct timer ask_again;
     struct range_cache *cache;
+    struct logins *logins;
     struct leasing *leasing; /* NULL: without --experimental-leasing-prefix */
     struct renewals *renewals;
     struct registry *registry;

@@ -6,6 +6,7 @@ proxy_lib = static_library('proxy', files(
   'rewrite.c',
   'leasing.c',
   'leasing_write.c',
+  'logins.c',
   'owned_keys.c',
   'proxy.c',
   'registry.c',
@@ -21,5 +22,6 @@ proxy_lib = static_library('proxy', files(
 proxy_dep = declare_dependency(link_with: proxy_lib, dependencies: [cli_dep, client_dep])
 
 units += [['proxy_range_cache', files('range_cache_test.c'), [proxy_dep]]]
+units += [['proxy_logins', files('logins_test.c'), [proxy_dep]]]
 units += [['proxy_owned_keys', files('owned_keys_test.c'), [proxy_dep]]]
 units += [['proxy_rewrite', files('rewrite_test.c'), [proxy_dep, proto_dep]]]

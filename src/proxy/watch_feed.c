@@ -5,8 +5,9 @@
  * events and the cluster's regular notes. The answers to requests for progress do not count here: before 3.4.25
  * and 3.5.8 etcd may send them ahead of events.
  *
- * The cluster's watch carries the token of its first client. When that token is refused after a while,
- * its other receivers go on with their own; each client's right to read was checked when its watch began. */
+ * The cluster's watch carries the token of its first client, and the cluster cancels it when that user loses the
+ * permission. So a range is per principal (logins.h): clients of different users never share a feed. When the token
+ * is refused after a while, the feed's other receivers continue with their own, which the cluster checks. */
 #include "proxy/watch_feed.h"
 
 #include "base/digest.h"
@@ -32,6 +33,7 @@ struct feed_range {
     struct map_node node; /* hub->ranges */
     struct buf key;
     struct buf range_end;
+    struct buf principal;
     struct list feeds;
     size_t refs; /* receivers, and feeds */
 };
@@ -73,6 +75,7 @@ static int64_t max(int64_t a, int64_t b)
 struct range_key {
     struct slice key;
     struct slice range_end;
+    struct slice principal;
 };
 
 static bool range_eq(const struct map_node *node, const void *key)
@@ -80,13 +83,15 @@ static bool range_eq(const struct map_node *node, const void *key)
     const struct feed_range *range = CONTAINER_OF_CONST(node, struct feed_range, node);
     const struct range_key *wanted = key;
     return slice_eq(buf_slice(&range->key), wanted->key) &&
-           slice_eq(buf_slice(&range->range_end), wanted->range_end);
+           slice_eq(buf_slice(&range->range_end), wanted->range_end) &&
+           slice_eq(buf_slice(&range->principal), wanted->principal);
 }
 
-static struct feed_range *range_get(struct feed_hub *hub, struct slice key, struct slice range_end)
+static struct feed_range *range_get(struct feed_hub *hub, struct slice key, struct slice range_end,
+                                    struct slice principal)
 {
-    const struct range_key wanted = {key, range_end};
-    uint64_t hash = hash64(hash64(hub->seed, key), range_end);
+    const struct range_key wanted = {key, range_end, principal};
+    uint64_t hash = hash64(hash64(hash64(hub->seed, key), range_end), principal);
     struct map_node *node = map_find(&hub->ranges, hash, range_eq, &wanted);
     if (node != NULL) {
         return CONTAINER_OF(node, struct feed_range, node);
@@ -94,6 +99,7 @@ static struct feed_range *range_get(struct feed_hub *hub, struct slice key, stru
     struct feed_range *range = NEW(struct feed_range);
     buf_append_slice(&range->key, key);
     buf_append_slice(&range->range_end, range_end);
+    buf_append_slice(&range->principal, principal);
     list_init(&range->feeds);
     map_insert(&hub->ranges, &range->node, hash);
     return range;
@@ -105,6 +111,7 @@ static void range_unref(struct feed_hub *hub, struct feed_range *range)
         map_remove(&hub->ranges, &range->node);
         buf_fini(&range->key);
         buf_fini(&range->range_end);
+        buf_fini(&range->principal);
         mem_free(range);
     }
 }
@@ -371,7 +378,10 @@ void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice
                    struct slice range_end, int64_t next, int64_t newest)
 {
     ASSERT(next > 0);
-    receiver->range = range_get(hub, key, range_end);
+    struct buf principal = {0};
+    logins_principal(hub->proxy->logins, receiver->token, &principal);
+    receiver->range = range_get(hub, key, range_end, buf_slice(&principal));
+    buf_fini(&principal);
     receiver->range->refs++;
     receiver->next = next;
     receiver->feed = NULL;

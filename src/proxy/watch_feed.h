@@ -1,6 +1,6 @@
 /* Watches of many clients that share few of the cluster's.
  *
- * A feed is one watch in the cluster; its receivers are watches of clients, all of the same range.
+ * A feed is one watch in the cluster; its receivers are watches of clients, all of the same range and user.
  * A receiver has its own start, its own filters and its own pace. A receiver with a start that the
  * running feed has not passed is served by it; one that asks for older events gets a feed that
  * begins there, and moves to the running one as soon as nothing between the two can be missed. A
