@@ -92,6 +92,7 @@ struct api *api_new(const struct api_options *options)
                                      "The total number of bytes sent to grpc clients.", "");
     metrics_on_collect(options->metrics, collect, api);
     rpc_lastings_init(api);
+    rpc_guards_init(api);
     api__passwords_init(api);
     list_init(&api->held_calls);
     api->watch = rpc_watch_new(api);
@@ -103,6 +104,7 @@ void api_free(struct api **api)
 {
     if (*api != NULL) {
         rpc_lastings_fini(*api);
+        rpc_guards_fini(*api);
         api__passwords_fini(*api);
         rpc_watch_free(&(*api)->watch);
         activity_free(&(*api)->activity);

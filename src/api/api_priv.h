@@ -37,6 +37,13 @@ struct rpc_lastings {
     bool is_stopping;
 };
 
+/* rpc_guard.c's: the permissions that long-lived calls depend on. */
+struct rpc_guards {
+    struct list valid;   /* struct rpc_guard */
+    struct list revoked; /* the same, until `notify` has told their calls */
+    struct task notify;
+};
+
 struct api {
     struct api_options options;
     struct server *server;
@@ -53,6 +60,7 @@ struct api {
     bool has_v2_auth;       /* the directories of v2_auth.c are there */
     struct rpc_watch *watch;
     struct rpc_lastings lasting;
+    struct rpc_guards guards;
     struct web client_web;
     struct gateway_host gateway; /* of client_web */
     struct web metrics_web;
@@ -103,6 +111,10 @@ void rpc_lastings_init(struct api *api);
 /* Compatibility: etcd stops at once, whoever watches; clients find the next member. */
 void rpc_lastings_stop(struct api *api);
 void rpc_lastings_fini(struct api *api); /* none is left */
+
+/* rpc_guard.c */
+void rpc_guards_init(struct api *api);
+void rpc_guards_fini(struct api *api); /* every guard has ended */
 
 /* endpoints.c */
 void web__on_request(struct http_request *request, void *ctx);

@@ -240,6 +240,7 @@ static void finish(struct contender *c)
 {
     watch_stream_close(&c->stream);
     rpc__lasting_end(&c->lasting);
+    rpc__guard_end(&c->guard);
     if (c->canceled != STATUS_OK) {
         rpc__finish_status(c->errand.call, c->canceled);
     } else {
@@ -258,6 +259,7 @@ static void give_up(struct contender *c)
 {
     struct arena *arena = arena_of(c);
     watch_stream_close(&c->stream);
+    rpc__guard_end(&c->guard);
     if (!c->is_ours || c->canceled == STATUS_STOPPED) {
         finish(c);
         return;
@@ -271,6 +273,7 @@ static void give_up(struct contender *c)
 /* What the server answers: false when it does not go on, and has been seen to. */
 static bool goes_on(struct contender *c, enum status status)
 {
+    status = status == STATUS_OK ? c->guard.status : status;
     if (c->canceled == STATUS_OK && status == STATUS_OK) {
         return true;
     }
@@ -285,6 +288,7 @@ static bool goes_on(struct contender *c, enum status status)
 static void win(struct contender *c)
 {
     rpc__lasting_end(&c->lasting);
+    rpc__guard_end(&c->guard);
     c->won(c);
 }
 
@@ -313,6 +317,27 @@ static void on_watch_canceled(void *ctx, watch_id id, int64_t compact_revision, 
 
 static const struct watch_sink sink = {.events = on_deleted, .canceled = on_watch_canceled};
 
+static void contender_revoked(struct rpc_guard *guard)
+{
+    struct contender *c = CONTAINER_OF(guard, struct contender, guard);
+    if (!c->errand.is_out) { /* else goes_on() sees the status */
+        c->failure = status_row(guard->status)->text;
+        give_up(c);
+    }
+}
+
+/* A waiter must be able to read the keys of all contenders, and to write its own. */
+static void guard_waiter(struct contender *c)
+{
+    const struct rpc_need need = {
+        .read_key = c->prefix,
+        .read_end = pb_bytes(range_of(arena_of(c), c->prefix)->range_end),
+        .write_key = c->key,
+    };
+    c->who = c->errand.request.who;
+    rpc__guard_begin(c->errand.api, &c->guard, &c->who, &need, contender_revoked);
+}
+
 static void wait_for(struct contender *c, struct slice key, int64_t revision)
 {
     watch_id id;
@@ -322,6 +347,9 @@ static void wait_for(struct contender *c, struct slice key, int64_t revision)
         .start_revision = revision + 1,
         .flags = WATCH_NO_PUT,
     };
+    if (!rpc__guard_has_begun(&c->guard)) {
+        guard_waiter(c);
+    }
     c->stream = watch_stream_open(server_watch_hub(c->errand.api->server), &sink, c);
     if (watch_create(c->stream, &request, &id, &why) != ERR_OK) {
         c->failure = why != NULL ? why : "lost watcher waiting for delete";

@@ -14,6 +14,9 @@
  * A canceled waiter deletes its key before the call is finished; unless the server stops: then the
  * client may come again with its lease, and keeps its place.
  *
+ * A waiter whose user is deleted or loses the permission fails immediately. If it may no longer delete its
+ * key, the key stays until its lease expires, which that user cannot renew any more.
+ *
  * Differs from etcd's services: there a canceled Lock also deletes a key that an earlier call with
  * the same lease has made, and Campaign says success when its lease ran out while it waited.
  *
@@ -84,6 +87,8 @@ struct contender {
     Etcdserverpb__ResponseHeader *header; /* as etcd reports it */
     bool is_ours;                         /* this call has made the key */
     struct rpc_lasting lasting;
+    struct identity who;    /* the guard's */
+    struct rpc_guard guard; /* from the first wait on */
     struct watch_stream *stream;
     enum status canceled; /* STATUS_OK: not */
     const char *failure;  /* what the call ends with after the key was taken away */

@@ -18,6 +18,7 @@ api_lib = static_library('api', files(
   'rpc_activity.c',
   'rpc_auth.c',
   'rpc_election.c',
+  'rpc_guard.c',
   'rpc_health.c',
   'rpc_lasting.c',
   'rpc_lease.c',

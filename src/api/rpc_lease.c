@@ -23,7 +23,6 @@
 
 struct stream {
     struct grpc_call *call; /* NULL: finished */
-    struct buf user;        /* on whose behalf */
     struct api *api;
     struct arena arena;
     struct list renewals; /* in the order in which they came */
@@ -46,7 +45,6 @@ struct renewal {
 static void free_when_idle(struct stream *stream)
 {
     if (stream->call == NULL && stream->under_way == 0) {
-        buf_fini(&stream->user);
         arena_fini(&stream->arena);
         mem_free(stream);
     }
@@ -137,25 +135,17 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
 static void on_token_due(struct grpc_call *call, enum status status)
 {
     struct stream *stream = grpc_call_data(call);
-    struct identity who;
     stream->wait = NULL;
-    status = status == STATUS_OK ? rpc__who(call, &who) : status;
     if (status != STATUS_OK) {
         fail(stream, status);
         return;
     }
-    buf_append_slice(&stream->user, who.user);
     grpc_call_pause(call, false);
 }
 
 static void on_start(struct grpc_call *call)
 {
-    struct identity who = {.user = SLICE_EMPTY};
     enum status status = rpc__start(call);
-    struct rpc_token_wait *wait = status == STATUS_OK ? rpc__await_token(call, on_token_due) : NULL;
-    if (status == STATUS_OK && wait == NULL) {
-        status = rpc__who(call, &who);
-    }
     if (status != STATUS_OK) {
         rpc__finish_status(call, status);
         return;
@@ -165,12 +155,11 @@ static void on_start(struct grpc_call *call)
     stream->api = rpc__api(call);
     arena_init(&stream->arena);
     list_init(&stream->renewals);
-    buf_append_slice(&stream->user, who.user);
     rpc__lasting_begin(call, &stream->lasting, on_stop);
     grpc_call_set_data(call, stream);
     grpc_call_urgency(call, URGENCY);
-    stream->wait = wait;
-    grpc_call_pause(call, wait != NULL);
+    stream->wait = rpc__await_token(call, on_token_due);
+    grpc_call_pause(call, stream->wait != NULL);
 }
 
 static void on_message(struct grpc_call *call, struct slice bytes)
@@ -183,12 +172,17 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         let_go(stream, STATUS_CANCELED);
         return;
     }
+    struct identity who;
+    enum status status = rpc__who_in(call, &stream->arena, &who);
+    if (status != STATUS_OK) {
+        fail(stream, status);
+        return;
+    }
     struct renewal *renewal = ARENA_NEW(&stream->arena, struct renewal);
     renewal->stream = stream;
     renewal->request = (struct server_request){
         .kind = REQUEST_LEASE_RENEW,
-        .who = {.user = buf_slice(&stream->user),
-                .auth_revision = server_auth_revision(stream->api->server)},
+        .who = who,
         .is_serializable = true,
         .message = message,
         .arena = &stream->arena,

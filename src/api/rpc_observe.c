@@ -21,6 +21,8 @@ struct observer {
     struct buf key;      /* that is followed */
     struct watch_stream *stream;
     struct rpc_lasting lasting;
+    struct identity who; /* the guard's; in the call's arena */
+    struct rpc_guard guard;
     bool is_over; /* finished; only the request is waited for */
 };
 
@@ -43,6 +45,7 @@ static void end(struct observer *o, enum grpc_status code, const char *text)
     o->is_over = true;
     watch_stream_close(&o->stream);
     rpc__lasting_end(&o->lasting);
+    rpc__guard_end(&o->guard);
     if (o->is_out) {
         server_cancel(o->api->server, &o->request, STATUS_CANCELED);
     }
@@ -57,10 +60,30 @@ static void end_early(struct observer *o)
     end(o, GRPC_OK, NULL);
 }
 
+static void observer_revoked(struct rpc_guard *guard)
+{
+    const struct status_row *row = status_row(guard->status);
+    end(CONTAINER_OF(guard, struct observer, guard), row->code, row->text);
+}
+
+/* From the first permitted Range on, the user must be able to read the election's keys. */
+static void guard_election(struct observer *o)
+{
+    struct arena *arena = grpc_call_arena(o->call);
+    const Etcdserverpb__RangeRequest *range = errand_first_create(arena, o->prefix);
+    const struct rpc_need need = {.read_key = o->prefix, .read_end = pb_bytes(range->range_end)};
+    struct slice user = o->request.who.user;
+    o->who.user = slice_of(arena_dup(arena, user.data, user.len), user.len);
+    rpc__guard_begin(o->api, &o->guard, &o->who, &need, observer_revoked);
+}
+
 /* ---- telling -------------------------------------------------------------------------------- */
 
 static void tell(struct observer *o, int64_t revision, struct slice kv)
 {
+    if (o->guard.status != STATUS_OK) {
+        return; /* observer_revoked() is due */
+    }
     struct buf out = {0};
     struct reply_header header = server_header(o->api->server);
     header.revision = revision;
@@ -179,9 +202,16 @@ static void on_answer(struct server_request *answered)
         end(o, row->code, row->text);
         return;
     }
+    if (o->guard.status != STATUS_OK) {
+        observer_revoked(&o->guard);
+        return;
+    }
     if (answered->status != STATUS_OK) {
         end_early(o);
         return;
+    }
+    if (!rpc__guard_has_begun(&o->guard)) {
+        guard_election(o);
     }
     enum err err = pb_decode_limits(&o->arena, &etcdserverpb__range_response__descriptor,
                                     answered->reply, PB_LIMITS_NONE, &reply, NULL);
@@ -212,7 +242,7 @@ static void ask(struct observer *o)
         .started = loop_now(o->api->options.loop),
         .done = on_answer,
     };
-    (void)rpc__who(o->call, &o->request.who); /* a bad token: no user */
+    (void)rpc__who_in(o->call, &o->arena, &o->request.who); /* a bad token: no user */
     server_submit(o->api->server, &o->request);
 }
 

@@ -60,6 +60,9 @@ enum status rpc__cancel_status(enum grpc_status why);
 /* The user whose token the call shows, or with --client-cert-auth the one that the client's
  * certificate names. STATUS_INVALID_AUTH_TOKEN. */
 enum status rpc__who(struct grpc_call *call, struct identity *out);
+/* The same for one of a stream's many requests: the name is valid until `arena` is reset. As upstream, the
+ * token is checked for each request, so one that has expired or is stale does nothing new on an old stream. */
+enum status rpc__who_in(struct grpc_call *call, struct arena *arena, struct identity *out);
 
 /* Waits for a token that another member gave out a moment ago: due() comes when this member has
  * applied the login, and then rpc__who() knows whose it is, or `status` says why this member does
@@ -120,6 +123,37 @@ void api__lasting_begin(struct api *api, struct rpc_lasting *lasting, rpc_stop_f
 void rpc__lasting_end(struct rpc_lasting *lasting);
 /* Its metadata say that it is to be served only while the member knows a leader. */
 bool rpc__needs_leader(const struct grpc_call *call);
+
+/* rpc_guard.c: the permission that a call needs for as long as it delivers data or waits. Its user must
+ * exist, and have everything that is set here. */
+struct rpc_need {
+    bool is_admin;         /* the role root */
+    struct slice read_key; /* with read_end, a range as in a request; empty: none */
+    struct slice read_end;
+    struct slice write_key; /* one key; empty: none */
+};
+/* `status` is set as soon as the permission is lost, for good: the call must send no more data then.
+ * revoked() follows from the loop, and ends the call. Embed; zeroed is as good as ended. */
+struct rpc_guard;
+typedef void rpc_revoked_fn(struct rpc_guard *guard);
+struct rpc_guard {
+    struct list link;
+    struct api *api;
+    const struct identity *who;
+    struct rpc_need need;
+    rpc_revoked_fn *revoked; /* may be NULL */
+    enum status status;
+};
+/* Call it once, after the server has permitted the call's first request: before that, this member may not
+ * have applied a recent grant. `who` and the keys are borrowed until rpc__guard_end(). */
+void rpc__guard_begin(struct api *api, struct rpc_guard *guard, const struct identity *who,
+                      const struct rpc_need *need, rpc_revoked_fn *revoked);
+/* revoked() is not called any more. Safe to repeat. */
+void rpc__guard_end(struct rpc_guard *guard);
+static inline bool rpc__guard_has_begun(const struct rpc_guard *guard)
+{
+    return guard->api != NULL;
+}
 
 /* rpc_lock.c, rpc_election.c, rpc_observe.c */
 extern const struct grpc_handler rpc__lock_handler, rpc__unlock_handler;

@@ -27,9 +27,10 @@ struct range_stream {
     struct server_request request;
     struct grpc_call *call;
     struct timer again;
-    bool is_reading;     /* request.source is open */
-    uint64_t left;       /* bytes of the reply that are still to be read */
-    struct slice header; /* as a field of the reply; in the arena. Empty: not read yet */
+    struct rpc_guard guard; /* while is_reading */
+    bool is_reading;        /* request.source is open */
+    uint64_t left;          /* bytes of the reply that are still to be read */
+    struct slice header;    /* as a field of the reply; in the arena. Empty: not read yet */
 
     uint8_t *bytes; /* [from, to) is read and not sent; HEAD_MAX bytes at least are free in front */
     size_t from;
@@ -129,6 +130,7 @@ static void send_rows(struct range_stream *stream)
 static void end_reading(struct range_stream *stream)
 {
     timer_stop(rpc__api(stream->call)->options.loop, &stream->again);
+    rpc__guard_end(&stream->guard);
     stream->request.source.close(stream->request.source.ctx);
     stream->is_reading = false;
     mem_free(stream->bytes);
@@ -157,10 +159,20 @@ static void fail(struct range_stream *stream)
     rpc__finish_status(stream->call, status);
 }
 
+static void range_stream_revoked(struct rpc_guard *guard)
+{
+    struct range_stream *stream = CONTAINER_OF(guard, struct range_stream, guard);
+    end_reading(stream);
+    rpc__finish_status(stream->call, guard->status);
+}
+
 static void pump(struct range_stream *stream)
 {
     const struct reply_source *source = &stream->request.source;
     struct loop *loop = rpc__api(stream->call)->options.loop;
+    if (stream->guard.status != STATUS_OK) {
+        return; /* range_stream_revoked() is due */
+    }
     while (stream->left > 0 && grpc_call_writable(stream->call)) {
         size_t room = stream->cap - stream->to;
         size_t len = 0;
@@ -199,6 +211,11 @@ static void on_done(struct server_request *request)
     if (request->status != STATUS_OK) {
         rpc__finish_request(request, stream->call);
     } else if (request->source.fill != NULL) {
+        const Etcdserverpb__RangeRequest *range = request->message;
+        const struct rpc_need need = {.read_key = pb_bytes(range->key),
+                                      .read_end = pb_bytes(range->range_end)};
+        rpc__guard_begin(rpc__api(stream->call), &stream->guard, &request->who, &need,
+                         range_stream_revoked);
         stream->is_reading = true;
         stream->left = request->source.len;
         buffer_new(stream, MESSAGE_BYTES, SLICE_EMPTY);

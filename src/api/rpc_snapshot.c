@@ -51,6 +51,8 @@ struct snapshot_stream {
     struct api *api;
     struct server_pin *pin;
     struct timer stall;
+    struct identity who; /* in the call's arena */
+    struct rpc_guard guard;
     mono_ns began;
     bool is_canceled;
     enum grpc_status why_canceled;
@@ -129,6 +131,7 @@ static void stream_end(struct snapshot_stream *stream, enum grpc_status status, 
     ASSERT(stream->api->snapshot_streams > 0);
     stream->api->snapshot_streams--;
     timer_stop(stream->api->options.loop, &stream->stall);
+    rpc__guard_end(&stream->guard);
     server_pin_end(&stream->pin);
     sha256_free(&stream->sha);
     rpc__finish(call, status, text); /* the audit log reads stream->download */
@@ -141,6 +144,15 @@ static void stream_fail(struct snapshot_stream *stream)
     LOG_WARN(log, "failed to read the database for a snapshot", log_error(stream->why.text));
     stream_end(stream, GRPC_INTERNAL,
                arena_printf(grpc_call_arena(stream->call), "%s", stream->why.text));
+}
+
+static void snapshot_revoked(struct rpc_guard *guard)
+{
+    struct snapshot_stream *stream = CONTAINER_OF(guard, struct snapshot_stream, guard);
+    const struct status_row *row = status_row(guard->status);
+    if (!stream->is_reading) { /* else read_done() ends it */
+        stream_end(stream, row->code, row->text);
+    }
 }
 
 /* Reads the next piece, on the pool. */
@@ -215,6 +227,11 @@ static void read_done(struct job *job)
         }
         return;
     }
+    if (stream->guard.status != STATUS_OK) {
+        piece_unref(piece);
+        snapshot_revoked(&stream->guard);
+        return;
+    }
     piece_send(stream, piece);
     stream->download.sent = stream->at;
     if (stream->at == stream->size) {
@@ -281,6 +298,9 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     timer_init(&stream->stall, on_stall);
     api->snapshot_streams++;
     grpc_call_set_data(call, stream);
+    stream->who = who;
+    rpc__guard_begin(api, &stream->guard, &stream->who, &(struct rpc_need){.is_admin = true},
+                     snapshot_revoked);
     stream->pin = server_pin_begin(api->server, on_pinned, stream);
 }
 

@@ -25,6 +25,11 @@ struct held_call {
 
 enum status rpc__who(struct grpc_call *call, struct identity *out)
 {
+    return rpc__who_in(call, grpc_call_arena(call), out);
+}
+
+enum status rpc__who_in(struct grpc_call *call, struct arena *arena, struct identity *out)
+{
     struct api *api = rpc__api(call);
     *out = (struct identity){.user = SLICE_EMPTY};
     if (!server_auth_is_enabled(api->server)) {
@@ -36,7 +41,7 @@ enum status rpc__who(struct grpc_call *call, struct identity *out)
         out->auth_revision = out->user.len == 0 ? 0 : server_auth_revision(api->server);
         return STATUS_OK;
     }
-    enum status status = server_identify(api->server, token, grpc_call_arena(call), out);
+    enum status status = server_identify(api->server, token, arena, out);
     if (status == STATUS_OK) {
         rpc__note_user(call, out->user);
     }

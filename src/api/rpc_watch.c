@@ -57,9 +57,9 @@ struct rpc_watch {
 struct watch_call {
     struct rpc_watch *watch;
     struct grpc_call *call;
-    struct identity who;
+    struct identity who; /* as of the last create request with a valid token; in the call's arena */
+    struct rpc_guard guard;      /* of the user's existence; the hub checks each watcher's keys */
     struct rpc_token_wait *wait; /* no message is taken before it is over */
-    bool has_bad_token; /* told with each watch, and a client logs in again: the stream goes on */
     struct watch_stream *stream;
     struct list link; /* rpc_watch.calls */
     mono_ns started;
@@ -98,6 +98,7 @@ static void forget(struct watch_call *w)
     list_del(&w->link);
     rpc__forget_token(&w->wait);
     rpc__lasting_end(&w->lasting);
+    rpc__guard_end(&w->guard);
     mem_free(w);
 }
 
@@ -265,7 +266,9 @@ static void sink_progress(void *ctx, watch_id id, int64_t revision)
 
 static void *sink_owner(void *ctx)
 {
-    return &((struct watch_call *)ctx)->who;
+    struct watch_call *w = ctx;
+    w->who.is_deleted = w->guard.status != STATUS_OK;
+    return &w->who;
 }
 
 static const struct watch_sink watch_sink = {
@@ -336,6 +339,22 @@ static const char *refusal(enum err err, const char *why)
     return "etcdserver: too many watchers on one stream";
 }
 
+/* Checks the token for a create request. False: it is invalid. That rejects only the new watch, and the
+ * stream's other watches continue. */
+static bool identify(struct watch_call *w)
+{
+    struct identity who;
+    if (rpc__who_in(w->call, &w->watch->arena, &who) != STATUS_OK) {
+        return false;
+    }
+    if (w->who.user.len == 0 && who.user.len > 0) { /* a stream has one token, so one user */
+        w->who.user = slice_of(arena_dup(grpc_call_arena(w->call), who.user.data, who.user.len),
+                               who.user.len);
+    }
+    w->who.auth_revision = who.auth_revision;
+    return true;
+}
+
 static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest *message)
 {
     const char *why = NULL;
@@ -353,7 +372,7 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     };
     enum err err = ERR_PERM;
     struct errbuf text;
-    if (w->has_bad_token) {
+    if (!identify(w)) {
         why = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
     } else if (!admission_has_memory(w->watch->api->options.admission, ADMISSION_READ, &text)) {
         why = text.text;
@@ -365,6 +384,9 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
         reply.cancel_reason = refusal(err, why);
     } else if (message->progress_notify && !timer_running(&w->tick)) {
         tick_start(w);
+    }
+    if (err == ERR_OK && w->who.user.len > 0 && !rpc__guard_has_begun(&w->guard)) {
+        rpc__guard_begin(w->watch->api, &w->guard, &w->who, &(struct rpc_need){0}, NULL);
     }
     rpc__audit_watch(w->call, message, err == ERR_PERM, reply.cancel_reason);
     LOG_DEBUG(server_log(w->watch->api->server), "watch requested", log_i64("watch-id", reply.id),
@@ -436,7 +458,6 @@ static void on_token_due(struct grpc_call *call, enum status status)
         end(w, status_row(status)->code, status_row(status)->text);
         return;
     }
-    w->has_bad_token = rpc__who(call, &w->who) != STATUS_OK;
     grpc_call_pause(call, false);
 }
 
@@ -452,7 +473,6 @@ static void on_start(struct grpc_call *call)
     w->watch = watch;
     w->call = call;
     w->started = loop_now(watch->api->options.loop);
-    w->has_bad_token = rpc__who(call, &w->who) != STATUS_OK;
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
     rpc__lasting_begin(call, &w->lasting, on_stop);
     timer_init(&w->tick, on_tick);

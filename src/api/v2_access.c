@@ -26,14 +26,16 @@ bool v2_auth_is_enabled(const struct web *web)
 static const struct json *read_resource(struct v2_access *access, const char *folder,
                                         struct slice name)
 {
-    struct arena *arena = http_arena(access->http);
+    struct v2store *store = server_v2store(access->web->api->server);
+    bool is_recheck = access->recheck != NULL;
+    struct arena *arena = is_recheck ? access->recheck : http_arena(access->http);
     struct json *json = NULL;
     struct buf path = {0};
     struct slice value;
     buf_append_str(&path, folder);
     buf_append_slice(&path, name);
-    bool is_there =
-        v2store_read_value(server_v2store(access->web->api->server), buf_slice(&path), &value);
+    bool is_there = is_recheck ? v2store_value(store, buf_slice(&path), &value)
+                               : v2store_read_value(store, buf_slice(&path), &value);
     buf_fini(&path);
     return is_there && json_parse(arena, value, &json, NULL) == ERR_OK ? json : NULL;
 }
@@ -160,7 +162,10 @@ static void check_password(struct v2_access *access)
 {
     struct api *api = access->web->api;
     const struct json *user = read_resource(access, "/2/users/", access->user);
-    access->hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
+    struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
+    /* A copy: the JSON may point into the store, which changes while a watch lasts. */
+    access->hashed =
+        slice_of(arena_dup(http_arena(access->http), hashed.data, hashed.len), hashed.len);
     if (user == NULL || access->hashed.len == 0) {
         access->done(access, false);
         return;
@@ -206,5 +211,31 @@ void v2_access_check(struct v2_access *access)
             return;
         }
     }
+    access->is_good = false;
     access->done(access, may_as_guest(access));
+}
+
+/* A changed password counts as another user: the old one may have been deleted and created again. */
+static bool user_still_may(struct v2_access *access)
+{
+    const struct json *user = read_resource(access, "/2/users/", access->user);
+    struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
+    return user != NULL && (access->password == NULL || slice_eq(hashed, access->hashed)) &&
+           user_may(access, user);
+}
+
+bool v2_access_still_allows(struct v2_access *access)
+{
+    struct slice enabled;
+    struct arena arena;
+    if (!v2store_value(server_v2store(access->web->api->server), SLICE("/2/enabled"), &enabled) ||
+        !slice_eq_str(enabled, "true")) {
+        return true;
+    }
+    arena_init(&arena);
+    access->recheck = &arena;
+    bool is_allowed = access->is_good ? user_still_may(access) : may_as_guest(access);
+    access->recheck = NULL;
+    arena_fini(&arena);
+    return is_allowed;
 }

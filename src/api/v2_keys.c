@@ -277,8 +277,7 @@ static void on_access(struct v2_access *access, bool is_allowed)
     if (!is_allowed) {
         v2__reply_error(call->web, call->http, V2_UNAUTHORIZED, "Insufficient credentials", 0);
     } else if (message->wait) {
-        v2__watch(call->web, call->http, pb_bytes(message->path), message->recursive,
-                  message->stream, message->since);
+        v2__watch(access, pb_bytes(message->path), message->stream, message->since);
     } else {
         submit(call);
     }

@@ -83,9 +83,13 @@ struct v2_access {
     char *password;
     struct slice hashed;
     uint8_t digest[32];
-    bool is_good;
+    bool is_good;          /* `user` is authenticated */
+    struct arena *recheck; /* scratch memory during v2_access_still_allows(), else NULL */
 };
 void v2_access_check(struct v2_access *access);
+/* Is a request that v2_access_check() has allowed still allowed? It does not count in the store's
+ * statistics. */
+bool v2_access_still_allows(struct v2_access *access);
 bool v2_auth_is_enabled(const struct web *web);
 
 /* ---- paths ----------------------------------------------------------------------------------- */
@@ -103,8 +107,8 @@ bool v2__auth(const struct web *web, struct http_request *request, struct slice 
 void v2__reply_listing(const struct web *web, struct http_request *request,
                        const struct http_field *fields, size_t count, struct v2_image *image);
 
-/* v2_watch.c: answers until the client leaves. `path` is the store's. */
-void v2__watch(const struct web *web, struct http_request *request, struct slice path,
-               bool is_recursive, bool is_stream, uint64_t since);
+/* v2_watch.c: answers until the client leaves, or until `access`, which is borrowed, is no longer allowed.
+ * `path` is the store's. */
+void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint64_t since);
 
 #endif

@@ -2,7 +2,9 @@
  * stream=true all that follow, a line each.
  *
  * A client that does not take its events is let go of when EVENTS_MAX of them wait in front of a full
- * socket. Compatibility: etcd's channel has as many. */
+ * socket. Compatibility: etcd's channel has as many.
+ *
+ * The permission is checked again before each event; without it the response ends. */
 #include "api/rpc_priv.h"
 #include "api/v2_priv.h"
 
@@ -13,6 +15,7 @@
 struct watch_call {
     const struct web *web;
     struct http_request *http;
+    struct v2_access *access;
     struct v2_watcher watcher;
     struct rpc_lasting lasting;
     unsigned waiting; /* events since there was room last */
@@ -30,7 +33,7 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     struct watch_call *call = CONTAINER_OF(watcher, struct watch_call, watcher);
     struct buf text = {0};
     call->waiting = http_reply_writable(call->http) ? 0 : call->waiting + 1;
-    if (call->waiting > EVENTS_MAX) {
+    if (call->waiting > EVENTS_MAX || !v2_access_still_allows(call->access)) {
         end(call);
         return;
     }
@@ -59,17 +62,19 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
     end(CONTAINER_OF(lasting, struct watch_call, lasting));
 }
 
-void v2__watch(const struct web *web, struct http_request *request, struct slice path,
-               bool is_recursive, bool is_stream, uint64_t since)
+void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint64_t since)
 {
+    const struct web *web = access->web;
+    struct http_request *request = access->http;
     struct server *server = web->api->server;
     struct arena *arena = http_arena(request);
     struct v2_outcome outcome = {0};
     struct watch_call *call = ARENA_NEW(arena, struct watch_call);
     call->web = web;
     call->http = request;
+    call->access = access;
     call->watcher = (struct v2_watcher){
-        .on_event = on_event, .is_recursive = is_recursive, .is_stream = is_stream};
+        .on_event = on_event, .is_recursive = access->is_recursive, .is_stream = is_stream};
     v2store_watch(server_v2store(server), path, since, &call->watcher, &outcome);
     if (outcome.error != V2_OK) {
         v2__reply_error(web, request, outcome.error, buf_cstr(&outcome.cause), outcome.index);

@@ -141,19 +141,35 @@ static void on_compacted(void *ctx, int64_t revision)
 /* The reason for a canceled watch, as in etcd's cancel_reason. */
 static const char *reason_of(enum status status)
 {
+    if (status == STATUS_AUTH_OLD_REVISION) {
+        return "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old";
+    }
     return status == STATUS_OK ? NULL
            : status == STATUS_USER_EMPTY
                ? "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
                : "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 }
 
+static struct slice range_end_of(const struct key_range *range)
+{
+    return range->kind == KEY_SPAN   ? range->end
+           : range->kind == KEY_FROM ? slice_of("", 1)
+                                     : SLICE_EMPTY;
+}
+
 /* The owner is a struct identity; NULL: the member itself. */
 static const char *refuse_watch(void *ctx, void *owner, const struct key_range *range)
 {
-    struct slice end = range->kind == KEY_SPAN   ? range->end
-                       : range->kind == KEY_FROM ? slice_of("", 1)
-                                                 : SLICE_EMPTY;
-    return owner == NULL ? NULL : reason_of(permit_watch(ctx, owner, range->from, end));
+    return owner == NULL
+               ? NULL
+               : reason_of(permit_keys(ctx, owner, AUTH_READ, range->from, range_end_of(range)));
+}
+
+static const char *revoke_watch(void *ctx, void *owner, const struct key_range *range)
+{
+    return owner == NULL ? NULL
+                         : reason_of(permit_keys_still(ctx, owner, AUTH_READ, range->from,
+                                                       range_end_of(range)));
 }
 
 static void on_watch_wake(void *ctx)
@@ -200,7 +216,7 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
             .ctx = machine,
             .wake = on_watch_wake,
             .refuses = refuse_watch,
-            .revokes = refuse_watch,
+            .revokes = revoke_watch,
             .hash_seed = env_random_u64(machine->options.env),
         };
         machine->watch = watch_hub_new(&watch);

@@ -245,17 +245,24 @@ enum status permit_request(struct machine *machine, const struct identity *who,
     UNREACHABLE();
 }
 
-enum status permit_watch(struct machine *machine, const struct identity *who, struct slice key,
-                         struct slice range_end)
+enum status permit_keys(struct machine *machine, const struct identity *who, enum auth_right right,
+                        struct slice key, struct slice range_end)
 {
-    struct identity now = {.user = who->user, .auth_revision = auth_revision(machine->auth)};
-    struct asker asker = {.machine = machine, .who = &now};
+    struct asker asker = {.machine = machine, .who = who};
     if (!auth_is_enabled(machine->auth)) {
         return STATUS_OK;
     }
-    enum status status = identify(&asker);
-    if (status == STATUS_OK && !auth_may(machine->auth, asker.user, AUTH_READ, key, range_end)) {
+    enum status status = who->is_deleted ? STATUS_PERMISSION_DENIED : identify(&asker);
+    if (status == STATUS_OK && !auth_may(machine->auth, asker.user, right, key, range_end)) {
         status = STATUS_PERMISSION_DENIED;
     }
     return status;
+}
+
+enum status permit_keys_still(struct machine *machine, const struct identity *who,
+                              enum auth_right right, struct slice key, struct slice range_end)
+{
+    struct identity now = *who;
+    now.auth_revision = auth_revision(machine->auth);
+    return permit_keys(machine, &now, right, key, range_end);
 }

@@ -10,6 +10,7 @@
 #define MACHINE_PERMIT_H
 
 #include "machine/request_kind.h"
+#include "state/auth.h"
 
 struct machine;
 
@@ -18,6 +19,8 @@ struct identity {
     struct slice user;
     uint64_t auth_revision; /* of the users and roles as of which the token was looked at */
     bool is_member;         /* no client, but this member itself */
+    bool
+        is_deleted; /* of a stream that outlived its user: a new user of that name is someone else */
 };
 
 /* STATUS_OK while authentication is disabled. STATUS_USER_EMPTY, STATUS_AUTH_OLD_REVISION,
@@ -29,10 +32,13 @@ enum status permit_entry(struct machine *machine, const struct identity *who,
 /* Whether permit_entry() refuses a write of this kind whenever permit_request() does, given the same
  * users and roles. */
 bool permit_entry_is_enough(enum request_kind kind);
-/* To see the changes of these keys; asked again before they are told, so the revision of `who` does
- * not matter. */
-enum status permit_watch(struct machine *machine, const struct identity *who, struct slice key,
-                         struct slice range_end);
+/* May `who` begin to use these keys, outside of a request: a new watch? */
+enum status permit_keys(struct machine *machine, const struct identity *who, enum auth_right right,
+                        struct slice key, struct slice range_end);
+/* May `who` continue to use them? The token's revision is ignored: otherwise every change of any user or
+ * role would end all streams that were opened with a JWT. */
+enum status permit_keys_still(struct machine *machine, const struct identity *who,
+                              enum auth_right right, struct slice key, struct slice range_end);
 /* What only administrators may do, and has no request: a snapshot. */
 enum status permit_admin(struct machine *machine, const struct identity *who);
 

@@ -159,6 +159,14 @@ enum status server_password(const struct server *server, const char *name, struc
                             struct slice *hashed_out);
 /* May this user do what has no request of its own (a snapshot)? */
 enum status server_permits_admin(const struct server *server, const struct identity *who);
+/* May this user continue to use these keys, in a call that was permitted when it began? */
+enum status server_still_permits(const struct server *server, const struct identity *who,
+                                 enum auth_right right, struct slice key, struct slice range_end);
+bool server_has_user(const struct server *server, struct slice name);
+/* changed(ctx) is called after each change of users, roles or whether authentication is enabled. It runs
+ * between two entries: it may call observers, but must not submit requests. There is one listener, and `ctx`
+ * must stay valid until the server has stopped. */
+void server_on_auth_change(struct server *server, void (*changed)(void *ctx), void *ctx);
 
 /* How long answers take, in seconds: the buckets of etcd_server_request_duration_seconds. */
 #define SERVER_ANSWER_BOUNDS 14

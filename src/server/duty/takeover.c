@@ -76,6 +76,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
 {
     ASSERT(takeover->snapshot != NULL);
     ASSERT(takeover->err == ERR_OK);
+    uint64_t auth_revision = server_auth_revision(server);
     enum err err = machine_install(server->machine, &takeover->state, &takeover->why);
     if (err == ERR_OK) {
         takeover_drop(takeover);
@@ -83,6 +84,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
         server->has_new_urls = true;
         compact_hashes_forget(server->compact_hashes);
         checker_healed(server->checker);
+        server__auth_installed(server, auth_revision);
         server__compact_soon(server); /* one that was under way where the database came from */
     }
     if (err == ERR_OK || err == ERR_AGAIN) {

@@ -109,6 +109,28 @@ enum status server__answer_login(struct server *server, struct server_request *r
     return status;
 }
 
+void server_on_auth_change(struct server *server, void (*changed)(void *ctx), void *ctx)
+{
+    server->auth_changed = changed;
+    server->auth_changed_ctx = ctx;
+}
+
+static void report_auth_change(const struct server *server)
+{
+    if (server->auth_changed != NULL) {
+        server->auth_changed(server->auth_changed_ctx);
+    }
+}
+
+/* The entries that a snapshot skips may have deleted any user or changed any password. */
+void server__auth_installed(struct server *server, uint64_t old_revision)
+{
+    if (server_auth_revision(server) != old_revision) {
+        tokens_drop_all(server->tokens);
+    }
+    report_auth_change(server);
+}
+
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message)
 {
     if (kind == REQUEST_AUTHENTICATE && server->signed_tokens == NULL) {
@@ -129,6 +151,20 @@ void server__auth_applied(struct server *server, enum request_kind kind, const v
         const Etcdserverpb__AuthUserChangePasswordRequest *change = message;
         tokens_drop_user(server->tokens, slice_str(change->name));
     }
+    if (request_type(kind)->right == RIGHT_ADMIN_TWICE) { /* the changes of users and roles */
+        report_auth_change(server);
+    }
+}
+
+bool server_has_user(const struct server *server, struct slice name)
+{
+    return auth_user(server->machine->auth, name) != NULL;
+}
+
+enum status server_still_permits(const struct server *server, const struct identity *who,
+                                 enum auth_right right, struct slice key, struct slice range_end)
+{
+    return permit_keys_still(server->machine, who, right, key, range_end);
 }
 
 enum status server_permits_admin(const struct server *server, const struct identity *who)

@@ -44,6 +44,8 @@ void server__call_done(struct server *server);
 enum status server__answer_login(struct server *server, struct server_request *request);
 /* A request of any member has been applied: tokens come and go. */
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message);
+/* A snapshot has replaced the state, whose auth revision was `old_revision`. */
+void server__auth_installed(struct server *server, uint64_t old_revision);
 enum status server__run_auth_read(struct server *server, struct server_request *request);
 
 /* membership.c */
