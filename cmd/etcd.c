@@ -42,6 +42,7 @@ struct process {
     struct env *env;
     struct loop *loop;
     struct config *config;
+    struct arena arguments; /* the command line, which `config` borrows */
     struct embed *member;
 #ifdef FAILPOINTS
     struct failpoints *failpoints; /* NULL: not asked for */
@@ -236,7 +237,7 @@ static enum err discover(void *ctx, struct errbuf *why)
     return p->is_discovered ? ERR_OK : ERR_CANCELED;
 }
 
-static FALLIBLE start(struct process *p, int argc, char **argv, struct errbuf *why)
+static FALLIBLE start(struct process *p, struct errbuf *why)
 {
 #ifdef FAILPOINTS
     TRY(failpoints_start(&p->failpoints, why));
@@ -250,8 +251,6 @@ static FALLIBLE start(struct process *p, int argc, char **argv, struct errbuf *w
         .process_info = posix_process_info,
         .memory = posix_memory_used,
         .profiler = &posix_profiler,
-        .argv = (const char *const *)argv,
-        .argc = (size_t)argc,
         .cpu_count = posix_cpu_count(),
         .sleep_ms = posix_sleep_ms,
         .on_bound = discover,
@@ -302,6 +301,7 @@ static void release(struct process *p)
 #endif
     loop_free(&p->loop);
     config_free(&p->config);
+    arena_fini(&p->arguments);
     posix_env_free(&p->env);
 }
 
@@ -310,6 +310,18 @@ static struct log fatal_log;
 static void fatal_line(const char *sentence)
 {
     LOG_FATAL(&fatal_log, sentence);
+}
+
+/* Returns a copy of the arguments, and blanks the secrets in the originals, which every local user can read in
+ * the process list. */
+static const char *const *take_arguments(struct arena *arena, int argc, char **argv)
+{
+    const char **copy = arena_zalloc(arena, ((size_t)argc + 1) * sizeof(*copy));
+    for (int i = 0; i < argc; i++) {
+        copy[i] = arena_strndup(arena, argv[i], strlen(argv[i]));
+    }
+    config_blank_secrets(argc, argv);
+    return copy;
 }
 
 int main(int argc, char **argv)
@@ -323,15 +335,18 @@ int main(int argc, char **argv)
     posix_explain_unreadable_files();
     posix_raise_fd_limit();
     struct process p = {.env = posix_env_new()};
-    if (proxy_is_asked(argc, (const char *const *)argv)) {
-        int code = proxy_main(argc, (const char *const *)argv, p.env);
+    arena_init(&p.arguments);
+    const char *const *args = take_arguments(&p.arguments, argc, argv);
+    if (proxy_is_asked(argc, args)) {
+        int code = proxy_main(argc, args, p.env);
+        arena_fini(&p.arguments);
         posix_env_free(&p.env);
         return code;
     }
     struct errbuf why = {""};
     struct config_input input = {
         .argc = argc,
-        .argv = (const char *const *)argv,
+        .argv = args,
         .environ = (const char *const *)environ,
         .disk = p.env->disk,
         .clock = clock_now,
@@ -339,6 +354,7 @@ int main(int argc, char **argv)
         .local_time = true,
     };
     if (config_load(&input, &p.config, &status) == CONFIG_EXIT) {
+        arena_fini(&p.arguments);
         posix_env_free(&p.env);
         return status;
     }
@@ -353,7 +369,7 @@ int main(int argc, char **argv)
     }
     posix_on_signal(p.env, SIGUSR1, on_log_level, &p);
     bool is_proxy = config_is_proxy(p.config, p.env->disk);
-    enum err err = is_proxy ? ERR_OK : start(&p, argc, argv, &why);
+    enum err err = is_proxy ? ERR_OK : start(&p, &why);
     if (is_proxy || (p.is_surplus && config_falls_back_to_proxy(p.config))) {
         is_proxy = true;
         err = etcd_v2_proxy(p.env, p.loop, p.config, &p.signum, &why);

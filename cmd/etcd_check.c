@@ -62,6 +62,20 @@ static void check_tokens(struct check *check)
     signed_tokens_free(&tokens);
 }
 
+/* The file is not read: that would use up a pipe. A member with data does not need it. */
+static void check_password_file(struct check *check)
+{
+    const struct config *config = check->config;
+    struct disk *disk = check->env->disk;
+    struct errbuf why = {{0}};
+    struct file_info info;
+    if (config->join_password_file[0] != 0 && config->join.count > 0 &&
+        !disk_exists(disk, config_member_dir(config))) {
+        judge(check, "cannot use --join-password-file",
+              disk_stat(disk, config->join_password_file, &info, &why), &why);
+    }
+}
+
 int etcd_check(struct env *env, struct loop *loop, const struct config *config)
 {
     struct check check = {.env = env, .loop = loop, .config = config, .log = config_log(config)};
@@ -70,6 +84,7 @@ int etcd_check(struct env *env, struct loop *loop, const struct config *config)
     check_certificates(&check, &config->peer_tls, tls_to_peers);
     check_certificates(&check, &config->client_tls, tls_for_clients);
     check_tokens(&check);
+    check_password_file(&check);
     if (check.is_faulty) {
         return 1;
     }

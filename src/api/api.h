@@ -31,8 +31,6 @@ struct api_options {
     struct audit *audit;                 /* NULL without --audit-log; borrowed */
     struct audit_changes *audit_changes; /* the same */
     /* Shown by /debug/vars. */
-    const char *const *argv;
-    size_t argc;
     void (*process_info)(struct process_info *out); /* NULL: all zero */
     const struct profiler *profiler;                /* for /debug/pprof/; NULL: no profiles */
 };

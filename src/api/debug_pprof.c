@@ -277,13 +277,13 @@ static void index_page(const struct web *web, struct http_request *request)
 
 static void cmdline(const struct web *web, struct http_request *request)
 {
-    const struct api_options *options = &web->api->options;
+    const struct config_strings *args = &web->api->config->redacted_args;
     struct buf out = {0};
-    for (size_t i = 0; i < options->argc; i++) {
+    for (size_t i = 0; i < args->count; i++) {
         if (i > 0) {
             buf_append_byte(&out, 0);
         }
-        buf_append_str(&out, options->argv[i]);
+        buf_append_str(&out, args->items[i]);
     }
     web__reply(web, request, 200, NULL, buf_slice(&out));
     buf_fini(&out);

@@ -266,15 +266,16 @@ static void metrics(const struct web *web, struct http_request *request)
 static void debug_vars(const struct web *web, struct http_request *request)
 {
     const struct api_options *options = &web->api->options;
+    const struct config_strings *args = &web->api->config->redacted_args;
     struct process_info info = {0};
     struct buf out = {0};
     if (options->process_info != NULL) {
         options->process_info(&info);
     }
     buf_append_str(&out, "{\n\"cmdline\": [");
-    for (size_t i = 0; i < options->argc; i++) {
+    for (size_t i = 0; i < args->count; i++) {
         buf_append_str(&out, i == 0 ? "" : ",");
-        json_append_string(&out, slice_str(options->argv[i]));
+        json_append_string(&out, slice_str(args->items[i]));
     }
     buf_printf(&out,
                "],\n\"file_descriptor_limit\": %llu,\n\"memstats\": {\"Sys\":%llu},\n"

@@ -10,6 +10,7 @@
 #include "base/digest.h"
 #include "base/gotext.h"
 #include "base/mem.h"
+#include "base/redact.h"
 #include "base/utf8.h"
 
 #include <math.h>
@@ -137,6 +138,18 @@ void log_json_quote(struct slice text, struct buf *out)
     out->len += (size_t)(log_json_put(at, text) - at);
 }
 
+/* URLs reach the log from many places, also inside of error messages, so their credentials are removed here. */
+static void append_text(struct buf *out, struct slice text)
+{
+    struct buf redacted = {0};
+    if (redact_find_userinfo(text).len > 0) {
+        redact_urls(text, &redacted);
+        text = buf_slice(&redacted);
+    }
+    log_json_quote(text, out);
+    buf_fini(&redacted);
+}
+
 static void append_hex(struct buf *out, uint64_t id)
 {
     static const char digits[] = "0123456789abcdef";
@@ -169,13 +182,13 @@ static void append_value(struct buf *out, const struct log_field *field, const c
     case LOG_KIND_SKIP:
         UNREACHABLE();
     case LOG_KIND_STR:
-        log_json_quote(field->value.text, out);
+        append_text(out, field->value.text);
         break;
     case LOG_KIND_STRS:
         buf_append_byte(out, '[');
         for (size_t i = 0; i < field->count; i++) {
             buf_append_str(out, i == 0 ? "" : comma);
-            log_json_quote(slice_str(field->value.texts[i]), out);
+            append_text(out, slice_str(field->value.texts[i]));
         }
         buf_append_byte(out, ']');
         break;
@@ -327,7 +340,7 @@ static void append_json(struct buf *out, const struct line *line, const struct l
     buf_append_str(out, ",\"caller\":\"");
     append_caller(out, line->file, line->number);
     buf_append_str(out, "\",\"msg\":");
-    log_json_quote(slice_str(line->message), out);
+    append_text(out, slice_str(line->message));
     append_fields(out, line->fields, line->field_count, ",", false);
     buf_append_str(out, "}\n");
 }
@@ -345,7 +358,7 @@ static void append_console(struct buf *out, const struct line *line,
     }
     append_caller(out, line->file, line->number);
     buf_append_byte(out, '\t');
-    buf_append_str(out, line->message);
+    redact_urls(slice_str(line->message), out);
     size_t before = out->len;
     append_fields(out, line->fields, line->field_count, "\t{", true);
     buf_append_str(out, out->len > before ? "}\n" : "\n");

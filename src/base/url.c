@@ -9,6 +9,7 @@
 #include "base/url.h"
 
 #include "base/gotext.h"
+#include "base/redact.h"
 
 #include <stdlib.h>
 
@@ -364,6 +365,19 @@ static enum err decode_parts(struct arena *arena, const struct parts *parts, str
     return ERR_OK;
 }
 
+/* Go's messages quote parts of the URL. With an unescaped '/' in a password, the "invalid port" is the
+ * password's beginning. */
+static enum err login_error(struct slice text, struct errbuf *why)
+{
+    struct buf redacted = {0};
+    redact_urls(text, &redacted);
+    errf(why, ERR_INVALID,
+         "invalid URL; special characters in its user and password must be percent-encoded");
+    enum err err = parse_error(buf_slice(&redacted), why);
+    buf_fini(&redacted);
+    return err;
+}
+
 FALLIBLE url_parse(struct arena *arena, struct slice text, struct url *out, struct errbuf *why)
 {
     if (text.len > URL_LEN_MAX) {
@@ -376,6 +390,9 @@ FALLIBLE url_parse(struct arena *arena, struct slice text, struct url *out, stru
     parts.fragment = slice_split(text, '#', &before);
     if (split_parts(before, &parts, why) != ERR_OK ||
         decode_parts(arena, &parts, &url, why) != ERR_OK) {
+        if (redact_find_userinfo(text).len > 0) {
+            return login_error(text, why);
+        }
         return parse_error(before, why);
     }
     const char *ignored;
@@ -442,6 +459,12 @@ static enum err parse_parts(struct arena *arena, const struct slice *texts, size
     return ERR_OK;
 }
 
+/* A list that cannot be parsed was perhaps split inside of a password, and the message quotes a piece of it. */
+static enum err list_error(struct slice list, enum err err, struct errbuf *why)
+{
+    return err != ERR_OK && redact_userinfo_has_comma(list) ? login_error(list, why) : err;
+}
+
 FALLIBLE url_list_parse(struct arena *arena, struct slice text, struct url_list *out,
                         struct errbuf *why)
 {
@@ -451,10 +474,11 @@ FALLIBLE url_list_parse(struct arena *arena, struct slice text, struct url_list 
                     URL_COUNT_MAX, count);
     }
     struct slice *texts = arena_alloc(arena, count * sizeof(*texts));
+    struct slice rest = text;
     for (size_t i = 0; i < count; i++) {
-        text = slice_split(text, ',', &texts[i]);
+        rest = slice_split(rest, ',', &texts[i]);
     }
-    return parse_parts(arena, texts, count, out, why);
+    return list_error(text, parse_parts(arena, texts, count, out, why), why);
 }
 
 FALLIBLE url_list_parse_unique(struct arena *arena, struct slice text, struct url_list *out,
@@ -537,7 +561,7 @@ FALLIBLE url_map_parse(struct arena *arena, struct slice text, struct url_map *o
             texts[same] = pairs[i + same].url;
             same++;
         }
-        TRY(parse_parts(arena, texts, same, &entry->urls, why));
+        TRY(list_error(text, parse_parts(arena, texts, same, &entry->urls, why), why));
         i += same;
     }
     *out = map;

@@ -70,7 +70,8 @@ TEST(url, errors_are_net_urls)
         {"http://h:1/%zz", "parse \"http://h:1/%zz\": invalid URL escape \"%zz\""},
         {"http://h:1/%2", "parse \"http://h:1/%2\": invalid URL escape \"%2\""},
         {"http://h\x01:1", "parse \"http://h\\x01:1\": net/url: invalid control character in URL"},
-        {"http://u\"@h:1", "parse \"http://u\\\"@h:1\": net/url: invalid userinfo"},
+        {"http://u\"@h:1", "parse \"http://(hidden)@h:1\": invalid URL; special characters in its "
+                           "user and password must be percent-encoded"},
         {"http://h:1/%00", "parse \"http://h:1/%00\": a URL must not hide a zero byte"},
     };
     struct arena arena;

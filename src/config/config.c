@@ -2,6 +2,8 @@
  * which of two mistakes is reported, follow from it. */
 #include "config/config_priv.h"
 
+#include "base/redact.h"
+
 #include "base/gotext.h"
 
 #include <stdio.h>
@@ -65,7 +67,10 @@ void config__print_out(const struct config *config, struct slice text)
 void config__print_err(const struct config *config, struct slice text)
 {
     const struct log_sink *sink = &config->priv->in->standard_error;
-    sink->fn(sink->ctx, LOG_LEVEL_ERROR, text);
+    struct buf redacted = {0};
+    redact_urls(text, &redacted);
+    sink->fn(sink->ctx, LOG_LEVEL_ERROR, buf_slice(&redacted));
+    buf_fini(&redacted);
 }
 
 /* ---- life cycle
@@ -153,6 +158,7 @@ static struct config *config_new(const struct config_input *in)
     arena_init(&priv->arena);
     priv->early_core = log_core_new(&early);
     priv->early = log_handle(priv->early_core, NULL);
+    config__redact_args(config);
     bind_flags(config);
     config__set_defaults(config);
     memset(priv->gates, 0, sizeof(priv->gates));
@@ -214,7 +220,9 @@ static void print_usage(const struct config *config, const char *sentence)
     struct buf text = {0};
     if (sentence != NULL) {
         const char *nearest = nearest_flag(sentence);
-        buf_append_str(&text, sentence);
+        /* This one quotes the whole argument, whose value may be a secret: "---join-password=…". */
+        bool is_syntax = slice_starts(slice_str(sentence), SLICE("bad flag syntax: --"));
+        buf_append(&text, sentence, is_syntax ? strcspn(sentence, "=") : strlen(sentence));
         buf_append_byte(&text, '\n');
         if (nearest != NULL) {
             buf_printf(&text, "Did you mean --%s?\n", nearest);
@@ -425,32 +433,6 @@ static void log_refusal(const struct config *config, const struct errbuf *why)
     }
 }
 
-/* The command line as the log may have it: without passwords. */
-static const char *const *shown_args(const struct config *config)
-{
-    static const char *const secrets[] = {"discovery-password", "discovery-user", "join-password",
-                                          "join-user"};
-    struct arena *arena = &config->priv->arena;
-    const struct config_input *in = config->priv->in;
-    size_t count = (size_t)in->argc;
-    const char **args = arena_alloc(arena, (count + 1) * sizeof(*args));
-    bool is_value = false; /* of the secret before it */
-    for (size_t i = 0; i < count; i++) {
-        const char *name = in->argv[i] + strspn(in->argv[i], "-");
-        args[i] = is_value || config__has_login(in->argv[i]) ? "(hidden)" : in->argv[i];
-        is_value = false;
-        for (size_t k = 0; k < ARRAY_LEN(secrets); k++) {
-            size_t len = strlen(secrets[k]);
-            if (name != in->argv[i] && strncmp(name, secrets[k], len) == 0) {
-                is_value = name[len] == 0;
-                args[i] =
-                    name[len] == '=' ? arena_printf(arena, "--%s=(hidden)", secrets[k]) : args[i];
-            }
-        }
-    }
-    return args;
-}
-
 /* CONFIG_EXIT with its status, or CONFIG_RUN. */
 static enum config_verdict run(struct config *config, int *status)
 {
@@ -482,7 +464,8 @@ static enum config_verdict run(struct config *config, int *status)
         return CONFIG_EXIT;
     }
     struct log log = config_log(config);
-    LOG_INFO(&log, "Running: ", log_strs("args", shown_args(config), (size_t)in->argc));
+    LOG_INFO(&log, "Running: ",
+             log_strs("args", config->redacted_args.items, config->redacted_args.count));
     if (err != ERR_OK) {
         log_refusal(config, &why);
         return CONFIG_EXIT;

@@ -237,6 +237,7 @@ struct config {
     struct config_strings join; /* client URLs of its members; none: off */
     const char *join_user;      /* user or user:password */
     const char *join_password;
+    const char *join_password_file;
     const char *join_cert;
     const char *join_key;
     const char *join_cacert;
@@ -251,7 +252,9 @@ struct config {
     enum config_compaction_mode compaction_mode;
     int64_t compaction_retention; /* periodic: nanoseconds; revision: how many; 0 = off */
     const char *config_file;      /* "" when none was used */
-    bool is_check;                /* --check-config: judge the settings, start nothing */
+    struct config_strings
+        redacted_args; /* the command line, without secrets: the only form to show */
+    bool is_check;     /* --check-config: judge the settings, start nothing */
 
     struct config_priv *priv; /* parsing state and log sinks */
 };
@@ -276,6 +279,9 @@ enum config_verdict {
 };
 
 enum config_verdict config_load(const struct config_input *in, struct config **out, int *status);
+/* Overwrites the secrets in a process's own arguments with asterisks, so that the process list does not show
+ * them. Give config_load() a copy that was made before. */
+void config_blank_secrets(int argc, char **argv);
 /* With --discovery-srv: asks the DNS who the members of a new cluster are, and sets initial_cluster. */
 struct logging_options;
 struct resolver;

@@ -1,10 +1,11 @@
 /* Variables ETCD_SOME_FLAG, for flags that the command line does not give. */
 #include "config/config_priv.h"
 
+#include "base/redact.h"
+
 #include <stdlib.h>
 
 #define PREFIX "ETCD_"
-#define HIDDEN "(hidden)"
 
 const char *config__env_name(const struct config *config, const char *flag)
 {
@@ -40,17 +41,17 @@ static int by_name(const void *a, const void *b)
     return strcmp((*left)->name, (*right)->name);
 }
 
-/* Whether the value may be a password: of ours, or one that a container's start script reads. */
-bool config__has_login(const char *text)
+/* Whether an unknown variable may hold a password: a misspelled one of ours, or one that a container's start
+ * script reads. */
+static bool may_be_secret(const char *name)
 {
-    const char *url = strstr(text, "://");
-    return url != NULL && strchr(url, '@') != NULL;
-}
-
-static bool is_secret(const char *name)
-{
-    return strstr(name, "PASSWORD") != NULL || strstr(name, "SECRET") != NULL ||
-           strcmp(name, PREFIX "DISCOVERY_USER") == 0 || strcmp(name, PREFIX "JOIN_USER") == 0;
+    static const char *const words[] = {"PASS", "PWD", "SECRET", "TOKEN", "USER", "CREDENTIAL"};
+    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
+        if (strstr(name, words[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 struct variable {
@@ -85,8 +86,7 @@ static enum err set_from(struct config *config, const struct config_row *row,
     priv->origins[index] = CONFIG_ORIGIN_VARIABLE;
     LOG_INFO(&priv->early, "recognized and used environment variable",
              log_str("variable-name", variable->name),
-             log_str("variable-value",
-                     is_secret(variable->name) || config__has_login(value) ? HIDDEN : value));
+             log_str("variable-value", config__is_secret(slice_str(row->name)) ? REDACTED : value));
     return ERR_OK;
 }
 
@@ -106,7 +106,7 @@ static void warn_of_unknown(const struct config *config, const char *text, struc
 {
     struct arena *arena = &config->priv->arena;
     char *flag = arena_strndup(arena, (const char *)name.data, name.len);
-    const char *shown = is_secret(flag) ? arena_printf(arena, "%s=" HIDDEN, flag) : text;
+    const char *shown = may_be_secret(flag) ? arena_printf(arena, "%s=" REDACTED, flag) : text;
     flag += strlen(PREFIX);
     for (char *at = flag; *at != 0; at++) {
         *at = *at == '_' ? '-' : (char)(*at >= 'A' && *at <= 'Z' ? *at - 'A' + 'a' : *at);

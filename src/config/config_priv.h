@@ -198,8 +198,10 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why);
 
 /* The address of the default route's interface, in `arena`, or NULL with a sentence. */
 const char *config__default_host(struct disk *disk, struct arena *arena, struct errbuf *why);
-/* Does it have a URL with a user, hence maybe a password? Then the log must not. */
-bool config__has_login(const char *text);
+/* Is the value of the flag of this name a secret? */
+bool config__is_secret(struct slice flag);
+/* Sets config->redacted_args. */
+void config__redact_args(struct config *config);
 /* The host's name, in `arena`, or NULL. */
 const char *config__host_name(struct disk *disk, struct arena *arena);
 

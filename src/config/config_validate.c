@@ -2,6 +2,8 @@
  * check, so that the warnings of the later ones go where the user wants them. */
 #include "config/config_priv.h"
 
+#include "base/redact.h"
+
 #define TRACES_PER_MILLION_MAX 1000000
 
 /* ---- URLs ------------------------------------------------------------------------------------ */
@@ -110,12 +112,33 @@ static enum err check_discovery(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
+static enum err check_join_password(const struct config *config, struct errbuf *why)
+{
+    if (config->join_password_file[0] == 0) {
+        return ERR_OK;
+    }
+    const char *file = config__typed(config, config__row("join-password-file"));
+    const char *user = config__typed(config, config__row("join-user"));
+    if (config->join_user[0] == 0) {
+        return errf(why, ERR_INVALID, "%s requires %s", file, user);
+    }
+    if (config->join_password[0] != 0) {
+        return errf(why, ERR_INVALID, "%s and %s are mutually exclusive", file,
+                    config__typed(config, config__row("join-password")));
+    }
+    if (strchr(config->join_user, ':') != NULL) {
+        return errf(why, ERR_INVALID, "%s is set, so %s must be a name without a password", file,
+                    user);
+    }
+    return ERR_OK;
+}
+
 static enum err check_join(const struct config *config, struct errbuf *why)
 {
     static const char *const others[] = {"initial-cluster", "discovery", "discovery-srv",
                                          "discovery-endpoints"};
     for (size_t i = 0; i < config->join.count; i++) {
-        if (config__has_login(config->join.items[i])) {
+        if (redact_find_userinfo(slice_str(config->join.items[i])).len > 0) {
             return errf(why, ERR_INVALID, "a URL of %s has a user: give it as --join-user",
                         config__typed(config, config__row("join")));
         }
@@ -130,7 +153,7 @@ static enum err check_join(const struct config *config, struct errbuf *why)
                 config__typed(config, config__row(others[i])));
         }
     }
-    return ERR_OK;
+    return check_join_password(config, why);
 }
 
 static enum err check_bootstrap(const struct config *config, struct errbuf *why)

@@ -2,6 +2,7 @@
 #include "config/config_priv.h"
 
 #include "base/gotext.h"
+#include "base/redact.h"
 
 #include <stdlib.h>
 #include <strings.h>
@@ -119,6 +120,10 @@ FALLIBLE config__split(struct arena *arena, struct slice text, bool sorted,
                        struct config_strings *out, struct errbuf *why)
 {
     size_t count = 1;
+    if (redact_userinfo_has_comma(text)) {
+        return errf(why, ERR_INVALID,
+                    "a comma in the user or password of a URL must be written as %%2C");
+    }
     for (size_t i = 0; i < text.len; i++) {
         count += text.data[i] == ',';
     }

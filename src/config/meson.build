@@ -12,6 +12,7 @@ config_lib = static_library('config', files(
   'config_keys.c',
   'config_host.c',
   'config_join.c',
+  'config_secrets.c',
   'config_validate.c',
   'config_value.c',
   'logging.c',

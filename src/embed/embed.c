@@ -367,8 +367,6 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         .admission = member->admission,
         .audit = member->audit,
         .audit_changes = member->audit_changes,
-        .argv = member->options.argv,
-        .argc = member->options.argc,
         .process_info = member->options.process_info,
         .profiler = member->options.profiler,
     };

@@ -42,11 +42,9 @@ struct embed_options {
     /* Bytes that the process has to itself, for --max-memory-bytes; NULL: no ceiling. */
     uint64_t (*memory)(void);
     const struct profiler *profiler; /* for /debug/pprof/; NULL: no profiles */
-    const char *const *argv;         /* for /debug/vars */
-    size_t argc;
-    unsigned cpu_count;         /* for the start-up log */
-    uint64_t wal_segment_bytes; /* 0: etcd's; tests fill smaller ones */
-    uint64_t log_kept_bytes;    /* of entries that another member lacks; 0: as configured */
+    unsigned cpu_count;              /* for the start-up log */
+    uint64_t wal_segment_bytes;      /* 0: etcd's; tests fill smaller ones */
+    uint64_t log_kept_bytes;         /* of entries that another member lacks; 0: as configured */
     /* Sleeps while another process has the database locked, until it is free; NULL: that keeps the
      * member from starting (ERR_LOCKED). */
     void (*sleep_ms)(uint32_t ms);

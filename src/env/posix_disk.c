@@ -208,13 +208,20 @@ static enum err chmod_path(struct disk *disk, const char *path, uint32_t mode, s
     return chmod(path, mode) == 0 ? ERR_OK : fail(why, "chmod", path);
 }
 
+/* A pipe, which a password may come from, has no offsets: it can only be read from start to end. */
+static ssize_t get_bytes(int fd, uint8_t *data, size_t len, uint64_t offset)
+{
+    ssize_t got = pread(fd, data, len, (off_t)offset);
+    return got < 0 && errno == ESPIPE ? read(fd, data, len) : got;
+}
+
 static enum err pread_file(struct file *file, void *data, size_t len, uint64_t offset,
                            size_t *n_out, struct errbuf *why)
 {
     size_t total = 0;
     while (total < len) {
         ssize_t got =
-            pread(file_of(file)->fd, (uint8_t *)data + total, len - total, (off_t)(offset + total));
+            get_bytes(file_of(file)->fd, (uint8_t *)data + total, len - total, offset + total);
         if (got < 0 && errno == EINTR) {
             continue;
         }

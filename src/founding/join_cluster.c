@@ -20,6 +20,7 @@
 
 #define ANSWER_NS (10 * NS_PER_SEC)
 #define DIAL_NS (3 * NS_PER_SEC)
+#define PASSWORD_FILE_MAX ((size_t)64 << 10) /* bytes; a larger file is rejected as a mistake */
 #define PAUSE_MAX_NS (8 * NS_PER_SEC)
 /* The file in the member's directory that has the address which was found when it joined: a start
  * must not need the cluster. */
@@ -485,6 +486,28 @@ static void add(struct join_cluster *join)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* The file holds one line; its line ending is not part of the password. Reading a pipe blocks until its writer
+ * closes it, which is harmless: nothing is served yet. */
+static FALLIBLE read_password_file(struct join_cluster *join, const char **out, struct errbuf *why)
+{
+    const char *path = join->config->join_password_file;
+    struct buf text = {0};
+    enum err err = disk_read_file(join->env->disk, path, PASSWORD_FILE_MAX, &text, why);
+    size_t len = text.len;
+    len -= len > 0 && text.data[len - 1] == '\n';
+    len -= len > 0 && len < text.len && text.data[len - 1] == '\r';
+    if (err == ERR_OK && len == 0) {
+        err = errf(why, ERR_INVALID, "%s is empty", path);
+    } else if (err == ERR_OK &&
+               (memchr(text.data, '\n', len) != NULL || memchr(text.data, 0, len) != NULL)) {
+        err = errf(why, ERR_INVALID, "%s must contain one line of text: the password", path);
+    } else if (err == ERR_OK) {
+        *out = arena_strndup(&join->arena, (const char *)text.data, len);
+    }
+    buf_fini(&text);
+    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot use --join-password-file");
+}
+
 static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why)
 {
     const struct config *config = join->config;
@@ -504,6 +527,9 @@ static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why)
         .dial_timeout_ns = ANSWER_NS,
         .log = &join->log,
     };
+    if (config->join_password_file[0] != 0) {
+        TRY(read_password_file(join, &options.password, why));
+    }
     if (colon != NULL && options.password[0] == 0) {
         options.username = arena_strndup(&join->arena, user, (size_t)(colon - user));
         options.password = colon + 1;

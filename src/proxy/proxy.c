@@ -1,5 +1,6 @@
 #include "proxy/proxy.h"
 
+#include "base/redact.h"
 #include "proxy/proxy_priv.h"
 
 #include <stdio.h>
@@ -69,14 +70,18 @@ static void print(void *ctx, struct slice text)
 
 static void print_error(void *ctx, struct slice text)
 {
+    struct buf redacted = {0};
     UNUSED(ctx);
-    fwrite(text.data, 1, text.len, stderr);
+    redact_urls(text, &redacted);
+    fwrite(buf_cstr(&redacted), 1, redacted.len, stderr);
+    buf_fini(&redacted);
 }
 
 static void log_line(void *ctx, enum log_level level, struct slice line)
 {
+    UNUSED(ctx);
     UNUSED(level);
-    print_error(ctx, line);
+    fwrite(line.data, 1, line.len, stderr);
 }
 
 static int64_t log_clock(void *ctx)

@@ -1,0 +1,69 @@
+/* Which settings are secret, and the command line without them. Userinfo in a URL is secret in any setting
+ * (base/redact.h). */
+#include "config/config_priv.h"
+
+#include "base/redact.h"
+
+bool config__is_secret(struct slice flag)
+{
+    /* A user may be given as user:password. */
+    static const char *const secrets[] = {"discovery-password", "discovery-user", "join-password",
+                                          "join-user"};
+    for (size_t i = 0; i < ARRAY_LEN(secrets); i++) {
+        if (slice_eq_str(flag, secrets[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the offset in `arg` at which a secret value begins, or its length if it has none. Call it for the
+ * arguments in order: *is_value_next carries over that a secret flag has its value in the next one. */
+static size_t secret_offset(const char *arg, bool *is_value_next)
+{
+    size_t dashes = strspn(arg, "-");
+    size_t name_len = strcspn(arg + dashes, "=");
+    if (*is_value_next) {
+        *is_value_next = false;
+        return 0;
+    }
+    if (dashes == 0 || !config__is_secret(slice_of(arg + dashes, name_len))) {
+        return strlen(arg);
+    }
+    *is_value_next = arg[dashes + name_len] == 0;
+    return dashes + name_len + (*is_value_next ? 0 : 1);
+}
+
+void config__redact_args(struct config *config)
+{
+    struct arena *arena = &config->priv->arena;
+    const struct config_input *in = config->priv->in;
+    size_t count = (size_t)in->argc;
+    const char **args = arena_alloc(arena, (count + 1) * sizeof(*args));
+    struct buf text = {0};
+    bool is_value_next = false;
+    for (size_t i = 0; i < count; i++) {
+        size_t offset = secret_offset(in->argv[i], &is_value_next);
+        buf_reset(&text);
+        redact_urls(slice_of(in->argv[i], offset), &text);
+        buf_append_str(&text, in->argv[i][offset] == 0 ? "" : REDACTED);
+        args[i] = arena_strndup(arena, buf_cstr(&text), text.len);
+    }
+    buf_fini(&text);
+    config->redacted_args = (struct config_strings){.items = args, .count = count};
+}
+
+void config_blank_secrets(int argc, char **argv)
+{
+    bool is_value_next = false;
+    for (int i = 0; i < argc; i++) {
+        char *arg = argv[i];
+        size_t offset = secret_offset(arg, &is_value_next);
+        memset(arg + offset, '*', strlen(arg + offset));
+        for (struct slice found = redact_find_userinfo(slice_str(arg)); found.len > 0;
+             found = redact_find_userinfo(slice_str(arg))) {
+            arg += found.data - (const uint8_t *)arg;
+            memset(arg, '*', found.len);
+        }
+    }
+}
