@@ -82,3 +82,14 @@ bool redact_userinfo_has_comma(struct slice list)
     }
     return false;
 }
+
+bool redact_name_is_secret(const char *name)
+{
+    static const char *const words[] = {"PASS", "PWD", "SECRET", "TOKEN", "USER", "CREDENTIAL"};
+    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
+        if (strstr(name, words[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}

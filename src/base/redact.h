@@ -19,5 +19,8 @@ void redact_urls(struct slice text, struct buf *out);
 /* Returns true if a URL's password contains a comma. Check this before splitting a list of URLs: in the parts, the
  * pieces of the password can no longer be recognized. */
 bool redact_userinfo_has_comma(struct slice list);
+/* Returns true if an environment variable of this name may hold a password. It is a guess, for variables
+ * that we do not know: a misspelled one of ours, or one that a container's start script reads. */
+bool redact_name_is_secret(const char *name);
 
 #endif

@@ -3,13 +3,19 @@
  * (RFC 3986 section 3.1). */
 #include "client/endpoint.h"
 
+#include "base/redact.h"
+
 #include <strings.h>
 
 #define BLANKS " \t\r\n\v\f"
 
 static enum err refuse(struct errbuf *why, const char *text, const char *reason)
 {
-    return errf(why, ERR_INVALID, "endpoint \"%.200s\": %s", text, reason);
+    struct buf redacted = {0};
+    redact_urls(slice_str(text), &redacted);
+    errf(why, ERR_INVALID, "endpoint \"%.200s\": %s", buf_cstr(&redacted), reason);
+    buf_fini(&redacted);
+    return ERR_INVALID;
 }
 
 /* The rest behind `prefix` of any case, or NULL. */
@@ -68,6 +74,9 @@ static FALLIBLE parse_address(struct arena *arena, const char *text, struct slic
         host.len == 0 ? "localhost" : arena_strndup(arena, (const char *)host.data, host.len);
     out->port = arena_strndup(arena, start + colon, address.len - colon);
     out->authority = arena_strndup(arena, start, address.len);
+    if (!is_port(out->port) && redact_find_userinfo(slice_str(text)).len > 0) {
+        return refuse(why, text, "invalid port"); /* it may be a piece of the password */
+    }
     return is_port(out->port)
                ? ERR_OK
                : errf(why, ERR_INVALID, "endpoint \"%.200s\": invalid port \"%.20s\"", text,

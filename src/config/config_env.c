@@ -41,19 +41,6 @@ static int by_name(const void *a, const void *b)
     return strcmp((*left)->name, (*right)->name);
 }
 
-/* Whether an unknown variable may hold a password: a misspelled one of ours, or one that a container's start
- * script reads. */
-static bool may_be_secret(const char *name)
-{
-    static const char *const words[] = {"PASS", "PWD", "SECRET", "TOKEN", "USER", "CREDENTIAL"};
-    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
-        if (strstr(name, words[i]) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
 struct variable {
     const char *name;
     bool is_used;
@@ -106,7 +93,8 @@ static void warn_of_unknown(const struct config *config, const char *text, struc
 {
     struct arena *arena = &config->priv->arena;
     char *flag = arena_strndup(arena, (const char *)name.data, name.len);
-    const char *shown = may_be_secret(flag) ? arena_printf(arena, "%s=" REDACTED, flag) : text;
+    const char *shown =
+        redact_name_is_secret(flag) ? arena_printf(arena, "%s=" REDACTED, flag) : text;
     flag += strlen(PREFIX);
     for (char *at = flag; *at != 0; at++) {
         *at = *at == '_' ? '-' : (char)(*at >= 'A' && *at <= 'Z' ? *at - 'A' + 'a' : *at);

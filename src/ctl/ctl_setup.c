@@ -4,6 +4,8 @@
  * wrong is refused before a variable that is. */
 #include "ctl/ctl_priv.h"
 
+#include "base/redact.h"
+
 #include "cli/srv_endpoints.h"
 
 static const char *const formats[] = {"fields", "json", "protobuf", "simple", "table", NULL};
@@ -90,6 +92,17 @@ static bool env_seen(const char *const *environment, size_t index, struct slice 
     return false;
 }
 
+/* Returns "NAME=value" in a form that may be shown. */
+static const char *redact_variable(struct ctl *ctl, const char *line)
+{
+    struct slice name;
+    struct slice value = slice_split(slice_str(line), '=', &name);
+    const char *copy = arena_strndup(&ctl->arena, line, name.len);
+    return value.len > 0 && redact_name_is_secret(copy)
+               ? arena_printf(&ctl->arena, "%s=" REDACTED, copy)
+               : line;
+}
+
 int ctl__read_environment(struct ctl *ctl, struct pflag_set *flags)
 {
     struct buf why = {0};
@@ -108,7 +121,7 @@ int ctl__read_environment(struct ctl *ctl, struct pflag_set *flags)
         struct pflag *flag = env_flag(flags, name);
         if (flag == NULL || (value.len == 0 && !flag->changed)) {
             LOG_WARN(&ctl->log, "unrecognized environment variable",
-                     log_str("environment-variable", line));
+                     log_str("environment-variable", redact_variable(ctl, line)));
         } else if (flag->changed) {
             LOG_FATAL(&ctl->log,
                       "conflicting environment variable is shadowed by corresponding command-line "
@@ -118,7 +131,8 @@ int ctl__read_environment(struct ctl *ctl, struct pflag_set *flags)
         } else if (pflag_set_value(flags, flag, (const char *)value.data, &why) != ERR_OK) {
             /* Compatibility: the flag keeps its initial value. (etcdctl does not say so.) */
             LOG_WARN(&ctl->log, "ignoring an environment variable with an invalid value",
-                     log_str("environment-variable", line), log_error(buf_cstr(&why)));
+                     log_str("environment-variable", redact_variable(ctl, line)),
+                     log_error(buf_cstr(&why)));
             buf_reset(&why);
         }
     }
@@ -133,10 +147,13 @@ static void show_flags(struct ctl *ctl, const struct pflag_set *flags)
     for (size_t i = 0; i < pflag_count(flags); i++) {
         const struct pflag *flag = pflag_at(flags, i);
         if (flag->is_inherited) {
-            env_name(flag->spec->name, &ctl->err);
-            buf_append_byte(&ctl->err, '=');
-            pflag_format(flag, &ctl->err);
+            struct buf line = {0};
+            env_name(flag->spec->name, &line);
+            buf_append_byte(&line, '=');
+            pflag_format(flag, &line);
+            redact_urls(slice_str(redact_variable(ctl, buf_cstr(&line))), &ctl->err);
             buf_append_byte(&ctl->err, '\n');
+            buf_fini(&line);
         }
     }
     ctl__flush(ctl);
