@@ -1,5 +1,5 @@
-"""Each RPC and gateway route as each kind of client: code and text are those of the official server. An RPC without a
-row fails."""
+"""Each RPC and gateway route as each kind of client, with simple tokens and JWTs: the error codes and messages are
+upstream's. auth_routes_test.py has the table of who may use which route."""
 import json
 import os
 import re
@@ -8,6 +8,7 @@ import time
 import urllib.error
 import urllib.request
 
+from auth_clients import FAST_LOGINS, WAIT_SECONDS, add_user, jwt_flag, token_of
 from certificates import Authority, SecureServer
 import grpc
 from harness import ROOT, Server, ctl, equal, official, run, test
@@ -23,6 +24,7 @@ PERMISSION = message(f1=2, f2=b"x")
 ROWS = {
     "KV/Range": [range_request(b"k"), range_request(b"s"), range_request(b"k", b"t"), range_request(b"a", b"\0"),
                  range_request(b"k", serializable=True), range_request(b"s", serializable=True), range_request()],
+    "KV/RangeStream": [range_request(b"k"), range_request(b"s")],
     "KV/Put": [put_request(b"k", b"1"), put_request(b"s", b"1"), put_request(b"k", b"1", lease=5),
                put_request(b"k", b"1", lease=6), put_request(b"k", b"1", prev=True), put_request(b"k", b"1", lease=99)],
     "KV/DeleteRange": [delete_request(b"kx"), delete_request(b"k", b"t"), delete_request(b"sx", prev=True)],
@@ -35,7 +37,6 @@ ROWS = {
     "Lease/LeaseKeepAlive": [message(f1=5), message(f1=6), message(f1=99)],
     "Lease/LeaseTimeToLive": [message(f1=5), message(f1=5, f2=True), message(f1=6, f2=True), message(f1=99)],
     "Lease/LeaseLeases": [b""],
-    "Lease/LeaseRevoke": [message(f1=99), message(f1=5), message(f1=6), message(f1=7)],
     "Cluster/MemberList": [b"", message(f1=True)],
     "Cluster/MemberAdd": [b""],
     "Cluster/MemberRemove": [message(f1=12)],
@@ -65,13 +66,15 @@ ROWS = {
     "Auth/RoleDelete": [message(f1="none"), message(f1="root")],
     "Auth/RoleGrantPermission": [message(f1="none", f2=PERMISSION), message(f1="r")],
     "Auth/RoleRevokePermission": [message(f1="none", f2=b"x"), message(f1="r", f2=b"x")],
-    "Lock/Lock": [message(f1=b"k"), message(f1=b"s")],
+    # All callers use the same lease, so that none waits for another.
+    "Lock/Lock": [message(f1=b"k", f2=6), message(f1=b"s", f2=5)],
     "Lock/Unlock": [message(f1=b"kx"), message(f1=b"s")],
-    "Election/Campaign": [message(f1=b"k/e", f3=b"1"), message(f1=b"s/e", f3=b"1")],
+    "Election/Campaign": [message(f1=b"k/e", f2=6, f3=b"1"), message(f1=b"s/e", f2=5, f3=b"1")],
     "Election/Leader": [message(f1=b"k/e"), message(f1=b"s/none")],
     "Election/Proclaim": [message(f1=S_KEY, f2=b"1"), b""],
     "Election/Observe": [message(f1=b"k/e")],
     "Election/Resign": [message(f1=S_KEY), b""],
+    "Lease/LeaseRevoke": [message(f1=99), message(f1=5), message(f1=6), message(f1=7)],
     "Auth/AuthDisable": [b""],
 }
 PACKAGES = {"Lock": "v3lockpb", "Election": "v3electionpb"}
@@ -82,6 +85,9 @@ BODIES = {
     "/v3/kv/deleterange": ['{"key":"a3g="}', '{"key":"c3g="}'],
     "/v3/kv/txn": ["{}", '{"success":[{"request_put":{"key":"aw=="}}],"failure":[{"request_range":{"key":"cw=="}}]}'],
     "/v3/watch": ['{"create_request":{"key":"aw=="}}', '{"create_request":{"key":"cw=="}}'],
+    "/v3/lock/lock": ['{"name":"ay9s","lease":"6"}', '{"name":"cy9s","lease":"5"}'],
+    "/v3/election/campaign": ['{"name":"ay9l","lease":"6"}', '{"name":"cy9l","lease":"5"}'],
+    "/v3/election/observe": ['{"name":"ay9l"}'],
     "/v3/auth/user/get": ['{"name":"ann"}', '{"name":"none"}'],
     "/v3/lease/timetolive": ['{"ID":"5","keys":true}', '{"ID":"6","keys":true}'],
     "/v3/lease/keepalive": ['{"ID":"5"}', '{"ID":"6"}'],
@@ -106,9 +112,9 @@ class Caller:
         def requests():
             yield request
             if method in ("Watch/Watch", "Lease/LeaseKeepAlive"):
-                answered.wait(10)
+                answered.wait(WAIT_SECONDS)
 
-        call = self.channel.stream_stream(f"/{package}.{method}")(requests(), timeout=1.5, metadata=self.metadata)
+        call = self.channel.stream_stream(f"/{package}.{method}")(requests(), timeout=WAIT_SECONDS, metadata=self.metadata)
         try:
             reply = next(call, None)
             if method == "Watch/Watch" and reply is not None:
@@ -125,38 +131,32 @@ class Caller:
         headers = {"Authorization": value for _, value in self.metadata}
         request = urllib.request.Request(self.url + path, body.encode(), headers)
         try:
-            with urllib.request.urlopen(request, timeout=1.5) as reply:
+            with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as reply:
                 line = json.loads(reply.readline() or "{}")
                 status = reply.status
         except urllib.error.HTTPError as error:
             line, status = json.loads(error.read()), error.code
-        except TimeoutError:
-            return "no answer"  # a lock that another one holds
         result = line.get("result", {})
         return f"{status} {line.get('message') or line.get('error') or result.get('cancel_reason') or 'OK'}"
 
 
-def token_of(server: Server, name: str) -> str:
-    status, _, body = server.get("/v3/auth/authenticate", "POST",
-                                 data=f'{{"name":"{name}","password":"{name}pw"}}'.encode())
-    equal(status, 200)
-    return re.search('"token":"([^"]+)"', body).group(1)
-
-
 def prepare(server: Server) -> dict[str, Caller]:
-    for words in ("put k v", "put s v", "user add root:rootpw", "user add ann:annpw", "user add bob:bobpw",
-                  "user add old:oldpw", "role add r", "role grant-permission r readwrite k --prefix",
-                  "user grant-role ann r", "user grant-role root root"):
+    """The tokens of old, oldroot and gone are from before a password change or the user's deletion."""
+    for words in ("put k v", "put s v", "role add r", "role grant-permission r readwrite k --prefix"):
         ctl(server, *words.split(" "))
+    for name, role in (("root", "root"), ("ann", "r"), ("bob", None), ("old", "r"), ("oldroot", "root"), ("gone", "root")):
+        add_user(server, name, *[role] if role else [])
     lease = Caller(server, None)
     for number, key in ((5, b"s"), (6, b"k")):
         equal(lease.first("Lease/LeaseGrant", message(f1=1000, f2=number)), "OK")
         equal(lease.first("KV/Put", put_request(key, b"v", lease=number)), "OK")
     ctl(server, "auth", "enable")
-    callers = {name: token_of(server, name) for name in ("old", "bob", "ann", "root")}
-    ctl(server, "--user=root:rootpw", "user", "passwd", "old", "--interactive=false", stdin="new\n")
-    callers = {name: token_of(server, name) if name != "old" else token for name, token in callers.items()}
-    return {name: Caller(server, token) for name, token in {"no token": None, "forged": "x.1", **callers}.items()}
+    tokens = {name: token_of(server, name) for name in ("old", "gone", "oldroot")}
+    for name in ("old", "oldroot"):
+        ctl(server, "--user=root:rootpw", "user", "passwd", name, "--interactive=false", stdin="new\n")
+    ctl(server, "--user=root:rootpw", "user", "delete", "gone")
+    tokens |= {name: token_of(server, name) for name in ("bob", "ann", "root")}
+    return {name: Caller(server, token) for name, token in {"no token": None, "forged": "x.1", **tokens}.items()}
 
 
 def answers(server: Server) -> list[str]:
@@ -190,15 +190,23 @@ def every_rpc_has_a_row():
     equal(len(served) > 40, True)
 
 
+def answers_are_upstreams(*flags: str) -> None:
+    found = []
+    for binary in (official("3.7") + "/etcd", None):
+        server = Server(binary=binary, flags=[*FAST_LOGINS, *flags]).start()
+        found.append(answers(server))
+        server.stop()
+    compared(found[1], found[0])
+
+
 @test
 def codes_and_texts_are_the_official_ones():
-    theirs = Server(binary=official("3.7") + "/etcd").start()
-    want = answers(theirs)
-    theirs.stop()
-    ours = Server().start()
-    got = answers(ours)
-    ours.stop()
-    compared(got, want)
+    answers_are_upstreams()
+
+
+@test
+def a_stale_jwt_is_rejected_exactly_where_upstream_rejects_it():
+    answers_are_upstreams(jwt_flag())
 
 
 def asked(server: Server, routes: list[str]) -> list[str]:
@@ -210,10 +218,10 @@ def asked(server: Server, routes: list[str]) -> list[str]:
 @test
 def the_gateway_says_what_the_official_one_says():
     routes = [path for path in re.findall(r'"(/v3/[^"]+)"', tables()) if path != LAST]
-    theirs = Server(binary=official("3.7") + "/etcd").start()
+    theirs = Server(binary=official("3.7") + "/etcd", flags=FAST_LOGINS).start()
     want = asked(theirs, routes)
     theirs.stop()
-    ours = Server().start()
+    ours = Server(flags=FAST_LOGINS).start()
     got = asked(ours, routes)
     ours.stop()
     compared(got, want)

@@ -5,17 +5,20 @@ import glob
 import json
 import os
 import random
+import re
 import socket
 import stat
 import string
 import subprocess
+import threading
 import time
 
 import grpc
 
 from certificates import Authority, SecureServer
-from cluster import Cluster
-from harness import Server, contains, ctl, equal, official, run, scratch, test, which
+from cluster import Cluster, wait_for_log
+from grpc_proxy import Proxy
+from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, official, run, scratch, test, which
 from pbtiny import Client, message, parse, range_request
 
 WORDS = ["Rootpw-7Qz1xK", "Annpw-9Lm4vT", "Changed-3Rw8yB", "Wrong-5Hn2cD", "Bobpw-6Jt0sF"]
@@ -138,6 +141,197 @@ def signed_tokens_and_their_key_are_written_nowhere():
     server = Server(flags=[*FLAGS, f"--auth-token=jwt,sign-method=HS256,priv-key={key}"]).start()
     tokens = session(server)
     nothing_is_told(server, [*WORDS, *tokens, "Shared-secret-2Vb7nM"])
+    server.stop()
+
+
+MARKER = "Marker4Xq8Zr"
+# Flags whose value is a secret, with such a value.
+SECRET_FLAGS = {"join-password": MARKER, "join-user": f"root:{MARKER}", "discovery-password": MARKER, "discovery-user": f"root:{MARKER}"}
+# Flags that only sound so: they are paths, identifiers and durations.
+PUBLIC_FLAGS = {"join-password-file", "auth-token", "auth-token-ttl", "discovery-token", "initial-cluster-token"}
+
+
+def output_of(*words: str, env: dict[str, str] | None = None) -> str:
+    done = subprocess.run(words, env={**os.environ, **(env or {})}, cwd=scratch("cwd"), stdin=subprocess.DEVNULL,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60, check=False)
+    return done.stdout.decode(errors="replace")
+
+
+def no_marker(outputs: dict[str, bytes | str]) -> None:
+    lines = [(name, line) for name, text in outputs.items() for line in (text.encode() if isinstance(text, str) else text).splitlines()
+             if any(form in line for form in forms(MARKER))]
+    equal("\n".join(f"{name}: {line[:400]!r}" for name, line in lines), "")
+
+
+def server_flags() -> dict[str, str]:
+    """name: its help"""
+    flags = dict(re.findall(r"^  --([\w-]+)(.*(?:\n    .*)*)", output_of(ETCD, "--help"), re.M))
+    equal(len(flags) > 100, True, f"too few flags were found: {list(flags)}")
+    return flags
+
+
+def checked_everywhere(flag: str, value: str) -> dict[str, str]:
+    """The output of --check-config for one setting, from each source."""
+    variable = "ETCD_" + flag.upper().replace("-", "_")
+    key = {"discovery-password": "password", "discovery-user": "username"}.get(flag)
+    path = os.path.join(scratch("config"), "etcd.yml")
+    with open(path, "w", encoding="utf-8") as file:
+        json.dump({"discovery-config": {"auth": {key: value}}} if key else {flag: value}, file)
+    return {f"--{flag}={value}": output_of(ETCD, "--check-config", f"--{flag}={value}"),
+            f"{variable}={value}": output_of(ETCD, "--check-config", env={variable: value}),
+            f"file with {flag}: {value}": output_of(ETCD, "--check-config", f"--config-file={path}")}
+
+
+@test
+def secret_settings_are_redacted_from_every_source():
+    equal({flag for flag in server_flags() if re.search("pass|secret|token|user|credential", flag)}, set(SECRET_FLAGS) | PUBLIC_FLAGS,
+          "a new flag must be declared as secret or public")
+    outputs = {}
+    for flag, value in SECRET_FLAGS.items():
+        outputs |= checked_everywhere(flag, value)
+        contains(outputs[f"--{flag}={value}"], f"--{flag}=(hidden)")
+        for words in ([f"-{flag}", value], [f"--{flag}", value, "--name"], [f"---{flag}={value}"], [f"--{flag}x={value}"],
+                      ["stray", f"--{flag}={value}"]):
+            outputs[" ".join(words)] = output_of(ETCD, "--check-config", *words)
+    for name in ("ETCD_JOIN_PASSWD", "ETCD_ROOT_PASSWORD", "ETCD_JOIN_USERNAME", "ETCD_AUTH_SECRET"):
+        outputs[name] = output_of(ETCD, "--check-config", env={name: MARKER})
+        contains(outputs[name], f"{name}=(hidden)")
+    no_marker(outputs)
+
+
+def urls_with_marker(port: int) -> list[str]:
+    """A valid one, and ones that are invalid in ways that error messages quote."""
+    return [f"http://ann:{password}@127.0.0.1:{port}" for password in (MARKER, f"{MARKER}/{MARKER}", f"{MARKER},{MARKER}", f"{MARKER}#x")] + [
+        f"ftp://ann:{MARKER}@127.0.0.1/path"]
+
+
+@test
+def passwords_in_urls_are_redacted_from_every_source():
+    flags = [flag for flag in server_flags() if re.search("-urls$|^discovery$|-proxy$|-endpoints$|^join$|^cors$|^initial-cluster$", flag)]
+    equal(len(flags) > 10, True, f"too few flags were found: {flags}")
+    outputs = {}
+    for flag in flags:
+        for url in urls_with_marker(free_port()):
+            outputs |= checked_everywhere(flag, f"default={url}" if flag == "initial-cluster" else url)
+    no_marker(outputs)
+
+
+def process_list(server: Server) -> bytes:
+    with open(f"/proc/{server.process.pid}/cmdline", "rb") as file:
+        return file.read()
+
+
+class Command(Server):
+    """`etcd` with these arguments in place of a cluster's."""
+
+    def __init__(self, *flags: str, **options) -> None:
+        super().__init__(name="m2", flags=flags, **options)
+
+    def command(self) -> list[str]:
+        return [ETCD, "--name", self.name, "--data-dir", self.data_dir, "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+                "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url, *self.flags]
+
+
+def cluster_with_root() -> Server:
+    server = Server(flags=[*FLAGS, "--bcrypt-cost=4"]).start()
+    for words in (f"user add root:{MARKER}", "user grant-role root root", "auth enable"):
+        ctl(server, *words.split(" "))
+    return server
+
+
+@test
+def a_member_that_joined_shows_no_password():
+    for flags, env in ((["--join-user=root", "--join-password", MARKER], {}), ([f"--join-user=root:{MARKER}"], {}),
+                       ([], {"ETCD_JOIN_USER": "root", "ETCD_JOIN_PASSWORD": MARKER})):
+        first = cluster_with_root()
+        second = Command(f"--join={first.url}", *FLAGS, *flags, env=env).start()
+        found = written(second)
+        for path in ("/debug/vars", "/debug/pprof/cmdline"):
+            contains(found[path].decode(), f"--join={first.url}")
+        no_marker({**found, "process list": process_list(second), **{f"first {name}": text for name, text in written(first).items()}})
+        second.kill()
+        first.kill()
+
+
+@test
+def the_join_password_comes_from_a_file_or_a_pipe():
+    path = os.path.join(scratch("password"), "password")
+
+    def write_password(text: str) -> None:
+        with open(path, "w", encoding="ascii", newline="") as file:
+            file.write(text)
+
+    first = cluster_with_root()
+    second = Command(f"--join={first.url}", "--join-user=root", f"--join-password-file={path}", *FLAGS)
+    outputs = {"missing": output_of(*second.command()), "checked": output_of(*second.command(), "--check-config")}
+    for text in outputs.values():
+        contains(text, "cannot use --join-password-file")
+        contains(text, "no such file or directory")
+    for text, error in (("\n", "is empty"), (f"{MARKER}\nmore\n", "must contain one line"), (MARKER * 10000, "larger than"),
+                        (f"{MARKER}x\n", "authentication failed")):
+        write_password(text)
+        outputs[error] = output_of(*second.command())
+        contains(outputs[error], error)
+    for flag, error in ((f"--join-password={MARKER}", "mutually exclusive"), (f"--join-user=root:{MARKER}", "without a password"),
+                        ("--join-user=", "requires --join-user")):
+        outputs[error] = output_of(*second.command(), flag)
+        contains(outputs[error], error)
+    os.unlink(path)
+    os.mkfifo(path)
+    contains(output_of(*second.command(), "--check-config"), "The configuration is valid.")
+    threading.Thread(target=write_password, args=(MARKER + "\r\n",), daemon=True).start()
+    second.start()
+    second.restart()  # the pipe has no writer now, and a member with data does not open it
+    no_marker({**outputs, **written(second)})
+    second.kill()
+    first.kill()
+
+
+@test
+def discovery_shows_no_password():
+    service = Server(flags=["--enable-v2"]).start()
+    login = f"http://ann:{MARKER}@127.0.0.1:{service.port}"
+    equal(service.get("/v2/keys/token/_config/size?value=1", "PUT")[0], 201)
+    ctl(service, "put", "/_etcd/registry/token/_config/size", "1")
+    for words in (f"user add root:{MARKER}", "user grant-role root root", "auth enable"):
+        ctl(service, *words.split(" "))
+    for flags in ([f"--discovery={login}/v2/keys/token"],
+                  ["--discovery-token=token", f"--discovery-endpoints={login}", "--discovery-user=root", f"--discovery-password={MARKER}"]):
+        member = Command(*FLAGS, *flags).start()
+        no_marker({**written(member), "process list": process_list(member)})
+        member.stop()
+    no_marker({"used token": output_of(*Command(f"--discovery={login}/v2/keys/token", f"--discovery-proxy={login}").command())})
+    service.stop()
+
+
+@test
+def proxies_and_etcdctl_show_no_password_or_token():
+    server = cluster_with_root()
+    login = urls_with_marker(server.port)[0]
+    proxy = Proxy([], "--debug", "--experimental-enable-grpc-logging")
+    proxy.endpoints = login
+    gateway = Server()
+    gateway.command = lambda: [ETCD, "gateway", "start", f"--listen-addr=127.0.0.1:{gateway.port}", f"--endpoints={login}"]
+    wait_for_log(proxy.start(wait=False), "started gRPC proxy", 60)
+    gateway.start()
+    outputs = {}
+    for name, relay in (("grpc-proxy", proxy), ("gateway", gateway)):
+        client = Client(relay)
+        token = dict(parse(client.call("/etcdserverpb.Auth/Authenticate", message(f1="root", f2=MARKER))[2]))[2].decode()
+        for shown, code in ((token, "OK"), (f"{MARKER}.1", "UNAUTHENTICATED")):
+            equal(client.call("/etcdserverpb.KV/Range", range_request(b"k"), metadata=[("token", shown)])[0], code)
+        client.close()
+        outputs |= {f"{name} {path}": relay.get(path)[2] for path in ("/metrics", "/proxy/metrics", "/health", "/debug/pprof/cmdline")}
+        outputs |= {f"{name} process list": process_list(relay), f"{name} log": relay.logged()}
+        equal(token.split(".")[0] in relay.logged(), False)
+        relay.stop()
+        outputs[f"{name} with a wrong flag"] = output_of(ETCD, name, "start", f"--insecure-discovery={login}")
+    outputs["invalid endpoint"] = output_of(ETCD, "grpc-proxy", "start", f"--listen-addr=127.0.0.1:{proxy.port}",
+                                            f"--endpoints={urls_with_marker(server.port)[1]}")
+    for flags in ([f"--user=root:{MARKER}"], ["--user=root", f"--password={MARKER}"]):
+        outputs[str(flags)] = output_of(ETCDCTL, "--debug", f"--endpoints={login}", *flags, "put", "k", "v", env={"ETCDCTL_PASSWD": MARKER})
+        contains(outputs[str(flags)], "OK\n")
+    no_marker({**outputs, **written(server)})
     server.stop()
 
 
