@@ -240,6 +240,11 @@ enum status permit_request(struct machine *machine, const struct identity *who,
          * but none when its entry is applied. */
         return who->user.len == 0 ? STATUS_USER_EMPTY : permit_entry(machine, who, kind, message);
     case RIGHT_KEYS:
+        /* Upstream rejects every read with a stale JWT, even a Txn that names no key. */
+        if (kind == REQUEST_TXN_READ && who->auth_revision != 0 &&
+            who->auth_revision < auth_revision(machine->auth)) {
+            return STATUS_AUTH_OLD_REVISION;
+        }
         return permit_entry(machine, who, kind, message);
     }
     UNREACHABLE();
