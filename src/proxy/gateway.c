@@ -4,6 +4,7 @@
 #include "proxy/proxy_priv.h"
 
 #include "base/gotext.h"
+#include "base/redact.h"
 #include "base/url.h"
 #include "env/posix.h"
 #include "env/posix_relay.h"
@@ -37,13 +38,15 @@ struct gateway {
     size_t count;
 };
 
-/* "host:port", "[::1]:2379"; a scheme in front is left out. False: it has no port. */
+/* "host:port", "[::1]:2379"; a scheme and userinfo in front are left out. False: it has no port. */
 static bool split_host_port(struct gateway *gateway, const char *given, struct relay_server *out)
 {
     struct slice trimmed = go_trim_space(slice_str(given)); /* "a:1, b:1" */
     const char *text = arena_strndup(&gateway->arena, (const char *)trimmed.data, trimmed.len);
     const char *scheme = strstr(text, "://");
     const char *host = scheme == NULL ? text : scheme + 3;
+    struct slice userinfo = redact_find_userinfo(slice_str(text));
+    host += userinfo.len > 0 ? userinfo.len + 1 : 0;
     size_t len = strcspn(host, "/");
     const char *colon = NULL;
     for (size_t i = 0; i < len; i++) {
@@ -64,7 +67,10 @@ static bool split_host_port(struct gateway *gateway, const char *given, struct r
 
 static int refuse(const char *sentence, const char *what)
 {
-    printf("%s%s\n", sentence, what);
+    struct buf redacted = {0};
+    redact_urls(slice_str(what), &redacted);
+    printf("%s%s\n", sentence, buf_cstr(&redacted));
+    buf_fini(&redacted);
     return 1;
 }
 
@@ -150,8 +156,8 @@ static int find_servers(struct gateway *gateway)
     for (size_t i = 0; i < endpoints->list.count; i++) {
         struct relay_server *server = &gateway->servers[gateway->count++];
         if (!split_host_port(gateway, endpoints->list.items[i], server)) {
-            printf("error parsing endpoint \"%s\"\n", endpoints->list.items[i]);
-            return 1;
+            return refuse("error parsing endpoint ",
+                          arena_printf(&gateway->arena, "\"%s\"", endpoints->list.items[i]));
         }
     }
     return gateway->count == 0 ? refuse("no endpoints found", "") : 0;
