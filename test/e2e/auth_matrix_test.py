@@ -241,6 +241,8 @@ def certified(server: SecureServer, certificates: dict[str, tuple[str, str]]) ->
                   "role grant-permission r readwrite k --prefix", "user grant-role ann r",
                   "user grant-role root root", "auth enable"):
         ctl(server, *mine, *words.split(" "))
+    for number in (5, 6):
+        equal(Caller(server, None, credentials("root")).first("Lease/LeaseGrant", message(f1=1000, f2=number)), "OK")
     login = grpc.secure_channel(server.url.split("//")[1], credentials("root")).unary_unary(
         "/etcdserverpb.Auth/Authenticate")(message(f1="ann", f2="annpw"))
     expired = dict(parse(login))[2].decode()
@@ -267,7 +269,7 @@ def so_they_are_for_certificates_and_old_tokens():
     certificates = {name: authority.sign(name, use="clientAuth") for name in ("ann", "stranger", "root")}
     found, refusals = [], []
     for binary in (official("3.7") + "/etcd", None):
-        server = SecureServer(authority, shown, client=certificates["root"], binary=binary, flags=["--auth-token-ttl=2"])
+        server = SecureServer(authority, shown, client=certificates["root"], binary=binary, flags=[*FAST_LOGINS, "--auth-token-ttl=2"])
         found.append(certified(server.start(), certificates))
         refusals.append(through_the_gateway(server))
         server.stop()

@@ -86,7 +86,7 @@ RPCS = {
     "Auth/UserRevokeRole": (PERMITTED, message(f1="new", f2="r"), {"name": "new", "role": "r"}),
     "Auth/UserDelete": (PERMITTED, message(f1="new"), {"name": "new"}),
     "Auth/RoleAdd": (PERMITTED, message(f1="new"), {"name": "new"}),
-    "Auth/RoleGet": (PERMITTED, message(f1="r"), {"role": "r"}),
+    "Auth/RoleGet": (PERMITTED, message(f1="new"), {"role": "new"}),
     "Auth/RoleList": (PERMITTED,),
     "Auth/RoleGrantPermission": (PERMITTED, message(f1="new", f2=message(f2=b"s")), {"name": "new", "perm": {"key": S}}),
     "Auth/RoleRevokePermission": (PERMITTED, message(f1="new", f2=b"s"), {"role": "new", "key": S}),
@@ -149,7 +149,7 @@ HTTP = {
         ("GET /ui/index.html", ANYONE, 200),
         ("GET /ui/info", ANYONE, 200),
         ("GET /ui/members", ANY_USER, 200),
-        ("GET /ui/metrics", ANY_USER, 200),
+        ("GET /ui/metrics?endpoint={endpoint}", ANYONE, 200),
     ],
 }
 STATIC = ("GET /", "GET /ui/index.html")
@@ -197,7 +197,8 @@ MEMBER = ("metrics", "debug", "v2", "peer")
 LISTENERS = {"src/api": MEMBER, "src/peer": ("peer",), "src/ui": ("ui",), "src/proxy": ("grpc-proxy", "v2-proxy")}
 MOUNTS = {"src/api/v2_auth.c": "/v2/auth", "src/api/v2_admin.c": "/v2/stats"}  # their paths are relative
 # Literals that look like routes: keys of the v2 store, and paths that the program requests from others.
-NOT_ROUTES = re.compile(r"/2(/|$)|/_etcd|/_config|/v3/?$|/etcdserverpb\.")
+NOT_ROUTES = re.compile(r"/[02](/|$)|/_etcd|/_config|/v3/?$|/etcdserverpb\.")
+REQUESTED = {("src/ui/scrape.c", "/metrics")}
 
 
 def routed_paths():
@@ -207,7 +208,7 @@ def routed_paths():
             text = source(name)
             if "struct http_request" in text and not re.search(r"_(test|fixture|fuzz|bench)\.c$", name):
                 yield from ((listeners, MOUNTS.get(name, "") + path) for path in re.findall(r'"(/\w[\w/.-]*)"', text)
-                            if not NOT_ROUTES.match(path))
+                            if not NOT_ROUTES.match(path) and (name, path) not in REQUESTED)
     pprof = source("src/api/debug_pprof.c")
     names = re.findall(r'\{"(\w+)", PPROF_', pprof) + re.findall(r'slice_eq_str\(name, "(\w+)"', pprof)
     yield from ((MEMBER, f"/debug/pprof/{name}") for name in names)
@@ -452,7 +453,8 @@ def web_ui():
         check_http(urls["root"], routes, lambda identity: uis[identity].session, IDENTITIES[:-1])
 
         for identity, ui in uis.items():
-            check_http(urls[identity], HTTP["ui"], lambda _, session=ui.session: session, [identity])
+            rows = [(route.format(endpoint=f"127.0.0.1:{member.port}"), *rest) for route, *rest in HTTP["ui"]]
+            check_http(urls[identity], rows, lambda _, session=ui.session: session, [identity])
         check_rpcs(member, methods, lambda identity, _method, path, _protobuf, body:
                    first(GatewayCall(urls[identity], path, body, uis[identity].session)))
     member.stop()

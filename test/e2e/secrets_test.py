@@ -326,6 +326,8 @@ def proxies_and_etcdctl_show_no_password_or_token():
         equal(token.split(".")[0] in relay.logged(), False)
         relay.stop()
         outputs[f"{name} with a wrong flag"] = output_of(ETCD, name, "start", f"--insecure-discovery={login}")
+    outputs["no port"] = output_of(ETCD, "gateway", "start", f"--endpoints={login.rsplit(':', 1)[0]}")
+    contains(outputs["no port"], "error parsing endpoint")
     outputs["invalid endpoint"] = output_of(ETCD, "grpc-proxy", "start", f"--listen-addr=127.0.0.1:{proxy.port}",
                                             f"--endpoints={urls_with_marker(server.port)[1]}")
     for flags in ([f"--user=root:{MARKER}"], ["--user=root", f"--password={MARKER}"]):
