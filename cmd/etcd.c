@@ -163,7 +163,11 @@ static FALLIBLE meet_cluster(struct process *p, struct errbuf *why)
     join_cluster_find_host(p->join_cluster, on_cluster, p);
     loop_run(p->loop);
     *why = p->why;
-    return why->text[0] == 0 ? ERR_OK : ERR_INVALID;
+    if (why->text[0] != 0) {
+        join_cluster_free(&p->join_cluster);
+        return ERR_INVALID;
+    }
+    return ERR_OK;
 }
 
 /* --join: becomes a member, when the addresses are bound. */
