@@ -1,16 +1,19 @@
 """Long-lived streams end when their user is deleted or loses the permission, and a stale token starts nothing new on
 an open stream. Also the forms in which a token may be sent, and its forwarding to the leader."""
 import json
+import re
+import subprocess
 import time
 
 import grpc
 
 from auth_clients import (FAST_LOGINS, WAIT_SECONDS, GatewayCall, GrpcCall, WebSocketCall, add_role, add_user, b64, basic, first,
                           jwt_flag, post, request, token_of)
-from cluster import Cluster, added, status
+from cluster import Cluster, added, status, wait_for_log
 from grpc_proxy import Proxy
-from harness import ETCD, Server, Timeout, contains, ctl, equal, official, run, test
+from harness import ETCD, ETCDCTL, Server, Timeout, contains, ctl, equal, official, run, test
 from pbtiny import Client, message, parse, range_request
+from peer_gate import PeerGate
 from watchlib import Stream, create_request
 
 LATER = "written-after-the-revocation"
@@ -48,7 +51,8 @@ def open_everywhere(server, proxy, token, method, protobuf, path, fields):
     if path is not None:
         calls[f"{method} by the proxy"] = GrpcCall(channel_to(proxy), method, protobuf, [("token", token)])
         calls[f"{method} by the gateway"] = GatewayCall(server.url, path, json.dumps(fields), {"Authorization": token})
-        calls[f"{method} by WebSocket"] = WebSocketCall(server, path, json.dumps(fields), [f"Cookie: token={token}"])
+        calls[f"{method} by WebSocket"] = WebSocketCall(server, path, json.dumps(fields),
+                                                        [f"Sec-WebSocket-Protocol: Bearer, {token}"])
     return calls
 
 
@@ -160,6 +164,35 @@ def streams_without_a_user_end_when_authentication_is_enabled():
 
 
 @test
+def a_member_that_learns_of_a_deletion_from_a_snapshot_ends_streams_and_drops_tokens():
+    cluster = Cluster(flags=[*FAST_LOGINS, "--snapshot-count=10", "--snapshot-catchup-entries=5", "--snapshot-catchup-bytes=0"])
+    gate = PeerGate(cluster)
+    leader = cluster.start().leader()
+    follower = cluster.others(leader)[0]
+    post(leader, "/v3/election/campaign", name=b64("k"))
+    add_user(leader, "ann", "root")
+    root = enable_auth(leader)
+    token = [("token", token_of(follower, "ann"))]
+    observer = GrpcCall(channel_to(follower), "Election/Observe", message(f1=b"k"), token)
+    equal(observer.read()[0], "OK")
+    gate.cut(follower, token)
+    delete_user(leader, root, "ann")
+    deleted_at = status(leader, [("token", root)])["index"]
+
+    def is_compacted():
+        post(leader, "/v3/kv/put", root, key=b64("x"))
+        return all(any(int(index) > deleted_at for index in re.findall(r'"compact-index":(\d+)', member.logged()))
+                   for member in cluster.others(follower))
+
+    until(is_compacted, "the deletion stays in the Raft log")
+    gate.join()
+    wait_for_log(follower, "applied snapshot", WAIT_SECONDS)
+    expect_denied({"Observe": observer})
+    contains(first(GrpcCall(channel_to(follower), "Maintenance/Status", b"", token)), "invalid auth token")
+    cluster.stop()
+
+
+@test
 def the_proxy_shares_a_watch_only_among_clients_of_one_user():
     server = Server(flags=FAST_LOGINS).start()
     proxy = Proxy([server]).start()
@@ -265,6 +298,27 @@ def a_stale_token_creates_no_watch_and_renews_no_lease():
     for outcomes, (_, error) in zip(ours, cases):
         equal([error in outcome for outcome in outcomes], [True] * 3, outcomes)
     equal(ours, [after_password_change(official("3.7") + "/etcd", *flags) for flags, _ in cases])
+
+
+@test
+def our_client_keeps_its_lease_when_its_jwt_becomes_stale():
+    server = Server(flags=[*FAST_LOGINS, jwt_flag()]).start()
+    add_role(server, "r", "k")
+    add_user(server, "ann", "r")
+    root = enable_auth(server)
+    post(server, "/v3/lease/grant", root, ID=5, TTL=9)
+    post(server, "/v3/kv/put", root, key=b64("k"), lease=5)
+    with subprocess.Popen([ETCDCTL, f"--endpoints={server.url}", "--user=ann:annpw", "lease", "keep-alive", "5"],
+                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as keeper:
+        try:
+            contains(keeper.stdout.readline(), "keepalived")
+            add_user(server, "other", token=root)
+            until(lambda: 'grpc_code="InvalidArgument",grpc_method="LeaseKeepAlive"' in "".join(
+                line for line in server.get("/metrics")[2].splitlines() if not line.endswith(" 0")), "no renewal is rejected")
+            contains(keeper.stdout.readline(), "keepalived")
+        finally:
+            keeper.terminate()
+    server.stop()
 
 
 def token_forms_work(binary):

@@ -45,10 +45,10 @@ class Cluster:
         return ctl(self.members[0], "--endpoints", self.endpoints, *args, **options)
 
 
-def status(server):
+def status(server, metadata=()):
     """What Status says: id, leader, index, applied."""
     client = Client(server)
-    code, details, reply = client.maintenance("Status")
+    code, details, reply = client.call("/etcdserverpb.Maintenance/Status", metadata=metadata)
     client.close()
     if code != "OK":
         return {"id": None, "why": f"{code} {details}"}

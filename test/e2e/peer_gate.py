@@ -29,16 +29,16 @@ class PeerGate:
             listener = socket.create_server(("127.0.0.1", port))
             threading.Thread(target=self._accept, args=(listener, member.name, member.peer_port), daemon=True).start()
 
-    def cut(self, member) -> None:
+    def cut(self, member, metadata=()) -> None:
         """Returns when the member knows no leader."""
-        number = status(member)["id"]
+        number = status(member, metadata)["id"]
         with self.lock:
             self.cut_off = {member.name, f"{number:x}"}
             for ends, sockets in self.links:
                 if ends & self.cut_off:
                     for one in sockets:
                         _end(one)
-        while status(member)["leader"]:
+        while status(member, metadata)["leader"]:
             pass
 
     def join(self) -> None:
