@@ -236,7 +236,8 @@ def a_call_that_waits_for_a_login_ends_with_its_client_its_deadline_and_the_serv
     for stream, request in streams * 20:
         stream(iter([request]), metadata=later).cancel()
     late = [stream(iter([request]), metadata=later, timeout=0.3) for stream, request in streams]
-    equal([one.code().name for one in late], ["DEADLINE_EXCEEDED"] * len(calls))
+    # The member resets a stream at its deadline; the client reports CANCELLED if that precedes its own timer.
+    equal({one.code().name for one in late} - {"DEADLINE_EXCEEDED", "CANCELLED"}, set())
     left = [stream(iter([request]), metadata=later) for stream, request in streams]
     equal(member.stop(), -15)
     equal({one.code().name for one in left}, {"UNAVAILABLE"})

@@ -4,7 +4,6 @@ import http.client
 import json
 import os
 import socket
-import struct
 import subprocess
 import time
 
