@@ -3,6 +3,7 @@
 #include "ctl2/ctl2_priv.h"
 
 #include "base/gotext.h"
+#include "base/redact.h"
 #include "base/url.h"
 #include "cli/environment.h"
 #include "cli/srv_endpoints.h"
@@ -352,10 +353,12 @@ static int read_user(struct ctl2 *ctl, const struct urfave_call *call,
 static void trace(void *ctx, const char *method, const char *url, struct slice body)
 {
     struct ctl2 *ctl = ctx;
-    buf_printf(&ctl->err, "cURL Command: curl -X %s %s", method, url);
+    buf_printf(&ctl->err, "cURL Command: curl -X %s ", method);
+    redact_urls(slice_str(url), &ctl->err);
     if (body.data != NULL) {
+        bool may_have_password = body.len > 0 && strstr(url, "/v2/auth/users/") != NULL;
         buf_append_str(&ctl->err, " -d ");
-        go_quote(body, &ctl->err);
+        go_quote(may_have_password ? SLICE(REDACTED) : body, &ctl->err);
     }
     buf_append_byte(&ctl->err, '\n');
     ctl2__flush(ctl);

@@ -300,6 +300,9 @@ def discovery_shows_no_password():
         member = Command(*FLAGS, *flags).start()
         no_marker({**written(member), "process list": process_list(member)})
         member.stop()
+    added = output_of(ETCDCTL, "--debug", "--no-sync", f"--endpoints={service.url}", "user", "add", f"ann:{MARKER}", env={"ETCDCTL_API": "2"})
+    contains(added, "cURL Command: curl -X PUT")
+    no_marker({"v2 etcdctl": added})
     no_marker({"used token": output_of(*Command(f"--discovery={login}/v2/keys/token", f"--discovery-proxy={login}").command())})
     service.stop()
 
