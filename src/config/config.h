@@ -252,9 +252,9 @@ struct config {
     enum config_compaction_mode compaction_mode;
     int64_t compaction_retention; /* periodic: nanoseconds; revision: how many; 0 = off */
     const char *config_file;      /* "" when none was used */
-    struct config_strings
-        redacted_args; /* the command line, without secrets: the only form to show */
-    bool is_check;     /* --check-config: judge the settings, start nothing */
+    bool is_check;                /* --check-config: judge the settings, start nothing */
+    /* The command line without secrets: the only form that may be shown. */
+    struct config_strings redacted_args;
 
     struct config_priv *priv; /* parsing state and log sinks */
 };

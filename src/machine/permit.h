@@ -19,8 +19,8 @@ struct identity {
     struct slice user;
     uint64_t auth_revision; /* of the users and roles as of which the token was looked at */
     bool is_member;         /* no client, but this member itself */
-    bool
-        is_deleted; /* of a stream that outlived its user: a new user of that name is someone else */
+    /* A stream has outlived its user: a new user of that name is someone else. */
+    bool is_deleted;
 };
 
 /* STATUS_OK while authentication is disabled. STATUS_USER_EMPTY, STATUS_AUTH_OLD_REVISION,

@@ -63,8 +63,7 @@ struct grpc_call {
     struct arena arena;
     const char *peer;         /* in the arena, when handler or source outlive the connection */
     struct slice client_name; /* grpc_call_client_name() of a call without a connection */
-    struct slice
-        common_name; /* grpc_call_common_name(), in the arena; empty until it is asked for */
+    struct slice common_name; /* cache of grpc_call_common_name(), in the arena */
 
     /* The request. */
     const struct grpc_method *method;

@@ -61,8 +61,7 @@ struct server_request {
     bool needs_leader;    /* STATUS_NO_LEADER rather than a long wait for one */
     bool is_forwarded;    /* by another member, because this one leads: STATUS_NOT_LEADER if not */
     struct identity who;  /* on whose behalf */
-    struct slice
-        token; /* that `who` was identified by, for forwarding to the leader; may be empty */
+    struct slice token;   /* of `who`, to forward to the leader; may be empty */
     const void *message;  /* the decoded protobuf, of the type that kind tells */
     struct slice encoded; /* the same message as bytes */
     const char *letters; /* of the token for a login whose message has only their digest; or NULL */

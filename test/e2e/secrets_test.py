@@ -18,8 +18,10 @@ import grpc
 from certificates import Authority, SecureServer
 from cluster import Cluster, wait_for_log
 from grpc_proxy import Proxy
-from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, official, run, scratch, test, which
+from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, official, pick_seed, run, scratch, test, which
 from pbtiny import Client, message, parse, range_request
+
+random.seed(pick_seed())
 
 WORDS = ["Rootpw-7Qz1xK", "Annpw-9Lm4vT", "Changed-3Rw8yB", "Wrong-5Hn2cD", "Bobpw-6Jt0sF"]
 ROOT, ANN, CHANGED, WRONG, BOB = WORDS
