@@ -411,6 +411,10 @@ def plain_output(text):
     text = re.sub(r'"Response(Put|Range|DeleteRange)":', op_name, text)
     text = re.sub(r'"(raftIndex|raftAppliedIndex|dbSize|dbSizeInUse)":\d+', r'"\1":0', text)
     text = re.sub(r"^(memberID:.* )\([0-9a-f]+, \w+\)$", r"\1", text, flags=re.M)  # ours names the member
+    # 3.4 does not know the fields that newer servers add, and ignores --hex in headers.
+    text = re.sub(r',"storageVersion":"[\d.]+","dbSizeQuota":\d+,"downgradeInfo":\{\}|,"hash_revision":\d+', "", text)
+    text = re.sub(r'^\{"header":\{"cluster_id":"(\w+)","member_id":"(\w+)"(?=[^{]*$)',
+                  lambda ids: '{"header":{"cluster_id":%d,"member_id":%d' % (int(ids[1], 16), int(ids[2], 16)), text)
     # Ids of leases differ, and what is left of them.
     text = re.sub(r"\blease [0-9a-f]{16}\b|^[0-9a-f]{16}$", "<lease>", text, flags=re.M)
     text = re.sub(r'("ID"|"id"|"Lease"|"lease")( ?: ?)\d{15,}', r"\1\2<lease>", text)

@@ -11,7 +11,7 @@ from auth_clients import (FAST_LOGINS, WAIT_SECONDS, GatewayCall, GrpcCall, WebS
                           jwt_flag, post, request, token_of)
 from cluster import Cluster, added, status, wait_for_log
 from grpc_proxy import Proxy
-from harness import ETCD, ETCDCTL, Server, Timeout, contains, ctl, equal, official, run, test
+from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, official, run, test
 from pbtiny import Client, message, parse, range_request
 from peer_gate import PeerGate
 from watchlib import Stream, create_request
@@ -24,7 +24,7 @@ def until(condition, what):
     end = time.monotonic() + WAIT_SECONDS
     while not (result := condition()):
         if time.monotonic() > end:
-            raise Timeout(what)
+            raise AssertionError(what)
         time.sleep(0.02)
     return result
 

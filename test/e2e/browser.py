@@ -216,8 +216,8 @@ class Browser:
         """What the browser has logged since it was asked last: errors of scripts, breaches of the policy."""
         return [entry["message"] for entry in self.driver.get_log("browser") if entry["level"] == "SEVERE"]
 
-    def check(self):
-        """Nothing is wider than the window, no text is faint, no script has failed."""
+    def check(self, allowed=None):
+        """Nothing is wider than the window, no text is faint, and the browser has logged no error but the allowed one."""
         equal(self.script("return document.documentElement.scrollWidth - innerWidth"), 0, "the page scrolls sideways")
         equal(self.script(CONTRAST), [], "contrast")
-        equal(self.complaints(), [], "the browser's log")
+        equal([line for line in self.complaints() if allowed is None or allowed not in line], [], "the browser's log")

@@ -47,10 +47,6 @@ class Skip(Exception):
     not built. The summary groups skips by this text, so it names the cause and not the test."""
 
 
-class Timeout(AssertionError):
-    """Something did not happen in time. Only this kind of failure may be retried (tools/run-tests)."""
-
-
 def skipped_part(what, why):
     """Reports that a test continues without one of its parts. The part is counted as skipped."""
     print(f"# skipped part: {what}: {why}", flush=True)
@@ -177,7 +173,8 @@ def scratch(name):
     return tempfile.mkdtemp(prefix=name + "-", dir=_scratch)
 
 
-PORTS = range(10000, 30000)  # below what the system gives to outgoing connections
+# Below what the system gives to outgoing connections, and above 10080, to which browsers refuse to connect.
+PORTS = range(10100, 30000)
 _next_port = [os.getpid() * 37 % len(PORTS)]
 _ports = {}
 
@@ -255,7 +252,7 @@ class Server:
             except (OSError, ValueError):
                 pass
             time.sleep(0.02)
-        raise Timeout(f"server is not healthy after {START_SECONDS} s:\n{self.logged()[-4000:]}")
+        raise AssertionError(f"server is not healthy after {START_SECONDS} s:\n{self.logged()[-4000:]}")
 
     def get(self, path, method="GET", headers=None, data=None):
         """(status, headers, body as text); HTTP errors are answers, not exceptions."""
@@ -281,7 +278,7 @@ class Server:
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
-            raise Timeout(f"server did not stop within {STOP_SECONDS} s of signal {signum}")
+            raise AssertionError(f"server did not stop within {STOP_SECONDS} s of signal {signum}")
         finally:
             if self in _servers:
                 _servers.remove(self)
@@ -398,16 +395,13 @@ def run():
             function()
         except Skip as why:
             skip = " ".join(str(why).split())
-        except Exception as error:  # pylint: disable=broad-except
-            errors.append(error)
-            _comment(traceback.format_exc())
-        for text in _unexpected_exits():
-            errors.append(text)
-            _comment(text)
+        except Exception:  # pylint: disable=broad-except
+            errors.append(traceback.format_exc())
+        errors += _unexpected_exits()
         if errors:
             failed += 1
-            is_timeout = all(isinstance(error, (Timeout, subprocess.TimeoutExpired)) for error in errors)
-            print(f"not ok {number} - {title}{' # TIMEOUT' if is_timeout else ''}", flush=True)
+            _comment("\n".join(errors))
+            print(f"not ok {number} - {title}", flush=True)
         elif skip is not None:
             print(f"ok {number} - {title} # SKIP {skip}", flush=True)
         else:

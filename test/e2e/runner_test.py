@@ -1,5 +1,5 @@
 """A green run can be trusted: tools/run-tests and the harness are given made-up test programs, and must report each
-lost write, crash and unexpected exit, retry nothing but listed timeouts, and account for every skip."""
+lost write, crash and unexpected exit, retry nothing, and account for every skip."""
 import os
 import re
 import shutil
@@ -13,12 +13,6 @@ HEAD = """import os, signal, subprocess, time
 from harness import *
 
 
-def is_first_run():
-    first = not os.path.exists("seen")
-    open("seen", "w").close()
-    return first
-
-
 def until_dead(server):
     while server.process.poll() is None:
         time.sleep(0.01)
@@ -27,7 +21,7 @@ def until_dead(server):
 """
 
 
-def outcome(body, name="made_up", is_test=True, seed=""):
+def outcome(body, is_test=True, seed=""):
     """(exit status, output) of the runner in a tree whose only program has this body."""
     tree = scratch("tree")
     for path in "tools/run-tests", "test/e2e/harness.py":
@@ -36,7 +30,7 @@ def outcome(body, name="made_up", is_test=True, seed=""):
     body = textwrap.dedent(body)
     if is_test:
         body = f"@test\ndef it():\n{textwrap.indent(body, '    ')}\nrun()\n"
-    with open(f"{tree}/test/e2e/{name}_test.py", "w", encoding="utf-8") as program:
+    with open(f"{tree}/test/e2e/made_up_test.py", "w", encoding="utf-8") as program:
         program.write(HEAD + body)
     done = subprocess.run([sys.executable, f"{tree}/tools/run-tests", "e2e"], capture_output=True, text=True, check=False,
                           env=dict(os.environ, ETCDC_BUILD=BUILD, ETCDC_SEED=seed, TMPDIR=tree))
@@ -71,24 +65,12 @@ def exits_that_a_test_asks_for_are_green():
 
 
 @test
-def a_wrong_value_on_the_first_run_is_red_even_in_a_program_that_may_retry():
-    for name in "five_members", "ui_page":
-        is_red("assert not is_first_run(), 'a write was lost'", "a write was lost", name=name)
-
-
-@test
-def only_listed_programs_retry_and_only_after_a_timeout():
-    late_once = "if is_first_run(): raise Timeout('too late')\n"
-    is_red(late_once, "too late")
-    contains(is_green(late_once, name="ui_page"), "retrying ui_page after a timeout")
-    is_red("raise Timeout('too late')", "too late", name="ui_page")
+def a_failure_on_the_first_run_is_red():
     is_red("""
-        if is_first_run():
-            server = Server().start()
-            os.kill(server.process.pid, signal.SIGABRT)
-            until_dead(server)
-            raise Timeout('too late')
-    """, "crashed with SIGABRT", name="ui_page")
+        is_first_run = not os.path.exists("seen")
+        open("seen", "w").close()
+        assert not is_first_run, "a write was lost"
+    """, "a write was lost")
 
 
 @test

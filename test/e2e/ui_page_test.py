@@ -195,7 +195,7 @@ def a_member_that_lags_is_a_yellow_light_with_its_page():
     browser.shows(f"{slow.name} is ", ".sign.warn")
     contains(browser.text(".sign.warn"), "entries behind")
     browser.find(".light.warn", f"{slow.name} is ")
-    browser.check()
+    browser.check(allowed="/v3/watch - Failed to load resource: the server responded with a status of 503")  # at `slow`
     browser.click(".sign a", "docs/tuning.md")
     browser.find("h1", "Tuning")
     page.stop()

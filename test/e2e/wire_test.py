@@ -8,15 +8,7 @@ import re
 import subprocess
 import sys
 
-from harness import ETCD, ETCDCTL, ROOT, Server, Skip, contains, ctl, equal, run, test, which
-
-# Where the two clients differ by rights: 3.4 does not know fields of 3.6's answers, and some flags.
-NEWER_FIELDS = {"main: 'endpoint status -w json'": "storageVersion, dbSizeQuota, downgradeInfo",
-                "main: 'endpoint hashkv -w json'": "hash_revision",
-                "main: 'endpoint hashkv --rev=8 -w json'": "hash_revision",
-                "main: 'endpoint hashkv --cluster -w json'": "hash_revision",
-                "main: 'alarm list -w json --hex'": "--hex but for members",
-                "quota: 'endpoint status -w json'": "storageVersion, dbSizeQuota, downgradeInfo"}
+from harness import ETCD, ETCDCTL, ROOT, Server, contains, ctl, equal, free_port, run, test, which
 
 server = Server().start()
 
@@ -62,11 +54,16 @@ def rows_of(program, *args):
     return rows
 
 
+def free_pair():
+    """The first of two consecutive ports that no other test is given."""
+    first = free_port()
+    while (second := free_port()) != first + 1:
+        first = second
+    return first
+
+
 def add(prefix, title, failed, notes):
     def row():
-        newer = NEWER_FIELDS.get(title)
-        if newer is not None and failed:
-            raise Skip(f"3.4 does not know {newer}")
         if failed:
             raise AssertionError("\n".join(notes))
     row.__name__ = f"{prefix} {title}".replace("#", "")
@@ -76,7 +73,7 @@ def add(prefix, title, failed, notes):
 for row_title, row_failed, row_notes in rows_of("grpc_wire_test.py", "--ours", "--target",
                                                 f"127.0.0.1:{server.port}"):
     add("grpc:", row_title, row_failed, row_notes)
-for row_title, row_failed, row_notes in rows_of("etcdctl_compare_test.py", ETCDCTL, "--server", ETCD,
+for row_title, row_failed, row_notes in rows_of("etcdctl_compare_test.py", ETCDCTL, "--server", ETCD, "--port", str(free_pair()),
                                                 "--session", "main", "--session", "lease", "--session", "quota"):
     add("etcdctl:", row_title, row_failed, row_notes)
 
