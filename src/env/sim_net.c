@@ -15,6 +15,9 @@
 #define DELAY_NS (50 * NS_PER_US)
 #define PORT_FIRST 20000u
 #define PROBE_NS (15 * NS_PER_SEC) /* Linux and Go: an idle connection is probed that often */
+/* On a link with a bandwidth a write arrives in pieces of this size, so that the sender can refill
+ * its window while the rest is still queued. */
+#define SEGMENT_BYTES ((size_t)16 * 1024)
 
 enum event_kind { EVENT_BYTES, EVENT_END, EVENT_RESET };
 
@@ -43,10 +46,16 @@ struct net_host {
     struct list dials;
 };
 
+struct link_traffic {
+    mono_ns busy_until; /* when the link's queue will be empty */
+    uint64_t sent_bytes;
+};
+
 struct sim_net {
     struct list hosts;
     struct sim_link links[SIM_NET_PLACES][SIM_NET_PLACES]; /* from, to */
-    struct sim_rng rng;                                    /* for jitter */
+    struct link_traffic traffic[SIM_NET_PLACES][SIM_NET_PLACES];
+    struct sim_rng rng; /* for jitter */
     uint64_t last_id;
     unsigned last_port;
 };
@@ -137,12 +146,28 @@ static void name_address(const char *host, const char *port, struct sock_addr *o
 
 /* ---- what is on its way ---------------------------------------------------------------------- */
 
+/* Queues `len` bytes on the link to place `to`; returns when the last of them has left. */
+static mono_ns transmit(const struct net_host *from, unsigned to, size_t len)
+{
+    struct link_traffic *traffic = &from->world->traffic[from->place][to];
+    uint64_t rate = link_of(from->world, from->place, to)->bytes_per_second;
+    mono_ns now = now_of(from);
+    traffic->sent_bytes += len;
+    if (rate == 0) {
+        return now;
+    }
+    mono_ns start = traffic->busy_until > now ? traffic->busy_until : now;
+    traffic->busy_until = start + len * NS_PER_SEC / rate;
+    return traffic->busy_until;
+}
+
 /* Sends an event from a socket of `from` to `sock`. */
 static struct event *event_send(const struct net_host *from, struct sim_sock *sock,
                                 enum event_kind kind, size_t len)
 {
     struct event *event = mem_alloc(sizeof(*event) + len);
-    mono_ns due = now_of(from) + delay_of(from->world, from->place, sock->host->place);
+    unsigned to = sock->host->place;
+    mono_ns due = transmit(from, to, len) + delay_of(from->world, from->place, to);
     sock->last_due = due > sock->last_due ? due : sock->last_due;
     *event = (struct event){.due = sock->last_due, .kind = kind, .from = from->place, .len = len};
     list_add_tail(&sock->events, &event->link);
@@ -282,6 +307,22 @@ static void write_to_orphan(struct sim_sock *sock)
     }
 }
 
+/* Copies `len` bytes of the concatenated buffers, from `offset` on. */
+static void copy_iov(const struct iov *iov, size_t offset, size_t len, uint8_t *out)
+{
+    for (; len > 0; iov++) {
+        if (offset >= iov->len) {
+            offset -= iov->len;
+            continue;
+        }
+        size_t part = iov->len - offset < len ? iov->len - offset : len;
+        memcpy(out, (const uint8_t *)iov->data + offset, part);
+        out += part;
+        len -= part;
+        offset = 0;
+    }
+}
+
 static enum err sim_writev(struct sock *base, const struct iov *iov, size_t count, size_t *n_out)
 {
     struct sim_sock *sock = sock_of(base);
@@ -303,12 +344,11 @@ static enum err sim_writev(struct sock *base, const struct iov *iov, size_t coun
         return ERR_AGAIN;
     }
     struct mem_scope *scope = outside();
-    struct event *event = event_send(sock->host, sock->peer, EVENT_BYTES, total);
-    size_t done = 0;
-    for (size_t i = 0; done < total; i++) {
-        size_t part = iov[i].len < total - done ? iov[i].len : total - done;
-        memcpy(event->bytes + done, iov[i].data, part);
-        done += part;
+    bool is_paced = link_of(sock->host->world, sock->host->place, sock->far)->bytes_per_second > 0;
+    for (size_t sent = 0; sent < total;) {
+        size_t len = is_paced && total - sent > SEGMENT_BYTES ? SEGMENT_BYTES : total - sent;
+        copy_iov(iov, sent, len, event_send(sock->host, sock->peer, EVENT_BYTES, len)->bytes);
+        sent += len;
     }
     sock->peer->queued += total;
     mem_scope_enter(scope);
@@ -525,7 +565,9 @@ static void finish_dial(struct sim_dial *dial)
     struct errbuf why = {""};
     struct mem_scope *scope = outside();
     struct sim_listener *listener = listener_find(dial->host->world, dial->to.text);
-    struct sim_sock *sock = listener == NULL ? NULL : connected(dial->host, listener);
+    bool is_refused =
+        listener == NULL || link_of(dial->host->world, dial->host->place, dial->far)->is_refusing;
+    struct sim_sock *sock = is_refused ? NULL : connected(dial->host, listener);
     struct sim_dial over = *dial;
     dial_free(dial);
     mem_scope_enter(scope);
@@ -727,6 +769,12 @@ struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to)
         CONTAINER_OF(node, struct net_host, link)->has_changed = true;
     }
     return &net->links[from][to];
+}
+
+uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned to)
+{
+    ASSERT(from < SIM_NET_PLACES && to < SIM_NET_PLACES);
+    return net->traffic[from][to].sent_bytes;
 }
 
 void sim_net_break(struct sim_net *net, unsigned a, unsigned b)

@@ -37,11 +37,17 @@ void sim_net_delay(struct sim_net *net, uint64_t ns);
 struct sim_link {
     uint64_t delay_ns;
     uint64_t jitter_ns; /* up to so much more */
-    bool is_cut;        /* what is on its way arrives when the link is mended, as with TCP, unless
+    /* Bandwidth; 0: unlimited. All connections share it through one FIFO queue, as behind a router,
+     * and the delay starts when a segment has left that queue. */
+    uint64_t bytes_per_second;
+    bool is_refusing; /* new connections in this direction are refused */
+    bool is_cut;      /* what is on its way arrives when the link is mended, as with TCP, unless
                            the sender has lost power meanwhile */
 };
 /* Yours to change until a host turns. */
 struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to);
+/* Payload bytes that were written to this link since the network was made. */
+uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned to);
 /* Resets every connection between two places. */
 void sim_net_break(struct sim_net *net, unsigned a, unsigned b);
 

@@ -189,3 +189,34 @@ TEST(sim_net, a_socket_takes_no_more_than_its_window)
     mem_free(bytes);
     world_fini(&w);
 }
+
+TEST(sim_net, bytes_queue_on_a_link_with_a_bandwidth)
+{
+    enum { LEN = 100000 };
+    struct world w;
+    uint8_t *bytes = mem_alloc(LEN);
+    for (size_t i = 0; i < LEN; i++) {
+        bytes[i] = (uint8_t)(i % 251);
+    }
+    world_init(&w);
+    sim_net_place(w.far_env, 1);
+    assert_int_equal(net_listen(w.far_env->net, "", "80", NULL, on_accept, &w, &w.listener, NULL),
+                     ERR_OK);
+    net_connect(w.near_env->net, "", "80", on_connect, &w);
+    run_world(&w);
+    sim_net_link(w.net, 0, 1)->bytes_per_second = 4000000; /* 25 ms for all of it */
+    assert_int_equal(send_to(w.near_end, bytes, LEN / 2), LEN / 2);
+    assert_int_equal(send_to(w.near_end, bytes + LEN / 2, LEN / 2), LEN / 2);
+    assert_int_equal(send_to(w.far_end, bytes, LEN), LEN);
+    run_world(&w);
+    assert_int_equal(w.in[0].len, LEN); /* the other direction has no limit */
+    assert_in_range(w.in[1].len, 20000, 40000);
+    run_world(&w);
+    assert_in_range(w.in[1].len, 60000, 80000);
+    run_world(&w);
+    assert_int_equal(w.in[1].len, LEN);
+    assert_memory_equal(w.in[1].data, bytes, LEN);
+    assert_int_equal(sim_net_sent_bytes(w.net, 0, 1), LEN);
+    mem_free(bytes);
+    world_fini(&w);
+}
