@@ -63,9 +63,9 @@ static void encode_msgapp(struct peer_encoder *encoder, const struct raft_messag
                           struct buf *out)
 {
     size_t len;
-    ASSERT(message->type == RAFT_MSG_APP);
-    if (encoder->index == message->index && encoder->term == message->log_term &&
-        message->log_term == message->term) {
+    ASSERT(message->type == RAFT_MSG_APP || message->type == RAFT_MSG_PROP);
+    if (message->type == RAFT_MSG_APP && encoder->index == message->index &&
+        encoder->term == message->log_term && message->log_term == message->term) {
         put_entries(message, out);
         encoder->index += message->entry_count;
         return;

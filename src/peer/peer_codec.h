@@ -37,7 +37,7 @@ struct peer_encoder {
     raft_index index;
 };
 
-/* Appends one frame. Only MsgApp may go on a msgapp stream. */
+/* Appends one frame. Only MsgApp and MsgProp may go on a msgapp stream. */
 void peer_encode(struct peer_encoder *encoder, const struct raft_message *message, struct buf *out);
 void peer_encode_heartbeat(const struct peer_encoder *encoder, struct buf *out);
 /* Appends the message alone, as the body of POST /raft has it. */

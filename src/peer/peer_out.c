@@ -22,7 +22,7 @@ static struct queued *queued_new(const struct raft_message *message)
     uint8_t *context = (uint8_t *)queued->entries + entries_len;
     queued->message = *message;
     queued->message.entries = queued->entries;
-    queued->bytes = sizeof(*queued) + entries_len;
+    queued->bytes = sizeof(*queued) + entries_len + message->context.len;
     for (size_t i = 0; i < message->entry_count; i++) {
         queued->entries[i] = message->entries[i];
         raft_payload_ref(queued->entries[i].payload);
@@ -119,7 +119,7 @@ bool peer_out__send(struct peer_out *out, const struct raft_message *message)
         encode(out, message);
         return true;
     }
-    if (out->queue_count == PEER_QUEUE_MAX || out->queue_bytes > PEER_QUEUE_BYTES_MAX) {
+    if (out->queue_bytes > PEER_QUEUE_BYTES_MAX) {
         return false;
     }
     struct queued *queued = queued_new(message);
@@ -150,6 +150,9 @@ static void on_event(struct http_request *request, bool gone, void *ctx)
     ASSERT(request == out->request);
     if (!gone) {
         drain(out, false);
+        if (out->queue_count == 0) {
+            peer__drained(out->peer);
+        }
         return;
     }
     http_reply_end(detach(out));

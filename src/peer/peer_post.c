@@ -98,6 +98,9 @@ static void on_end(struct http_call *call, enum err err, const char *trouble, vo
     peer->posts.running_count--;
     post_free(post);
     start_next(peer);
+    if (peer->posts.waiting_count == 0) {
+        peer__drained(peer);
+    }
     if (was_removed) {
         peers__told_removed(peer->peers);
     }

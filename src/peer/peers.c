@@ -212,6 +212,14 @@ void peer__unreachable(struct peer *peer)
     loop_task_add(peer->peers->options.loop, LOOP_INPUT, &peer->peers->tell_task);
 }
 
+void peer__drained(struct peer *peer)
+{
+    const struct peers *peers = peer->peers;
+    if (peers->options.hooks.room != NULL && !peers->is_stopped) {
+        peers->options.hooks.room(peers->options.hooks.ctx);
+    }
+}
+
 void peer__url_failed(struct peer *peer, size_t url)
 {
     if (peer->url == url) {
@@ -391,7 +399,8 @@ static void send_one(struct peer *peer, const struct raft_message *message)
     struct peer_out *plain = &peer->out[PEER_STREAM_MESSAGE];
     /* Without the database a Go member ends itself over such a message. */
     ASSERT(message->type != RAFT_MSG_SNAP);
-    if (message->type == RAFT_MSG_APP && msgapp->request != NULL) {
+    bool is_bulk = message->type == RAFT_MSG_APP || message->type == RAFT_MSG_PROP;
+    if (is_bulk && msgapp->request != NULL) {
         if (!peer_out__send(msgapp, message)) {
             dropped(peer, message, "streamMsgAppV2");
         }
@@ -420,6 +429,17 @@ void peers_send(struct peers *peers, const struct raft_message *messages, size_t
         peer_out__flush(&peer->out[PEER_STREAM_MSGAPP]);
         peer_out__flush(&peer->out[PEER_STREAM_MESSAGE]);
     }
+}
+
+bool peers_has_room(const struct peers *peers, raft_id id)
+{
+    const struct peer *peer = peers__find(peers, id);
+    if (peer == NULL) {
+        return false;
+    }
+    const struct peer_out *msgapp = &peer->out[PEER_STREAM_MSGAPP];
+    const struct peer_out *out = msgapp->request != NULL ? msgapp : &peer->out[PEER_STREAM_MESSAGE];
+    return out->request != NULL ? out->queue_count == 0 : peer->posts.waiting_count == 0;
 }
 
 bool peers__accepts(struct peers *peers, const struct raft_message *message)

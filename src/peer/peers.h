@@ -4,10 +4,14 @@
  * Messages are sent at most once, in order on each stream, and dropped when a peer is slow or away:
  * raft sends again what matters. A peer that hangs costs the memory of its queue and nobody's time.
  *
- *   msgapp stream    entries, in the compact frames of msgappv2
+ *   msgapp stream    entries, in the compact frames of msgappv2, and forwarded proposals
  *   message stream   everything else
  *   pipeline         POST /raft, while a stream is missing
  *   snapshot         POST /raft/snapshot, the whole database
+ *
+ * Bulk data has a connection of its own, so heartbeats, acknowledgements and read indexes never
+ * queue behind it. Compatibility: upstream sends proposals on the message stream, but accepts any
+ * message on either.
  *
  * The receiver of messages opens the stream, so each pair of members has four.
  *
@@ -43,6 +47,9 @@ struct peers_hooks {
     void (*snapshot)(void *ctx, const struct raft_message *message);
     /* Something for this peer was dropped (raft_report_unreachable). */
     void (*unreachable)(void *ctx, raft_id id);
+    /* A queue has drained, so peers_has_room() may have become true. Called in the output phase,
+     * too. May be NULL. */
+    void (*room)(void *ctx);
     /* A peer says that this member has been removed from the cluster. Once. */
     void (*removed)(void *ctx);
     /* Was this member removed? Its streams are answered with 410. */
@@ -88,6 +95,9 @@ void peers_own_urls(struct peers *peers, const char *const *urls, size_t count);
 /* Queues them; they leave in this turn's output phase. Messages to nobody (to == 0) and to members
  * that are not here are dropped. No MsgSnap: */
 void peers_send(struct peers *peers, const struct raft_message *messages, size_t count);
+/* Backpressure for senders that have no window of their own: false while entries for this peer wait
+ * for its connection. hooks.room reports the change. */
+bool peers_has_room(const struct peers *peers, raft_id id);
 /* Sends a MsgSnap with the database that `tx` pins. done() comes once, never from inside; until then
  * `tx` is read on the pool. False: it will not come, the peer is not here. */
 struct bolt_tx;

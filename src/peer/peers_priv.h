@@ -17,8 +17,8 @@
 
 /* Between two attempts to open one stream. */
 #define PEER_REDIAL_NS (100 * NS_PER_MS)
-#define PEER_QUEUE_MAX 4096
-/* Bytes of entries that wait for one stream, beyond the first message. */
+/* Bytes of messages that wait for one stream, beyond the first; further ones are dropped. This is a
+ * last resort: raft's window and peers_has_room() stop the senders long before. */
 #define PEER_QUEUE_BYTES_MAX ((size_t)64 * 1024 * 1024)
 #define PEER_POSTS_MAX 4 /* at once */
 #define PEER_POSTS_QUEUED 64
@@ -158,6 +158,7 @@ void peer__activate(struct peer *peer);
 /* "failed to <action> <peer> on <source> (<why>)" */
 void peer__deactivate(struct peer *peer, const char *action, const char *source, const char *why);
 void peer__unreachable(struct peer *peer);
+void peer__drained(struct peer *peer); /* calls hooks.room */
 void peers__snapshot_begins(struct snapshot_metrics *metrics);
 void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_whole, uint64_t took_ns);
 /* `url` did not serve: on to the next one, unless that has happened. */

@@ -79,6 +79,7 @@ static raft_index index_max(raft_index a, raft_index b)
 static void progress_enter(struct progress *pr, enum raft_peer_state state)
 {
     pr->is_flow_paused = false;
+    pr->is_probe_sent = false;
     pr->pending_snapshot = 0;
     pr->state = state;
     inflights_reset(&pr->inflights);
@@ -114,7 +115,8 @@ void progress_sent_entries(struct progress *pr, size_t count, uint64_t payload_b
 {
     ASSERT(pr->state != RAFT_PEER_SNAPSHOT);
     if (pr->state == RAFT_PEER_PROBE) {
-        pr->is_flow_paused = pr->is_flow_paused || count > 0;
+        pr->is_probe_sent = pr->is_probe_sent || count > 0;
+        pr->is_flow_paused = pr->is_flow_paused || pr->is_probe_sent;
         return;
     }
     if (count > 0) {
@@ -158,6 +160,7 @@ bool progress_decrease(struct progress *pr, raft_index rejected, raft_index hint
     pr->next = index_max(index_min(rejected, hint + 1), pr->match + 1);
     pr->sent_commit = index_min(pr->sent_commit, pr->next - 1);
     pr->is_flow_paused = false;
+    pr->is_probe_sent = false;
     return true;
 }
 

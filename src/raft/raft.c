@@ -725,6 +725,11 @@ bool raft_decides_alone(const struct raft *raft)
            voters->incoming.count == 1 && voters->incoming.ids[0] == raft->config.id;
 }
 
+uint64_t raft_unapplied_bytes(const struct raft *raft)
+{
+    return raft->uncommitted_bytes;
+}
+
 struct raft_snapshot *raft_latest_snapshot(const struct raft *raft)
 {
     return raftlog_snapshot(&raft->log);

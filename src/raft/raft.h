@@ -85,8 +85,11 @@ struct raft_config {
     uint64_t committed_bytes_max; /* entries handed out and not yet applied; 0: as above */
     /* Payload that a leader accepts beyond what is applied; 0: no limit. */
     uint64_t uncommitted_bytes_max;
-    uint32_t inflight_max;        /* MsgApps sent and not acknowledged, per peer; at least 1 */
-    uint64_t inflight_bytes_max;  /* their payload; 0: no limit; else >= message_bytes_max */
+    uint32_t inflight_max;       /* MsgApps sent and not acknowledged, per peer; at least 1 */
+    uint64_t inflight_bytes_max; /* their payload; 0: no limit; else >= message_bytes_max */
+    /* A probe that is repeated carries no entries. Upstream resends them with every heartbeat
+     * response, which floods a link on which one message takes longer than a heartbeat interval. */
+    bool repeats_probes_empty;
     bool check_quorum;            /* a leader that hears no majority steps down */
     bool pre_vote;                /* ask before disturbing: no new term without a chance to win */
     bool proposal_forwarding_off; /* a follower drops proposals */
@@ -314,6 +317,8 @@ enum raft_state raft_get_state(const struct raft *raft);
 void raft_conf_state(const struct raft *raft, struct raft_conf_state *out);
 /* It leads and is the only voter: an entry that is durable here is committed. */
 bool raft_decides_alone(const struct raft *raft);
+/* Payload that this member has appended as the leader and not yet applied; 0 unless it leads. */
+uint64_t raft_unapplied_bytes(const struct raft *raft);
 /* Newest snapshot, borrowed; NULL when there is none. */
 struct raft_snapshot *raft_latest_snapshot(const struct raft *raft);
 

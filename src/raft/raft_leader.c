@@ -46,6 +46,10 @@ static size_t entries_to_send(const struct raft *raft, const struct progress *pr
         (pr->state == RAFT_PEER_REPLICATE && inflights_is_full(&pr->inflights))) {
         return 0;
     }
+    /* If the first probe was lost, the response to an empty one tells as much. */
+    if (pr->is_probe_sent && raft->config.repeats_probes_empty) {
+        return 0;
+    }
     return raftlog_fit(&raft->log, pr->next, raft->log.last + 1, raft->config.message_bytes_max);
 }
 

@@ -4,8 +4,11 @@
 #include "base/mem.h"
 #include "base/planted.h"
 
-/* Proposals that wait here, before others' are dropped. */
-#define FORWARDED_MAX 10000
+/* Memory of waiting proposals beyond which those of other members are dropped, and their clients
+ * time out. The protocol cannot slow a forwarding member, so this has to absorb its bursts. */
+#define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
+/* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
+#define BATCH_BYTES ((uint64_t)1 << 20)
 
 /* A ready on its way through the disk.
  *
@@ -28,7 +31,8 @@ struct slot {
 struct proposal {
     struct raft_payload *payload;
     bool is_wanted;
-    raft_term term; /* 0: any */
+    raft_term term;     /* 0: any */
+    mono_ns expires_at; /* of another member's proposal; 0: never */
 };
 
 struct node {
@@ -48,6 +52,7 @@ struct node {
     struct proposal *proposals; /* not seen by raft yet, oldest first */
     size_t proposal_count;
     size_t proposal_cap;
+    struct node_stats stats;
     struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
     size_t change_count;
     struct raft_payload **batch; /* scratch: the payloads of one raft_propose() */
@@ -272,6 +277,14 @@ static bool is_unwanted(const struct proposal *proposal)
     return proposal->is_wanted && proposal->payload->attached == NULL;
 }
 
+static void report_taken(const struct node *node, const struct proposal *proposal)
+{
+    const struct node_hooks *hooks = &node->options.hooks;
+    if (hooks->taken != NULL && proposal->is_wanted && proposal->payload->attached != NULL) {
+        hooks->taken(hooks->ctx, proposal->payload->attached);
+    }
+}
+
 /* One after the other: a leader puts an empty entry in the place of a change that comes before the
  * one in front of it is applied, and a client would wait for that in vain. */
 static void propose_changes(struct node *node)
@@ -282,56 +295,117 @@ static void propose_changes(struct node *node)
                                                                  first->payload) == ERR_AGAIN) {
             return;
         }
+        report_taken(node, first);
         raft_payload_unref(&first->payload);
         node->change_count--;
         memmove(node->changes, node->changes + 1, node->change_count * sizeof(node->changes[0]));
     }
 }
 
-/* Gives raft everything that waits, as one batch; keeps it when there is no leader. */
-static void propose_all(struct node *node)
+static uint64_t memory_of(const struct proposal *proposal)
+{
+    return sizeof(*proposal) + sizeof(*proposal->payload) + proposal->payload->len;
+}
+
+static void release_proposal(struct node *node, struct proposal *proposal)
+{
+    node->stats.waiting_bytes -= memory_of(proposal);
+    raft_payload_unref(&proposal->payload);
+}
+
+/* Drops the waiting proposals that nobody needs any more. */
+static void prune_proposals(struct node *node)
 {
     size_t count = 0;
-    propose_changes(node);
+    mono_ns now = loop_now(node->options.loop);
     struct raft_status raft;
     raft_status(node->raft, &raft);
+    for (size_t i = 0; i < node->proposal_count; i++) {
+        struct proposal *proposal = &node->proposals[i];
+        bool is_expired = proposal->expires_at != 0 && proposal->expires_at <= now;
+        node->stats.forwarded_dropped += is_expired;
+        if (is_expired || is_unwanted(proposal) || is_out_of_term(proposal, &raft)) {
+            release_proposal(node, proposal);
+        } else {
+            node->proposals[count++] = *proposal;
+        }
+    }
+    node->proposal_count = count;
+}
+
+/* True if this member leads, and its followers or its state machine have to catch up first. */
+static bool is_log_full(const struct node *node)
+{
+    uint64_t max = node->options.unapplied_bytes_max;
+    return max > 0 && raft_unapplied_bytes(node->raft) >= max;
+}
+
+/* True if there is a leader, and it or the connection to it can take another batch. */
+static bool has_room(const struct node *node)
+{
+    const struct node_hooks *hooks = &node->options.hooks;
+    raft_id leader = raft_leader(node->raft);
+    if (leader == node->id) {
+        return !is_log_full(node);
+    }
+    return leader != RAFT_NONE &&
+           (hooks->may_forward == NULL || hooks->may_forward(hooks->ctx, leader));
+}
+
+/* Gives raft one batch of the waiting proposals, from number `first` on. Returns how many it took. */
+static size_t propose_batch(struct node *node, size_t first)
+{
+    size_t count = 0;
+    for (uint64_t bytes = 0; first + count < node->proposal_count && bytes < BATCH_BYTES; count++) {
+        node->batch[count] = node->proposals[first + count].payload;
+        bytes += node->batch[count]->len;
+    }
+    if (count == 0 || raft_propose(node->raft, node->batch, count) != ERR_OK) {
+        return 0;
+    }
+    for (size_t i = 0; i < count; i++) {
+        report_taken(node, &node->proposals[first + i]);
+        release_proposal(node, &node->proposals[first + i]);
+    }
+    return count;
+}
+
+/* Gives raft as much of what waits as there is room for. A follower forwards one batch: the
+ * connection's room is known again only when that has been sent. Returns false if raft took none. */
+static bool propose_all(struct node *node)
+{
+    size_t changes = node->change_count;
+    size_t taken = 0;
+    size_t count = 0;
+    propose_changes(node);
+    prune_proposals(node);
     if (node->batch_cap < node->proposal_count) {
         node->batch_cap = node->proposal_cap;
         node->batch = mem_realloc(node->batch, node->batch_cap * sizeof(struct raft_payload *));
     }
-    for (size_t i = 0; i < node->proposal_count; i++) {
-        struct proposal *proposal = &node->proposals[i];
-        if (is_unwanted(proposal) || is_out_of_term(proposal, &raft)) {
-            raft_payload_unref(&proposal->payload);
-            continue;
-        }
-        node->batch[count] = proposal->payload;
-        node->proposals[count] = *proposal;
-        count++;
+    do {
+        count = propose_batch(node, taken);
+        taken += count;
+    } while (count > 0 && taken < node->proposal_count && raft_leader(node->raft) == node->id &&
+             !is_log_full(node));
+    node->proposal_count -= taken;
+    if (taken > 0 && node->proposal_count > 0) {
+        memmove(node->proposals, node->proposals + taken,
+                node->proposal_count * sizeof(node->proposals[0]));
     }
-    node->proposal_count = count;
-    if (count == 0 || raft_propose(node->raft, node->batch, count) != ERR_OK) {
-        return;
-    }
-    for (size_t i = 0; i < count; i++) {
-        raft_payload_unref(&node->proposals[i].payload);
-    }
-    node->proposal_count = 0;
+    return taken > 0 || node->change_count < changes;
 }
 
 static bool may_propose(const struct node *node)
 {
-    const struct node_hooks *hooks = &node->options.hooks;
-    raft_id leader = raft_leader(node->raft);
-    return node->proposal_count + node->change_count > 0 && leader != RAFT_NONE &&
-           (leader == node->id || hooks->reaches == NULL || hooks->reaches(hooks->ctx, leader));
+    return node->proposal_count + node->change_count > 0 && has_room(node);
 }
 
 static void on_step(struct hook *hook)
 {
     struct node *node = CONTAINER_OF(hook, struct node, step_hook);
     if (may_propose(node)) {
-        propose_all(node);
+        (void)propose_all(node);
     }
 }
 
@@ -342,9 +416,8 @@ static void on_persist(struct hook *hook)
         return;
     }
     drive(node);
-    if (!node->is_stopping && may_propose(node)) {
-        /* Leadership came in this very turn: what waited for it need not wait for the next. */
-        propose_all(node);
+    /* Leadership or room came in this very turn: what waited for it need not wait for the next. */
+    while (!node->is_stopping && may_propose(node) && propose_all(node)) {
         drive(node);
     }
 }
@@ -377,6 +450,7 @@ static void on_tick(struct timer *timer)
 {
     struct node *node = CONTAINER_OF(timer, struct node, tick);
     tick(node);
+    prune_proposals(node); /* also while there is no leader or no room */
     /* A process that was stopped for a while does not make up for the ticks it missed: they would
      * come in one burst and look like an election timeout. */
     mono_ns next = timer->deadline + node->options.tick_ms * NS_PER_MS;
@@ -413,7 +487,7 @@ void node_stop(struct node *node)
     node->is_stopping = true;
     timer_stop(node->options.loop, &node->tick);
     for (size_t i = 0; i < node->proposal_count; i++) {
-        raft_payload_unref(&node->proposals[i].payload);
+        release_proposal(node, &node->proposals[i]);
     }
     node->proposal_count = 0;
     while (node->change_count > 0) {
@@ -489,6 +563,7 @@ static void queue(struct node *node, struct proposal proposal)
             mem_realloc(node->proposals, node->proposal_cap * sizeof(struct proposal));
     }
     raft_payload_ref(proposal.payload);
+    node->stats.waiting_bytes += memory_of(&proposal);
     node->proposals[node->proposal_count++] = proposal;
 }
 
@@ -516,6 +591,20 @@ void node_propose_change(struct node *node, struct raft_payload *payload)
     queue_change(node, payload, true);
 }
 
+static void queue_forwarded(struct node *node, struct raft_payload *payload)
+{
+    uint64_t lifetime_ns = node->options.forwarded_ns;
+    struct proposal proposal = {
+        .payload = payload,
+        .expires_at = lifetime_ns == 0 ? 0 : loop_now(node->options.loop) + lifetime_ns,
+    };
+    if (node->stats.waiting_bytes < FORWARDED_BYTES_MAX) {
+        queue(node, proposal);
+    } else {
+        node->stats.forwarded_dropped++;
+    }
+}
+
 /* Compatibility: etcd's leader drops what is forwarded to it during a transfer, and a change of the
  * members that comes too early, and the client learns nothing until it gives up. */
 static void keep_forwarded(struct node *node, const struct raft_message *message)
@@ -524,9 +613,8 @@ static void keep_forwarded(struct node *node, const struct raft_message *message
         const struct raft_entry *entry = &message->entries[i];
         if (entry->payload != NULL && entry->type == RAFT_ENTRY_CONF_CHANGE) {
             queue_change(node, entry->payload, false);
-        } else if (entry->payload != NULL && entry->type == RAFT_ENTRY_NORMAL &&
-                   node->proposal_count < FORWARDED_MAX) {
-            node_propose(node, entry->payload, false);
+        } else if (entry->payload != NULL && entry->type == RAFT_ENTRY_NORMAL) {
+            queue_forwarded(node, entry->payload);
         }
     }
 }
@@ -549,7 +637,9 @@ FALLIBLE node_step(struct node *node, const struct raft_message *message)
     if (message->type == RAFT_MSG_TIMEOUT_NOW && is_stalled(node)) {
         return ERR_AGAIN; /* it is to lead, and cannot */
     }
-    enum err err = is_early_change(node, message) ? ERR_AGAIN : raft_step(node->raft, message);
+    bool must_wait =
+        is_early_change(node, message) || (message->type == RAFT_MSG_PROP && is_log_full(node));
+    enum err err = must_wait ? ERR_AGAIN : raft_step(node->raft, message);
     if (err == ERR_AGAIN && message->type == RAFT_MSG_PROP) {
         keep_forwarded(node, message);
     }
@@ -628,4 +718,9 @@ struct wal *node_wal(struct node *node)
 size_t node_pending(const struct node *node)
 {
     return node->proposal_count;
+}
+
+struct node_stats node_stats(const struct node *node)
+{
+    return node->stats;
 }

@@ -11,6 +11,10 @@
  * Several writes may be in flight; their completions come back as loop events, in order. A commit
  * index that moved alone is not worth a sync: it travels with the next write.
  *
+ * Backpressure: proposals wait here, in order, while the leader has too much unapplied or the
+ * connection to it is full. One whose request has timed out meanwhile is dropped and costs no
+ * bandwidth. This member's own are bounded by admission control (net/admission.h).
+ *
  * Ticks never wait for the disk, so a leader whose disk hangs goes on sending heartbeats. Whoever
  * notices that with node_write_ns() may hand leadership over; a node whose write has taken
  * `stall_ns` does not campaign until it is done: it could not record any vote, not even its own.
@@ -42,11 +46,14 @@ struct node_hooks {
      * latter. */
     void (*save_snapshot)(void *ctx, const struct raft_snapshot *snapshot);
     void (*install_snapshot)(void *ctx, const struct raft_snapshot *snapshot);
+    /* Raft has appended or forwarded an `is_wanted` proposal; `attached` is its payload's. Called
+     * in the step phase, too. May be NULL. */
+    void (*taken)(void *ctx, void *attached);
     /* Leader, own state or term changed. */
     void (*changed)(void *ctx, const struct raft_soft_state *state);
-    /* Do messages reach this member? Proposals wait while they do not reach the leader: raft would
-     * forward them over a dead connection, and their outcome would be unknown. NULL: they do. */
-    bool (*reaches)(void *ctx, raft_id leader);
+    /* False while the leader is unreachable or the connection to it is full. Proposals wait then:
+     * forwarded over a dead connection, their outcome would be unknown. NULL: always true. */
+    bool (*may_forward)(void *ctx, raft_id leader);
     /* Sends messages to other members, in order; they are borrowed until it returns. NULL: there
      * are none. */
     void (*send)(void *ctx, const struct raft_message *messages, size_t count);
@@ -58,7 +65,12 @@ struct node_options {
     struct wal *wal;
     uint64_t tick_ms;
     uint64_t stall_ns; /* 0: never */
-    bool is_held;      /* until node_release() it takes part in nothing and writes nothing */
+    /* A leader appends no further proposals while this much payload is unapplied; 0: no limit. */
+    uint64_t unapplied_bytes_max;
+    /* How long a proposal of another member may wait here: until its client has been told of a
+     * timeout. 0: no limit. */
+    uint64_t forwarded_ns;
+    bool is_held; /* until node_release() it takes part in nothing and writes nothing */
     struct node_hooks hooks;
 };
 
@@ -86,7 +98,7 @@ void node_propose_leading(struct node *node, struct raft_payload *payload, raft_
 #define NODE_CHANGES_MAX 16
 void node_propose_change(struct node *node, struct raft_payload *payload);
 /* A message of another member: raft has it at once, its effects leave in the next persist phase.
- * Proposals that are forwarded here while leadership is handed over wait for the next leader, and
+ * Forwarded proposals wait while the leader has no room or hands leadership over, and
  * changes of the members until the one in front of them is applied.
  *
  * ERR_AGAIN  among others: a snapshot, while another one is being installed
@@ -116,5 +128,12 @@ mono_ns node_next_tick(const struct node *node);
 struct raft *node_raft(struct node *node);
 struct wal *node_wal(struct node *node);
 size_t node_pending(const struct node *node); /* proposals that raft has not taken yet */
+
+struct node_stats {
+    uint64_t waiting_bytes; /* memory of the proposals that raft has not taken yet */
+    uint64_t
+        forwarded_dropped; /* other members' proposals that found no room, or waited too long */
+};
+struct node_stats node_stats(const struct node *node);
 
 #endif

@@ -44,28 +44,18 @@ static void on_step(struct hook *hook)
     server__begin_reads(server);
 }
 
-/* Notes when raft has taken what was proposed last; those before it it took before. */
-static void stamp_proposed(struct server *server)
+/* From now on the request's outcome is unknown until its entry is applied. */
+static void on_proposal_taken(void *ctx, void *attached)
 {
-    mono_ns now = loop_now(server->loop);
-    if (node_pending(server->node) > 0) {
-        return;
-    }
-    for (struct list *link = server->requests[REQUEST_PROPOSED].prev;
-         link != &server->requests[REQUEST_PROPOSED]; link = link->prev) {
-        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (request->handed_at != 0) {
-            return;
-        }
-        request->handed_at = now;
-    }
+    const struct server *server = ctx;
+    struct server_request *request = attached;
+    request->handed_at = loop_now(server->loop);
 }
 
 /* Runs after node's own hook of this phase, when committed entries are applied. */
 static void on_persist(struct hook *hook)
 {
     struct server *server = CONTAINER_OF(hook, struct server, persist_hook);
-    stamp_proposed(server);
     server__continue_entries(server);
     duties_turn(server);
     server__run_reads(server);
@@ -201,8 +191,9 @@ struct node_hooks server__node_hooks(struct server *server)
         .ctx = server,
         .apply = server__apply_entries,
         .read_index = server__on_read_index,
+        .taken = on_proposal_taken,
         .changed = on_changed,
-        .reaches = server__reaches,
+        .may_forward = server__may_forward,
         .send = server__send,
         .save_snapshot = server__save_snapshot,
         .install_snapshot = server__install_snapshot,

@@ -378,6 +378,8 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
         raft_config_default(server->machine->member_id, env_random_u64(server->options.env));
     config.election_ticks = (uint32_t)boot->config->election_ticks;
     config.pre_vote = boot->config->pre_vote;
+    config.inflight_bytes_max = SERVER_INFLIGHT_BYTES_MAX;
+    config.repeats_probes_empty = true;
     config.trace = trace;
     config.trace_priv = server;
     if (boot->has_snap) {
@@ -501,6 +503,8 @@ static FALLIBLE boot_member(struct boot *boot)
         .wal = boot->wal,
         .tick_ms = boot->config->heartbeat_ms,
         .stall_ns = server__election_ns(boot->server),
+        .unapplied_bytes_max = 2 * SERVER_INFLIGHT_BYTES_MAX,
+        .forwarded_ns = (uint64_t)config_request_timeout_ns(boot->config),
         .is_held = boot->server->founders != NULL && member_set_count(boot->server->founders) > 1,
         .hooks = server__node_hooks(boot->server),
     };

@@ -82,6 +82,9 @@ struct server_metrics {
     struct metric *proposals_committed;
     struct metric *proposals_pending;
     struct metric *proposals_failed;
+    struct metric *proposal_queue_bytes;
+    struct metric *forwarded_dropped;
+    struct metric *unapplied_bytes;
     struct metric *slow_applies;
     struct metric *quota;
     struct metric *db_size;
@@ -217,6 +220,10 @@ static void collect(void *ctx)
         pending++;
     }
     metric_set(m->proposals_pending, (double)pending);
+    struct node_stats node = node_stats(server->node);
+    metric_set(m->proposal_queue_bytes, (double)node.waiting_bytes);
+    metric_set(m->forwarded_dropped, (double)node.forwarded_dropped);
+    metric_set(m->unapplied_bytes, (double)raft_unapplied_bytes(node_raft(server->node)));
     metric_set(m->is_learner, raft.is_learner);
     metric_set(m->wal_bytes, (double)wal.bytes);
     metric_set(m->quota, (double)config_quota(server->config));
@@ -331,6 +338,16 @@ static void add_server(struct server_metrics *m)
                                  "The current number of pending proposals to commit.");
     m->proposals_failed = counter(s, "etcd_server_proposals_failed_total",
                                   "The total number of failed proposals seen.");
+    m->proposal_queue_bytes =
+        gauge(s, "etcdc_server_proposal_queue_bytes",
+              "Bytes of proposals that wait for a leader, for room in its log or for the "
+              "connection to it.");
+    m->forwarded_dropped =
+        counter(s, "etcdc_server_forwarded_proposals_dropped_total",
+                "Proposals of other members dropped because the queue was full or they timed out "
+                "in it.");
+    m->unapplied_bytes = gauge(s, "etcdc_server_unapplied_bytes",
+                               "Bytes of entries that this leader has appended and not applied.");
     m->slow_applies = counter(s, "etcd_server_slow_apply_total",
                               "The total number of slow apply requests (likely overloaded from "
                               "slow disk).");

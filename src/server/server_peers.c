@@ -53,6 +53,15 @@ static void on_unreachable(void *ctx, raft_id id)
     raft_report_unreachable(node_raft(server->node), id);
 }
 
+/* The node looks at its waiting proposals in every iteration of the loop. */
+static void on_peer_room(void *ctx)
+{
+    struct server *server = ctx;
+    if (node_pending(server->node) > 0) {
+        server__kick(server);
+    }
+}
+
 static void on_removed(void *ctx)
 {
     server__leave(ctx);
@@ -69,6 +78,12 @@ bool server__reaches(void *ctx, raft_id leader)
     const struct server *server = ctx;
     mono_ns since = 0;
     return peers_active_since(server->peers, leader, &since);
+}
+
+bool server__may_forward(void *ctx, raft_id leader)
+{
+    const struct server *server = ctx;
+    return server__reaches(ctx, leader) && peers_has_room(server->peers, leader);
 }
 
 /* Followers that wait for long hold an election. Each heartbeat goes to all of them in one turn. */
@@ -249,6 +264,7 @@ void server__peers_open(struct server *server)
                   .message = on_message,
                   .snapshot = on_snapshot,
                   .unreachable = on_unreachable,
+                  .room = on_peer_room,
                   .removed = on_removed,
                   .is_removed = is_removed},
     };

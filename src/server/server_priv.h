@@ -14,6 +14,10 @@
 
 /* Entries that may be committed and not applied before writes are refused (etcd's gap). */
 #define SERVER_APPLY_GAP_MAX 5000
+/* Payload that a leader sends to one follower ahead of its acknowledgements; the rest waits in the
+ * Raft log. It fills 1 Gbit/s at a round trip of 125 ms, and stays well below the peer queue's
+ * limit, so that a slow follower never causes dropped messages. */
+#define SERVER_INFLIGHT_BYTES_MAX ((uint64_t)16 << 20)
 /* A read index that has not come by then is asked for again. */
 #define SERVER_READ_RETRY_NS (500 * NS_PER_MS)
 /* Old segments and snapshot files are looked for this often. */
@@ -196,7 +200,8 @@ const struct member_set *server__known_members(const struct server *server);
 void server__connect(struct server *server, const struct member_set *members);
 /* Is any other member there? */
 bool server__has_company(const struct server *server);
-bool server__reaches(void *ctx, raft_id leader);                                 /* node_hooks */
+bool server__reaches(void *ctx, raft_id leader);
+bool server__may_forward(void *ctx, raft_id leader);                             /* node_hooks */
 void server__send(void *ctx, const struct raft_message *messages, size_t count); /* node_hooks */
 /* Logs a change from server->leader, with the words that scripts wait for. */
 void server__tell_leader(const struct server *server, raft_id leader);

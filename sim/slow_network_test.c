@@ -1,0 +1,180 @@
+/* Healthy clusters on links with little bandwidth or a long round trip: no request fails, no
+ * election happens, nothing is sent twice, and memory stays bounded. */
+#include "cluster_fixture.h"
+
+#include "unit.h"
+
+#include <stdio.h>
+
+#define MB ((uint64_t)1000 * 1000)
+
+static raft_term term_of(struct cluster *cluster)
+{
+    return cluster_raft(cluster, cluster->leader).hard_state.term;
+}
+
+/* ---- replication ----------------------------------------------------------------------------- */
+
+/* Restarts a follower that has missed `count` MB behind a link of `rate` bytes per second, and
+ * checks the time and the bytes that it takes to catch up. */
+static void expect_efficient_catch_up(unsigned count, uint64_t rate)
+{
+    struct cluster c;
+    struct tally puts = {0};
+    struct tally reads = {0};
+    cluster_open(&c, 1, 3, NULL);
+    unsigned late = c.followers[0];
+    raft_term term = term_of(&c);
+    sim_kill(c.members[late].host, SIM_DEATH_KILL);
+    for (unsigned i = 0; i < count; i++) {
+        cluster_put(&c, c.leader, "k", MB, 0, &puts);
+        cluster_wait_ok(&c, &puts);
+    }
+    raft_index last = cluster_raft(&c, c.leader).last_index;
+    cluster_shape(&c, late, NS_PER_MS, rate);
+    uint64_t sent = cluster_sent_bytes(&c, c.leader, late);
+    mono_ns deadline = sim_now(c.sim) + count * MB * NS_PER_SEC / rate * 10 / 8;
+    cluster_boot(&c, late);
+    while (cluster_raft(&c, late).last_index < last && sim_now(c.sim) < deadline) {
+        cluster_get(&c, c.leader, "absent", &reads); /* each read is a round of heartbeats */
+        sim_run_for(c.sim, 20 * NS_PER_MS);
+    }
+    assert_in_range(cluster_raft(&c, late).last_index, last, last + 5);
+    cluster_wait_ok(&c, &reads);
+    sim_run_for(c.sim, NS_PER_SEC); /* duplicates may still be queued */
+    assert_in_range(cluster_sent_bytes(&c, c.leader, late) - sent, count * MB,
+                    count * MB * 12 / 10);
+    assert_int_equal(c.dropped, 0);
+    assert_int_equal(term_of(&c), term);
+    cluster_close(&c);
+}
+
+TEST(slow_network, a_follower_that_lacks_more_than_the_peer_queue_holds_is_sent_it_once)
+{
+    expect_efficient_catch_up(72, 25 * MB);
+}
+
+TEST(slow_network, a_probe_that_outlasts_many_heartbeats_is_sent_once)
+{
+    expect_efficient_catch_up(8, 2 * MB);
+}
+
+TEST(slow_network, a_burst_of_large_puts_at_the_leader_waits_outside_the_raft_log)
+{
+    enum { COUNT = 72 };
+    struct cluster c;
+    struct tally puts = {0};
+    cluster_open(&c, 2, 3, NULL);
+    raft_term term = term_of(&c);
+    cluster_shape(&c, c.leader, NS_PER_MS, 25 * MB);
+    for (unsigned i = 0; i < COUNT; i++) {
+        cluster_put(&c, c.leader, "k", MB, 0, &puts);
+    }
+    while (puts.pending > 0) {
+        sim_run_for(c.sim, 10 * NS_PER_MS);
+        struct raft_status raft = cluster_raft(&c, c.leader);
+        assert_in_range(raft.last_index - raft.applied, 0, 36);
+    }
+    cluster_wait_ok(&c, &puts);
+    assert_in_range(puts.slowest_ns, 0, COUNT * NS_PER_SEC / 25 * 10 / 8);
+    assert_int_equal(c.dropped, 0);
+    assert_int_equal(term_of(&c), term);
+    cluster_close(&c);
+}
+
+/* The leader's inbound link is fast, so a follower's proposals pile up there. */
+TEST(slow_network, forwarded_puts_wait_at_a_full_leader_until_their_requests_time_out)
+{
+    enum { COUNT = 50 };
+    struct cluster c;
+    struct tally puts = {0};
+    cluster_open(&c, 11, 3, NULL);
+    const struct node *leader = cluster_server(&c, c.leader)->node;
+    for (unsigned k = 0; k < 2; k++) {
+        cluster_link(&c, c.leader, c.followers[k])->bytes_per_second = MB;
+    }
+    raft_index before = cluster_raft(&c, c.leader).last_index;
+    for (unsigned i = 0; i < COUNT; i++) {
+        cluster_put(&c, c.followers[0], "k", MB, 0, &puts);
+    }
+    sim_run_for(c.sim, 500 * NS_PER_MS);
+    assert_in_range(node_stats(leader).waiting_bytes, 14 * MB, 18 * MB);
+    sim_run_for(c.sim, 7 * NS_PER_SEC);
+    uint64_t appended = cluster_raft(&c, c.leader).last_index - before;
+    assert_in_range(appended, 38, 44); /* 32 MiB, and what was applied meanwhile */
+    assert_int_equal(node_stats(leader).forwarded_dropped, COUNT - appended);
+    assert_int_equal(node_stats(leader).waiting_bytes, 0);
+    cluster_close(&c);
+}
+
+TEST(slow_network, forwarded_puts_do_not_hold_up_heartbeats_and_reads)
+{
+    struct cluster c;
+    struct tally puts = {0};
+    struct tally reads = {0};
+    cluster_open(&c, 3, 3, NULL);
+    raft_term term = term_of(&c);
+    for (unsigned k = 0; k < 2; k++) {
+        cluster_link(&c, c.followers[k], c.leader)->bytes_per_second = 3 * MB;
+        for (unsigned i = 0; i < 10; i++) {
+            cluster_put(&c, c.followers[k], "k", MB, 0, &puts);
+        }
+    }
+    while (puts.pending > 0) {
+        sim_run_for(c.sim, 100 * NS_PER_MS);
+        cluster_get(&c, c.followers[0], "absent", &reads);
+    }
+    assert_int_equal(term_of(&c), term);
+    cluster_wait_ok(&c, &puts);
+    cluster_wait_ok(&c, &reads);
+    assert_in_range(reads.slowest_ns, 0, 600 * NS_PER_MS);
+    cluster_close(&c);
+}
+
+/* More is offered than the link carries within the request timeout. */
+TEST(slow_network, puts_that_time_out_before_they_are_forwarded_are_never_sent)
+{
+    struct cluster c;
+    struct tally flood = {0};
+    struct tally after = {0};
+    cluster_open(&c, 4, 3, NULL);
+    unsigned at = c.followers[0];
+    cluster_link(&c, at, c.leader)->bytes_per_second = MB;
+    for (unsigned i = 0; i < 30; i++) {
+        cluster_put(&c, at, "k", MB, 0, &flood);
+    }
+    cluster_wait(&c, &flood);
+    assert_in_range(flood.succeeded, 6, 7);
+    cluster_put(&c, at, "k", 1, 0, &after);
+    cluster_wait_ok(&c, &after);
+    assert_in_range(cluster_sent_bytes(&c, at, c.leader), 0, 11 * MB);
+    cluster_close(&c);
+}
+
+/* "No leader" promises that a write did not happen, so only those that were held back may get it. */
+TEST(slow_network, only_puts_that_were_not_forwarded_are_refused_for_lack_of_a_leader)
+{
+    struct cluster c;
+    struct tally first = {0};
+    struct tally middle = {0};
+    struct tally last = {0};
+    cluster_open(&c, 5, 3, NULL);
+    unsigned at = c.followers[0];
+    cluster_link(&c, at, c.leader)->bytes_per_second = MB;
+    cluster_put(&c, at, "k", MB, 0, &first);
+    for (unsigned i = 0; i < 8; i++) {
+        cluster_put(&c, at, "k", MB, 0, &middle);
+    }
+    cluster_put(&c, at, "k", MB, 0, &last);
+    sim_run_for(c.sim, 100 * NS_PER_MS);
+    sim_kill(c.members[c.leader].host, SIM_DEATH_KILL);
+    sim_kill(c.members[c.followers[1]].host, SIM_DEATH_KILL);
+    cluster_wait(&c, &first);
+    cluster_wait(&c, &middle);
+    cluster_wait(&c, &last);
+    assert_int_equal(first.last_failure, STATUS_TIMEOUT);
+    assert_int_equal(last.last_failure, STATUS_NO_LEADER);
+    sim_run_for(c.sim, 200 * NS_PER_MS);
+    assert_int_equal(node_pending(cluster_server(&c, at)->node), 0); /* their memory is freed */
+    cluster_close(&c);
+}
