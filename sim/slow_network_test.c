@@ -178,3 +178,42 @@ TEST(slow_network, only_puts_that_were_not_forwarded_are_refused_for_lack_of_a_l
     assert_int_equal(node_pending(cluster_server(&c, at)->node), 0); /* their memory is freed */
     cluster_close(&c);
 }
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+TEST(slow_network, a_read_index_that_takes_longer_than_the_retry_interval_is_used)
+{
+    static const char *const flags[] = {"--election-timeout=3000", NULL};
+    struct cluster c;
+    struct tally first = {0};
+    struct tally second = {0};
+    cluster_open(&c, 6, 3, flags);
+    cluster_shape(&c, c.leader, 200 * NS_PER_MS, 0); /* two round trips: 800 ms */
+    cluster_get(&c, c.followers[0], "k", &first);
+    cluster_wait_ok(&c, &first);
+    assert_in_range(first.slowest_ns, 800 * NS_PER_MS, 810 * NS_PER_MS);
+    /* The response to the first read's retry arrives meanwhile. It was requested before this read
+     * began, so using it would not be linearizable. */
+    cluster_get(&c, c.followers[0], "k", &second);
+    cluster_wait_ok(&c, &second);
+    assert_in_range(second.slowest_ns, 800 * NS_PER_MS, 810 * NS_PER_MS);
+    cluster_close(&c);
+}
+
+/* After a pause the leader serves leases only once a read index has confirmed its leadership. */
+TEST(slow_network, a_paused_leader_serves_leases_again_when_a_read_index_is_slow)
+{
+    static const char *const flags[] = {"--election-timeout=3000", NULL};
+    struct cluster c;
+    struct tally calls = {0};
+    cluster_open(&c, 6, 3, flags);
+    cluster_grant(&c, c.leader, 1, 60, &calls);
+    cluster_wait_ok(&c, &calls);
+    cluster_shape(&c, c.leader, 350 * NS_PER_MS, 0);
+    sim_host_pause(c.members[c.leader].host, sim_now(c.sim) + 500 * NS_PER_MS);
+    sim_run_for(c.sim, 600 * NS_PER_MS);
+    cluster_renew(&c, c.leader, 1, &calls);
+    cluster_wait_ok(&c, &calls);
+    assert_in_range(calls.slowest_ns, 500 * NS_PER_MS, 800 * NS_PER_MS);
+    cluster_close(&c);
+}

@@ -99,7 +99,7 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
         /* The former leader does not answer any more. Compatibility: etcd fails these reads with
          * "leader changed"; any leader's read index is as good. */
         server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
-        server__ask_read_index(server);
+        server__ask_read_index(server, &server->read_attempts);
     }
     duties_leader_changed(server);
 }

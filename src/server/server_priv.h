@@ -18,7 +18,7 @@
  * Raft log. It fills 1 Gbit/s at a round trip of 125 ms, and stays well below the peer queue's
  * limit, so that a slow follower never causes dropped messages. */
 #define SERVER_INFLIGHT_BYTES_MAX ((uint64_t)16 << 20)
-/* A read index that has not come by then is asked for again. */
+/* A read index that has not come by then is requested again; the earlier request stays valid. */
 #define SERVER_READ_RETRY_NS (500 * NS_PER_MS)
 /* Old segments and snapshot files are looked for this often. */
 #define SERVER_PURGE_NS (30 * NS_PER_SEC)
@@ -81,6 +81,15 @@ struct server_backlog {
     size_t first;
     size_t count;
     size_t cap;
+};
+
+/* The ReadIndex requests sent for one batch of reads. All were sent after those reads began, so the
+ * response to any of them is linearizable. Each has its own context: a leader of upstream etcd
+ * before 3.7 identifies requests by it, and may confirm a repeated one with stale heartbeats. */
+struct read_attempts {
+    uint64_t contexts[32]; /* ring of the newest; responses may take 32 retry intervals */
+    size_t count;          /* sent so far; 0 begins a new batch */
+    mono_ns sent_at;       /* of the last one */
 };
 
 struct server {
@@ -149,8 +158,7 @@ struct server {
     struct list pins;                          /* struct server_pin: those that wait for a commit */
     size_t working;                            /* hash jobs and commits under way */
     mono_ns asked_at;                          /* when the last request came */
-    uint64_t read_context;                     /* of the read index asked for */
-    mono_ns read_asked;
+    struct read_attempts read_attempts;        /* for the requests that are READING */
 
     /* Turns of the loop. */
     uint64_t turn;                /* counts them */

@@ -43,11 +43,11 @@ struct lease_desk {
     uint64_t ticked;      /* time of the last tick */
     bool is_sure;         /* nothing makes us doubt that we lead */
     bool was_stopped;     /* noticed in this turn */
-    uint64_t doubt;       /* context of the read index that settles it; 0: none asked for */
-    uint64_t doubt_asked; /* when */
     uint64_t looked;      /* lessor_changes() when the waiting were last looked at */
     raft_index looked_at; /* the last applied entry then */
     bool was_ready;       /* is_ready() then */
+
+    struct read_attempts doubt; /* whose response confirms that this member still leads */
 };
 
 static bool is_ready(const struct lease_desk *desk)
@@ -58,23 +58,12 @@ static bool is_ready(const struct lease_desk *desk)
 
 /* ---- leading --------------------------------------------------------------------------------- */
 
-static void ask_whether_we_lead(struct lease_desk *desk)
-{
-    struct server *server = desk->server;
-    ASSERT(!desk->is_sure);
-    uint8_t context[8];
-    desk->doubt = id_generator_next(&server->ids);
-    desk->doubt_asked = loop_now(server->loop);
-    put_be64(context, desk->doubt);
-    node_read_index(server->node, slice_of(context, sizeof(context)));
-}
-
 bool lease_desk_read_index(struct lease_desk *desk, struct slice context)
 {
-    if (desk->doubt == 0 || context.len != 8 || get_be64(context.data) != desk->doubt) {
+    if (!read_attempts_match(&desk->doubt, context)) {
         return false;
     }
-    desk->doubt = 0;
+    desk->doubt.count = 0;
     desk->is_sure = true;
     return true;
 }
@@ -85,7 +74,7 @@ static void leader_changed(struct server *server)
     if (!server->is_leader) {
         lessor_demote(server->machine->lessor);
         desk->is_sure = false;
-        desk->doubt = 0;
+        desk->doubt.count = 0;
     }
 }
 
@@ -99,7 +88,7 @@ static void lead(struct lease_desk *desk)
     }
     desk->term = term;
     desk->is_sure = true;
-    desk->doubt = 0;
+    desk->doubt.count = 0;
     lessor_promote(server->machine->lessor,
                    server->config->election_ticks * server->config->heartbeat_ms * NS_PER_MS);
 }
@@ -136,10 +125,13 @@ static void tick(struct server *server)
     uint64_t gap = DOUBT_TICKS * server->config->heartbeat_ms * NS_PER_MS;
     desk->was_stopped = now - desk->ticked > gap;
     if (lessor_is_primary(server->machine->lessor)) {
-        desk->is_sure = desk->is_sure && !desk->was_stopped;
-        bool is_asked = desk->doubt != 0 && now - desk->doubt_asked < SERVER_READ_RETRY_NS;
+        if (desk->was_stopped) {
+            desk->is_sure = false;
+            desk->doubt.count = 0; /* a confirmation requested before the gap proves nothing */
+        }
+        bool is_asked = desk->doubt.count > 0 && now - desk->doubt.sent_at < SERVER_READ_RETRY_NS;
         if (!desk->is_sure && !is_asked) {
-            ask_whether_we_lead(desk);
+            server__ask_read_index(server, &desk->doubt);
         }
     }
     desk->ticked = now;

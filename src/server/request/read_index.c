@@ -2,23 +2,43 @@
  * confirms (server/request/queue.c has the states); what they read is in server/request/local.c. */
 #include "server/server_priv.h"
 
-void server__ask_read_index(struct server *server)
+/* 0 if there is none. */
+static uint64_t newest_context(const struct read_attempts *attempts)
+{
+    size_t count = attempts->count;
+    return count == 0 ? 0 : attempts->contexts[(count - 1) % ARRAY_LEN(attempts->contexts)];
+}
+
+void server__ask_read_index(struct server *server, struct read_attempts *attempts)
 {
     uint8_t context[8];
-    server->read_context = id_generator_next(&server->ids);
-    server->read_asked = loop_now(server->loop);
-    put_be64(context, server->read_context);
+    uint64_t id = id_generator_next(&server->ids);
+    attempts->contexts[attempts->count++ % ARRAY_LEN(attempts->contexts)] = id;
+    attempts->sent_at = loop_now(server->loop);
+    put_be64(context, id);
     node_read_index(server->node, slice_of(context, sizeof(context)));
+}
+
+bool read_attempts_match(const struct read_attempts *attempts, struct slice context)
+{
+    for (size_t i = 0; i < attempts->count && i < ARRAY_LEN(attempts->contexts); i++) {
+        if (context.len == 8 && get_be64(context.data) == attempts->contexts[i]) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void server__retry_read_index(struct server *server)
 {
+    struct read_attempts *attempts = &server->read_attempts;
     if (!list_empty(&server->requests[REQUEST_READING]) &&
-        loop_now(server->loop) - server->read_asked >= SERVER_READ_RETRY_NS) {
+        loop_now(server->loop) - attempts->sent_at >= SERVER_READ_RETRY_NS) {
+        server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log, "waiting for ReadIndex response took too long, retrying",
-                 log_u64("sent-request-id", server->read_context),
+                 log_u64("sent-request-id", newest_context(attempts)),
                  log_duration("retry-timeout", SERVER_READ_RETRY_NS));
-        server__ask_read_index(server);
+        server__ask_read_index(server, attempts);
     }
 }
 
@@ -32,7 +52,8 @@ void server__begin_reads(struct server *server)
             request->handed_at = loop_now(server->loop);
             server__move(server, request, REQUEST_READING);
         }
-        server__ask_read_index(server);
+        server->read_attempts.count = 0; /* earlier attempts precede these reads */
+        server__ask_read_index(server, &server->read_attempts);
     }
 }
 
@@ -42,12 +63,12 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
     if (lease_desk_read_index(server->leases, context)) {
         return;
     }
-    if (context.len != 8 || get_be64(context.data) != server->read_context) {
+    if (!read_attempts_match(&server->read_attempts, context)) {
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log,
                  "ignored out-of-date read index response; local node read indexes queueing up and "
                  "waiting to be in sync with leader",
-                 log_u64("sent-request-id", server->read_context),
+                 log_u64("sent-request-id", newest_context(&server->read_attempts)),
                  log_u64("received-request-id", context.len == 8 ? get_be64(context.data) : 0));
         return;
     }

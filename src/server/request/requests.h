@@ -15,8 +15,10 @@ void server__give_up(struct server *server, struct server_request *request, enum
  * server__run_reads(), at the end of the turn, answers those whose read index is applied. */
 void server__begin_reads(struct server *server);
 void server__run_reads(struct server *server);
-/* Asks for a read index; also once more, when its answer may be lost. */
-void server__ask_read_index(struct server *server);
+/* Requests a read index; also once more, when the response may be lost. */
+void server__ask_read_index(struct server *server, struct read_attempts *attempts);
+/* Returns true if `context` is that of one of the attempts. */
+bool read_attempts_match(const struct read_attempts *attempts, struct slice context);
 /* Asks once more when the answer has not come for a while. */
 void server__retry_read_index(struct server *server);
 void server__on_read_index(void *ctx, raft_index index, struct slice context); /* node_hooks */
