@@ -217,3 +217,37 @@ TEST(slow_network, a_paused_leader_serves_leases_again_when_a_read_index_is_slow
     assert_in_range(calls.slowest_ns, 500 * NS_PER_MS, 800 * NS_PER_MS);
     cluster_close(&c);
 }
+
+/* ---- leases ---------------------------------------------------------------------------------- */
+
+static uint64_t lease_count(struct cluster *cluster)
+{
+    struct lessor_stats stats;
+    lessor_stats(cluster_server(cluster, cluster->leader)->machine->lessor, &stats);
+    return stats.leases;
+}
+
+TEST(slow_network, a_far_follower_renews_thousands_of_leases_in_time)
+{
+    enum { COUNT = 2000 };
+    struct cluster c;
+    struct tally calls = {0};
+    cluster_open(&c, 7, 3, NULL);
+    unsigned far = c.followers[0];
+    cluster_shape(&c, far, 50 * NS_PER_MS, 0);
+    for (int64_t id = 1; id <= COUNT; id++) {
+        cluster_grant(&c, c.leader, id, 5, &calls);
+    }
+    cluster_wait_ok(&c, &calls);
+    for (unsigned round = 0; round < 2; round++) {
+        sim_run_for(c.sim, 1600 * NS_PER_MS);
+        calls = (struct tally){0};
+        for (int64_t id = 1; id <= COUNT; id++) {
+            cluster_renew(&c, far, id, &calls);
+        }
+        cluster_wait_ok(&c, &calls);
+    }
+    assert_in_range(calls.slowest_ns, 0, 600 * NS_PER_MS); /* the connections were kept */
+    assert_int_equal(lease_count(&c), COUNT);
+    cluster_close(&c);
+}

@@ -359,6 +359,11 @@ void net_connect_cancel(struct dial **dial)
     }
 }
 
+bool net_is_crowded(const struct net *net)
+{
+    return net->ops->is_crowded != NULL && net->ops->is_crowded(net);
+}
+
 void sock_set_handler(struct sock *sock, const struct sock_handler *handler, void *ctx)
 {
     ASSERT(handler != NULL);

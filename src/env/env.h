@@ -248,6 +248,7 @@ struct net_ops {
     void (*shutdown)(struct sock *sock);
     void (*local_addr)(const struct sock *sock, struct sock_addr *out); /* NULL: not known */
     void (*close)(struct sock *sock);
+    bool (*is_crowded)(const struct net *net); /* NULL: never */
 };
 struct net {
     const struct net_ops *ops;
@@ -289,6 +290,8 @@ struct dial *net_connect(struct net *net, const char *host, const char *port, co
                          void *ctx);
 /* fn will not be called. NULLs; safe on NULL. */
 void net_connect_cancel(struct dial **dial);
+/* True if sockets take half of the descriptors that they may: time to do without optional ones. */
+bool net_is_crowded(const struct net *net);
 void sock_set_handler(struct sock *sock, const struct sock_handler *handler, void *ctx);
 /* ERR_AGAIN: nothing there now. ERR_EOF: the peer has finished. ERR_CLOSED: reset. */
 FALLIBLE sock_read(struct sock *sock, void *data, size_t len, size_t *n_out);

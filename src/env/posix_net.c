@@ -671,6 +671,12 @@ static void addr_of_listener(const struct listener *listener, struct sock_addr *
 
 /* ---- life cycle ---------------------------------------------------------------------------- */
 
+static bool is_crowded(const struct net *base)
+{
+    const struct posix_net *net = CONTAINER_OF_CONST(base, struct posix_net, net);
+    return net->sock_count >= net->fd_limit / 2;
+}
+
 static const struct net_ops posix_net_ops = {
     .listen = listen_on,
     .listener_close = close_listener,
@@ -687,6 +693,7 @@ static const struct net_ops posix_net_ops = {
     .shutdown = shutdown_sock,
     .local_addr = local_addr_of_sock,
     .close = close_sock,
+    .is_crowded = is_crowded,
 };
 
 void posix__net_init(struct posix_net *net, struct posix_env *env)

@@ -725,11 +725,13 @@ TEST(posix_net, running_out_of_descriptors_leaves_some_for_files_and_heals)
     listener_addr(world.listener, &addr);
     const char *port = strrchr(addr.text, ':') + 1;
     struct end ends[80] = {0};
+    assert_false(net_is_crowded(world.env->net));
     for (unsigned i = 0; i < 80; i++) {
         net_connect(world.env->net, "127.0.0.1", port, on_connect, &ends[i]);
     }
     poll_for_ms(&world, 50);
     assert_true(crowd.count > 10 && crowd.count < 80);
+    assert_true(net_is_crowded(world.env->net));
     /* There is still room for a file. */
     struct file *file = NULL;
     assert_int_equal(disk_open(posix_disk(), "/dev/null", FILE_READ, &file, &why), ERR_OK);

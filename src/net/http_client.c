@@ -29,6 +29,7 @@ struct http_client {
     size_t call_count; /* neither over nor idle */
     struct list idle;  /* of struct http_call, the latest first */
     size_t idle_count;
+    size_t idle_max;
 };
 
 enum call_state {
@@ -229,7 +230,7 @@ static void on_input(struct stream *stream, struct slice bytes)
     call->heard_at = loop_now(call->client->loop);
     enum err err = http1_answer_feed(call->answer, bytes, &why);
     if (err == ERR_OK && call->keeps && http1_answer_keeps(call->answer) &&
-        call->client->idle_count < IDLE_MAX) {
+        call->client->idle_count < call->client->idle_max) {
         call_rest(call);
     } else if (err != ERR_AGAIN && err != ERR_CANCELED) {
         call_end(call, err, why.text);
@@ -483,6 +484,7 @@ struct http_client *http_client_new(struct env *env, struct loop *loop)
     client->loop = loop;
     stream_group_init(&client->group, loop);
     list_init(&client->idle);
+    client->idle_max = IDLE_MAX;
     return client;
 }
 
@@ -495,6 +497,11 @@ void http_client_use_proxy(struct http_client *client, const char *url)
 {
     mem_free(client->proxy);
     client->proxy = mem_strdup(url);
+}
+
+void http_client_keep_idle(struct http_client *client, size_t max)
+{
+    client->idle_max = max;
 }
 
 void http_client_free(struct http_client **client)

@@ -27,6 +27,8 @@ void http_client_use_tls(struct http_client *client, struct tls *tls);
 /* Makes calls go to a proxy from now on, http://host:port, which is told the whole URL (RFC 9112
  * section 3.2.2). Those to https fail then. Copied. */
 void http_client_use_proxy(struct http_client *client, const char *url);
+/* Sets how many idle connections are kept for calls with `keeps`; at first 64. */
+void http_client_keep_idle(struct http_client *client, size_t max);
 /* No call may be left. Safe on NULL. */
 void http_client_free(struct http_client **client);
 struct loop *http_client_loop(const struct http_client *client);

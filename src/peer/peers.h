@@ -141,6 +141,9 @@ bool peers_program(const struct peers *peers, raft_id id, struct peer_program *o
 /* ---- short questions to a peer ------------------------------------------------------------------
  * GET /version, /members; POST /leases, /leases/internal. */
 
+/* Connections that are kept between frequent requests, for all peers together. */
+#define PEERS_KEPT_CONNECTIONS_MAX 2048
+
 struct peer_call;
 struct peer_answer {
     unsigned status;     /* 0: there was no answer, and `why` says what happened */

@@ -85,6 +85,7 @@ struct server_metrics {
     struct metric *proposal_queue_bytes;
     struct metric *forwarded_dropped;
     struct metric *unapplied_bytes;
+    struct metric *lease_forwards;
     struct metric *slow_applies;
     struct metric *quota;
     struct metric *db_size;
@@ -224,6 +225,7 @@ static void collect(void *ctx)
     metric_set(m->proposal_queue_bytes, (double)node.waiting_bytes);
     metric_set(m->forwarded_dropped, (double)node.forwarded_dropped);
     metric_set(m->unapplied_bytes, (double)raft_unapplied_bytes(node_raft(server->node)));
+    metric_set(m->lease_forwards, (double)server->lease_window.in_flight);
     metric_set(m->is_learner, raft.is_learner);
     metric_set(m->wal_bytes, (double)wal.bytes);
     metric_set(m->quota, (double)config_quota(server->config));
@@ -348,6 +350,8 @@ static void add_server(struct server_metrics *m)
                 "in it.");
     m->unapplied_bytes = gauge(s, "etcdc_server_unapplied_bytes",
                                "Bytes of entries that this leader has appended and not applied.");
+    m->lease_forwards = gauge(s, "etcdc_server_lease_forwards_in_flight",
+                              "Lease requests forwarded to the leader and not yet answered.");
     m->slow_applies = counter(s, "etcd_server_slow_apply_total",
                               "The total number of slow apply requests (likely overloaded from "
                               "slow disk).");

@@ -92,6 +92,15 @@ struct read_attempts {
     mono_ns sent_at;       /* of the last one */
 };
 
+/* How many lease requests may be in flight to the leader: server/request/lease_forward.c. */
+struct lease_window {
+    size_t in_flight;
+    size_t extra;      /* allowed beyond the minimum */
+    raft_id leader;    /* for whom it has grown */
+    mono_ns grown_at;  /* waiting up to this time is accounted for in `extra` */
+    mono_ns needed_at; /* when more than half of the window was last in use */
+};
+
 struct server {
     struct server_options options;
     const struct config *config;
@@ -153,12 +162,12 @@ struct server {
     struct map proposed;                       /* writes of a member among others, by their id */
     struct list requests[REQUEST_STATE_COUNT]; /* by state; each in the order of their coming */
     struct list lease_questions;               /* for the leader, not asked yet */
-    size_t leases_asked;                       /* under way */
-    struct list sources;                       /* struct server_source: replies on their way out */
-    struct list pins;                          /* struct server_pin: those that wait for a commit */
-    size_t working;                            /* hash jobs and commits under way */
-    mono_ns asked_at;                          /* when the last request came */
-    struct read_attempts read_attempts;        /* for the requests that are READING */
+    struct lease_window lease_window;
+    struct list sources;                /* struct server_source: replies on their way out */
+    struct list pins;                   /* struct server_pin: those that wait for a commit */
+    size_t working;                     /* hash jobs and commits under way */
+    mono_ns asked_at;                   /* when the last request came */
+    struct read_attempts read_attempts; /* for the requests that are READING */
 
     /* Turns of the loop. */
     uint64_t turn;                /* counts them */

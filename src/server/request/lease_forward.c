@@ -2,18 +2,29 @@
  * leases is known to the leader alone, so it is asked at its peer port, as etcd's members ask each
  * other: POST /leases and POST /leases/internal (api/peer_lease.c answers there).
  *
- * One question for each request, and as many at once as keep a connection busy; the others queue.
+ * Upstream's protocol takes one lease per HTTP/1.1 request, so throughput is the number of
+ * connections per round trip. That window grows while requests queue, and so adapts to any round
+ * trip without a storm of TLS handshakes at the leader.
+ *
  * Meanwhile the request stays WAITING. What fails, or was sent to a member that leads no more, is
  * asked again at a later tick, until the request times out. A renewal done twice is done once. */
 #include "server/server_priv.h"
 
+#include "base/budget.h"
 #include "codec/pb.h"
 
 #include "lease.pb-c.h"
 
 /* Largest answer of the leader, which may list all keys of a lease. */
 #define ANSWER_MAX ((size_t)512 * 1024 * 1024)
-#define ASKED_MAX 32
+/* Requests in flight; further ones queue. The maximum allows 20,000 renewals per second at a round
+ * trip of 100 ms. */
+#define WINDOW_MIN 32
+#define WINDOW_MAX PEERS_KEPT_CONNECTIONS_MAX
+/* The window grows by one connection for each such time that requests queue. */
+#define GROW_NS (2 * NS_PER_MS)
+/* Spare connections have been closed by then (net/http_client.c), so the window starts over. */
+#define SHRINK_NS (30 * NS_PER_SEC)
 
 struct lease_question {
     struct list link; /* server->lease_questions, until it is asked */
@@ -25,10 +36,35 @@ struct lease_question {
 
 static void ask(struct lease_question *question);
 
+/* Call it while requests are queued. */
+static void resize_window(struct server *server)
+{
+    struct lease_window *window = &server->lease_window;
+    mono_ns now = loop_now(server->loop);
+    if (window->leader != server->leader || now - window->needed_at >= SHRINK_NS) {
+        window->leader = server->leader;
+        window->extra = 0;
+    }
+    size_t size = WINDOW_MIN + window->extra;
+    if (window->in_flight > size / 2) {
+        window->needed_at = now;
+    }
+    uint64_t steps = (now - window->grown_at) / GROW_NS;
+    window->grown_at += steps * GROW_NS;
+    if (steps > 0 && !net_is_crowded(server->options.env->net)) {
+        window->extra += (size_t)budget_least(steps, WINDOW_MAX - size);
+    }
+}
+
 static void ask_next(struct server *server)
 {
-    while (server->leases_asked < ASKED_MAX && !list_empty(&server->lease_questions)) {
-        ask(CONTAINER_OF(server->lease_questions.next, struct lease_question, link));
+    const struct lease_window *window = &server->lease_window;
+    struct list *queue = &server->lease_questions;
+    if (!list_empty(queue)) {
+        resize_window(server);
+    }
+    while (window->in_flight < WINDOW_MIN + window->extra && !list_empty(queue)) {
+        ask(CONTAINER_OF(queue->next, struct lease_question, link));
     }
 }
 
@@ -77,9 +113,9 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     struct server *server = question->server;
     struct server_request *request = question->request;
     ASSERT(request->state == REQUEST_WAITING);
-    ASSERT(server->leases_asked > 0);
+    ASSERT(server->lease_window.in_flight > 0);
     question->call = NULL;
-    server->leases_asked--;
+    server->lease_window.in_flight--;
     if (answer->status == 404) {
         server__reply_no_lease(server, request);
     } else if (answer->status != 200) {
@@ -125,7 +161,7 @@ static void ask(struct lease_question *question)
         .is_frequent = true,
     };
     list_del(&question->link);
-    server->leases_asked++;
+    server->lease_window.in_flight++;
     question->call = peers_ask(server->peers, question->leader, &what, on_answer, question);
 }
 
@@ -149,6 +185,9 @@ void server__ask_leader(struct server *server, struct server_request *request)
     }
     *question =
         (struct lease_question){.server = server, .request = request, .leader = server->leader};
+    if (list_empty(&server->lease_questions)) {
+        server->lease_window.grown_at = loop_now(server->loop);
+    }
     list_add_tail(&server->lease_questions, &question->link);
     ask_next(server);
 }
@@ -161,8 +200,8 @@ void server__drop_question(struct server_request *request)
     }
     list_del(&question->link);
     if (question->call != NULL) {
-        ASSERT(question->server->leases_asked > 0);
+        ASSERT(question->server->lease_window.in_flight > 0);
         peer_call_cancel(&question->call);
-        question->server->leases_asked--;
+        question->server->lease_window.in_flight--;
     }
 }
