@@ -251,3 +251,27 @@ TEST(slow_network, a_far_follower_renews_thousands_of_leases_in_time)
     assert_int_equal(lease_count(&c), COUNT);
     cluster_close(&c);
 }
+
+TEST(slow_network, many_leases_with_many_keys_expire_within_a_few_round_trips)
+{
+    enum { COUNT = 30, KEYS = 300 };
+    struct cluster c;
+    struct tally calls = {0};
+    cluster_open(&c, 8, 3, NULL);
+    mono_ns expiry = sim_now(c.sim) + 3 * NS_PER_SEC;
+    for (int64_t id = 1; id <= COUNT; id++) {
+        cluster_grant(&c, c.leader, id, 3, &calls);
+    }
+    cluster_wait_ok(&c, &calls);
+    for (unsigned i = 0; i < COUNT * KEYS; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "k%u", i);
+        cluster_put(&c, c.leader, key, 1, 1 + i / KEYS, &calls);
+    }
+    cluster_wait_ok(&c, &calls);
+    cluster_shape(&c, c.leader, 50 * NS_PER_MS, 0);
+    assert_int_equal(lease_count(&c), COUNT);
+    sim_run_for(c.sim, expiry + 300 * NS_PER_MS - sim_now(c.sim));
+    assert_int_equal(lease_count(&c), 0);
+    cluster_close(&c);
+}

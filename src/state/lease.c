@@ -402,7 +402,7 @@ size_t lessor_expire(struct lessor *lessor, size_t window, lease_id *out, size_t
             due__move(heap, lease, lease->deadline); /* renewed since it was put here */
             continue;
         }
-        uint64_t under_way = lessor->stats.ending + lessor->ending_keys;
+        uint64_t under_way = lessor_ending_work(lessor);
         if (!lease->is_ending) {
             if (under_way > 0 && under_way + 1 + lease->key_count > window) {
                 break;
@@ -510,6 +510,11 @@ void lessor_stats(const struct lessor *lessor, struct lessor_stats *out)
     for (unsigned kind = 0; kind < DUE_KINDS; kind++) {
         out->bytes += lessor->due[kind].cap * sizeof(struct due);
     }
+}
+
+uint64_t lessor_ending_work(const struct lessor *lessor)
+{
+    return lessor->stats.ending + lessor->ending_keys;
 }
 
 uint64_t lessor_ending(const struct lessor *lessor)

@@ -31,6 +31,11 @@
 /* Leases, and keys of theirs, that are let run out at a time. With a million others in memory each
  * costs 3 to 4 us to name, to propose and to take away: below a millisecond. */
 #define WINDOW 256
+/* While earlier revokes wait for the network or the disk, further slices follow at this pace per
+ * lease or key. Expiry then takes up to half of the event loop, whatever the round trip is. */
+#define PACE_NS (8 * NS_PER_US)
+/* Leases and keys in flight at which expiry waits: the pace fills it in a round trip of 500 ms. */
+#define IN_FLIGHT_MAX 65536
 /* Compatibility: etcd's bound for the checkpoints of one entry. */
 #define CHECKPOINTS_MAX 1000
 /* Ticks that may be missed before this member doubts that it leads; etcd's number. */
@@ -46,6 +51,7 @@ struct lease_desk {
     uint64_t looked;      /* lessor_changes() when the waiting were last looked at */
     raft_index looked_at; /* the last applied entry then */
     bool was_ready;       /* is_ready() then */
+    mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
 
     struct read_attempts doubt; /* whose response confirms that this member still leads */
 };
@@ -177,11 +183,38 @@ static bool makes_checkpoints(const struct server *server)
     return server->config->gates[CONFIG_GATE_LEASE_CHECKPOINT] || machine_is_alone(server->machine);
 }
 
+/* Takes one slice of expired leases although WINDOW is full. Returns how many. */
+static size_t expire_beyond_window(struct lease_desk *desk, lease_id ids[WINDOW])
+{
+    struct lessor *lessor = desk->server->machine->lessor;
+    uint64_t work_max = lessor_ending_work(lessor) + WINDOW;
+    size_t count = 0;
+    while (lessor_expire(lessor, IN_FLIGHT_MAX, &ids[count], 1) == 1) {
+        count++;
+        if (count == WINDOW || lessor_ending_work(lessor) >= work_max ||
+            !server__has_time(desk->server)) {
+            break;
+        }
+    }
+    return count;
+}
+
 /* Returns how many. */
 static size_t let_run_out(struct lease_desk *desk)
 {
+    struct server *server = desk->server;
+    struct lessor *lessor = server->machine->lessor;
+    mono_ns now = loop_now(server->loop);
+    uint64_t work_before = lessor_ending_work(lessor);
     lease_id ids[WINDOW];
-    size_t count = lessor_expire(desk->server->machine->lessor, WINDOW, ids, ARRAY_LEN(ids));
+    size_t count = lessor_expire(lessor, WINDOW, ids, ARRAY_LEN(ids));
+    /* If applying is the bottleneck, more revokes would only delay the writes of clients. */
+    if (count == 0 && now >= desk->paced_until && !server__is_applying(server)) {
+        count = expire_beyond_window(desk, ids);
+    }
+    if (count > 0) {
+        desk->paced_until = now + (lessor_ending_work(lessor) - work_before) * PACE_NS;
+    }
     for (size_t i = 0; i < count; i++) {
         Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
         request.id = ids[i];
@@ -202,7 +235,7 @@ static void keep_what_is_left(struct lease_desk *desk)
 /* After the turn's renewals, so that those that came in time count.
  *
  * One slice of what is due, and the timer for the next. What the window holds up goes on when
- * revokes have been applied, or when one that got lost is due again. */
+ * revokes have been applied, when the pace allows it, or when one that got lost is due again. */
 static void turn_late(struct server *server)
 {
     struct lease_desk *desk = server->leases;
@@ -225,7 +258,7 @@ static void turn_late(struct server *server)
     }
     uint64_t due = lessor_due(lessor);
     if (due <= now && is_held_up) {
-        due = now + LEASE_RETRY_S * NS_PER_SEC;
+        due = desk->paced_until > now ? desk->paced_until : now + LEASE_RETRY_S * NS_PER_SEC;
     }
     if (due == UINT64_MAX) {
         timer_stop(server->loop, &desk->timer);
