@@ -275,3 +275,36 @@ TEST(slow_network, many_leases_with_many_keys_expire_within_a_few_round_trips)
     assert_int_equal(lease_count(&c), 0);
     cluster_close(&c);
 }
+
+/* ---- snapshots and the Raft log -------------------------------------------------------------- */
+
+/* The leader takes many snapshots of its own during the transfer, and during the replay of the
+ * entries that have piled up meanwhile. */
+TEST(slow_network, a_long_snapshot_transfer_under_writes_is_not_followed_by_another)
+{
+    static const char *const flags[] = {"--snapshot-count=20", "--snapshot-catchup-entries=5",
+                                        "--snapshot-catchup-bytes=0", NULL};
+    struct cluster c;
+    struct tally puts = {0};
+    cluster_open(&c, 9, 3, flags);
+    unsigned late = c.followers[0];
+    sim_kill(c.members[late].host, SIM_DEATH_KILL);
+    for (unsigned i = 0; i < 50; i++) {
+        cluster_put(&c, c.leader, "k", MB / 5, 0, &puts);
+        cluster_wait_ok(&c, &puts);
+    }
+    cluster_shape(&c, late, NS_PER_MS, 4 * MB);
+    sim_host_delay(c.members[late].host, 40 * NS_PER_MS);
+    cluster_boot(&c, late);
+    for (unsigned i = 0; i < 480; i++) {
+        bool is_large = i >= 40 && i < 64; /* together more than the leader sends ahead */
+        cluster_put(&c, c.leader, "k", is_large ? MB : 10, 0, &puts);
+        sim_run_for(c.sim, 25 * NS_PER_MS);
+    }
+    cluster_wait_ok(&c, &puts);
+    assert_int_equal(c.snapshots, 1);
+    struct raft_status raft = cluster_raft(&c, c.leader);
+    assert_in_range(raft.applied - cluster_raft(&c, late).applied, 0, 20);
+    assert_in_range(raft.last_index - raft.first_index, 0, 40); /* no longer kept for it */
+    cluster_close(&c);
+}

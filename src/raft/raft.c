@@ -398,6 +398,15 @@ void raft_report_snapshot(struct raft *raft, raft_id peer, bool is_sent)
                      });
 }
 
+void raft_report_snapshot_at(struct raft *raft, raft_id peer, raft_index index)
+{
+    step_local(raft, (struct raft_message){
+                         .type = RAFT_MSG_SNAP_STATUS,
+                         .from = peer,
+                         .index = index,
+                     });
+}
+
 FALLIBLE raft_create_snapshot(struct raft *raft, raft_index index,
                               const struct raft_conf_state *conf_state, struct raft_payload *data)
 {

@@ -203,6 +203,9 @@ void raft_forget_leader(struct raft *raft);
 /* The transport could not deliver to `peer`; a snapshot reached it, or did not. */
 void raft_report_unreachable(struct raft *raft, raft_id peer);
 void raft_report_snapshot(struct raft *raft, raft_id peer, bool is_sent);
+/* A snapshot at `index` has reached `peer`. For a driver that sends a newer snapshot than the one in
+ * the MsgSnap: replication resumes after `index`, so the entries before it may be compacted. */
+void raft_report_snapshot_at(struct raft *raft, raft_id peer, raft_index index);
 
 /* --- effects ---------------------------------------------------------------------------------- */
 

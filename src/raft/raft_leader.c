@@ -369,6 +369,8 @@ static void handle_snapshot_status(struct raft *raft, struct progress *pr,
     }
     if (m->reject) {
         pr->pending_snapshot = 0;
+    } else if (m->index > pr->pending_snapshot && m->index <= raft->log.last) {
+        pr->pending_snapshot = m->index;
     }
     progress_become_probe(pr);
     char text[PROGRESS_TEXT_MAX];

@@ -1,7 +1,7 @@
 /* Snapshots for members that need entries from before this member's log.
  *
  * Raft asks with a MsgSnap. What leaves is newer: the state as it is when the database is pinned. The
- * log behind it is kept until the member has it, else it would need another snapshot at once.
+ * log after it is kept until the member has caught up, else it would need another snapshot.
  *
  * The database must not be ahead of its message: a member that got such a one, and restarts before it
  * has the entries in between, would find that its log ends too early. It is ahead for a moment after
@@ -13,7 +13,7 @@
 
 #include "storage/bolt.h"
 
-/* A member that has its snapshot asks for the entries behind it within this time, or they may go. */
+/* The log is no longer kept for a member that has its snapshot and makes no progress for so long. */
 #define KEPT_NS (30 * NS_PER_SEC)
 
 struct delivery {
@@ -25,7 +25,8 @@ struct delivery {
     struct job job;                /* makes the document; it and the database are waited for */
     struct machine_document *copy; /* NULL: it is made */
     struct raft_payload *document;
-    mono_ns ended;
+    raft_index needs_after; /* the member needs the entries after this one */
+    mono_ns progressed_at;  /* when the transfer ended, or the member was last seen to advance */
 };
 
 static void delivery_free(struct delivery *delivery)
@@ -41,9 +42,14 @@ static void on_sent(void *ctx, bool is_sent)
 {
     struct delivery *delivery = ctx;
     struct server *server = delivery->server;
-    raft_report_snapshot(node_raft(server->node), delivery->message.to, is_sent);
+    struct raft *raft = node_raft(server->node);
+    if (is_sent) {
+        raft_report_snapshot_at(raft, delivery->message.to, delivery->message.snapshot->index);
+    } else {
+        raft_report_snapshot(raft, delivery->message.to, false);
+    }
     server_pin_end(&delivery->pin);
-    delivery->ended = loop_now(server->loop);
+    delivery->progressed_at = loop_now(server->loop);
     if (!is_sent) {
         delivery_free(delivery);
     }
@@ -114,6 +120,7 @@ void server__deliver(struct server *server, const struct raft_message *message)
     delivery->message = *message;
     delivery->message.snapshot =
         raft_snapshot_new(machine->applied, machine->applied_term, &machine->conf_state, NULL);
+    delivery->needs_after = machine->applied;
     delivery->copy = machine_document_new(server->machine);
     list_add_tail(&server->deliveries, &delivery->link);
     delivery->pin = server_pin_begin(server, on_pinned, delivery);
@@ -134,30 +141,43 @@ bool server__is_delivering(const struct server *server, raft_id to)
     return false;
 }
 
-static bool is_caught_up(const struct server *server, const struct delivery *delivery)
+/* Notes how far the receiver of a finished transfer has come. Returns false if the log need not be
+ * kept for it any more: it has the entries up to `wanted`, has stalled, or cannot be served. */
+static bool track_catch_up(struct delivery *delivery, raft_index wanted)
 {
+    const struct server *server = delivery->server;
     const struct raft *raft = node_raft(server->node);
-    struct raft_peer_status peer;
-    for (size_t i = 0; i < raft_peer_count(raft); i++) {
+    mono_ns now = loop_now(server->loop);
+    struct raft_status status;
+    struct raft_peer_status peer = {0};
+    raft_status(raft, &status);
+    for (size_t i = 0; i < raft_peer_count(raft) && peer.id != delivery->message.to; i++) {
         raft_peer(raft, i, &peer);
-        if (peer.id == delivery->message.to) {
-            return peer.match >= delivery->message.snapshot->index;
-        }
     }
-    return true; /* it was removed */
+    if (peer.id != delivery->message.to) {
+        return false; /* it was removed */
+    }
+    if (peer.match > delivery->needs_after) {
+        delivery->needs_after = peer.match;
+        delivery->progressed_at = now;
+    }
+    /* Installing a large database may take any time, during which the member stays connected. */
+    bool is_installing = server->is_leader && peer.match < delivery->needs_after &&
+                         server__reaches(delivery->server, peer.id);
+    bool is_caught_up = peer.match >= delivery->needs_after && peer.match >= wanted;
+    return !is_caught_up && delivery->needs_after + 1 >= status.first_index &&
+           (is_installing || now - delivery->progressed_at < KEPT_NS);
 }
 
-raft_index server__delivered_from(struct server *server)
+raft_index server__delivered_from(struct server *server, raft_index wanted)
 {
     raft_index from = UINT64_MAX;
-    mono_ns now = loop_now(server->loop);
     LIST_FOR_EACH (&server->deliveries, link) {
         struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
-        bool is_over = delivery->pin == NULL;
-        if (is_over && (now - delivery->ended >= KEPT_NS || is_caught_up(server, delivery))) {
+        if (delivery->pin == NULL && !track_catch_up(delivery, wanted)) {
             delivery_free(delivery);
-        } else if (delivery->message.snapshot->index < from) {
-            from = delivery->message.snapshot->index;
+        } else if (delivery->needs_after < from) {
+            from = delivery->needs_after;
         }
     }
     return from;

@@ -227,8 +227,9 @@ void server__tell_leader(const struct server *server, raft_id leader);
 /* Sends a MsgSnap of raft's, and the database with it. */
 void server__deliver(struct server *server, const struct raft_message *message);
 bool server__is_delivering(const struct server *server, raft_id to);
-/* Members that get a snapshot need the entries behind this index; UINT64_MAX: none does. */
-raft_index server__delivered_from(struct server *server);
+/* Members that get a snapshot, or catch up after one, need the entries after the returned index;
+ * UINT64_MAX: none does. One that has the log up to `wanted` has caught up. */
+raft_index server__delivered_from(struct server *server, raft_index wanted);
 /* Frees the deliveries. Call it after peers_free(). */
 void server__drop_deliveries(struct server *server);
 

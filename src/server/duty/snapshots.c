@@ -131,7 +131,7 @@ static void compact_log(struct snapshotter *s)
         raft_index first = status.first_index;
         raft_index held = held_by_all(server);
         s->kept_bytes += bytes_of(raft, s->last_index, s->record.index);
-        raft_index delivered = server__delivered_from(server);
+        raft_index delivered = server__delivered_from(server, to);
         to = kept_max > 0 && s->kept_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= KEPT_DELIVERED_MAX && delivered < to ? delivered : to;
         to = to > first + COMPACT_MAX ? first + COMPACT_MAX : to;
