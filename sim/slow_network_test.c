@@ -308,3 +308,28 @@ TEST(slow_network, a_long_snapshot_transfer_under_writes_is_not_followed_by_anot
     assert_in_range(raft.last_index - raft.first_index, 0, 40); /* no longer kept for it */
     cluster_close(&c);
 }
+
+TEST(slow_network, the_raft_log_is_compacted_in_full_with_a_large_snapshot_count)
+{
+    static const char *const flags[] = {"--snapshot-count=70000", NULL};
+    struct cluster c;
+    cluster_open(&c, 10, 3, flags);
+    struct server *leader = cluster_server(&c, c.leader);
+    while (cluster_raft(&c, c.leader).snapshot_index < 70000) {
+        sim_enter(c.members[c.leader].host);
+        struct raft_payload *empty = raft_payload_new(0);
+        for (unsigned i = 0; i < 1000; i++) {
+            node_propose(leader->node, empty, false);
+        }
+        raft_payload_unref(&empty);
+        server__kick(leader);
+        sim_leave(c.members[c.leader].host);
+        sim_run_for(c.sim, 20 * NS_PER_MS);
+    }
+    sim_run_for(c.sim, 200 * NS_PER_MS);
+    for (unsigned at = 0; at < 3; at++) {
+        struct raft_status raft = cluster_raft(&c, at);
+        assert_int_equal(raft.snapshot_index + 1 - raft.first_index, 5000);
+    }
+    cluster_close(&c);
+}

@@ -27,13 +27,14 @@
 /* With --max-memory-bytes, entries behind the newest snapshot take up to this part of it, and so do those
  * that are kept before it. */
 #define MEMORY_PARTS 16
-/* Entries dropped from memory per step; takes some 2 ms. */
+/* Entries dropped from memory per iteration of the loop, in about 2 ms; the rest follow in the next. */
 #define COMPACT_MAX 50000
 
 struct snapshotter {
     struct server *server;
     raft_index last_index; /* of the newest snapshot */
     uint64_t kept_bytes;   /* of entries up to it that raft has still; only among others */
+    raft_index compact_to; /* the Raft log is being compacted up to here; 0: it is not */
     raft_index counted;    /* with --max-memory-bytes: up to here */
     uint64_t fresh_bytes;  /* entries behind the newest snapshot take so much */
     bool is_busy;
@@ -114,11 +115,35 @@ static raft_index forget_to(const struct server *server, raft_index to, raft_ind
     return to;
 }
 
+/* Drops the next slice of the entries up to `compact_to`, if there are any. */
+static void compact_step(struct server *server)
+{
+    struct snapshotter *s = server->snapshotter;
+    if (s->compact_to == 0) {
+        return;
+    }
+    struct raft *raft = node_raft(server->node);
+    struct raft_status status;
+    raft_status(raft, &status);
+    raft_index to = budget_least(s->compact_to, status.first_index + COMPACT_MAX);
+    uint64_t bytes = s->kept_bytes == 0 ? 0 : bytes_of(raft, status.first_index - 1, to);
+    if (raft_compact(raft, to) != ERR_OK) {
+        s->compact_to = 0; /* already gone, or replaced by another member's snapshot */
+        return;
+    }
+    s->kept_bytes -= budget_least(bytes, s->kept_bytes);
+    if (to < s->compact_to) {
+        server__kick(server);
+        return;
+    }
+    s->compact_to = 0;
+    LOG_INFO(&server->log, "compacted Raft logs", log_u64("compact-index", to));
+}
+
 static void compact_log(struct snapshotter *s)
 {
     struct server *server = s->server;
-    struct raft *raft = node_raft(server->node);
-    struct raft_status status;
+    const struct raft *raft = node_raft(server->node);
     uint64_t keep = server->config->snapshot_catchup_entries;
     /* After a short absence entries are cheaper than a snapshot. */
     uint64_t kept_max = server->options.log_kept_bytes;
@@ -127,20 +152,14 @@ static void compact_log(struct snapshotter *s)
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
     to = forget_to(server, to, s->record.index);
     if (!machine_is_alone(server->machine)) {
-        raft_status(raft, &status);
-        raft_index first = status.first_index;
         raft_index held = held_by_all(server);
         s->kept_bytes += bytes_of(raft, s->last_index, s->record.index);
         raft_index delivered = server__delivered_from(server, to);
         to = kept_max > 0 && s->kept_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= KEPT_DELIVERED_MAX && delivered < to ? delivered : to;
-        to = to > first + COMPACT_MAX ? first + COMPACT_MAX : to;
-        uint64_t bytes = bytes_of(raft, first - 1, to);
-        s->kept_bytes -= bytes < s->kept_bytes ? bytes : s->kept_bytes;
     }
-    if (raft_compact(raft, to) == ERR_OK) {
-        LOG_INFO(&server->log, "compacted Raft logs", log_u64("compact-index", to));
-    }
+    s->compact_to = to;
+    compact_step(server);
 }
 
 /* ---- purging --------------------------------------------------------------------------------- */
@@ -413,4 +432,5 @@ static void free_snapshotter(struct server *server)
     server->snapshotter = NULL;
 }
 
-const struct duty snapshot_duty = {.is_stopped = is_stopped, .free = free_snapshotter};
+const struct duty snapshot_duty = {
+    .turn = compact_step, .is_stopped = is_stopped, .free = free_snapshotter};
