@@ -9,6 +9,9 @@
 #define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
 /* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
 #define BATCH_BYTES ((uint64_t)1 << 20)
+/* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
+ * WAL shares with the database. */
+#define WRITE_NS_PER_BYTE 250
 
 /* A ready on its way through the disk.
  *
@@ -48,6 +51,7 @@ struct node {
     struct list in_flight;   /* slots that raft has not been told of */
     struct slot *installing; /* has another member's state; NULL: there is none */
     struct list free_slots;
+    mono_ns written_at; /* when the WAL last finished a write */
 
     struct proposal *proposals; /* not seen by raft yet, oldest first */
     size_t proposal_count;
@@ -126,6 +130,7 @@ static void written(struct wal_write *write)
 {
     struct slot *slot = CONTAINER_OF(write, struct slot, write);
     const struct node_hooks *hooks = &slot->node->options.hooks;
+    slot->node->written_at = loop_now(slot->node->options.loop);
     if (slot->ready.snapshot != NULL) {
         hooks->install_snapshot(hooks->ctx, slot->ready.snapshot);
         return;
@@ -186,6 +191,7 @@ void node_snapshot_installed(struct node *node)
     ASSERT(!node->installing->waits); /* its record is in the log */
     node->installing->is_written = true;
     node->installing = NULL;
+    node->written_at = loop_now(node->options.loop);
     complete(node);
 }
 
@@ -434,8 +440,7 @@ static bool may_campaign_early(const struct node *node)
 
 static bool is_stalled(const struct node *node)
 {
-    return node->options.stall_ns > 0 && node_write_ns(node) >= node->options.stall_ns &&
-           !may_campaign_early(node);
+    return node_stalled_ns(node) > 0 && !may_campaign_early(node);
 }
 
 static void tick(struct node *node)
@@ -512,15 +517,35 @@ void node_advance(struct node *node, uint32_t ticks)
     }
 }
 
-uint64_t node_write_ns(const struct node *node)
+static uint64_t payload_bytes_of(const struct raft_ready *ready)
 {
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < ready->entry_count; i++) {
+        bytes += raft_payload_slice(ready->entries[i].payload).len;
+    }
+    return bytes;
+}
+
+/* The WAL writes all that has queued as one batch, which starts when the previous one ends. */
+uint64_t node_stalled_ns(const struct node *node)
+{
+    if (node->options.stall_ns == 0 || list_empty(&node->in_flight) || node->installing != NULL) {
+        return 0; /* another member's state takes the time that it takes */
+    }
+    const struct slot *oldest = CONTAINER_OF(node->in_flight.next, struct slot, link);
+    mono_ns started = oldest->began > node->written_at ? oldest->began : node->written_at;
+    uint64_t took_ns = loop_now(node->options.loop) - started;
+    uint64_t allowed_ns = node->options.stall_ns;
+    if (oldest->is_written || took_ns < allowed_ns) {
+        return 0;
+    }
     LIST_FOR_EACH (&node->in_flight, link) {
         const struct slot *slot = CONTAINER_OF(link, struct slot, link);
-        if (!slot->is_written) { /* another member's state takes the time that it takes */
-            return node->installing != NULL ? 0 : loop_now(node->options.loop) - slot->began;
+        if (!slot->is_written && slot->began <= started) {
+            allowed_ns += payload_bytes_of(&slot->ready) * WRITE_NS_PER_BYTE;
         }
     }
-    return 0;
+    return took_ns >= allowed_ns ? took_ns : 0;
 }
 
 void node_free(struct node **node)

@@ -16,8 +16,8 @@
  * bandwidth. This member's own are bounded by admission control (net/admission.h).
  *
  * Ticks never wait for the disk, so a leader whose disk hangs goes on sending heartbeats. Whoever
- * notices that with node_write_ns() may hand leadership over; a node whose write has taken
- * `stall_ns` does not campaign until it is done: it could not record any vote, not even its own.
+ * notices that with node_stalled_ns() may hand leadership over; a stalled node does not campaign:
+ * it could not record any vote, not even its own.
  *
  * It knows nothing of requests and state: entries go out through hooks.
  *
@@ -84,8 +84,9 @@ bool node_is_idle(const struct node *node);
 void node_release(struct node *node);
 /* Advances raft's clock by `ticks`. */
 void node_advance(struct node *node, uint32_t ticks);
-/* Age of the oldest write to the log that is under way, in ns; 0: there is none. */
-uint64_t node_write_ns(const struct node *node);
+/* How long the disk has worked on the current WAL write, in ns, once that exceeds `stall_ns` plus an
+ * allowance for its size; otherwise 0. Time spent queued after other writes does not count. */
+uint64_t node_stalled_ns(const struct node *node);
 
 /* Queues a proposal; takes its own reference. While no leader is there and reached it waits. Dropped when
  * `payload->attached` has become NULL before raft has seen it and `is_wanted` was given. */

@@ -127,7 +127,8 @@ bool server_is_learner(const struct server *server);
 /* Its data differ from those of the majority: it answers no client until it has taken them over. */
 bool server_is_fenced(const struct server *server);
 /* How long the disk has not finished a write to the log, in ns, once that is longer than an
- * election timeout; 0: the disk is well. Such a member does not lead others. */
+ * election timeout plus an allowance for its size; 0: the disk is well. Such a member does not
+ * campaign, and hands leadership over if the disks of a majority are faster. */
 uint64_t server_log_hangs_ns(const struct server *server);
 /* What clients are told the cluster speaks: "3.6.0", or "" before it is decided. */
 const char *server_cluster_version(const struct server *server);

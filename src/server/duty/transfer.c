@@ -7,6 +7,9 @@
 struct transfers {
     struct server *server;
     bool was_hanging; /* the log took no write at the last tick */
+    /* Since when a majority has had entries on disk after `stable`, this member's last durable one. */
+    mono_ns outpaced_since; /* 0: it has none */
+    raft_index stable;
 
     /* Handing over before a stop. */
     struct timer timer;
@@ -74,8 +77,7 @@ void server__move_leader(struct server *server, struct server_request *request)
 
 uint64_t server_log_hangs_ns(const struct server *server)
 {
-    uint64_t ns = node_write_ns(server->node);
-    return ns >= server__election_ns(server) ? ns : 0;
+    return node_stalled_ns(server->node);
 }
 
 /* Raft gives a transfer up after an election timeout, and then the next is asked. */
@@ -92,16 +94,36 @@ void server__yield(struct server *server)
     }
 }
 
-/* Makes a leader hand over whose log takes no write. */
+/* Returns true if the disks of a majority have been ahead of this member's for an election timeout,
+ * in which its own has finished nothing. Otherwise another leader would be no better. */
+static bool track_outpaced(struct server *server)
+{
+    struct transfers *transfers = server->transfers;
+    mono_ns now = loop_now(server->loop);
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    if (raft.hard_state.commit <= raft.stable) {
+        transfers->outpaced_since = 0;
+        return false;
+    }
+    if (transfers->outpaced_since == 0 || transfers->stable != raft.stable) {
+        transfers->outpaced_since = now;
+        transfers->stable = raft.stable;
+    }
+    return now - transfers->outpaced_since >= server__election_ns(server);
+}
+
+/* Makes a leader hand over whose log takes no write while those of the others do. */
 static void tick(struct server *server)
 {
+    bool is_outpaced = track_outpaced(server);
     uint64_t hangs_ns = server_log_hangs_ns(server);
     if ((hangs_ns > 0) != server->transfers->was_hanging) {
         server->transfers->was_hanging = hangs_ns > 0;
         if (hangs_ns > 0) {
             LOG_WARN(&server->log,
-                     "a write to the log has not ended for an election timeout; this "
-                     "member does not lead before it has",
+                     "a write to the log has not ended for an election timeout; until it has, this "
+                     "member does not campaign, and hands leadership over if the others can write",
                      log_duration("took", (int64_t)hangs_ns),
                      log_str("path", config_wal_dir(server->config)));
         } else {
@@ -109,7 +131,7 @@ static void tick(struct server *server)
                      log_str("path", config_wal_dir(server->config)));
         }
     }
-    if (hangs_ns > 0) {
+    if (hangs_ns > 0 && is_outpaced) {
         server__yield(server);
     }
 }

@@ -1,0 +1,84 @@
+/* Leadership changes promptly when the leader is dead, hung or stopping, and not at all when disks
+ * are merely busy or connections break briefly. */
+#include "cluster_fixture.h"
+
+#include "unit.h"
+
+static raft_term term_of(struct cluster *cluster)
+{
+    return cluster_raft(cluster, cluster->leader).hard_state.term;
+}
+
+/* ---- disks ----------------------------------------------------------------------------------- */
+
+/* Puts a key every 50 ms for `seconds`. */
+static void put_steadily(struct cluster *cluster, unsigned at, unsigned seconds,
+                         struct tally *tally)
+{
+    for (unsigned i = 0; i < seconds * 20; i++) {
+        cluster_put(cluster, at, "k", 10, 0, tally);
+        sim_run_for(cluster->sim, 50 * NS_PER_MS);
+    }
+}
+
+/* Returns how often a member has reported its WAL as stalled. */
+static unsigned expect_stable_leader_on_disks(uint64_t sync_ns)
+{
+    struct cluster c;
+    struct tally puts = {0};
+    cluster_open(&c, 1, 3, NULL);
+    raft_term term = term_of(&c);
+    for (unsigned at = 0; at < 3; at++) {
+        sim_host_delay(c.members[at].host, sync_ns);
+    }
+    put_steadily(&c, c.leader, 8, &puts);
+    assert_int_equal(c.transfers, 0);
+    assert_int_equal(term_of(&c), term);
+    cluster_wait_ok(&c, &puts);
+    for (unsigned at = 0; at < 3; at++) {
+        sim_host_delay(c.members[at].host, NS_PER_MS);
+    }
+    cluster_close(&c);
+    return c.disk_warnings;
+}
+
+TEST(failover, waiting_behind_another_wal_write_is_not_a_stall)
+{
+    assert_int_equal(expect_stable_leader_on_disks(700 * NS_PER_MS), 0);
+}
+
+TEST(failover, a_large_wal_write_may_take_longer_than_an_election_timeout)
+{
+    struct cluster c;
+    struct tally puts = {0};
+    cluster_open(&c, 1, 3, NULL);
+    sim_host_delay(c.members[c.leader].host, 1800 * NS_PER_MS);
+    for (unsigned i = 0; i < 8; i++) {
+        cluster_put(&c, c.leader, "k", 1000000, 0, &puts);
+    }
+    cluster_wait_ok(&c, &puts);
+    assert_int_equal(c.transfers, 0);
+    assert_int_equal(c.disk_warnings, 0);
+    sim_host_delay(c.members[c.leader].host, NS_PER_MS);
+    cluster_close(&c);
+}
+
+TEST(failover, the_leader_stays_when_all_disks_stall_alike)
+{
+    assert_int_not_equal(expect_stable_leader_on_disks(1500 * NS_PER_MS), 0);
+}
+
+TEST(failover, a_leader_whose_disk_alone_stalls_hands_over)
+{
+    struct cluster c;
+    struct tally puts = {0};
+    cluster_open(&c, 2, 3, NULL);
+    unsigned stalled = c.leader;
+    sim_host_delay(c.members[stalled].host, 10 * NS_PER_SEC);
+    cluster_put(&c, c.followers[0], "k", 10, 0, &puts);
+    sim_run_for(c.sim, 1300 * NS_PER_MS);
+    assert_false(cluster_server(&c, stalled)->is_leader);
+    cluster_wait_ok(&c, &puts);
+    sim_host_delay(c.members[stalled].host, NS_PER_MS);
+    cluster_close(&c);
+}
