@@ -27,10 +27,31 @@ static void cluster_on_log(void *ctx, const struct sim_member *member, struct sl
     }
 }
 
+static bool clock_main(struct sim_host *host, void *ctx)
+{
+    return true;
+}
+
+static void cluster_on_alarm(struct timer *timer)
+{
+    UNUSED(timer); /* the event itself stops the clock */
+}
+
+void cluster_run(struct cluster *cluster, uint64_t ns)
+{
+    sim_enter(cluster->clock);
+    timer_start(sim_host_loop(cluster->clock), &cluster->alarm, sim_now(cluster->sim) + ns);
+    sim_leave(cluster->clock);
+    sim_run_for(cluster->sim, ns);
+}
+
 void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const char *const *flags)
 {
     ASSERT(count <= CLUSTER_MEMBERS_MAX);
     *cluster = (struct cluster){.sim = sim_new(seed), .count = count};
+    cluster->clock = sim_host_new(cluster->sim, "clock");
+    sim_boot(cluster->clock, clock_main, NULL);
+    timer_init(&cluster->alarm, cluster_on_alarm);
     for (unsigned i = 0; i < count; i++) {
         struct sim_member *member = &cluster->members[i];
         sim_member_init(member, cluster->sim, i + 1, count);
@@ -41,9 +62,11 @@ void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const 
         member->log_ctx = cluster;
         sim_host_delay(member->host, NS_PER_MS);
         cluster_boot(cluster, i);
+        /* Real members do not tick in step. */
+        cluster_run(cluster, sim_rng_below(sim_rng(cluster->sim), 100 * NS_PER_MS));
     }
     cluster_wait_leader(cluster);
-    sim_run_for(cluster->sim, NS_PER_SEC); /* members publish their attributes */
+    cluster_run(cluster, NS_PER_SEC); /* members publish their attributes */
 }
 
 void cluster_close(struct cluster *cluster)
@@ -98,7 +121,7 @@ void cluster_wait_leader(struct cluster *cluster)
             }
             return;
         }
-        sim_run_for(cluster->sim, NS_PER_MS);
+        cluster_run(cluster, NS_PER_MS);
     }
     fail_msg("no leader was elected");
 }
@@ -239,7 +262,7 @@ void cluster_renew(struct cluster *cluster, unsigned at, int64_t lease, struct t
 void cluster_wait(struct cluster *cluster, const struct tally *tally)
 {
     for (unsigned ms = 0; ms < WAIT_MS && tally->pending > 0; ms++) {
-        sim_run_for(cluster->sim, NS_PER_MS);
+        cluster_run(cluster, NS_PER_MS);
     }
     assert_int_equal(tally->pending, 0);
 }

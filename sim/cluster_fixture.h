@@ -14,6 +14,8 @@
 struct cluster {
     struct sim *sim;
     struct sim_member members[CLUSTER_MEMBERS_MAX];
+    struct sim_host *clock; /* its timer ends cluster_run() */
+    struct timer alarm;
     unsigned count;
     unsigned leader; /* as of the last cluster_wait_leader() */
     unsigned followers[CLUSTER_MEMBERS_MAX - 1];
@@ -36,6 +38,8 @@ struct tally {
 void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const char *const *flags);
 /* Stops the members that run, and checks that they have freed their memory. */
 void cluster_close(struct cluster *cluster);
+/* Runs for `ns`. Unlike sim_run_for(), it does not continue to the next event of a member. */
+void cluster_run(struct cluster *cluster, uint64_t ns);
 void cluster_boot(struct cluster *cluster, unsigned at);
 struct server *cluster_server(struct cluster *cluster, unsigned at);
 struct raft_status cluster_raft(struct cluster *cluster, unsigned at);

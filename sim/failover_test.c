@@ -17,7 +17,7 @@ static void put_steadily(struct cluster *cluster, unsigned at, unsigned seconds,
 {
     for (unsigned i = 0; i < seconds * 20; i++) {
         cluster_put(cluster, at, "k", 10, 0, tally);
-        sim_run_for(cluster->sim, 50 * NS_PER_MS);
+        cluster_run(cluster, 50 * NS_PER_MS);
     }
 }
 
@@ -76,9 +76,71 @@ TEST(failover, a_leader_whose_disk_alone_stalls_hands_over)
     unsigned stalled = c.leader;
     sim_host_delay(c.members[stalled].host, 10 * NS_PER_SEC);
     cluster_put(&c, c.followers[0], "k", 10, 0, &puts);
-    sim_run_for(c.sim, 1300 * NS_PER_MS);
+    cluster_run(&c, 1300 * NS_PER_MS);
     assert_false(cluster_server(&c, stalled)->is_leader);
     cluster_wait_ok(&c, &puts);
     sim_host_delay(c.members[stalled].host, NS_PER_MS);
     cluster_close(&c);
+}
+
+/* ---- connections ----------------------------------------------------------------------------- */
+
+static void refuse_leader(struct cluster *cluster, bool is_refusing)
+{
+    for (unsigned i = 0; i + 1 < cluster->count; i++) {
+        unsigned follower = cluster->followers[i];
+        cluster_link(cluster, cluster->leader, follower)->is_refusing = is_refusing;
+        cluster_link(cluster, follower, cluster->leader)->is_refusing = is_refusing;
+        if (is_refusing) {
+            sim_net_break(sim_network(cluster->sim),
+                          sim_host_number(cluster->members[cluster->leader].host),
+                          sim_host_number(cluster->members[follower].host));
+        }
+    }
+}
+
+static void expect_no_election_after_outages(const char *timeout_flag, uint64_t outage_ns)
+{
+    const char *const flags[] = {timeout_flag, NULL};
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        struct cluster c;
+        cluster_open(&c, seed, 3, flags);
+        raft_term term = term_of(&c);
+        for (unsigned i = 0; i < 4; i++) {
+            refuse_leader(&c, true);
+            cluster_run(&c, outage_ns);
+            refuse_leader(&c, false);
+            cluster_run(&c, 2025 * NS_PER_MS); /* the next meets another phase of the ticks */
+        }
+        assert_int_equal(term_of(&c), term);
+        cluster_close(&c);
+    }
+}
+
+TEST(failover, connections_refused_for_less_than_half_an_election_timeout_cause_no_election)
+{
+    expect_no_election_after_outages("--election-timeout=1000", 450 * NS_PER_MS);
+    expect_no_election_after_outages("--election-timeout=3000", 1400 * NS_PER_MS);
+}
+
+static uint64_t failover_ns(uint64_t seed, enum sim_death death)
+{
+    struct cluster c;
+    cluster_open(&c, seed, 3, NULL);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    mono_ns died_at = sim_now(c.sim);
+    sim_kill(c.members[c.leader].host, death);
+    cluster_wait_leader(&c);
+    uint64_t took_ns = sim_now(c.sim) - died_at;
+    cluster_close(&c);
+    return took_ns;
+}
+
+/* After a power failure connections stay open, so followers wait for the whole election timeout. */
+TEST(failover, a_leader_whose_process_has_exited_is_replaced_sooner_than_a_silent_one)
+{
+    for (uint64_t seed = 1; seed <= 8; seed++) {
+        assert_in_range(failover_ns(seed, SIM_DEATH_KILL), 0,
+                        failover_ns(seed, SIM_DEATH_POWER) - 200 * NS_PER_MS);
+    }
 }

@@ -37,11 +37,11 @@ static void expect_efficient_catch_up(unsigned count, uint64_t rate)
     cluster_boot(&c, late);
     while (cluster_raft(&c, late).last_index < last && sim_now(c.sim) < deadline) {
         cluster_get(&c, c.leader, "absent", &reads); /* each read is a round of heartbeats */
-        sim_run_for(c.sim, 20 * NS_PER_MS);
+        cluster_run(&c, 20 * NS_PER_MS);
     }
     assert_in_range(cluster_raft(&c, late).last_index, last, last + 5);
     cluster_wait_ok(&c, &reads);
-    sim_run_for(c.sim, NS_PER_SEC); /* duplicates may still be queued */
+    cluster_run(&c, NS_PER_SEC); /* duplicates may still be queued */
     assert_in_range(cluster_sent_bytes(&c, c.leader, late) - sent, count * MB,
                     count * MB * 12 / 10);
     assert_int_equal(c.dropped, 0);
@@ -71,7 +71,7 @@ TEST(slow_network, a_burst_of_large_puts_at_the_leader_waits_outside_the_raft_lo
         cluster_put(&c, c.leader, "k", MB, 0, &puts);
     }
     while (puts.pending > 0) {
-        sim_run_for(c.sim, 10 * NS_PER_MS);
+        cluster_run(&c, 10 * NS_PER_MS);
         struct raft_status raft = cluster_raft(&c, c.leader);
         assert_in_range(raft.last_index - raft.applied, 0, 36);
     }
@@ -97,9 +97,9 @@ TEST(slow_network, forwarded_puts_wait_at_a_full_leader_until_their_requests_tim
     for (unsigned i = 0; i < COUNT; i++) {
         cluster_put(&c, c.followers[0], "k", MB, 0, &puts);
     }
-    sim_run_for(c.sim, 500 * NS_PER_MS);
+    cluster_run(&c, 500 * NS_PER_MS);
     assert_in_range(node_stats(leader).waiting_bytes, 14 * MB, 18 * MB);
-    sim_run_for(c.sim, 7 * NS_PER_SEC);
+    cluster_run(&c, 7 * NS_PER_SEC);
     uint64_t appended = cluster_raft(&c, c.leader).last_index - before;
     assert_in_range(appended, 38, 44); /* 32 MiB, and what was applied meanwhile */
     assert_int_equal(node_stats(leader).forwarded_dropped, COUNT - appended);
@@ -121,7 +121,7 @@ TEST(slow_network, forwarded_puts_do_not_hold_up_heartbeats_and_reads)
         }
     }
     while (puts.pending > 0) {
-        sim_run_for(c.sim, 100 * NS_PER_MS);
+        cluster_run(&c, 100 * NS_PER_MS);
         cluster_get(&c, c.followers[0], "absent", &reads);
     }
     assert_int_equal(term_of(&c), term);
@@ -166,7 +166,7 @@ TEST(slow_network, only_puts_that_were_not_forwarded_are_refused_for_lack_of_a_l
         cluster_put(&c, at, "k", MB, 0, &middle);
     }
     cluster_put(&c, at, "k", MB, 0, &last);
-    sim_run_for(c.sim, 100 * NS_PER_MS);
+    cluster_run(&c, 100 * NS_PER_MS);
     sim_kill(c.members[c.leader].host, SIM_DEATH_KILL);
     sim_kill(c.members[c.followers[1]].host, SIM_DEATH_KILL);
     cluster_wait(&c, &first);
@@ -174,7 +174,7 @@ TEST(slow_network, only_puts_that_were_not_forwarded_are_refused_for_lack_of_a_l
     cluster_wait(&c, &last);
     assert_int_equal(first.last_failure, STATUS_TIMEOUT);
     assert_int_equal(last.last_failure, STATUS_NO_LEADER);
-    sim_run_for(c.sim, 200 * NS_PER_MS);
+    cluster_run(&c, 200 * NS_PER_MS);
     assert_int_equal(node_pending(cluster_server(&c, at)->node), 0); /* their memory is freed */
     cluster_close(&c);
 }
@@ -211,7 +211,7 @@ TEST(slow_network, a_paused_leader_serves_leases_again_when_a_read_index_is_slow
     cluster_wait_ok(&c, &calls);
     cluster_shape(&c, c.leader, 350 * NS_PER_MS, 0);
     sim_host_pause(c.members[c.leader].host, sim_now(c.sim) + 500 * NS_PER_MS);
-    sim_run_for(c.sim, 600 * NS_PER_MS);
+    cluster_run(&c, 600 * NS_PER_MS);
     cluster_renew(&c, c.leader, 1, &calls);
     cluster_wait_ok(&c, &calls);
     assert_in_range(calls.slowest_ns, 500 * NS_PER_MS, 800 * NS_PER_MS);
@@ -240,7 +240,7 @@ TEST(slow_network, a_far_follower_renews_thousands_of_leases_in_time)
     }
     cluster_wait_ok(&c, &calls);
     for (unsigned round = 0; round < 2; round++) {
-        sim_run_for(c.sim, 1600 * NS_PER_MS);
+        cluster_run(&c, 1600 * NS_PER_MS);
         calls = (struct tally){0};
         for (int64_t id = 1; id <= COUNT; id++) {
             cluster_renew(&c, far, id, &calls);
@@ -271,7 +271,7 @@ TEST(slow_network, many_leases_with_many_keys_expire_within_a_few_round_trips)
     cluster_wait_ok(&c, &calls);
     cluster_shape(&c, c.leader, 50 * NS_PER_MS, 0);
     assert_int_equal(lease_count(&c), COUNT);
-    sim_run_for(c.sim, expiry + 300 * NS_PER_MS - sim_now(c.sim));
+    cluster_run(&c, expiry + 300 * NS_PER_MS - sim_now(c.sim));
     assert_int_equal(lease_count(&c), 0);
     cluster_close(&c);
 }
@@ -299,7 +299,7 @@ TEST(slow_network, a_long_snapshot_transfer_under_writes_is_not_followed_by_anot
     for (unsigned i = 0; i < 480; i++) {
         bool is_large = i >= 40 && i < 64; /* together more than the leader sends ahead */
         cluster_put(&c, c.leader, "k", is_large ? MB : 10, 0, &puts);
-        sim_run_for(c.sim, 25 * NS_PER_MS);
+        cluster_run(&c, 25 * NS_PER_MS);
     }
     cluster_wait_ok(&c, &puts);
     assert_int_equal(c.snapshots, 1);
@@ -324,9 +324,9 @@ TEST(slow_network, the_raft_log_is_compacted_in_full_with_a_large_snapshot_count
         raft_payload_unref(&empty);
         server__kick(leader);
         sim_leave(c.members[c.leader].host);
-        sim_run_for(c.sim, 20 * NS_PER_MS);
+        cluster_run(&c, 20 * NS_PER_MS);
     }
-    sim_run_for(c.sim, 200 * NS_PER_MS);
+    cluster_run(&c, 200 * NS_PER_MS);
     for (unsigned at = 0; at < 3; at++) {
         struct raft_status raft = cluster_raft(&c, at);
         assert_int_equal(raft.snapshot_index + 1 - raft.first_index, 5000);

@@ -1,11 +1,11 @@
-/* Elections that need not wait for a whole election timeout. A lone member campaigns at once. A member
- * among others skips all of the timeout but two ticks, which are left for the heartbeat of a leader
- * that is there:
+/* Elections that need not wait for a whole election timeout. A single member campaigns immediately.
+ * A member among others shortens the timeout:
  *
- *   after its start       once it is connected to the others (--initial-election-tick-advance)
- *   behind a dead leader  when the connections to the leader break, as those of a process that has
- *                         ended do. If only they have, the others still hear the leader and refuse
- *                         this member's pre-vote, which changes nothing: so not without --pre-vote
+ *   after its start      once it is connected to the others, it skips all but two ticks, which are left
+ *                        for the heartbeat of a leader (--initial-election-tick-advance)
+ *   after a dead leader  when the connections to the leader have broken, as those of a process that has
+ *                        exited do, and stay down for a grace period. If the others still hear the
+ *                        leader they refuse the pre-vote, which changes nothing: so only with --pre-vote
  *
  * Compatibility: etcd does the first. */
 #include "server/duty/duties.h"
@@ -14,11 +14,15 @@ struct elections {
     bool has_campaigned; /* as the only voter, at start */
     bool is_past_first;  /* the first election is not hastened any more */
     mono_ns started_at;  /* the first tick among others */
-    raft_term hastened;  /* whose leader's connections were seen to break */
+    raft_term down_term; /* of the leader that `down_ticks` is about */
+    uint64_t down_ticks; /* consecutive ticks at which it was unreachable */
 };
 
 #define FIRST_NS (5 * NS_PER_SEC)
 #define TICKS_LEFT 2
+/* Part of the election timeout for which the leader may be unreachable, as while a proxy restarts:
+ * half of it, plus the time to redial. */
+#define GRACE_PERCENT 60
 
 static uint32_t ticks_to_skip(const struct server *server)
 {
@@ -55,20 +59,36 @@ static void hasten_first(struct server *server)
         active > 1 || loop_now(server->loop) - elections->started_at > FIRST_NS;
 }
 
-static void tick(struct server *server)
+/* After the grace period the rest of the election timeout is skipped. Its random part is left as
+ * it is: a shorter one would mean more split votes where the round trip is long. */
+static void hasten_without_leader(struct server *server)
 {
     struct elections *elections = server->elections;
     raft_term term = raft_current_term(node_raft(server->node));
+    if (server->leader == RAFT_NONE || server__reaches(server, server->leader) ||
+        elections->down_term != term) {
+        elections->down_term = term;
+        elections->down_ticks = 0;
+        return;
+    }
+    uint64_t ticks = server->config->election_ticks;
+    uint64_t grace = ticks * GRACE_PERCENT / 100 + 1; /* the first tick may come immediately */
+    elections->down_ticks++;
+    if (elections->down_ticks == grace) {
+        node_advance(server->node, (uint32_t)(ticks - grace));
+    }
+}
+
+static void tick(struct server *server)
+{
     if (machine_is_alone(server->machine) || server->is_leader) {
         return;
     }
-    if (!elections->is_past_first && server->config->initial_election_tick_advance) {
+    if (!server->elections->is_past_first && server->config->initial_election_tick_advance) {
         hasten_first(server);
     }
-    if (server->config->pre_vote && server->leader != RAFT_NONE && elections->hastened != term &&
-        !server__reaches(server, server->leader)) {
-        elections->hastened = term;
-        node_advance(server->node, ticks_to_skip(server));
+    if (server->config->pre_vote) {
+        hasten_without_leader(server);
     }
 }
 
