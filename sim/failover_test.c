@@ -144,3 +144,73 @@ TEST(failover, a_leader_whose_process_has_exited_is_replaced_sooner_than_a_silen
                         failover_ns(seed, SIM_DEATH_POWER) - 200 * NS_PER_MS);
     }
 }
+
+/* ---- a leader that stops --------------------------------------------------------------------- */
+
+/* Stops the leader, and checks that another member has taken over without an election timeout. */
+static void expect_prompt_handover(struct cluster *cluster)
+{
+    mono_ns began = sim_now(cluster->sim);
+    assert_int_equal(sim_member_stop(&cluster->members[cluster->leader], cluster->sim), 0);
+    cluster_wait_leader(cluster);
+    mono_ns elected_at = cluster_server(cluster, cluster->leader)->leader_since;
+    assert_in_range(elected_at - began, 0, 200 * NS_PER_MS);
+}
+
+TEST(failover, a_stopping_leader_does_not_choose_a_member_that_has_just_stopped)
+{
+    for (unsigned gone = 0; gone < 4; gone++) {
+        struct cluster c;
+        cluster_open(&c, 3, 5, NULL);
+        cluster_run(&c, 300 * NS_PER_MS);
+        assert_int_equal(sim_member_stop(&c.members[c.followers[gone]], c.sim), 0);
+        cluster_run(&c, 10 * NS_PER_MS);
+        expect_prompt_handover(&c);
+        cluster_close(&c);
+    }
+}
+
+/* Its connections stay open, so only its silence shows that it is gone. */
+TEST(failover, a_stopping_leader_does_not_choose_a_member_that_has_just_lost_power)
+{
+    for (unsigned gone = 0; gone < 4; gone++) {
+        struct cluster c;
+        cluster_open(&c, 3, 5, NULL);
+        cluster_run(&c, 200 * NS_PER_MS);
+        sim_kill(c.members[c.followers[gone]].host, SIM_DEATH_POWER);
+        cluster_run(&c, 450 * NS_PER_MS);
+        expect_prompt_handover(&c);
+        cluster_close(&c);
+    }
+}
+
+/* The successor exits just before the handover begins, and its connections are not seen to break
+ * until after it was chosen. */
+TEST(failover, a_stopping_leader_chooses_again_when_its_successor_exits)
+{
+    for (unsigned gone = 0; gone < 4; gone++) {
+        struct cluster c;
+        cluster_open(&c, 3, 5, NULL);
+        cluster_shape(&c, c.leader, 20 * NS_PER_MS, 0);
+        cluster_run(&c, 350 * NS_PER_MS);
+        sim_kill(c.members[c.followers[gone]].host, SIM_DEATH_KILL);
+        expect_prompt_handover(&c);
+        cluster_close(&c);
+    }
+}
+
+/* A quorum check makes all followers look inactive until their next response. */
+TEST(failover, a_stopping_leader_finds_a_successor_right_after_a_quorum_check)
+{
+    struct cluster c;
+    struct raft_peer_status peer = {.is_recent_active = true};
+    cluster_open(&c, 4, 3, NULL);
+    cluster_shape(&c, c.leader, 20 * NS_PER_MS, 0);
+    const struct raft *raft = node_raft(cluster_server(&c, c.leader)->node);
+    for (size_t i = 0; peer.is_recent_active; i++) {
+        cluster_run(&c, NS_PER_MS);
+        raft_peer(raft, i % 3, &peer);
+    }
+    expect_prompt_handover(&c);
+    cluster_close(&c);
+}

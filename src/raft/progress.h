@@ -49,6 +49,7 @@ struct progress {
     bool is_recent_active; /* heard of since the last quorum check */
     bool is_flow_paused;   /* no MsgApp until an answer comes */
     bool is_probe_sent;    /* PROBE: the entries from `next` on were sent, and are unanswered */
+    uint32_t freshness;    /* as in raft_peer_status */
     enum quorum_vote vote; /* in the election going on */
     uint64_t read_ack;     /* newest read request it confirmed, as raft_read.c counts them */
     struct inflights inflights;

@@ -296,6 +296,10 @@ static void tick_election(struct raft *raft)
 
 static void tick_leader(struct raft *raft)
 {
+    for (uint32_t i = 0; i < raft->tracker.peer_count; i++) {
+        struct progress *pr = &raft->tracker.peers[i];
+        pr->freshness -= pr->freshness > 0;
+    }
     raft->heartbeat_elapsed++;
     raft->election_elapsed++;
     if (raft->election_elapsed >= raft->config.election_ticks) {
@@ -780,6 +784,7 @@ void raft_peer(const struct raft *raft, size_t i, struct raft_peer_status *out)
         .next = pr->next,
         .pending_snapshot = pr->pending_snapshot,
         .inflight_count = pr->inflights.count,
+        .freshness = pr->freshness,
     };
 }
 

@@ -343,6 +343,9 @@ struct raft_peer_status {
     raft_index next;  /* next one to send */
     raft_index pending_snapshot;
     uint32_t inflight_count;
+    /* election_ticks at its last response, less one for each tick since; 0: it has been silent for
+     * an election timeout. Unlike is_recent_active, this is not reset by the quorum check. */
+    uint32_t freshness;
 };
 
 /* The progress of peers, in ascending order of id; meaningful on a leader. */

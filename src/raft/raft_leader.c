@@ -253,6 +253,12 @@ FALLIBLE raft__leader_propose_payloads(struct raft *raft, struct raft_payload *c
 
 /* --- answers --- */
 
+static void mark_active(const struct raft *raft, struct progress *pr)
+{
+    pr->is_recent_active = true;
+    pr->freshness = raft->config.election_ticks;
+}
+
 static void send_timeout_now(struct raft *raft, raft_id to)
 {
     raft__send(raft, (struct raft_message){.type = RAFT_MSG_TIMEOUT_NOW, .to = to});
@@ -340,7 +346,7 @@ static enum err handle_append_resp(struct raft *raft, struct progress *pr,
     if (!m->reject && m->index > raft->log.last) {
         return raft__nonsense(raft); /* it cannot have what we do not */
     }
-    pr->is_recent_active = true;
+    mark_active(raft, pr);
     if (m->reject) {
         handle_append_rejected(raft, pr, m);
     } else {
@@ -352,7 +358,7 @@ static enum err handle_append_resp(struct raft *raft, struct progress *pr,
 static void handle_heartbeat_resp(struct raft *raft, struct progress *pr,
                                   const struct raft_message *m)
 {
-    pr->is_recent_active = true;
+    mark_active(raft, pr);
     pr->is_flow_paused = false;
     /* A MsgApp or its answer may have been lost: an empty one, if the window is full, finds out. */
     if (pr->match < raft->log.last || pr->state == RAFT_PEER_PROBE) {

@@ -12,6 +12,9 @@
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
 #define WRITE_NS_PER_BYTE 250
+/* A member whose last response is so many ticks older than another's may be down, and is not chosen
+ * as the successor. Members that respond to every heartbeat differ by at most one. */
+#define SILENT_TICKS 2
 
 /* A ready on its way through the disk.
  *
@@ -706,17 +709,31 @@ void node_save_snapshot(struct node *node, const struct wal_snapshot *snapshot,
     wal_append(node->wal, &node->snapshot_write);
 }
 
+static bool may_succeed(const struct node *node, const struct raft_peer_status *peer)
+{
+    const struct node_hooks *hooks = &node->options.hooks;
+    return peer->id != node->id && !peer->is_learner && peer->freshness > 0 &&
+           (hooks->reaches == NULL || hooks->reaches(hooks->ctx, peer->id));
+}
+
 raft_id node_successor(const struct node *node)
 {
     struct raft_peer_status best = {0};
+    struct raft_peer_status peer;
+    uint32_t freshest = 0;
     if (raft_get_state(node->raft) != RAFT_LEADER) {
         return RAFT_NONE;
     }
     for (size_t i = 0; i < raft_peer_count(node->raft); i++) {
-        struct raft_peer_status peer;
         raft_peer(node->raft, i, &peer);
-        bool may_lead = peer.id != node->id && !peer.is_learner && peer.is_recent_active;
-        if (may_lead && (best.id == RAFT_NONE || peer.match > best.match)) {
+        if (may_succeed(node, &peer) && peer.freshness > freshest) {
+            freshest = peer.freshness;
+        }
+    }
+    for (size_t i = 0; i < raft_peer_count(node->raft); i++) {
+        raft_peer(node->raft, i, &peer);
+        if (may_succeed(node, &peer) && peer.freshness + SILENT_TICKS > freshest &&
+            (best.id == RAFT_NONE || peer.match > best.match)) {
             best = peer;
         }
     }

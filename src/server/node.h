@@ -54,6 +54,8 @@ struct node_hooks {
     /* False while the leader is unreachable or the connection to it is full. Proposals wait then:
      * forwarded over a dead connection, their outcome would be unknown. NULL: always true. */
     bool (*may_forward)(void *ctx, raft_id leader);
+    /* False if the connections to this member are known to be down. NULL: always true. */
+    bool (*reaches)(void *ctx, raft_id member);
     /* Sends messages to other members, in order; they are borrowed until it returns. NULL: there
      * are none. */
     void (*send)(void *ctx, const struct raft_message *messages, size_t count);
@@ -118,8 +120,8 @@ void node_applied(struct node *node, raft_index index);
 void node_save_snapshot(struct node *node, const struct wal_snapshot *snapshot,
                         void (*done)(void *ctx), void *ctx);
 
-/* The voter to hand leadership to: the most advanced of those that have answered lately. RAFT_NONE:
- * there is none, or this member does not lead. */
+/* The voter to hand leadership to: the most advanced of those that are connected and have responded
+ * about as recently as any. RAFT_NONE: there is none, or this member does not lead. */
 raft_id node_successor(const struct node *node);
 
 /* The time of raft's next tick. What is due as often is done in the same turn, so that an idle

@@ -193,6 +193,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .read_index = server__on_read_index,
         .taken = on_proposal_taken,
         .changed = on_changed,
+        .reaches = server__reaches,
         .may_forward = server__may_forward,
         .send = server__send,
         .save_snapshot = server__save_snapshot,

@@ -158,7 +158,7 @@ static bool has_handed_over(struct server *server)
 }
 
 /* Several times a tick: raft gives a transfer up after an election timeout, and whoever is the most
- * advanced then is asked next. */
+ * advanced then is asked next. So is another one as soon as the connections to the first break. */
 static void on_hand_over(struct timer *timer)
 {
     struct transfers *transfers = CONTAINER_OF(timer, struct transfers, timer);
@@ -171,8 +171,10 @@ static void on_hand_over(struct timer *timer)
     is_over = is_over || has_handed_over(server);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
+    bool has_target =
+        raft.lead_transferee != RAFT_NONE && server__reaches(server, raft.lead_transferee);
     /* Raft may know already what server->is_leader is told at the end of this turn. */
-    if (!is_over && raft.state == RAFT_LEADER && raft.lead_transferee == RAFT_NONE) {
+    if (!is_over && raft.state == RAFT_LEADER && !has_target) {
         raft_id successor = node_successor(server->node);
         is_over = successor == RAFT_NONE; /* nobody is there */
         if (!is_over) {
