@@ -22,6 +22,7 @@ struct cluster {
     unsigned snapshots;     /* that any member has begun to send */
     unsigned dropped;       /* log lines about messages that a full peer queue has dropped */
     unsigned transfers;     /* of leadership, that any member has begun */
+    unsigned fences;        /* log lines about a member whose data is inconsistent */
     unsigned disk_warnings; /* log lines about a stalled WAL */
 };
 

@@ -278,15 +278,17 @@ TEST(slow_network, many_leases_with_many_keys_expire_within_a_few_round_trips)
 
 /* ---- snapshots and the Raft log -------------------------------------------------------------- */
 
+static const char *const short_log_flags[] = {"--snapshot-count=20", "--snapshot-catchup-entries=5",
+                                              "--snapshot-catchup-bytes=0",
+                                              "--backend-batch-interval=10ms", NULL};
+
 /* The leader takes many snapshots of its own during the transfer, and during the replay of the
  * entries that have piled up meanwhile. */
 TEST(slow_network, a_long_snapshot_transfer_under_writes_is_not_followed_by_another)
 {
-    static const char *const flags[] = {"--snapshot-count=20", "--snapshot-catchup-entries=5",
-                                        "--snapshot-catchup-bytes=0", NULL};
     struct cluster c;
     struct tally puts = {0};
-    cluster_open(&c, 9, 3, flags);
+    cluster_open(&c, 9, 3, short_log_flags);
     unsigned late = c.followers[0];
     sim_kill(c.members[late].host, SIM_DEATH_KILL);
     for (unsigned i = 0; i < 50; i++) {
@@ -307,6 +309,73 @@ TEST(slow_network, a_long_snapshot_transfer_under_writes_is_not_followed_by_anot
     assert_in_range(raft.applied - cluster_raft(&c, late).applied, 0, 20);
     assert_in_range(raft.last_index - raft.first_index, 0, 40); /* no longer kept for it */
     cluster_close(&c);
+}
+
+/* Writes until a follower, which restarts after `boot_ms`, has installed a snapshot. The leader's
+ * disk is slow, and a far follower's acknowledgements commit entries one by one meanwhile, so it
+ * applies further entries before it has pinned its database. */
+static void install_under_writes(struct cluster *c, unsigned boot_ms, bool changes_v2_store)
+{
+    unsigned late = c->followers[0];
+    struct tally puts = {0};
+    struct server *leader = cluster_server(c, c->leader);
+    sim_kill(c->members[late].host, SIM_DEATH_KILL);
+    for (unsigned i = 0; i < 50; i++) {
+        cluster_put(c, c->leader, "k", 10, 0, &puts);
+        cluster_wait_ok(c, &puts);
+    }
+    sim_host_delay(c->members[c->leader].host, 90 * NS_PER_MS);
+    cluster_link(c, c->followers[1], c->leader)->delay_ns = 200 * NS_PER_MS;
+    cluster_run(c, NS_PER_SEC);
+    for (unsigned ms = 0; ms <= boot_ms || cluster_server(c, late)->machine->applied < 50; ms++) {
+        assert_true(ms < 5000);
+        if (ms == boot_ms) {
+            cluster_boot(c, late);
+        }
+        if (ms % 20 == 0) {
+            cluster_put(c, c->leader, "k", 10, 0, &puts);
+        }
+        if (ms % 20 == 0 && changes_v2_store) {
+            sim_enter(c->members[c->leader].host);
+            struct raft_payload *attributes = server__encode_publish(leader, true);
+            node_propose(leader->node, attributes, false);
+            raft_payload_unref(&attributes);
+            sim_leave(c->members[c->leader].host);
+        }
+        if (c->snapshots > 0) { /* entries after the snapshot are still on their way */
+            cluster_link(c, c->leader, late)->delay_ns = 300 * NS_PER_MS;
+        }
+        cluster_run(c, NS_PER_MS);
+    }
+    if (!changes_v2_store) {
+        sim_kill(c->members[late].host, SIM_DEATH_POWER);
+    }
+    cluster_wait_ok(c, &puts);
+}
+
+TEST(slow_network, a_member_that_crashes_right_after_a_snapshot_under_writes_starts_again)
+{
+    for (unsigned boot_ms = 100; boot_ms <= 400; boot_ms += 100) {
+        struct cluster c;
+        cluster_open(&c, 12, 3, short_log_flags);
+        install_under_writes(&c, boot_ms, false);
+        cluster_boot(&c, c.followers[0]);
+        cluster_close(&c);
+    }
+}
+
+/* At one of these times the leader compares digests at the very index of the snapshot. */
+TEST(slow_network, a_database_that_is_ahead_of_its_snapshot_is_not_taken_for_inconsistent)
+{
+    for (unsigned boot_ms = 100; boot_ms <= 400; boot_ms += 100) {
+        struct cluster c;
+        cluster_open(&c, 12, 3, short_log_flags);
+        install_under_writes(&c, boot_ms, true);
+        cluster_run(&c, 3 * NS_PER_SEC);
+        assert_int_equal(c.fences, 0);
+        assert_int_equal(c.snapshots, 1);
+        cluster_close(&c);
+    }
 }
 
 TEST(slow_network, the_raft_log_is_compacted_in_full_with_a_large_snapshot_count)

@@ -153,9 +153,9 @@ static FALLIBLE look_through(struct disk *disk, const char *path, raft_index ind
     struct bolt_tx *tx = bolt_read_begin(db);
     bolt_tx_set_scanning(tx, true);
     enum err err = bolt_check(tx, why);
-    if (err == ERR_OK && backend_snapshot_index(tx) > index) {
+    if (err == ERR_OK && backend_snapshot_index(tx) > index && !backend_snapshot_has_digest(tx)) {
         /* The sender has restarted (server/server_deliver.c), which may happen to a Go member, too.
-         * It tries again. */
+         * It tries again. A busy etcd.c leader may be ahead at every try, so its database is taken. */
         err = errf(why, ERR_INVALID, "the database is ahead of its message");
     }
     bolt_read_end(&tx);

@@ -3,10 +3,14 @@
  * Raft asks with a MsgSnap. What leaves is newer: the state as it is when the database is pinned. The
  * log after it is kept until the member has caught up, else it would need another snapshot.
  *
- * The database must not be ahead of its message: a member that got such a one, and restarts before it
- * has the entries in between, would find that its log ends too early. It is ahead for a moment after
- * a restart, when raft does not know yet again how far the log is committed. Then nothing is sent, and
- * raft asks again.
+ * The database should not be ahead of its message: a member that got such a one, and restarts before
+ * it has the entries in between, would find that its log ends too early.
+ *
+ *  - Entries that are applied before the pin's commit begins are in the database, so the message
+ *    moves forward to its index. If they have changed the v2 store, the document is of the older
+ *    index and both are sent as they are: under steady v2 writes a retry would be no different.
+ *  - After a restart the database is ahead for a moment, until raft knows again how far the log is
+ *    committed. Then nothing is sent, and raft asks again.
  *
  * Compatibility: as etcd, whose Go members can be at the other end. */
 #include "server/server_priv.h"
@@ -55,14 +59,33 @@ static void on_sent(void *ctx, bool is_sent)
     }
 }
 
+static void advance_message(struct delivery *delivery, raft_index index)
+{
+    const struct server *server = delivery->server;
+    struct raft_snapshot *before = delivery->message.snapshot;
+    raft_term term = 0;
+    if (index <= before->index || !server__is_unchanged_since(server, before->index) ||
+        raft_entry_term(node_raft(server->node), index, &term) != ERR_OK) {
+        return;
+    }
+    delivery->message.snapshot = raft_snapshot_new(index, term, &before->conf_state, before->data);
+    delivery->needs_after = index;
+    raft_snapshot_unref(&before);
+}
+
 static void send_if_ready(struct delivery *delivery)
 {
     struct server *server = delivery->server;
     if (delivery->tx == NULL || delivery->copy != NULL) {
         return;
     }
-    if (backend_snapshot_index(delivery->tx) > delivery->message.snapshot->index ||
-        !peers_send_snapshot(server->peers, &delivery->message, delivery->tx, on_sent, delivery)) {
+    raft_index index = backend_snapshot_index(delivery->tx);
+    if (index > server->machine->applied) {
+        on_sent(delivery, false);
+        return;
+    }
+    advance_message(delivery, index);
+    if (!peers_send_snapshot(server->peers, &delivery->message, delivery->tx, on_sent, delivery)) {
         on_sent(delivery, false);
     } else if (server->observer.sending_snapshot != NULL) {
         server->observer.sending_snapshot(server->observer.ctx, delivery->message.to,

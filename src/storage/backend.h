@@ -216,6 +216,8 @@ struct bolt_tx;
 struct bolt_tx *backend_snapshot_begin(struct backend *backend);
 /* The consistent index of the state that is read, in any member's database; 0 when there is none. */
 uint64_t backend_snapshot_index(struct bolt_tx *tx);
+/* True if that index is stored with a digest, which only etcd.c writes. */
+bool backend_snapshot_has_digest(struct bolt_tx *tx);
 void backend_snapshot_end(struct backend *backend, struct bolt_tx **tx); /* NULLs; safe on NULL */
 
 /* ---- defragmenting -------------------------------------------------------------------------- */

@@ -208,14 +208,26 @@ struct bolt_tx *backend_snapshot_begin(struct backend *backend)
     return bolt_read_begin(backend->db);
 }
 
-uint64_t backend_snapshot_index(struct bolt_tx *tx)
+/* The index, and the digest if there is one; empty when there is no such row. */
+static struct slice consistent_index_row(struct bolt_tx *tx)
 {
     struct bolt_bucket *meta = NULL;
     struct slice value;
     bool is_there =
         bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_META)), &meta) == ERR_OK &&
-        bolt_get(meta, SLICE("consistent_index"), &value) == ERR_OK && value.len == 8;
-    return is_there ? get_be64(value.data) : 0;
+        bolt_get(meta, SLICE("consistent_index"), &value) == ERR_OK;
+    return is_there ? value : SLICE_EMPTY;
+}
+
+uint64_t backend_snapshot_index(struct bolt_tx *tx)
+{
+    struct slice row = consistent_index_row(tx);
+    return row.len >= 8 ? get_be64(row.data) : 0;
+}
+
+bool backend_snapshot_has_digest(struct bolt_tx *tx)
+{
+    return consistent_index_row(tx).len > 8;
 }
 
 void backend_snapshot_end(struct backend *backend, struct bolt_tx **tx)

@@ -46,9 +46,6 @@ struct digests {
     uint64_t recent[RECENT]; /* the sum after entry i, at i % RECENT, for first <= i <= last */
     raft_index first;
     raft_index last;
-    /* The database's digest was of this entry at the start: those before it, which the log repeats, do not
-     * have theirs any more. */
-    raft_index counted;
 
     /* The entry that was asked for last, and this member's digest there. */
     raft_index asked;
@@ -95,7 +92,9 @@ void digests_applied(struct digests *digests)
     const struct machine *machine = digests->server->machine;
     raft_index index = machine->applied;
     ASSERT(index >= digests->last);
-    bool is_repeated = index < digests->counted;
+    /* After a start, or with another member's database, the database may contain later entries
+     * already. Its digest is that of the last of them. */
+    bool is_repeated = index < backend_consistent_index(machine->backend);
     if (index != digests->last + 1 || is_repeated) {
         digests->first = index + is_repeated;
     }
@@ -500,7 +499,6 @@ static void load(struct server *server)
     struct digests *digests = NEW(struct digests);
     digests->server = server;
     digests->first = 1;
-    digests->counted = backend_consistent_index(server->machine->backend);
     server->digests = digests;
 }
 

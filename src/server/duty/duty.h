@@ -209,6 +209,9 @@ void snapshotter_installed(struct snapshotter *snapshotter, raft_index index);
  * if need be, and begins a snapshot again that did not fit. Call it now and then while the disk is
  * full. */
 void snapshotter_make_room(struct snapshotter *snapshotter);
+/* True if no entry after `index` has changed the members or the v2 store. One snapshot document
+ * is then valid for every index from there to the applied one. */
+bool server__is_unchanged_since(const struct server *server, raft_index index);
 /* Forgets a snapshot that waits for the database. */
 void snapshotter_give_up(struct snapshotter *snapshotter);
 

@@ -348,9 +348,7 @@ void snapshotter_force(struct snapshotter *s)
     s->is_forced = true;
 }
 
-/* A snapshot has the members and the v2 store as they are, and may be of an earlier index only when
- * they were the same then. */
-static bool is_unchanged_since(const struct server *server, raft_index index)
+bool server__is_unchanged_since(const struct server *server, raft_index index)
 {
     if (server->machine->v2_changed > index) {
         return false;
@@ -373,7 +371,8 @@ void snapshotter_make_room(struct snapshotter *s)
     raft_index index = backend_committed_index(server->machine->backend);
     raft_term term;
     if (!s->is_busy && machine_is_alone(server->machine) && index > s->last_index &&
-        wal_segment_count(node_wal(server->node)) > 1 && is_unchanged_since(server, index) &&
+        wal_segment_count(node_wal(server->node)) > 1 &&
+        server__is_unchanged_since(server, index) &&
         raft_entry_term(node_raft(server->node), index, &term) == ERR_OK) {
         prepare(s, index, term, true);
         committed(s);
