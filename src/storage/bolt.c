@@ -338,6 +338,7 @@ void bolt_close(struct bolt **db)
     for (struct list *link = list_pop(&done->views); link != NULL; link = list_pop(&done->views)) {
         struct bolt_view *view = CONTAINER_OF(link, struct bolt_view, link);
         bolt__map_unref(done, view->map);
+        mem_free(view->retained.runs);
         mem_free(view);
     }
     bolt__map_unref(done, done->map);

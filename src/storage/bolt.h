@@ -4,7 +4,8 @@
  * root; everything reachable from the newer valid one is the committed state. A write transaction
  * never touches a page that a committed state uses: it writes new pages, syncs, writes the older
  * meta page, syncs. So a crash at any moment leaves exactly the old or the new state, and a reader
- * keeps its state for as long as it likes while writes go on.
+ * keeps its state for as long as it likes while writes go on. That retains the pages of its state
+ * and no others.
  *
  * It is not a cache and not a log: a write transaction costs two syncs, so callers batch.
  *

@@ -278,6 +278,16 @@ void bolt__db_check(struct bolt *db)
 {
     ASSERT(db->writer == NULL);
     bolt__free_check(&db->free);
+    uint64_t retained = 0;
+    LIST_FOR_EACH (&db->views, link) {
+        const struct bolt_view *view = CONTAINER_OF(link, struct bolt_view, link);
+        for (size_t i = 0; i < view->retained.count; i++) {
+            /* The next transaction may have freed a page that it had just moved. */
+            ASSERT(view->retained.runs[i].born <= view->meta.txid + 1);
+            retained += view->retained.runs[i].count;
+        }
+    }
+    ASSERT(retained == db->free.pending_count);
     struct bolt_tx *tx = bolt_read_begin(db);
     uint64_t *seen = bolt__seen_new(tx);
     ASSERT(bolt__reach(tx, true, seen) == ERR_OK);

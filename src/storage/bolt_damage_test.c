@@ -425,7 +425,7 @@ TEST(bolt_free, the_lowest_run_that_fits_is_taken)
     assert_true(bolt__free_load(&f, 62, 5));
     assert_true(bolt__free_load(&f, 9000, 1000));
     assert_false(bolt__free_load(&f, 11, 1));
-    bolt__free_begin(&f, 0);
+    bolt__free_begin(&f);
     assert_true(bolt__free_take(&f, 4, &pgno));
     assert_int_equal(pgno, 62);
     assert_true(bolt__free_take(&f, 3, &pgno)); /* fewer: from the start again */
@@ -441,7 +441,7 @@ TEST(bolt_free, the_lowest_run_that_fits_is_taken)
     assert_int_equal(pgno, 9999);
     assert_false(bolt__free_take(&f, 1, &pgno));
     assert_int_equal(bolt__free_count(&f), 0);
-    bolt__free_rollback(&f, 7);
+    bolt__free_rollback(&f);
     bolt__free_check(&f);
     assert_int_equal(bolt__free_count(&f), 1009);
     bolt__free_fini(&f);
@@ -450,25 +450,35 @@ TEST(bolt_free, the_lowest_run_that_fits_is_taken)
 TEST(bolt_free, what_is_freed_waits_for_its_readers)
 {
     struct bolt_free f;
+    struct bolt_runs retained[4] = {{0}}; /* by txid */
     uint64_t pgno = 0;
     bolt__free_init(&f);
-    bolt__free_begin(&f, 1);
-    assert_true(bolt__free_add(&f, 2, 100, 2));
-    assert_false(bolt__free_add(&f, 2, 101, 1));
-    bolt__free_commit(&f);
-    bolt__free_begin(&f, 1); /* a reader still has transaction 1 */
+    bolt__free_begin(&f);
+    bolt__free_note_written(&f, 2, 200, 1);
+    bolt__free_commit(&f, &retained[1]); /* a reader keeps transaction 1 */
+    bolt__free_begin(&f);
+    assert_true(bolt__free_add(&f, 100, 2));
+    assert_false(bolt__free_add(&f, 101, 1));
+    assert_true(bolt__free_add(&f, 200, 1));
+    bolt__free_commit(&f, &retained[2]);
+    bolt__free_release(&f, &retained[2], &retained[1], 1);
+    bolt__free_begin(&f);
+    assert_true(bolt__free_take(&f, 1, &pgno));
+    assert_int_equal(pgno, 200);
     assert_false(bolt__free_take(&f, 1, &pgno));
-    assert_true(bolt__free_add(&f, 3, 50, 1));
+    assert_true(bolt__free_add(&f, 50, 1));
     assert_true(bolt__free_has(&f, 100));
-    bolt__free_rollback(&f, 3);
+    bolt__free_rollback(&f);
     assert_false(bolt__free_has(&f, 50));
     assert_true(bolt__free_has(&f, 100));
     bolt__free_check(&f);
-    bolt__free_begin(&f, 2);
+    bolt__free_release(&f, &retained[1], NULL, 0);
+    bolt__free_begin(&f);
     assert_true(bolt__free_take(&f, 2, &pgno));
     assert_int_equal(pgno, 100);
-    bolt__free_commit(&f);
+    bolt__free_commit(&f, &retained[3]);
+    bolt__free_release(&f, &retained[3], NULL, 0);
     bolt__free_check(&f);
-    assert_int_equal(bolt__free_count(&f), 0);
+    assert_int_equal(bolt__free_count(&f), 1);
     bolt__free_fini(&f);
 }

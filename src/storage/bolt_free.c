@@ -5,6 +5,11 @@
  * `free`, so a position below which nothing fits stays right until the next begin (hint_*,
  * fail_len): a commit walks the bitmap once, not once a page.
  *
+ * A page that transaction `born` wrote and transaction `freed` freed belongs to the states born to
+ * freed - 1. It stays pending while one of those has a view, and no longer: a slow reader retains at
+ * most the pages of its own state, however much is written meanwhile. Each pending run is listed in
+ * the newest view that has it, so it is examined only when that view ends.
+ *
  * bbolt keeps sorted arrays or maps of spans; the order of allocation is free by the format. */
 #include "storage/bolt_priv.h"
 
@@ -29,10 +34,6 @@ static void bit_clear(uint64_t *bits, uint64_t at)
 
 static void runs_push(struct bolt_runs *runs, struct bolt_run run)
 {
-    if (runs->head > 0 && runs->head == runs->count) {
-        runs->head = 0;
-        runs->count = 0;
-    }
     if (runs->count == runs->cap) {
         runs->cap = runs->cap == 0 ? 64 : runs->cap * 2;
         runs->runs = mem_realloc(runs->runs, runs->cap * sizeof(runs->runs[0]));
@@ -53,6 +54,8 @@ static void grow(struct bolt_free *f, uint64_t page_count)
     f->free = mem_realloc(f->free, words * sizeof(uint64_t));
     f->pending = mem_realloc(f->pending, words * sizeof(uint64_t));
     f->in_block = mem_realloc(f->in_block, words / BLOCK_WORDS * sizeof(uint32_t));
+    f->born = mem_realloc(f->born, words / BLOCK_WORDS * sizeof(f->born[0]));
+    memset(f->born + f->word_count / BLOCK_WORDS, 0, added / BLOCK_WORDS * sizeof(f->born[0]));
     memset(f->free + f->word_count, 0, added * sizeof(uint64_t));
     memset(f->pending + f->word_count, 0, added * sizeof(uint64_t));
     memset(f->in_block + f->word_count / BLOCK_WORDS, 0, added / BLOCK_WORDS * sizeof(uint32_t));
@@ -131,7 +134,11 @@ void bolt__free_fini(struct bolt_free *f)
     mem_free(f->free);
     mem_free(f->pending);
     mem_free(f->in_block);
-    mem_free(f->queue.runs);
+    for (uint64_t block = 0; block < f->word_count / BLOCK_WORDS; block++) {
+        mem_free(f->born[block]);
+    }
+    mem_free(f->born);
+    mem_free(f->freed.runs);
     mem_free(f->taken.runs);
     *f = (struct bolt_free){0};
 }
@@ -148,32 +155,53 @@ bool bolt__free_load(struct bolt_free *f, uint64_t pgno, uint64_t count)
     return true;
 }
 
-/* What was freed waits for the oldest reader, also pages that it never saw because they were
- * allocated after it began. bbolt keeps a transaction id a page to tell; here a snapshot that is
- * streamed for a minute holds back a few thousand pages. */
-void bolt__free_begin(struct bolt_free *f, uint64_t oldest)
+void bolt__free_release(struct bolt_free *f, struct bolt_runs *retained, struct bolt_runs *older,
+                        uint64_t older_txid)
 {
-    ASSERT(f->taken.count == 0);
-    struct bolt_runs *queue = &f->queue;
-    while (queue->head < queue->count && queue->runs[queue->head].txid <= oldest) {
-        const struct bolt_run *run = &queue->runs[queue->head++];
+    for (size_t at = 0; at < retained->count; at++) {
+        const struct bolt_run *run = &retained->runs[at];
+        if (older != NULL && run->born <= older_txid) {
+            runs_push(older, *run);
+            continue;
+        }
         for (uint64_t i = 0; i < run->count; i++) {
             bit_clear(f->pending, run->pgno + i);
             mark_free(f, run->pgno + i);
         }
         f->pending_count -= run->count;
     }
-    /* Half of the array is spent: move the rest down, so that it does not creep up for ever. */
-    if (queue->head > 1024 && queue->head > queue->count / 2) {
-        queue->count -= queue->head;
-        memmove(queue->runs, queue->runs + queue->head, queue->count * sizeof(queue->runs[0]));
-        queue->head = 0;
-    }
+    mem_free(retained->runs);
+    *retained = (struct bolt_runs){0};
+}
+
+void bolt__free_begin(struct bolt_free *f)
+{
+    ASSERT(f->taken.count == 0);
+    ASSERT(f->freed.count == 0);
     reset_hints(f);
 }
 
-bool bolt__free_add(struct bolt_free *f, uint64_t txid, uint64_t pgno, uint64_t count)
+void bolt__free_note_written(struct bolt_free *f, uint64_t txid, uint64_t pgno, uint64_t count)
 {
+    grow(f, pgno + count);
+    for (uint64_t at = pgno; at < pgno + count; at++) {
+        uint64_t **block = &f->born[at / FREE_BLOCK];
+        if (*block == NULL) {
+            *block = mem_array(FREE_BLOCK, sizeof(uint64_t));
+        }
+        (*block)[at % FREE_BLOCK] = txid;
+    }
+}
+
+static uint64_t born_of(const struct bolt_free *f, uint64_t pgno)
+{
+    const uint64_t *block = f->born[pgno / FREE_BLOCK];
+    return block == NULL ? 0 : block[pgno % FREE_BLOCK];
+}
+
+bool bolt__free_add(struct bolt_free *f, uint64_t pgno, uint64_t count)
+{
+    uint64_t born = UINT64_MAX;
     ASSERT(count > 0);
     grow(f, pgno + count);
     for (uint64_t i = 0; i < count; i++) {
@@ -183,9 +211,11 @@ bool bolt__free_add(struct bolt_free *f, uint64_t txid, uint64_t pgno, uint64_t 
     }
     for (uint64_t i = 0; i < count; i++) {
         bit_set(f->pending, pgno + i);
+        /* They differ only in a corrupt file; the oldest is the safe choice. */
+        born = born_of(f, pgno + i) < born ? born_of(f, pgno + i) : born;
     }
     f->pending_count += count;
-    runs_push(&f->queue, (struct bolt_run){.txid = txid, .pgno = pgno, .count = count});
+    runs_push(&f->freed, (struct bolt_run){.born = born, .pgno = pgno, .count = count});
     return true;
 }
 
@@ -306,12 +336,15 @@ uint64_t bolt__free_count_below(const struct bolt_free *f, uint64_t end)
     return count;
 }
 
-void bolt__free_commit(struct bolt_free *f)
+void bolt__free_commit(struct bolt_free *f, struct bolt_runs *retained)
 {
+    ASSERT(retained->runs == NULL); /* the newest state has lost no page so far */
+    *retained = f->freed;
+    f->freed = (struct bolt_runs){0};
     f->taken.count = 0;
 }
 
-void bolt__free_rollback(struct bolt_free *f, uint64_t txid)
+void bolt__free_rollback(struct bolt_free *f)
 {
     for (size_t i = 0; i < f->taken.count; i++) {
         const struct bolt_run *run = &f->taken.runs[i];
@@ -320,9 +353,8 @@ void bolt__free_rollback(struct bolt_free *f, uint64_t txid)
         }
     }
     f->taken.count = 0;
-    struct bolt_runs *queue = &f->queue;
-    while (queue->count > queue->head && queue->runs[queue->count - 1].txid == txid) {
-        const struct bolt_run *run = &queue->runs[--queue->count];
+    while (f->freed.count > 0) {
+        const struct bolt_run *run = &f->freed.runs[--f->freed.count];
         for (uint64_t i = 0; i < run->count; i++) {
             bit_clear(f->pending, run->pgno + i);
         }
@@ -369,10 +401,4 @@ void bolt__free_check(const struct bolt_free *f)
     }
     ASSERT(free_count == f->free_count);
     ASSERT(pending_count == f->pending_count);
-    uint64_t queued = 0;
-    for (size_t i = f->queue.head; i < f->queue.count; i++) {
-        ASSERT(i == f->queue.head || f->queue.runs[i - 1].txid <= f->queue.runs[i].txid);
-        queued += f->queue.runs[i].count;
-    }
-    ASSERT(queued == pending_count);
 }

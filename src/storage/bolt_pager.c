@@ -469,6 +469,7 @@ uint8_t *bolt__page_buffer(struct bolt_tx *tx, uint64_t pgno, uint64_t count)
         tx->dirty = mem_realloc(tx->dirty, tx->dirty_cap * sizeof(tx->dirty[0]));
     }
     tx->dirty[tx->dirty_count++] = (struct bolt_dirty){.pgno = pgno, .count = count, .data = data};
+    bolt__free_note_written(&db->free, tx->meta.txid, pgno, count);
     return data;
 }
 
@@ -487,7 +488,7 @@ uint8_t *bolt__page_allocate(struct bolt_tx *tx, uint64_t count, uint64_t *pgno_
 FALLIBLE bolt__page_free(struct bolt_tx *tx, uint64_t pgno, size_t len)
 {
     ASSERT(tx->is_writable);
-    if (!bolt__free_add(&tx->db->free, tx->meta.txid, pgno, len >> tx->db->page_shift)) {
+    if (!bolt__free_add(&tx->db->free, pgno, len >> tx->db->page_shift)) {
         return bolt__tx_page_error(tx, pgno, "is in use and free at the same time");
     }
     return ERR_OK;

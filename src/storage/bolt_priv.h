@@ -147,26 +147,26 @@ bool bolt__page_search(const struct bolt_page *page, struct slice key, uint32_t 
 /* ---- free pages ---------------------------------------------------------------------------- */
 
 struct bolt_run {
-    uint64_t txid; /* that freed or allocated it */
+    uint64_t born; /* of a pending run: the transaction that wrote it; 0: one before opening */
     uint64_t pgno;
     uint64_t count;
 };
 struct bolt_runs {
     struct bolt_run *runs;
-    size_t head; /* first live one */
     size_t count;
     size_t cap;
 };
 
-/* Two bitmaps over all pages, and what is pending in order of freeing. */
+/* Two bitmaps over all pages. The pending runs of committed transactions are in the views. */
 struct bolt_free {
     uint64_t *free;     /* may be allocated */
     uint64_t *pending;  /* freed, and perhaps still read by someone */
     uint32_t *in_block; /* free pages in each block of FREE_BLOCK pages: to skip empty ones */
+    uint64_t **born; /* by block and page: the last txid to write it; NULL, 0: none since opening */
     uint64_t word_count;
     uint64_t free_count;
     uint64_t pending_count;
-    struct bolt_runs queue; /* pending runs, oldest txid first */
+    struct bolt_runs freed; /* made pending by the open write transaction */
     struct bolt_runs taken; /* taken from `free` by the open write transaction */
     uint64_t hint_one;      /* no free page below */
     uint64_t hint_run;      /* no run of run_len free pages begins below */
@@ -178,10 +178,16 @@ void bolt__free_init(struct bolt_free *f);
 void bolt__free_fini(struct bolt_free *f);
 /* Marks pages as allocatable while loading; false when one is free already. */
 bool bolt__free_load(struct bolt_free *f, uint64_t pgno, uint64_t count);
-/* Starts a write transaction: whatever was freed at or before `oldest` becomes allocatable. */
-void bolt__free_begin(struct bolt_free *f, uint64_t oldest);
-/* Frees pages in transaction `txid`; false when one is free or pending already. */
-bool bolt__free_add(struct bolt_free *f, uint64_t txid, uint64_t pgno, uint64_t count);
+/* Empties the `retained` runs of a view that ends. Those that the next older view has too, whose
+ * txid is `older_txid`, move to its list `older` (NULL: there is none); the rest become allocatable.
+ * Not during a write transaction. */
+void bolt__free_release(struct bolt_free *f, struct bolt_runs *retained, struct bolt_runs *older,
+                        uint64_t older_txid);
+void bolt__free_begin(struct bolt_free *f); /* starts a write transaction */
+/* Records that transaction `txid` writes these pages: no older state has them. */
+void bolt__free_note_written(struct bolt_free *f, uint64_t txid, uint64_t pgno, uint64_t count);
+/* Frees pages in the write transaction; false when one is free or pending already. */
+bool bolt__free_add(struct bolt_free *f, uint64_t pgno, uint64_t count);
 /* Takes a run of free pages, the lowest that fits; false when there is none. */
 bool bolt__free_take(struct bolt_free *f, uint64_t count, uint64_t *pgno_out);
 /* The same, but false also when that run does not end at or before `end`. */
@@ -194,9 +200,10 @@ void bolt__free_cut(struct bolt_free *f, uint64_t from, uint64_t end);
 uint64_t bolt__free_used_below(const struct bolt_free *f, uint64_t end);
 /* Free pages before `end`, or a few less. */
 uint64_t bolt__free_count_below(const struct bolt_free *f, uint64_t end);
-void bolt__free_commit(struct bolt_free *f);
-/* Undoes what `txid` took and freed. */
-void bolt__free_rollback(struct bolt_free *f, uint64_t txid);
+/* What the write transaction freed goes to `retained`, the list of the view that it replaces. */
+void bolt__free_commit(struct bolt_free *f, struct bolt_runs *retained);
+/* Undoes what the write transaction took and freed. */
+void bolt__free_rollback(struct bolt_free *f);
 bool bolt__free_has(const struct bolt_free *f, uint64_t pgno); /* free or pending */
 /* Page ids, free and pending, ascending: count of them, and as little-endian u64 into `out`. */
 uint64_t bolt__free_count(const struct bolt_free *f);
@@ -212,13 +219,14 @@ struct bolt_map {
     uint32_t refs;
 };
 
-/* One committed state. Immutable once published; freed by the writer when it is no longer the
- * newest and no reader's slot holds it. */
+/* One committed state. What readers use of it is immutable once published; freed by the writer
+ * when it is no longer the newest and no reader's slot holds it. */
 struct bolt_view {
     struct list link; /* the db's, newest last */
     struct bolt_meta meta;
     struct bolt_map *map; /* NULL: pread */
     uint64_t free_pages;
+    struct bolt_runs retained; /* the writer's: pending runs of this state that no newer view has */
 };
 
 /* Readers announce the view they use in a slot: hazard pointers. A reader stores the newest view
@@ -325,8 +333,8 @@ static inline size_t bolt__checksum_len(const struct bolt *db)
 /* Pins the newest view in a slot; the view stays until the slot is NULL again. */
 struct bolt_view *bolt__view_pin(struct bolt *db, _Atomic(struct bolt_view *) **slot_out);
 void bolt__view_publish(struct bolt *db, const struct bolt_meta *meta);
-/* Frees views nobody reads; returns the txid of the oldest that is left. Writer. */
-uint64_t bolt__views_reclaim(struct bolt *db);
+/* Frees views nobody reads, and the pages that only they had. Writer, between its transactions. */
+void bolt__views_reclaim(struct bolt *db);
 
 /* Pages of the state that the transaction reads. */
 FALLIBLE bolt__page_bytes(struct bolt_tx *tx, uint64_t pgno, struct slice *out);

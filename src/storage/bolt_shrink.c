@@ -303,7 +303,7 @@ void bolt__hwm_lower(struct bolt_tx *tx)
 static uint64_t reached_end(struct bolt *db)
 {
     uint64_t end = db->meta_hwm[0] > db->meta_hwm[1] ? db->meta_hwm[0] : db->meta_hwm[1];
-    (void)bolt__views_reclaim(db);
+    bolt__views_reclaim(db);
     LIST_FOR_EACH (&db->views, link) {
         const struct bolt_view *view = CONTAINER_OF(link, struct bolt_view, link);
         end = view->meta.hwm > end ? view->meta.hwm : end;

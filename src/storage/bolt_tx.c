@@ -112,18 +112,23 @@ void bolt__view_publish(struct bolt *db, const struct bolt_meta *meta)
     atomic_store(&db->current, view);
 }
 
-uint64_t bolt__views_reclaim(struct bolt *db)
+void bolt__views_reclaim(struct bolt *db)
 {
     const struct bolt_view *newest = atomic_load(&db->current);
+    struct bolt_view *older = NULL; /* the newest so far that stays */
+    ASSERT(db->writer == NULL);
     LIST_FOR_EACH (&db->views, link) {
         struct bolt_view *view = CONTAINER_OF(link, struct bolt_view, link);
-        if (view != newest && !is_pinned(db, view)) {
-            list_del(&view->link);
-            bolt__map_unref(db, view->map);
-            mem_free(view);
+        if (view == newest || is_pinned(db, view)) {
+            older = view;
+            continue;
         }
+        bolt__free_release(&db->free, &view->retained, older == NULL ? NULL : &older->retained,
+                           older == NULL ? 0 : older->meta.txid);
+        list_del(&view->link);
+        bolt__map_unref(db, view->map);
+        mem_free(view);
     }
-    return CONTAINER_OF(db->views.next, struct bolt_view, link)->meta.txid;
 }
 
 /* ---- begin and end ------------------------------------------------------------------------- */
@@ -182,7 +187,8 @@ FALLIBLE bolt_write_begin(struct bolt *db, struct bolt_tx **out, struct errbuf *
     if (db->is_broken) {
         return errf(why, ERR_CLOSED, "%s: an earlier commit failed; no more writes", db->path);
     }
-    bolt__free_begin(&db->free, bolt__views_reclaim(db));
+    bolt__views_reclaim(db);
+    bolt__free_begin(&db->free);
     struct bolt_tx *tx = tx_new(db, atomic_load(&db->current));
     tx->is_writable = true;
     tx->meta.txid++;
@@ -206,7 +212,7 @@ void bolt_rollback(struct bolt_tx **tx)
         return;
     }
     ASSERT(done->is_writable);
-    bolt__free_rollback(&done->db->free, done->meta.txid);
+    bolt__free_rollback(&done->db->free);
     write_end(done);
 }
 
@@ -315,7 +321,7 @@ FALLIBLE bolt_commit(struct bolt_tx **tx, struct errbuf *why)
         bolt_rollback(tx);
         return err;
     }
-    bolt__free_commit(&db->free);
+    bolt__free_commit(&db->free, &done->view->retained);
     db->meta_hwm[done->meta.txid % 2] = done->meta.hwm;
     db->stats.commits++;
     bolt__view_publish(db, &done->meta);

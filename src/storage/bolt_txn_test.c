@@ -223,6 +223,57 @@ TEST(bolt_txn, a_pinned_reader_keeps_its_pages_and_no_more)
     bolt_close(&db);
 }
 
+/* Replaces every value, so that all pages of the state before are freed. */
+static void rewrite_all(struct bolt *db, struct model *model, int round)
+{
+    struct bolt_bucket *b = NULL;
+    struct bolt_tx *tx = write_begin(db);
+    assert_int_equal(bolt_bucket_ensure(bolt_root(tx), SLICE("b"), &b), ERR_OK);
+    for (int i = 0; i < 100; i++) {
+        static char value[6000];
+        char key[16];
+        snprintf(key, sizeof(key), "%05d", i);
+        memset(value, round, sizeof(value));
+        struct slice bytes = slice_of(value, i % 10 == 0 ? sizeof(value) : 500);
+        assert_int_equal(bolt_put(b, slice_str(key), bytes), ERR_OK);
+        model_put(model_bucket_ensure(model, SLICE("b")), slice_str(key), bytes);
+    }
+    commit(&tx);
+}
+
+TEST(bolt_txn, pages_that_no_reader_has_seen_are_reused_while_readers_are_open)
+{
+    enum { READERS = 3, ROUNDS = 30 };
+    snprintf(path, sizeof(path), "%s/db", test_dir());
+    struct bolt *db = open_with(path, (struct bolt_options){.no_sync = true});
+    struct model *model = model_new();
+    struct pinned pinned[READERS];
+    rewrite_all(db, model, 0);
+    uint64_t state_pages = bolt_head(db).pages;
+    for (int i = 0; i < READERS; i++) {
+        pinned[i] = (struct pinned){.tx = bolt_read_begin(db), .model = model_clone(model)};
+        for (int round = 1; round <= ROUNDS; round++) {
+            rewrite_all(db, model, i * ROUNDS + round);
+        }
+    }
+    /* One state for each reader, the newest, the one before it, and some fragmentation. */
+    assert_in_range(bolt_head(db).pages, 1, (READERS + 3) * state_pages);
+    for (int i = 1; i <= READERS; i++) { /* the one in the middle ends first */
+        struct pinned *pin = &pinned[i % READERS];
+        model_compare(pin->model, bolt_root(pin->tx));
+        assert_int_equal(bolt_check(pin->tx, NULL), ERR_OK);
+        bolt_read_end(&pin->tx);
+        model_free(&pin->model);
+        for (int round = 1; round <= 3; round++) {
+            rewrite_all(db, model, 100 + 10 * i + round);
+        }
+        check(db);
+    }
+    compare(db, model);
+    bolt_close(&db);
+    model_free(&model);
+}
+
 /* Two hundred readers at once need several blocks of slots. */
 TEST(bolt_txn, readers_are_not_limited_in_number)
 {
