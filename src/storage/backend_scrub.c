@@ -4,8 +4,7 @@
  * its peers or a snapshot, one that goes on may serve what is wrong. An alarm would instead keep
  * the whole cluster from writing because one disk rots.
  *
- * A pass pins one state, so what is freed meanwhile is used again only afterwards; the pace is made
- * to keep that short. */
+ * Each slice reads the newest state, so a pass retains no pages however long it takes. */
 #include "storage/backend_priv.h"
 
 #include "storage/bolt_scrub.h"
@@ -15,14 +14,14 @@
 
 struct scrub {
     struct backend *backend;
-    struct timer timer; /* the next pass or the next slice */
-    struct bolt_tx *tx; /* NULL: between passes */
-    struct bolt_scrub *walk;
+    struct timer timer;      /* the next pass or the next slice */
+    struct bolt_scrub *walk; /* NULL: between passes */
     struct backend_scrub_stats stats;
     uint64_t before; /* pages of the passes before this one */
 
     /* The executor's while a job is in flight. */
     struct job job;
+    struct bolt_tx *tx;
     bool is_done;
     enum err err;
     struct errbuf why;
@@ -31,20 +30,13 @@ struct scrub {
 static void slice_run(struct job *job)
 {
     struct scrub *scrub = CONTAINER_OF(job, struct scrub, job);
-    scrub->err = bolt_scrub_step(scrub->walk, SLICE_PAGES, &scrub->is_done, &scrub->why);
+    scrub->err = bolt_scrub_step(scrub->walk, scrub->tx, SLICE_PAGES, &scrub->is_done, &scrub->why);
 }
 
 static void wait_for(struct scrub *scrub, uint64_t ns)
 {
     struct loop *loop = scrub->backend->options.loop;
     timer_start(loop, &scrub->timer, loop_now(loop) + ns);
-}
-
-static void pass_end(struct scrub *scrub)
-{
-    bolt_scrub_free(&scrub->walk);
-    bolt_read_end(&scrub->tx);
-    backend__defrag_tidy(scrub->backend);
 }
 
 static void slice_done(struct job *job)
@@ -54,6 +46,8 @@ static void slice_done(struct job *job)
     if (scrub->err != ERR_OK) {
         backend_damaged(scrub->backend, "%s", scrub->why.text);
     }
+    bolt_read_end(&scrub->tx);
+    backend__defrag_tidy(scrub->backend);
     bolt_scrub_stats(scrub->walk, &pass);
     scrub->stats.pages = scrub->before + pass.pages;
     if (scrub->backend->is_closing) {
@@ -66,17 +60,17 @@ static void slice_done(struct job *job)
     scrub->before = scrub->stats.pages;
     scrub->stats.passes++;
     scrub->stats.unsealed = pass.unsealed;
-    pass_end(scrub);
+    bolt_scrub_free(&scrub->walk);
     wait_for(scrub, scrub->backend->options.scrub_interval_ns);
 }
 
 static void on_timer(struct timer *timer)
 {
     struct scrub *scrub = CONTAINER_OF(timer, struct scrub, timer);
-    if (scrub->tx == NULL) {
-        scrub->tx = bolt_read_begin(scrub->backend->db);
-        scrub->walk = bolt_scrub_new(scrub->tx);
+    if (scrub->walk == NULL) {
+        scrub->walk = bolt_scrub_new();
     }
+    scrub->tx = bolt_read_begin(scrub->backend->db);
     scrub->job = (struct job){.run = slice_run, .done = slice_done};
     executor_submit(scrub->backend->executor, &scrub->job);
 }
@@ -105,7 +99,6 @@ void backend__scrub_close(struct backend *backend)
     backend->scrub = NULL;
     if (scrub != NULL) {
         bolt_scrub_free(&scrub->walk);
-        bolt_read_end(&scrub->tx);
         mem_free(scrub);
     }
 }
@@ -113,5 +106,5 @@ void backend__scrub_close(struct backend *backend)
 void backend_scrub_stats(const struct backend *backend, struct backend_scrub_stats *out)
 {
     *out = backend->scrub->stats;
-    out->is_under_way = backend->scrub->tx != NULL;
+    out->is_under_way = backend->scrub->walk != NULL;
 }

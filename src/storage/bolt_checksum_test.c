@@ -33,17 +33,17 @@ static void write_some(struct bolt *db, struct model *model, struct model_random
 static enum err scrub(struct bolt *db, struct bolt_scrub_stats *stats, unsigned *steps,
                       struct errbuf *why)
 {
-    struct bolt_tx *tx = bolt_read_begin(db);
-    struct bolt_scrub *scrub = bolt_scrub_new(tx);
+    struct bolt_scrub *scrub = bolt_scrub_new();
     enum err err = ERR_OK;
     bool is_done = false;
     while (err == ERR_OK && !is_done) {
-        err = bolt_scrub_step(scrub, 3, &is_done, why);
+        struct bolt_tx *tx = bolt_read_begin(db);
+        err = bolt_scrub_step(scrub, tx, 3, &is_done, why);
+        bolt_read_end(&tx);
         *steps += 1;
     }
     bolt_scrub_stats(scrub, stats);
     bolt_scrub_free(&scrub);
-    bolt_read_end(&tx);
     return err;
 }
 
@@ -252,4 +252,62 @@ TEST(bolt_checksum, a_mapped_page_is_looked_at_once)
     bolt_read_end(&tx);
     bolt_close(&db);
     mem_free(path);
+}
+
+/* A bit for each page that the newest state reaches. */
+static uint64_t *reached_pages(struct bolt *db)
+{
+    struct bolt_tx *tx = bolt_read_begin(db);
+    uint64_t *seen = bolt__seen_new(tx);
+    assert_int_equal(bolt__reach(tx, true, seen), ERR_OK);
+    bolt_read_end(&tx);
+    return seen;
+}
+
+/* A page is marked as looked at when its checksum is verified, which needs a map. */
+TEST(bolt_checksum, a_scrub_between_commits_sees_every_page_that_was_not_rewritten)
+{
+    static const char *const mixes[] = {"even", "growing", "nested", "shrinking"};
+    uint64_t unchanged = 0;
+    for (uint64_t seed = 1; seed <= 12; seed++) {
+        char *path = mem_printf("%s/db", test_dir());
+        struct bolt *db =
+            open_db(posix_disk(), path, (struct bolt_options){.page_size = 1024, .no_sync = true});
+        struct model *model = model_new();
+        struct model_random random = {.state = seed};
+        const char *mix = mixes[seed % ARRAY_LEN(mixes)];
+        write_some(db, model, &random, seed % 4 == 2 ? mix : "growing", 1500);
+        /* With this reader open, a page of its state that is still in use was never rewritten. */
+        struct bolt_tx *first = bolt_read_begin(db);
+        uint64_t *before = reached_pages(db);
+        struct bolt_looked *by_others = db->looked;
+        struct bolt_looked *by_scrub = bolt__looked_new();
+        struct bolt_scrub *pass = bolt_scrub_new();
+        for (bool is_done = false; !is_done; write_some(db, model, &random, mix, 2)) {
+            struct bolt_tx *tx = bolt_read_begin(db);
+            db->looked = by_scrub;
+            assert_int_equal(bolt_scrub_step(pass, tx, 1 + seed % 3, &is_done, NULL), ERR_OK);
+            db->looked = by_others;
+            bolt_read_end(&tx);
+        }
+        uint64_t *after = reached_pages(db);
+        for (uint64_t pgno = 2; pgno < first->meta.hwm; pgno++) {
+            if (bolt__seen_has(before, pgno) && bolt__seen_has(after, pgno)) {
+                struct slice page;
+                assert_int_equal(bolt__page_bytes(first, pgno, &page), ERR_OK);
+                assert_true(bolt__looked_at(by_scrub, pgno));
+                pgno += page.len / 1024 - 1;
+                unchanged++;
+            }
+        }
+        mem_free(before);
+        mem_free(after);
+        bolt__looked_free(&by_scrub);
+        bolt_scrub_free(&pass);
+        bolt_read_end(&first);
+        model_free(&model);
+        bolt_close(&db);
+        mem_free(path);
+    }
+    assert_true(unchanged > 500);
 }

@@ -1,4 +1,6 @@
-/* A walk in the order of keys with the way down on a stack, so that it can stop after any page. */
+/* A walk in key order with the path on a stack. Between two steps it keeps only keys: for each open
+ * bucket, where to resume. A page that is not rewritten keeps its keys, so the walk reaches it in
+ * whatever later state it continues. */
 #include "storage/bolt_scrub.h"
 
 #include "storage/bolt_priv.h"
@@ -9,10 +11,14 @@ struct frame {
     struct bolt_bucket *bucket;
     unsigned depth; /* 0: all of it has been seen */
     struct bolt_level level[BOLT_DEPTH_MAX];
+    struct buf name;
+    struct buf next; /* between steps: the key of the first element that has not been visited */
+    struct buf
+        last; /* its last key when it was entered: rows appended since cannot prolong the pass */
 };
 
 struct bolt_scrub {
-    struct bolt_tx *tx;
+    struct bolt_tx *tx; /* during a step */
     struct frame *inner;
     bool is_begun;
     struct bolt_scrub_stats stats;
@@ -53,10 +59,19 @@ static FALLIBLE page_look(struct bolt_scrub *scrub, const struct bolt_level *lev
 
 static FALLIBLE enter_bucket(struct bolt_scrub *scrub, struct bolt_bucket *bucket)
 {
+    struct bolt_cursor cursor;
+    struct bolt_item item;
     struct frame *frame = NEW(struct frame);
     frame->outer = scrub->inner;
     frame->bucket = bucket;
     scrub->inner = frame;
+    buf_append_slice(&frame->name, bucket->name);
+    bolt_cursor_init(&cursor, bucket);
+    enum err err = bolt_cursor_last(&cursor, &item);
+    if (err != ERR_NOT_FOUND) {
+        TRY(err);
+        buf_append_slice(&frame->last, item.key);
+    }
     TRY(bolt__level_root(bucket, &frame->level[0]));
     frame->level[0].index = 0;
     frame->depth = 1;
@@ -67,7 +82,8 @@ static FALLIBLE enter_bucket(struct bolt_scrub *scrub, struct bolt_bucket *bucke
     return elements_look(scrub, &page, 0);
 }
 
-static FALLIBLE enter_page(struct bolt_scrub *scrub, struct frame *frame)
+/* Reads the child at which the top level stands, and makes it the top level. */
+static FALLIBLE descend(struct bolt_scrub *scrub, struct frame *frame)
 {
     struct bolt_level *above = &frame->level[frame->depth - 1];
     if (frame->depth == BOLT_DEPTH_MAX) {
@@ -78,7 +94,13 @@ static FALLIBLE enter_page(struct bolt_scrub *scrub, struct frame *frame)
     above->index++;
     above[1].index = 0;
     frame->depth++;
-    return page_look(scrub, above + 1);
+    return ERR_OK;
+}
+
+static FALLIBLE enter_page(struct bolt_scrub *scrub, struct frame *frame)
+{
+    TRY(descend(scrub, frame));
+    return page_look(scrub, &frame->level[frame->depth - 1]);
 }
 
 /* Rows need no visit of their own; buckets do. */
@@ -96,29 +118,106 @@ static FALLIBLE pass_row(struct bolt_scrub *scrub, struct frame *frame)
     return enter_bucket(scrub, bucket);
 }
 
-static FALLIBLE advance(struct bolt_scrub *scrub)
+static void leave_bucket(struct bolt_scrub *scrub)
 {
     struct frame *frame = scrub->inner;
+    scrub->inner = frame->outer;
+    buf_fini(&frame->name);
+    buf_fini(&frame->next);
+    buf_fini(&frame->last);
+    mem_free(frame);
+}
+
+/* *has_left_leaf_out: a leaf is finished. Only there can the walk pause: the key of the next
+ * element then leads to no page that has been counted. */
+static FALLIBLE advance(struct bolt_scrub *scrub, bool *has_left_leaf_out)
+{
+    struct frame *frame = scrub->inner;
+    *has_left_leaf_out = false;
     if (frame->depth == 0) {
-        scrub->inner = frame->outer;
-        mem_free(frame);
+        leave_bucket(scrub);
         return ERR_OK;
     }
     const struct bolt_level *top = &frame->level[frame->depth - 1];
     if (top->index >= top->count) {
+        *has_left_leaf_out = top->is_leaf;
         frame->depth--;
         return ERR_OK;
     }
     return top->is_leaf ? pass_row(scrub, frame) : enter_page(scrub, frame);
 }
 
-struct bolt_scrub *bolt_scrub_new(struct bolt_tx *tx)
+/* ---- from one state to the next -------------------------------------------------------------- */
+
+static FALLIBLE frame_pause(struct bolt_scrub *scrub, struct frame *frame)
 {
-    ASSERT(!tx->is_writable);
-    struct bolt_scrub *scrub = NEW(struct bolt_scrub);
-    scrub->tx = tx;
-    tx->is_scrub = true;
-    return scrub;
+    for (; frame->depth > 0; frame->depth--) {
+        const struct bolt_level *top = &frame->level[frame->depth - 1];
+        struct bolt_elem elem;
+        if (top->index >= top->count) {
+            continue;
+        }
+        TRY(bolt__level_elem(frame->bucket, top, &elem));
+        if (slice_cmp(elem.key, buf_slice(&frame->next)) < 0) { /* the pass would never end */
+            return bolt__tx_page_error(scrub->tx, get_le64(top->page), "has keys out of order");
+        }
+        buf_reset(&frame->next);
+        buf_append_slice(&frame->next, elem.key);
+        if (slice_cmp(elem.key, buf_slice(&frame->last)) > 0) {
+            frame->depth = 0;
+        }
+        break;
+    }
+    return ERR_OK;
+}
+
+/* Rebuilds the path to frame->next. The pages on it were visited, or have been written since. */
+static FALLIBLE frame_seek(struct bolt_scrub *scrub, struct frame *frame)
+{
+    struct slice key = buf_slice(&frame->next);
+    TRY(bolt__level_root(frame->bucket, &frame->level[0]));
+    frame->depth = 1;
+    for (;;) {
+        struct bolt_level *top = &frame->level[frame->depth - 1];
+        struct bolt_elem elem;
+        bool is_exact = false;
+        TRY(bolt__level_search(frame->bucket, top, key, &is_exact));
+        if (top->is_leaf) {
+            return ERR_OK;
+        }
+        TRY(bolt__level_elem(frame->bucket, top, &elem));
+        if (slice_cmp(elem.key, key) >= 0) {
+            return ERR_OK;
+        }
+        TRY(descend(scrub, frame));
+    }
+}
+
+/* Outer buckets first. One that has been dropped meanwhile is finished. */
+static FALLIBLE frame_resume(struct bolt_scrub *scrub, struct frame *frame)
+{
+    frame->bucket = NULL;
+    if (frame->outer == NULL) {
+        frame->bucket = bolt_root(scrub->tx);
+    } else {
+        TRY(frame_resume(scrub, frame->outer));
+        struct bolt_bucket *outer = frame->outer->bucket;
+        enum err err = outer == NULL ? ERR_NOT_FOUND
+                                     : bolt_bucket(outer, buf_slice(&frame->name), &frame->bucket);
+        if (err == ERR_NOT_FOUND || err == ERR_INVALID) {
+            frame->depth = 0;
+            return ERR_OK;
+        }
+        TRY(err);
+    }
+    return frame->depth == 0 ? ERR_OK : frame_seek(scrub, frame);
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+struct bolt_scrub *bolt_scrub_new(void)
+{
+    return NEW(struct bolt_scrub);
 }
 
 void bolt_scrub_free(struct bolt_scrub **scrub)
@@ -129,9 +228,7 @@ void bolt_scrub_free(struct bolt_scrub **scrub)
         return;
     }
     while (done->inner != NULL) {
-        struct frame *frame = done->inner;
-        done->inner = frame->outer;
-        mem_free(frame);
+        leave_bucket(done);
     }
     mem_free(done);
 }
@@ -139,22 +236,32 @@ void bolt_scrub_free(struct bolt_scrub **scrub)
 static FALLIBLE walk(struct bolt_scrub *scrub, uint64_t pages)
 {
     uint64_t end = scrub->stats.pages + pages;
+    bool may_pause = false;
     if (!scrub->is_begun) {
         scrub->is_begun = true;
         TRY(enter_bucket(scrub, bolt_root(scrub->tx)));
+    } else if (scrub->inner != NULL) {
+        TRY(frame_resume(scrub, scrub->inner));
     }
-    while (scrub->inner != NULL && scrub->stats.pages < end) {
-        TRY(advance(scrub));
+    while (scrub->inner != NULL && !(may_pause && scrub->stats.pages >= end)) {
+        TRY(advance(scrub, &may_pause));
+    }
+    for (struct frame *frame = scrub->inner; frame != NULL; frame = frame->outer) {
+        TRY(frame_pause(scrub, frame));
     }
     return ERR_OK;
 }
 
-FALLIBLE bolt_scrub_step(struct bolt_scrub *scrub, uint64_t pages, bool *is_done_out,
-                         struct errbuf *why)
+FALLIBLE bolt_scrub_step(struct bolt_scrub *scrub, struct bolt_tx *tx, uint64_t pages,
+                         bool *is_done_out, struct errbuf *why)
 {
+    ASSERT(!tx->is_writable);
+    tx->is_scrub = true;
+    scrub->tx = tx;
     enum err err = walk(scrub, pages);
+    scrub->tx = NULL;
     if (err != ERR_OK) {
-        return errf(why, err == ERR_IO ? ERR_IO : ERR_CORRUPT, "%s", bolt_tx_why(scrub->tx));
+        return errf(why, err == ERR_IO ? ERR_IO : ERR_CORRUPT, "%s", bolt_tx_why(tx));
     }
     *is_done_out = scrub->inner == NULL;
     return ERR_OK;

@@ -43,6 +43,7 @@ units += [
   ['backend', files('backend_test.c', 'manual_env.c'), storage_dep],
   ['backend_fetch', files('backend_fetch_test.c', 'manual_env.c'), storage_dep],
   ['backend_defrag', files('backend_defrag_test.c', 'manual_env.c'), storage_dep],
+  ['backend_pace', files('backend_pace_test.c'), storage_dep],
   ['backend_shrink', files('backend_shrink_test.c', 'manual_env.c'), storage_dep],
   ['bolt', files('bolt_test.c', 'bolt_model.c'), storage_dep],
   ['bolt_crash', files('bolt_crash_test.c', 'bolt_model.c'), storage_dep],
