@@ -172,6 +172,7 @@ static void drop_committed(struct backend *backend)
     for (size_t i = 0; i < backend->commit_batch_count; i++) {
         struct batch *batch = backend->commit_batch[i];
         backend->commit_ops += batch->ops;
+        backend->committed_bytes += batch->bytes;
         backend->commit_sequence = batch->sequence;
         list_del(&batch->link);
         backend->batch_count--;

@@ -33,8 +33,13 @@
  * 4 MiB halve the time of a defragmentation and make the slowest puts beside it three times as
  * slow (99 %: 41 to 52 ms instead of 6 to 27). */
 #define SLICE_BYTES ((uint64_t)256 << 10)
-#define SMALL_ROUND ((uint64_t)1 << 20) /* bytes that the swap may find once more */
-#define ROUNDS_MAX 16                   /* then the disk is too slow to ever catch up: swap */
+/* Slices and commits alternate, so on a busy disk a fixed slice would never catch up. Slices grow
+ * until the copy has covered this multiple of what was committed since it began: the writes of all
+ * rounds then add up to a third of the data, and so does what the old file retains for the copy. */
+#define PACE_FACTOR 4
+#define SLICE_BYTES_MAX ((uint64_t)32 << 20) /* a slice is one transaction, and in memory */
+#define SMALL_ROUND ((uint64_t)1 << 20)      /* bytes that the swap may find once more */
+#define ROUNDS_MAX 16                        /* then the disk is too slow to ever catch up: swap */
 
 #define CLOSED "the member stops"
 
@@ -63,7 +68,9 @@ struct retired {
 struct defrag {
     struct backend *backend;
     enum defrag_state state;
-    uint64_t sequence; /* of the newest batch that is committed first */
+    uint64_t sequence;         /* of the newest batch that is committed first */
+    uint64_t committed_before; /* backend->committed_bytes when copying began */
+    uint64_t covered_bytes;    /* sum of the slices since then */
     bool is_canceled;
     enum err given_up_err; /* the answer to whom it was given up */
     struct errbuf given_up_why;
@@ -79,6 +86,7 @@ struct defrag {
     struct bolt_tx *from; /* the state that the target holds; NULL: none */
     struct bolt_tx *to;   /* the one it is being brought to; NULL: between two rounds */
     struct bolt_sync *sync;
+    uint64_t slice_bytes;
     unsigned rounds;
     bool is_near; /* the last round was small */
     bool has_moved;
@@ -132,11 +140,13 @@ static FALLIBLE copy_slice(struct defrag *defrag, bool *is_over_out)
         defrag->to = bolt_read_begin(defrag->backend->db);
         defrag->sync = bolt_sync_new(defrag->from, defrag->to, BACKEND_FILL_ASCENDING);
     }
-    TRY(bolt_sync_step(defrag->sync, defrag->target, SLICE_BYTES, is_over_out, &defrag->why));
+    TRY(bolt_sync_step(defrag->sync, defrag->target, defrag->slice_bytes, is_over_out,
+                       &defrag->why));
     if (*is_over_out) {
         defrag->rounds++;
+        uint64_t bytes = bolt_sync_bytes(defrag->sync);
         defrag->is_near =
-            bolt_sync_bytes(defrag->sync) <= SMALL_ROUND || defrag->rounds >= ROUNDS_MAX;
+            bytes <= SMALL_ROUND || bytes <= defrag->slice_bytes || defrag->rounds >= ROUNDS_MAX;
         bolt_sync_free(&defrag->sync);
         bolt_read_end(&defrag->from);
         defrag->from = defrag->to;
@@ -228,6 +238,16 @@ static void submit(struct defrag *defrag, enum defrag_state state, job_fn *run, 
 static void copy_done(struct job *job);
 static void swap_done(struct job *job);
 
+static void submit_slice(struct defrag *defrag)
+{
+    uint64_t due = PACE_FACTOR * (defrag->backend->committed_bytes - defrag->committed_before);
+    uint64_t bytes =
+        due > defrag->covered_bytes + SLICE_BYTES ? due - defrag->covered_bytes : SLICE_BYTES;
+    defrag->slice_bytes = bytes < SLICE_BYTES_MAX ? bytes : SLICE_BYTES_MAX;
+    defrag->covered_bytes += defrag->slice_bytes;
+    submit(defrag, DEFRAG_COPYING, copy_run, copy_done);
+}
+
 static void set_answer(struct defrag *defrag, enum err err, const char *why)
 {
     defrag->given_up_err = errf(&defrag->given_up_why, err, "%s", why);
@@ -303,7 +323,9 @@ bool backend__defrag_turn(struct backend *backend)
         abandon(defrag);
     } else if (defrag->state == DEFRAG_COMMITTING &&
                backend__has_committed(backend, defrag->sequence)) {
-        submit(defrag, DEFRAG_COPYING, copy_run, copy_done);
+        defrag->committed_before = backend->committed_bytes;
+        defrag->covered_bytes = 0;
+        submit_slice(defrag);
     } else if (defrag->state == DEFRAG_READY && !backend->is_committing) {
         submit(defrag, DEFRAG_SWAPPING, swap_run, swap_done);
     }
@@ -321,7 +343,7 @@ static void copy_done(struct job *job)
         defrag->state = DEFRAG_READY;
         backend__defrag_turn(defrag->backend);
     } else {
-        submit(defrag, DEFRAG_COPYING, copy_run, copy_done);
+        submit_slice(defrag);
     }
 }
 

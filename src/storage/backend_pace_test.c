@@ -93,3 +93,26 @@ TEST(backend_pace, a_scrub_under_writes_ends_and_does_not_grow_the_file)
     assert_in_range(db_size(&w), 1, size + size / 5);
     close_world(&w);
 }
+
+static void note_defragmented(void *ctx, enum err err, const char *why)
+{
+    UNUSED(why);
+    assert_int_equal(err, ERR_OK);
+    *(bool *)ctx = true;
+}
+
+TEST(backend_pace, a_defragmentation_outpaces_the_writes)
+{
+    enum { ROWS = 100 }; /* per commit: three times the smallest slice */
+    struct world w;
+    bool is_done = false;
+    open_world(&w, 0);
+    (void)warm_up(&w, ROWS);
+    int64_t before = w.revision;
+    backend_defrag(w.backend, note_defragmented, &is_done);
+    while (!is_done && w.revision - before < 2 * LIVE_ROWS) {
+        churn(&w, ROWS);
+    }
+    assert_true(is_done);
+    close_world(&w);
+}

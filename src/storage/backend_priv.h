@@ -147,6 +147,7 @@ struct backend {
     uint64_t view_count;
     size_t snapshot_count; /* backend_snapshot_begin() */
     uint64_t commit_count;
+    uint64_t committed_bytes; /* of rows of bucket `key`, since opening */
 
     struct defrag *defrag; /* backend_defrag.c's */
     struct scrub *scrub;   /* backend_scrub.c's */
