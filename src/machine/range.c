@@ -505,6 +505,7 @@ size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budge
             done +=
                 edge_fill(range, slice_of(range->tail, range->tail_len), at + done, room - done);
         } else if (range->given == range->give) {
+            mvcc_read_detach(&range->read, MVCC_NEED_NOTHING);
             range->stage = RANGE_TAIL;
         } else {
             done += row_fill(range, at + done, room - done, budget);
@@ -516,6 +517,13 @@ size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budge
 bool range_is_given(const struct range *range)
 {
     return range->stage == RANGE_END;
+}
+
+void range_detach(struct range *range)
+{
+    ASSERT(range->stage == RANGE_HEAD);
+    enum mvcc_read_need need = range->is_sorted ? MVCC_NEED_ROWS : MVCC_NEED_REST;
+    mvcc_read_detach(&range->read, range->give == 0 ? MVCC_NEED_NOTHING : need);
 }
 
 void range_pause(struct range *range)

@@ -9,7 +9,7 @@
  * read when they are given.
  *
  * Between two calls the store may change: the Range is as of the moment of its opening, and holds
- * the removal of rows by compaction back for as long as it is open. Whoever keeps it over turns of
+ * the removal of rows by compaction back until it is detached or closed. Whoever keeps it over turns of
  * the loop calls range_pause() before each.
  *
  * Work is counted in units of about 0.1 us, not in time: the same steps are taken in every run.
@@ -117,6 +117,9 @@ uint64_t range_rows(const struct range *range);
 size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget);
 /* Has all of it been given? */
 bool range_is_given(const struct range *range);
+/* From now on compaction does not wait for the Range: mvcc_read_detach(). Call it when the Range is
+ * measured, before its first byte. */
+void range_detach(struct range *range);
 /* Pauses the Range. Call it before anything is written and before the loop turns. */
 void range_pause(struct range *range);
 

@@ -1,5 +1,5 @@
 /* Pieces in their order. A Range that is through stays open until all are closed: what it holds is
- * small, and compaction waits for the reply as a whole. */
+ * small. */
 #include "machine/reply_stream.h"
 
 void reply_stream_init(struct reply_stream *stream, struct reply_part *items, size_t cap)
@@ -89,6 +89,15 @@ struct slice reply_stream_take(struct reply_stream *stream, struct arena *arena)
     ASSERT(filled == len);
     reply_stream_close(stream);
     return slice_of(bytes, len);
+}
+
+void reply_stream_detach(struct reply_stream *stream)
+{
+    for (size_t i = 0; i < stream->count; i++) {
+        if (stream->items[i].range != NULL) {
+            range_detach(stream->items[i].range);
+        }
+    }
 }
 
 void reply_stream_pause(struct reply_stream *stream)

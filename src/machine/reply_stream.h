@@ -44,6 +44,8 @@ struct slice reply_stream_take(struct reply_stream *stream, struct arena *arena)
 uint64_t reply_stream_rows(const struct reply_stream *stream);
 /* The oldest revision that the reply is read at; 0: it reads no rows. */
 int64_t reply_stream_revision(const struct reply_stream *stream);
+/* For a reply that leaves at a client's pace, before its first byte: range_detach(). */
+void reply_stream_detach(struct reply_stream *stream);
 /* Pauses the Ranges. Call it before anything is written to the store and before the loop turns. */
 void reply_stream_pause(struct reply_stream *stream);
 /* Does a compaction wait for rows that the reply still needs? */

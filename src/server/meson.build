@@ -65,6 +65,7 @@ units += [
   ['timekeeper', files('timekeeper_test.c'), server_dep],
   ['server_space', files('server_space_test.c'), server_dep],
   ['server_slice', files('server_slice_test.c'), server_dep],
+  ['server_slow_reader', files('server_slow_reader_test.c'), server_dep],
   ['server_crash', files('server_crash_test.c'), server_dep],
   ['server_lease', files('server_lease_test.c'), server_dep],
 ]

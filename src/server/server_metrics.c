@@ -61,6 +61,7 @@ struct server_metrics {
     struct histogram *snap_save;
     struct histogram *defrag;
     struct metric *defrag_inflight;
+    struct metric *retained_bytes;
     struct metric *scrub_pages;
     struct metric *scrub_passes;
     struct metric *scrub_unsealed;
@@ -143,6 +144,7 @@ static void collect_store(struct server_metrics *m)
     metric_set(m->compact_revision, (double)(compacted < 0 ? 0 : compacted));
     metric_set(m->compacted_keys, (double)mvcc.compacted_rows);
     metric_set(m->open_reads, (double)mvcc.open_reads);
+    metric_set(m->retained_bytes, (double)mvcc.retained_bytes);
     metric_set(m->db_size, (double)backend.size);
     metric_set(m->db_in_use, (double)backend.size_in_use);
 }
@@ -289,6 +291,8 @@ static void add_disk(struct server_metrics *m)
     m->defrag_inflight = gauge(s, "etcd_disk_defrag_inflight",
                                "Whether or not defrag is active on the member. 1 means active, 0 "
                                "means not.");
+    m->retained_bytes = gauge(s, "etcdc_mvcc_retained_bytes",
+                              "Memory of compacted rows that responses in progress still need.");
     m->scrub_pages = counter(s, "etcdc_scrub_pages_total",
                              "Pages of the database read again in search of damage.");
     m->scrub_passes =

@@ -537,48 +537,6 @@ TEST(server_slice, a_turn_that_has_taken_long_gives_a_source_the_least_that_make
     close_world(&w, &config);
 }
 
-TEST(server_slice, a_reader_that_does_not_read_holds_compaction_back_for_seconds_only)
-{
-    struct world w;
-    struct config *config;
-    struct buf got = {0};
-    uint8_t byte;
-    size_t len;
-    open_world(&w, &config);
-    fill(&w, MANY);
-    call_end(&w, call_submit(&w, call_put("k000", "new")), STATUS_OK);
-    struct call *idle = open_source(&w);
-    struct call *busy = open_source(&w);
-    /* As long as nothing waits for it, it may take its time. */
-    for (unsigned i = 0; i < 100; i++) {
-        sim_env_advance(w.env, NS_PER_SEC);
-        loop_turn(w.loop, false);
-    }
-    assert_int_equal(open_reads(&w), 2);
-    call_end(&w, call_submit(&w, call_put("k000", "newer")), STATUS_OK);
-    call_end(&w, call_submit(&w, call_compact(mvcc_revision(w.server->machine->mvcc), false)),
-             STATUS_OK);
-    for (unsigned i = 0; i < 90 && open_reads(&w) == 2; i++) {
-        assert_true(mvcc_compact_step(w.server->machine->mvcc) > 0); /* held back */
-        sim_env_advance(w.env, 100 * NS_PER_MS);
-        loop_turn(w.loop, false);
-    }
-    assert_int_equal(open_reads(&w), 2);
-    source_take(busy, &got); /* all of it: it is through before it could be given up */
-    source_end(busy);
-    for (unsigned i = 0; i < 50; i++) {
-        sim_env_advance(w.env, 100 * NS_PER_MS);
-        loop_turn(w.loop, false);
-    }
-    assert_int_equal(open_reads(&w), 0);
-    assert_int_equal(idle->request.source.fill(idle->request.source.ctx, &byte, 1, &len),
-                     ERR_CANCELED);
-    source_end(idle);
-    assert_true(mvcc_is_compacted(w.server->machine->mvcc, mvcc_revision(w.server->machine->mvcc)));
-    buf_fini(&got);
-    close_world(&w, &config);
-}
-
 TEST(server_slice, a_range_that_is_measured_can_be_given_up_and_leaves_nothing_open)
 {
     struct world w;

@@ -592,6 +592,45 @@ bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uin
     return false;
 }
 
+static bool iter_is_before(const struct keyindex_iter *iter, struct slice a, struct slice b)
+{
+    return iter->is_reverse ? slice_cmp(a, b) > 0 : slice_cmp(a, b) < 0;
+}
+
+bool keyindex_iter_next_until(struct keyindex_iter *iter, struct slice stop,
+                              struct key_version *out, uint64_t *budget, bool *is_at_stop_out)
+{
+    ASSERT(key_range_has(&iter->range, stop));
+    *is_at_stop_out = false;
+    while (budget == NULL || *budget > 0) {
+        if (budget != NULL) {
+            (*budget)--;
+        }
+        const struct keyindex_record *record =
+            !iter->is_done && iter_move(iter) ? keyindex__place_record(&iter->place) : NULL;
+        if (record == NULL || !iter_is_before(iter, record_key(record), stop)) {
+            buf_reset(&iter->last);
+            buf_append_slice(&iter->last, stop);
+            iter->is_paused = true;
+            *is_at_stop_out = true;
+            return false;
+        }
+        if (keyindex__record_get(record, iter->at, out)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool keyindex_iter_has_ahead(const struct keyindex_iter *iter, struct slice key)
+{
+    if (iter->is_done || !key_range_has(&iter->range, key)) {
+        return false;
+    }
+    ASSERT(iter->is_paused || !iter->is_started);
+    return !iter->is_started || iter_is_before(iter, buf_slice(&iter->last), key);
+}
+
 /* Is everything below child `slot` of the node inside the range? Its first key is. */
 static bool is_all_inside(const struct keyindex_node *node, unsigned slot,
                           const struct key_range *range)

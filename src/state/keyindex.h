@@ -103,7 +103,13 @@ void keyindex_iter_fini(struct keyindex_iter *iter);
 /* False at the end, which is_done tells. `budget`, if not NULL, is how many records may still be
  * looked at, live or not; when it has come to 0 the answer is false too, but not is_done. */
 bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uint64_t *budget);
+/* The same, but only for keys before `stop`, in the iterator's direction. *is_at_stop_out: there are
+ * no more of those, and the next call continues after `stop`. */
+bool keyindex_iter_next_until(struct keyindex_iter *iter, struct slice stop,
+                              struct key_version *out, uint64_t *budget, bool *is_at_stop_out);
 void keyindex_iter_pause(struct keyindex_iter *iter);
+/* True if `key` is in the part of the range that a paused or new iterator has yet to visit. */
+bool keyindex_iter_has_ahead(const struct keyindex_iter *iter, struct slice key);
 /* Adds to *total what keyindex_iter_next() would give from here on, until the end (true) or until
  * the budget, the steps that it may take, is used up. Parts of the tree in which nothing has
  * changed since `at` take one step each: so a recent revision costs what has been changed since
@@ -136,6 +142,9 @@ struct keyindex_compaction {
     int64_t clean;
     struct buf next; /* the key to go on with */
     bool is_done;
+    /* Called with keyindex_compact()'s ctx before a put is forgotten, with the revision that replaced
+     * it. False ends the step; the next one asks again. May be NULL. */
+    bool (*may_forget)(void *ctx, const struct key_version *put, struct revision replaced);
 };
 void keyindex_compaction_fini(struct keyindex_compaction *walk);
 /* Goes on until it is done or `budget` is used up: a key looked at and a revision forgotten take

@@ -65,6 +65,26 @@ static void forget_key(struct keyindex *index, struct keyindex_place *place)
     keyindex__record_free(index, record);
 }
 
+/* The record loses its oldest revision, so a put has a later one. */
+static bool may_forget_oldest(const struct keyindex_compaction *walk,
+                              const struct keyindex_record *record, void *ctx)
+{
+    struct keyindex_old oldest = keyindex__record_rev(record, 0);
+    if (walk->may_forget == NULL || oldest.row_len == 0) {
+        return true;
+    }
+    struct keyindex_old next = keyindex__record_rev(record, 1);
+    struct key_version put = {
+        .key = record_key(record), .mod = {oldest.main, oldest.sub}, .row_len = oldest.row_len};
+    return walk->may_forget(ctx, &put, (struct revision){next.main, next.sub});
+}
+
+static void pause_at(struct keyindex_compaction *walk, const struct keyindex_record *record)
+{
+    buf_reset(&walk->next);
+    buf_append_slice(&walk->next, record_key(record));
+}
+
 void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, uint32_t budget,
                       keyindex_gone_fn *gone, void *ctx)
 {
@@ -76,8 +96,7 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
         uint16_t *slot = &place.slot[place.depth - 1];
         struct keyindex_record *record = keyindex__place_record(&place);
         if (left <= 0) {
-            buf_reset(&walk->next);
-            buf_append_slice(&walk->next, record_key(record));
+            pause_at(walk, record);
             return;
         }
         if (*slot == 0 && skip_clean(&place, walk->clean)) {
@@ -89,6 +108,10 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
         if (!loses_oldest(record, walk->compact)) {
             (*slot)++;
             continue;
+        }
+        if (!may_forget_oldest(walk, record, ctx)) {
+            pause_at(walk, record);
+            return;
         }
         struct keyindex_old oldest = keyindex__record_rev(record, 0);
         gone(ctx, (struct revision){oldest.main, oldest.sub}, oldest.row_len == 0);

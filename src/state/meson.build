@@ -13,6 +13,7 @@ state_lib = static_library('state', files(
   'mvcc.c',
   'mvcc_compact.c',
   'mvcc_hash.c',
+  'mvcc_retain.c',
   'timeline.c',
   'v2store.c',
   'v2store_history.c',

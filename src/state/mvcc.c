@@ -186,6 +186,7 @@ struct mvcc *mvcc_new(const struct mvcc_options *options)
     store->index = keyindex_new();
     store->target = -1;
     list_init(&store->reads);
+    mvcc__retention_init(store);
     return store;
 }
 
@@ -241,11 +242,12 @@ static struct mvcc_change *changes_resize(struct mvcc_change *changes, size_t *c
 /* The array, too, goes piece by piece: its pages are many. */
 bool mvcc_tidy(struct mvcc *store, size_t budget)
 {
+    bool has_claims = mvcc__retention_tidy(store, budget);
     for (; store->stale_count > 0 && budget > 0; budget--) {
         chunk_unref(store->stale[--store->stale_count].chunk);
     }
     store->stale = changes_resize(store->stale, &store->stale_cap, store->stale_count);
-    return store->stale_count > 0;
+    return store->stale_count > 0 || has_claims;
 }
 
 static void changes_release(struct mvcc *store)
@@ -284,6 +286,7 @@ void mvcc_close(struct mvcc **out)
     (void)mvcc_tidy(store, SIZE_MAX);
     store->changes = changes_resize(store->changes, &store->change_cap, 0);
     mvcc__compact_fini(store);
+    mvcc__retention_fini(store);
     keyindex_free(&store->index);
     mem_free(store);
     *out = NULL;
@@ -608,6 +611,7 @@ void mvcc_read_close(struct mvcc_read *read)
     ASSERT(read->store->read_count > 0);
     list_del(&read->link);
     read->store->read_count--;
+    mvcc__retained_release(read);
     keyindex_iter_fini(&read->iter);
     keyindex_iter_fini(&read->measure);
 }
@@ -639,6 +643,7 @@ struct key_count mvcc_read_count(const struct mvcc_read *read, uint64_t limit, b
 void mvcc_read_rewind(struct mvcc_read *read, bool is_reverse)
 {
     struct key_range range = read->iter.range;
+    ASSERT(read->need == MVCC_NEED_ALL);
     keyindex_iter_fini(&read->iter);
     iter_init(read, &range, &read->iter);
     read->iter.is_reverse = is_reverse;
@@ -646,12 +651,16 @@ void mvcc_read_rewind(struct mvcc_read *read, bool is_reverse)
 
 bool mvcc_read_key(struct mvcc_read *read, struct key_version *out, uint64_t *budget)
 {
-    return keyindex_iter_next(&read->iter, out, budget);
+    if (read->need == MVCC_NEED_ALL) {
+        return keyindex_iter_next(&read->iter, out, budget);
+    }
+    ASSERT(read->need == MVCC_NEED_REST);
+    return mvcc__retained_key(read, out, budget);
 }
 
 bool mvcc_read_is_done(const struct mvcc_read *read)
 {
-    return read->iter.is_done;
+    return read->iter.is_done && read->retained.count == 0;
 }
 
 void mvcc_read_expect(struct mvcc_read *read, uint64_t rows)
@@ -664,7 +673,8 @@ struct slice mvcc_read_row(struct mvcc_read *read, struct revision mod, uint32_t
     struct slice raw;
     bool is_long = read->rows >= LONG_ROWS;
     uint64_t before = backend_pages_read(read->store->backend);
-    if (!backend_get_row_near(read->store->backend, mod, is_long, &raw)) {
+    bool is_retained = read->need != MVCC_NEED_ALL && mvcc__retained_row(read->store, mod, &raw);
+    if (!is_retained && !backend_get_row_near(read->store->backend, mod, is_long, &raw)) {
         damaged(read->store, mod, "is missing");
     }
     read->pages += backend_pages_read(read->store->backend) - before;
@@ -678,7 +688,7 @@ struct slice mvcc_read_row(struct mvcc_read *read, struct revision mod, uint32_t
 bool mvcc_read_next(struct mvcc_read *read, struct slice *raw_out)
 {
     struct key_version version;
-    if (!keyindex_iter_next(&read->iter, &version, NULL)) {
+    if (!mvcc_read_key(read, &version, NULL)) {
         return false;
     }
     *raw_out = mvcc_read_row(read, version.mod, version.row_len);
@@ -756,6 +766,7 @@ void mvcc_stats(const struct mvcc *store, struct mvcc_stats *out)
 {
     *out = store->stats;
     out->open_reads = store->read_count;
+    out->retained_bytes = store->retention.bytes;
     keyindex_stats(store->index, &out->index);
 }
 

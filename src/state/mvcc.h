@@ -52,7 +52,8 @@ struct mvcc_options {
     struct mvcc_hooks hooks;
     uint32_t compact_batch_limit; /* rows removed between two sleeps; 0: 1000 */
     uint32_t compact_sleep_ms;    /* 0: 10 */
-    uint64_t hash_seed;           /* random: so that nobody can choose colliding keys for HashKV */
+    uint64_t retained_bytes_max; /* of rows that compaction copies for detached reads; 0: 256 MiB */
+    uint64_t hash_seed;          /* random: so that nobody can choose colliding keys for HashKV */
 };
 
 /* Reads bucket `key` and rebuilds the index; takes up a compaction that was under way.
@@ -122,7 +123,7 @@ void mvcc_resume(struct mvcc *store);
 
 /* Changes so far in this transaction. */
 size_t mvcc_change_count(const struct mvcc *store);
-/* Lets go of a slice of what large transactions of the past have changed. True: there is more. */
+/* Frees a slice of what large transactions and closed reads have left. True: there is more. */
 bool mvcc_tidy(struct mvcc *store, size_t budget);
 /* Makes it readable, calls hooks.changed if anything changed, and returns the newest revision. The
  * changes stay valid until the next mvcc_begin(). */
@@ -146,9 +147,18 @@ bool mvcc_get_at(struct mvcc *store, struct revision rev, struct mvcc_row *out);
  * `at` is below the compact revision. */
 bool mvcc_get_as_of(struct mvcc *store, struct slice key, int64_t at, struct mvcc_row *out);
 
+/* What an open read still needs: mvcc_read_detach(). */
+enum mvcc_read_need {
+    MVCC_NEED_ALL,  /* anything as of its revision: compaction waits until it is closed */
+    MVCC_NEED_REST, /* the row of the key given last, and the keys and rows after it */
+    MVCC_NEED_ROWS, /* any row of its range, through mvcc_read_row() */
+    MVCC_NEED_NOTHING,
+};
+
 /* A read of a range at a revision. Embed it; open, perhaps measure, next …, close. Rows come in
  * key order. It may live over turns of the loop when paused before each return to it; until it is
- * closed, compaction removes nothing it could still read. */
+ * closed, compaction changes nothing it could still read. */
+struct retained_row;
 struct mvcc_read {
     struct mvcc *store;
     struct list link;
@@ -161,6 +171,10 @@ struct mvcc_read {
     struct key_count total;
     bool is_measured;
     struct keyindex_iter measure;
+    enum mvcc_read_need need;
+    struct revision given;          /* of the key given last; main 0: none */
+    struct retained_row *given_row; /* its row, if compaction has removed it */
+    struct heap retained;           /* the other removed rows that it needs, the next key first */
 };
 /* revision <= 0: the current one. `range`'s slices are borrowed until close.
  *
@@ -176,6 +190,10 @@ void mvcc_read_open_beside(const struct mvcc_read *other, const struct key_range
  * mvcc_get()'s. */
 bool mvcc_read_get(const struct mvcc_read *read, struct slice key, struct mvcc_row *out);
 void mvcc_read_close(struct mvcc_read *read);
+/* For a read that lasts as long as a client takes. From now on compaction does not wait for it, but
+ * copies into memory the rows that it removes and the read needs. Only mvcc_read_key(), _next(), _row()
+ * and _pause() may follow, as far as `need` covers them, and this function with MVCC_NEED_NOTHING. */
+void mvcc_read_detach(struct mvcc_read *read, enum mvcc_read_need need);
 /* How many keys the whole range has, and what their rows take in a RangeResponse. Exact. At the
  * current revision (and outside a transaction's own, older reads) it costs O(log n); at an older
  * one, what has changed since: parts of the index in which nothing has are a step each. *budget,
@@ -225,7 +243,8 @@ FALLIBLE mvcc_compact(struct mvcc *store, int64_t revision);
  * loop), or -1 when there is nothing (more) to remove; mvcc_compact() makes there be something
  * again. Not inside a transaction or between backend_begin() and backend_end(). */
 int mvcc_compact_step(struct mvcc *store);
-/* Does the removal of rows that is under way wait for this read to be closed? */
+/* True if the removal of rows that is in progress waits for this read. For a detached one it does
+ * only after retained_bytes_max was reached. */
 bool mvcc_read_is_waited_for(const struct mvcc_read *read);
 /* Is the removal of rows up to `revision` finished? */
 bool mvcc_is_compacted(const struct mvcc *store, int64_t revision);
@@ -264,6 +283,7 @@ struct mvcc_stats {
     uint64_t txns;           /* of more than one operation */
     uint64_t compacted_rows; /* etcd_debugging_mvcc_db_compaction_keys_total */
     uint64_t open_reads;
+    uint64_t retained_bytes; /* of compacted rows that detached reads still need */
 };
 void mvcc_stats(const struct mvcc *store, struct mvcc_stats *out);
 /* Puts, deletes and ranges so far; and what counts one more transaction if there have been several

@@ -223,18 +223,27 @@ static void removal_end(struct mvcc *store)
     }
 }
 
-bool mvcc_read_is_waited_for(const struct mvcc_read *read)
+bool mvcc__read_is_compacted(const struct mvcc_read *read)
 {
     /* Inside a revision it reads what a later change of the same may have replaced. */
     int64_t whole = read->sub == UINT32_MAX ? read->at : read->at - 1;
     return whole < read->store->target;
 }
 
-/* Is a read open that may still want what the removal would take? */
+bool mvcc_read_is_waited_for(const struct mvcc_read *read)
+{
+    bool holds = read->need == MVCC_NEED_ALL ||
+                 (read->need != MVCC_NEED_NOTHING && read->store->retention.was_full);
+    return holds && mvcc__read_is_compacted(read);
+}
+
+/* True while a read that is not detached may still want what the removal would take. Those are paced
+ * by the member, not by a client, and end soon. */
 static bool is_held_back(const struct mvcc *store)
 {
     LIST_FOR_EACH (&store->reads, link) {
-        if (mvcc_read_is_waited_for(CONTAINER_OF(link, struct mvcc_read, link))) {
+        const struct mvcc_read *read = CONTAINER_OF(link, struct mvcc_read, link);
+        if (read->need == MVCC_NEED_ALL && mvcc__read_is_compacted(read)) {
             return true;
         }
     }
@@ -254,8 +263,11 @@ int mvcc_compact_step(struct mvcc *store)
     }
     FAILPOINT(compactAfterAcquiredBatchTxLock);
     if (!store->is_removing) {
-        keyindex_compact(store->index, &store->walk, SLICE_KEYS, mvcc__orphan_add, store);
-        store->is_removing = store->walk.is_done || store->orphans.count >= ORPHANS_MAX;
+        bool is_stuck = !mvcc__walk_retaining(store, SLICE_KEYS);
+        if (is_stuck && !has_orphan(store)) {
+            return (int)store->options.compact_sleep_ms;
+        }
+        store->is_removing = is_stuck || store->walk.is_done || store->orphans.count >= ORPHANS_MAX;
     } else {
         uint32_t left = store->options.compact_batch_limit - store->batch_rows;
         remove_rows(store, left < SLICE_ROWS ? left : SLICE_ROWS);

@@ -1,8 +1,9 @@
-/* Inside the store: mvcc.c (life, transactions, reads), mvcc_compact.c, mvcc_hash.c. */
+/* Inside the store: mvcc.c (life, transactions, reads), mvcc_compact.c, mvcc_retain.c, mvcc_hash.c. */
 #ifndef STATE_MVCC_PRIV_H
 #define STATE_MVCC_PRIV_H
 
 #include "base/coll.h"
+#include "base/linmap.h"
 #include "base/mem.h"
 #include "codec/pbwire.h"
 #include "state/mvcc.h"
@@ -28,6 +29,20 @@ struct orphans {
     struct orphan *rows;
     size_t count;
     size_t cap;
+};
+
+/* Rows that compaction has removed and detached reads still need (mvcc_retain.c). */
+struct retention {
+    struct linmap rows;   /* struct retained_row, by revision */
+    struct list released; /* claims of closed reads, freed in slices */
+    uint64_t bytes;       /* of rows and claims */
+    bool was_full;        /* the walk in progress has met retained_bytes_max */
+
+    /* During one step of the walk. */
+    struct mvcc_read **reads; /* detached, and older than the compaction */
+    size_t read_count;
+    uint64_t work;
+    bool is_full;
 };
 
 /* Invariants:
@@ -66,6 +81,7 @@ struct mvcc {
     uint64_t commits;    /* that it had ended by then */
     struct orphans orphans;
     struct keyindex_compaction walk; /* finds them */
+    struct retention retention;
 
     struct mvcc_loading loading;
     struct mvcc_stats stats;
@@ -88,5 +104,20 @@ void mvcc__compact_resume(struct mvcc *store, int64_t scheduled);
 void mvcc__orphan_add(void *store, struct revision rev, bool is_tombstone);
 bool mvcc__is_orphan(const struct mvcc *store, struct revision rev); /* slow: for checks */
 void mvcc__compact_fini(struct mvcc *store);
+/* True if the removal in progress may take a row of the read's revision. */
+bool mvcc__read_is_compacted(const struct mvcc_read *read);
+
+void mvcc__retention_init(struct mvcc *store);
+void mvcc__retention_fini(struct mvcc *store);
+/* Frees up to `budget` claims of closed reads. True: there are more. */
+bool mvcc__retention_tidy(struct mvcc *store, size_t budget);
+/* One step of compaction's walk over the index, which copies what detached reads need. False: it
+ * cannot continue until reads have released memory. */
+bool mvcc__walk_retaining(struct mvcc *store, uint32_t budget);
+/* False if there is no copy of this row. */
+bool mvcc__retained_row(const struct mvcc *store, struct revision rev, struct slice *out);
+/* mvcc_read_key() with MVCC_NEED_REST: merges the index with the retained rows. */
+bool mvcc__retained_key(struct mvcc_read *read, struct key_version *out, uint64_t *budget);
+void mvcc__retained_release(struct mvcc_read *read);
 
 #endif

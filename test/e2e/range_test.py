@@ -192,7 +192,7 @@ def readers_that_never_read_cost_a_window_each():
 
 @test
 def a_reply_is_as_of_its_request_whatever_is_written_while_it_is_read():
-    """And compaction, which waits for it, is through once it is read."""
+    """Compaction does not wait for it."""
     client = Client(server)
     request = range_request(b"k", b"l")
     equal(client.kv("Put", put_request(b"k000000", b"before"))[0], "OK")
@@ -204,6 +204,7 @@ def a_reply_is_as_of_its_request_whatever_is_written_while_it_is_read():
     equal(client.kv("Put", put_request(b"k003999", b"after"))[0], "OK")
     revision = dict(parse(dict(parse(client.kv("Put", put_request(b"z", b"z"))[2]))[1]))[3]
     equal(client.call("/etcdserverpb.KV/Compact", b"\x08" + bytes([revision & 127 | 128, revision >> 7]))[0], "OK")
+    wait_for("compacted", lambda: gauge("etcd_debugging_mvcc_db_compaction_keys_total") >= 1000)
     sock.sendall(WIDE)
     got, ended = b"", False
     for kind, flags, stream, payload in frames_of(sock):
@@ -217,7 +218,6 @@ def a_reply_is_as_of_its_request_whatever_is_written_while_it_is_read():
     equal(ended, True)
     equal(len(got) - 5, len(want))
     equal(got[5:] == want, True, "the reply is that of before")
-    wait_for("compacted", lambda: gauge("etcd_debugging_mvcc_db_compaction_keys_total") >= 1000)
     client.close()
 
 
@@ -259,7 +259,7 @@ def a_reply_of_the_whole_store_makes_neither_it_nor_the_database_resident():
 
 
 @test
-def a_client_that_vanishes_lets_compaction_go_on():
+def a_client_that_vanishes_ends_its_read():
     client = Client(server)
     sock = connect()
     sock.sendall(PREFACE + ask(1, range_request(b"large", b"largf")))

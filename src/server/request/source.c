@@ -1,10 +1,10 @@
 /* Large replies, of reads and of writes, that are given out while the socket takes them.
  *
- * A source costs what its socket's window holds, however large the reply is. Its rows stay as long
- * as it is open: compaction waits. So that a client that does not read cannot keep the past for
- * ever, a source that compaction waits for has to move SOURCE_PACE_BYTES every SOURCE_PACE_NS, and
- * to be through after SOURCE_HOLD_NS; else it is given up, and the stream is reset when it is asked
- * next. While no compaction waits, a slow client may take its time.
+ * A source costs what its socket's window holds, however large the reply is, and a client may take
+ * its time: compaction does not wait for it, but copies the rows that it still needs into memory
+ * (state/mvcc_retain.c). Only when that memory is used up does compaction wait. Then a source that
+ * has not moved for SOURCE_STALL_NS, or is not finished after SOURCE_HOLD_NS, is given up, and the
+ * stream is reset when it is asked next.
  *
  * What one turn of the loop may spend on sources goes to those that are asked first: net/grpc_send.c
  * asks them in turns, so none starves. It ends by units or by time, whichever comes first; while
@@ -20,9 +20,10 @@
 #define FIRST_UNITS ((uint64_t)512)
 /* Between two looks at the clock: some 10 rows, which are 10 pages when each lies in another. */
 #define STEP_UNITS ((uint64_t)256)
-/* 1 MiB in 10 s: much slower than any client that reads. */
-#define SOURCE_PACE_NS (10 * NS_PER_SEC)
-#define SOURCE_PACE_BYTES ((uint64_t)1 << 20)
+/* Without a single byte. A source is asked when its connection's 256 KiB of output have drained, which
+ * takes this long at 70 kbit/s. */
+#define SOURCE_STALL_NS (30 * NS_PER_SEC)
+/* The history that accumulates meanwhile counts against the quota. */
 #define SOURCE_HOLD_NS (600 * NS_PER_SEC)
 
 struct server_source {
@@ -33,8 +34,8 @@ struct server_source {
     /* While compaction waits for it. */
     bool is_waited_for;
     mono_ns waited_since;
-    mono_ns pace_since;
-    uint64_t moved; /* bytes since then */
+    mono_ns moved_at; /* the last tick since then before which it had moved */
+    bool has_moved;   /* since the last tick */
 };
 
 /* The clock runs from the first source that is asked in the turn. */
@@ -79,7 +80,7 @@ static enum err source_fill(void *ctx, uint8_t *at, size_t room, size_t *len_out
         }
     }
     reply_stream_pause(job->stream);
-    job->moved += len;
+    job->has_moved = job->has_moved || len > 0;
     *len_out = len;
     return len == 0 ? ERR_AGAIN : ERR_OK;
 }
@@ -119,19 +120,17 @@ void server__give_up_sources(struct server *server)
             continue;
         }
         if (!job->is_waited_for) {
-            job->is_waited_for = true;
             job->waited_since = now;
-            job->pace_since = now;
-            job->moved = 0;
         }
+        if (!job->is_waited_for || job->has_moved) {
+            job->moved_at = now;
+        }
+        job->is_waited_for = true;
+        job->has_moved = false;
         if (now - job->waited_since >= SOURCE_HOLD_NS) {
             give_up_slow(job, "it takes too long");
-        } else if (now - job->pace_since >= SOURCE_PACE_NS) {
-            if (job->moved < SOURCE_PACE_BYTES) {
-                give_up_slow(job, "the client does not read");
-            }
-            job->pace_since = now;
-            job->moved = 0;
+        } else if (now - job->moved_at >= SOURCE_STALL_NS) {
+            give_up_slow(job, "the client does not read");
         }
     }
 }
@@ -156,6 +155,7 @@ void server__answer_stream(struct server *server, struct server_request *request
         request->source = (struct reply_source){
             .len = len, .fill = source_fill, .close = source_close, .ctx = job};
         list_add_tail(&server->sources, &job->link);
+        reply_stream_detach(stream);
         reply_stream_pause(stream);
         request->ended_at = env_now_mono(server->options.env);
     } else {
