@@ -105,6 +105,7 @@ static bool start(struct sim_member *member)
         .config = member->config,
         .wal_segment_bytes = 65536,
         .log_kept_bytes = member->log_kept_bytes,
+        .pending_bytes_max = member->pending_bytes_max,
         .on_removed = on_removed,
         .ctx = member,
         .joined = member->joined.member_id == 0 ? NULL : &member->joined,

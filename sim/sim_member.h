@@ -15,9 +15,10 @@ struct sim_member {
     struct sim_host *host;
     char flags[SIM_MEMBER_FLAGS_MAX][256];
     size_t flag_count;
-    uint64_t log_kept_bytes; /* embed_options' */
-    struct config *config;   /* these two are the program's memory, and go with it */
-    struct embed *embed;     /* NULL: it still asks the others who it is */
+    uint64_t log_kept_bytes;    /* embed_options' */
+    uint64_t pending_bytes_max; /* the same */
+    struct config *config;      /* these two are the program's memory, and go with it */
+    struct embed *embed;        /* NULL: it still asks the others who it is */
     struct joining *joining;
     struct join_cluster *join_cluster; /* the same with --join */
     bool has_host;                     /* and it knows where it listens */

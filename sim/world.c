@@ -198,6 +198,7 @@ static void member_init(struct world *world, unsigned at)
     sim_member_flag(&member->member, "--experimental-snapshot-catchup-entries=%u",
                     options->snapshot_count / 4);
     member->member.log_kept_bytes = 1; /* who was away for a while gets the database */
+    member->member.pending_bytes_max = options->keys % 4 == 1 ? 1024 : 0; /* a few entries */
     sim_member_flag(&member->member, "--pre-vote=%s", options->pre_vote ? "true" : "false");
     sim_member_flag(&member->member, "--strict-reconfig-check=%s",
                     options->is_strict ? "true" : "false");

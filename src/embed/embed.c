@@ -348,6 +348,7 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         .admission = member->admission,
         .wal_segment_bytes = member->options.wal_segment_bytes,
         .log_kept_bytes = member->options.log_kept_bytes,
+        .pending_bytes_max = member->options.pending_bytes_max,
         .on_ready = on_published,
         .on_removed = on_removed,
         .joined = joined != NULL && joined->member_id != 0 ? joined : NULL,

@@ -45,6 +45,7 @@ struct embed_options {
     unsigned cpu_count;              /* for the start-up log */
     uint64_t wal_segment_bytes;      /* 0: etcd's; tests fill smaller ones */
     uint64_t log_kept_bytes;         /* of entries that another member lacks; 0: as configured */
+    uint64_t pending_bytes_max;      /* of writes not committed to the database; 0: default */
     /* Sleeps while another process has the database locked, until it is free; NULL: that keeps the
      * member from starting (ERR_LOCKED). */
     void (*sleep_ms)(uint32_t ms);

@@ -14,6 +14,7 @@ server_lib = static_library('server', files(
   'server_watch.c',
   'signed_tokens.c',
   'tokens.c',
+  'duty/backpressure.c',
   'duty/compact_hash.c',
   'duty/comparison.c',
   'duty/compactor.c',
@@ -66,6 +67,7 @@ units += [
   ['server_space', files('server_space_test.c'), server_dep],
   ['server_slice', files('server_slice_test.c'), server_dep],
   ['server_slow_reader', files('server_slow_reader_test.c'), server_dep],
+  ['server_backpressure', files('server_backpressure_test.c'), server_dep],
   ['server_crash', files('server_crash_test.c'), server_dep],
   ['server_lease', files('server_lease_test.c'), server_dep],
 ]

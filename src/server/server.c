@@ -254,7 +254,7 @@ static void on_stopping(struct hook *hook)
     struct server *server = CONTAINER_OF(hook, struct server, stop_hook);
     bool is_idle = duties_are_stopped(server);
     is_idle = is_idle && node_is_idle(server->node) && server->working == 0 &&
-              !server__is_applying(server) && peers_is_idle(server->peers) &&
+              !server__can_continue_entries(server) && peers_is_idle(server->peers) &&
               signed_tokens_is_idle(server->signed_tokens) &&
               list_empty(&server->requests[REQUEST_DONE]);
     if (!is_idle) {

@@ -43,6 +43,7 @@ struct server_options {
     struct admission *admission; /* asked before a read is answered; may be NULL; borrowed */
     uint64_t wal_segment_bytes;  /* 0: etcd's; tests fill smaller ones */
     uint64_t log_kept_bytes;     /* of entries that another member lacks; 0: as configured */
+    uint64_t pending_bytes_max;  /* backend_options'; tests reach a smaller one */
     void (*on_ready)(void *ctx); /* once: published, clients may be served */
     /* Once: this member was removed from the cluster, and is to be stopped. May be NULL. */
     void (*on_removed)(void *ctx);

@@ -205,6 +205,7 @@ static FALLIBLE open_backend(struct boot *boot)
         .batch_interval_ms =
             (uint32_t)(config_batch_interval_ns(boot->config) / (int64_t)NS_PER_MS),
         .batch_limit = (uint32_t)config_batch_limit(boot->config),
+        .pending_bytes_max = server->options.pending_bytes_max,
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),

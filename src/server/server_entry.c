@@ -23,6 +23,12 @@ static bool may_apply(const struct server *server)
            (!digests_is_fenced(server->digests) && !machine_is_copying(server->machine));
 }
 
+static bool may_apply_now(const struct server *server)
+{
+    return server->machine->entry.is_on ||
+           (may_apply(server) && !backpressure_pauses_apply(server));
+}
+
 /* What raft may be told to be applied: it does not know yet of what came with another's state. */
 static raft_index applied_of(const struct server *server, raft_index handed)
 {
@@ -89,6 +95,13 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
 static void backlog_add(struct server *server, const struct raft_entry *entry)
 {
     struct server_backlog *backlog = &server->backlog;
+    if (backlog->count == backlog->cap && backlog->first > backlog->cap / 2) {
+        /* Under sustained load it never becomes empty. */
+        backlog->count -= backlog->first;
+        memmove(backlog->entries, backlog->entries + backlog->first,
+                backlog->count * sizeof(backlog->entries[0]));
+        backlog->first = 0;
+    }
     if (backlog->count == backlog->cap) {
         backlog->cap = backlog->cap == 0 ? 64 : 2 * backlog->cap;
         backlog->entries =
@@ -127,11 +140,16 @@ bool server__is_applying(const struct server *server)
     return server->backlog.count > 0 && may_apply(server);
 }
 
+bool server__can_continue_entries(const struct server *server)
+{
+    return server->backlog.count > 0 && may_apply_now(server);
+}
+
 void server__continue_entries(struct server *server)
 {
     struct server_backlog *backlog = &server->backlog;
     raft_index handed = 0;
-    while (backlog->count > 0 && server->left.apply > 0 && may_apply(server)) {
+    while (backlog->count > 0 && server->left.apply > 0 && may_apply_now(server)) {
         struct raft_entry entry = backlog->entries[backlog->first];
         bool is_applied = server->machine->entry.is_on ? continue_entry(server, false)
                                                        : apply_entry(server, &entry);
@@ -147,7 +165,7 @@ void server__continue_entries(struct server *server)
         snapshotter_applied(server->snapshotter);
         server__kick(server); /* raft may have more now */
     }
-    if (server__is_applying(server)) {
+    if (server__can_continue_entries(server)) {
         server__kick(server);
     }
 }
@@ -157,7 +175,8 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
     struct server *server = ctx;
     size_t i = 0;
     ASSERT(count > 0);
-    while (i < count && server->backlog.count == 0 && server->left.apply > 0 && may_apply(server)) {
+    while (i < count && server->backlog.count == 0 && server->left.apply > 0 &&
+           may_apply_now(server)) {
         if (!apply_entry(server, &entries[i])) {
             break;
         }
@@ -167,7 +186,7 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
     for (; i < count; i++) {
         backlog_add(server, &entries[i]);
     }
-    if (server__is_applying(server)) {
+    if (server__can_continue_entries(server)) {
         server__kick(server);
     }
     snapshotter_applied(server->snapshotter);

@@ -62,6 +62,7 @@ struct server_metrics {
     struct histogram *defrag;
     struct metric *defrag_inflight;
     struct metric *retained_bytes;
+    struct metric *pending_bytes;
     struct metric *scrub_pages;
     struct metric *scrub_passes;
     struct metric *scrub_unsealed;
@@ -145,6 +146,7 @@ static void collect_store(struct server_metrics *m)
     metric_set(m->compacted_keys, (double)mvcc.compacted_rows);
     metric_set(m->open_reads, (double)mvcc.open_reads);
     metric_set(m->retained_bytes, (double)mvcc.retained_bytes);
+    metric_set(m->pending_bytes, (double)backend.pending_bytes);
     metric_set(m->db_size, (double)backend.size);
     metric_set(m->db_in_use, (double)backend.size_in_use);
 }
@@ -293,6 +295,8 @@ static void add_disk(struct server_metrics *m)
                                "means not.");
     m->retained_bytes = gauge(s, "etcdc_mvcc_retained_bytes",
                               "Memory of compacted rows that responses in progress still need.");
+    m->pending_bytes = gauge(s, "etcdc_backend_pending_bytes",
+                             "Applied writes that the database has not committed yet.");
     m->scrub_pages = counter(s, "etcdc_scrub_pages_total",
                              "Pages of the database read again in search of damage.");
     m->scrub_passes =

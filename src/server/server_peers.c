@@ -119,6 +119,11 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     watch_heartbeats(server, messages, count);
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
+        if (backpressure_withholds(server, &messages[i])) {
+            peers_send(server->peers, messages + sent, i - sent);
+            sent = i + 1;
+            continue;
+        }
         bool is_snapshot = messages[i].type == RAFT_MSG_SNAP;
         if (!is_snapshot && !is_heartbeat(&messages[i])) {
             continue;

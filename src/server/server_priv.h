@@ -52,6 +52,7 @@ struct server_units {
     uint64_t sources;
 };
 
+struct backpressure;
 struct checker;
 struct compact_hashes;
 struct compactor;
@@ -123,6 +124,7 @@ struct server {
 
     struct duty_turns *duty_turns; /* which duty has work in a turn: duties.c */
     /* The state of its duties. Each is changed by one file of server/duty alone. */
+    struct backpressure *backpressure;
     struct checker *checker; /* NULL: before the start */
     struct compact_hashes *compact_hashes;
     struct compactor *compactor; /* NULL: compaction is left to clients */
@@ -246,6 +248,8 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
 void server__continue_entries(struct server *server);
 /* Is an entry half done, or does one wait? */
 bool server__is_applying(const struct server *server);
+/* The same, and backpressure does not pause it. */
+bool server__can_continue_entries(const struct server *server);
 void server__backlog_free(struct server *server);
 
 /* server_applied.c */

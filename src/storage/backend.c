@@ -10,6 +10,9 @@
 /* Rows of this many bytes are a batch, too: what waits in memory stays small beside the log, and a
  * nearly full disk takes it in parts. */
 #define BATCH_BYTES ((uint64_t)4 << 20)
+/* When it is reached, writes wait for the commit in flight: up to 0.25 s at 125 MB/s, 1.6 s at 20 MB/s.
+ * Commits are then some 16 MB each, so that two syncs of 25 ms take little of the throughput. */
+#define PENDING_BYTES_MAX ((uint64_t)32 << 20)
 #define FREE_SLICE 16384 /* rows let go of at once: a full batch, some 0.2 ms */
 
 static const char *const bucket_names[BUCKET_COUNT] = {
@@ -157,6 +160,7 @@ bool backend__seal(struct backend *backend)
     }
     FAILPOINT(commitAfterPreCommitHook);
     batch__seal(batch);
+    backend->sealed_weight += batch->weight;
     batch_open(backend);
     return true;
 }
@@ -301,6 +305,9 @@ FALLIBLE backend_open(const struct backend_options *options, struct backend **ou
     if (backend->options.batch_limit == 0) {
         backend->options.batch_limit = BATCH_LIMIT;
     }
+    if (backend->options.pending_bytes_max == 0) {
+        backend->options.pending_bytes_max = PENDING_BYTES_MAX;
+    }
     list_init(&backend->batches);
     list_init(&backend->waiters);
     list_init(&backend->garbage);
@@ -395,6 +402,12 @@ void backend_end(struct backend *backend, uint64_t index, uint64_t term)
     backend__commit_maybe(backend);
 }
 
+bool backend_is_congested(const struct backend *backend)
+{
+    return backend->sealed_weight + backend->open->weight >= backend->options.pending_bytes_max &&
+           backend->space != BACKEND_SPACE_OUT;
+}
+
 enum backend_space backend_space(const struct backend *backend)
 {
     return backend->space;
@@ -461,6 +474,7 @@ void backend_stats(const struct backend *backend, struct backend_stats *out)
         .size = bolt_tx_size(backend->tree),
         .size_in_use = bolt_tx_size_in_use(backend->tree),
         .commits = backend->commit_count,
+        .pending_bytes = backend->sealed_weight + backend->open->weight,
         .open_views = backend->view_count,
     };
     LIST_FOR_EACH (&backend->batches, link) {
@@ -486,6 +500,7 @@ void backend_check(const struct backend *backend)
 {
     uint64_t sequence = 0;
     size_t count = 0;
+    uint64_t weight = 0;
     struct revision last = {0};
     LIST_FOR_EACH (&backend->batches, link) {
         const struct batch *batch = CONTAINER_OF(link, struct batch, link);
@@ -497,9 +512,11 @@ void backend_check(const struct backend *backend)
             last = batch->rows[batch->row_count - 1].rev;
         }
         sequence = batch->sequence;
+        weight += batch->weight;
         count++;
     }
     ASSERT(count == backend->batch_count);
+    ASSERT(weight == backend->sealed_weight + backend->open->weight);
     ASSERT(sequence == backend->open->sequence);
     ASSERT(revision_cmp(last, backend->last_row) <= 0);
     ASSERT(!backend->is_applying || !backend->is_committing ||

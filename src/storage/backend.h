@@ -7,6 +7,9 @@
  * batches from the newest to the oldest and then in the tree, pinned as of the last commit that
  * the loop has heard of. The loop never waits for a commit; at most one is in flight.
  *
+ * Backpressure: the backend never refuses a write. The owner stops writing while
+ * backend_is_congested(), which bounds the pending set and the memory of a commit.
+ *
  * It is not a transaction manager: there is one writer, the loop, and nothing is rolled back.
  *
  * The consistent index. Applying a log entry happens between backend_begin() and backend_end();
@@ -70,6 +73,7 @@ struct backend_options {
     struct bolt *file;          /* backend_open_file()'s, taken and renamed to `path`; or NULL */
     uint32_t batch_interval_ms; /* 0: 100 */
     uint32_t batch_limit;       /* ops in a batch; 0: 10000 */
+    uint64_t pending_bytes_max; /* for backend_is_congested(); 0: 32 MiB */
     bool no_sync;               /* --unsafe-no-fsync */
     bool lock_memory;           /* --memory-mlock */
     uint64_t scrub_interval_ns; /* from one reading of the whole file to the next; 0: never */
@@ -203,6 +207,10 @@ void backend_force_commit(struct backend *backend, backend_done_fn *done, void *
 void backend_forget_waiters(struct backend *backend);
 /* Commits what is pending, as far as there is room; on_space tells of a change. */
 void backend_retry(struct backend *backend);
+/* True while the pending set is at pending_bytes_max. A commit that reduces it is then in flight, or
+ * begins when the entry being applied ends. Never true on a full disk, where only further entries
+ * (deletions, a compaction) can make room. */
+bool backend_is_congested(const struct backend *backend);
 enum backend_space backend_space(const struct backend *backend);
 
 /* Lets go of the file's pages that reading has made resident. For whoever has read very much on
@@ -255,10 +263,11 @@ const char *backend_path(const struct backend *backend);
 bool backend_is_in_use(const struct backend *backend);
 
 struct backend_stats {
-    uint64_t size;        /* bytes: high-water mark times page size, as etcd's dbSize */
-    uint64_t size_in_use; /* without the free pages */
-    uint64_t commits;     /* since opening */
-    uint64_t pending_ops; /* not committed yet */
+    uint64_t size;          /* bytes: high-water mark times page size, as etcd's dbSize */
+    uint64_t size_in_use;   /* without the free pages */
+    uint64_t commits;       /* since opening */
+    uint64_t pending_ops;   /* not committed yet */
+    uint64_t pending_bytes; /* their memory, and an estimate of the pages that deletes rewrite */
     uint64_t open_views;
 };
 void backend_stats(const struct backend *backend, struct backend_stats *out);

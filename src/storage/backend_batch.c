@@ -8,6 +8,12 @@
 #include <stdlib.h>
 
 #define ROWS_CAP_MIN 256
+/* Bytes of bookkeeping for one put, in the batch and in the commit. */
+#define OP_WEIGHT 80
+/* A delete makes the commit rewrite the row's page, which nearby revisions share. It is charged for the
+ * rows since the previous delete, at a typical size, and for one page at most. */
+#define GONE_ROW_WEIGHT 256
+#define GONE_ROWS_PER_PAGE 16
 
 struct batch *batch__new(uint64_t sequence)
 {
@@ -111,6 +117,7 @@ void batch__set(struct batch *batch, enum backend_bucket bucket, struct slice ke
     struct pending_row **links[PENDING_LEVELS];
     struct pending_row *row = map_seek(map, key, links);
     batch->ops++;
+    batch->weight += OP_WEIGHT + key.len + value.len;
     if (row == NULL || !slice_eq(row->key, key)) {
         uint8_t levels = random_levels(batch);
         row = arena_alloc(&batch->arena, sizeof(*row) + levels * sizeof(row->next[0]));
@@ -158,6 +165,7 @@ void batch__put_row(struct batch *batch, struct revision rev, bool is_tombstone,
         .is_tombstone = is_tombstone,
     };
     batch->bytes += row.len;
+    batch->weight += OP_WEIGHT + row.len;
     batch->ops++;
 }
 
@@ -198,6 +206,14 @@ bool batch__kill_row(struct batch *batch, struct revision rev)
     return true;
 }
 
+static uint64_t gone_weight(const struct batch *batch, struct revision rev)
+{
+    int64_t gap =
+        batch->gone_count == 0 ? -1 : rev.main - batch->gone[batch->gone_count - 1].rev.main;
+    bool is_near = gap >= 0 && gap < GONE_ROWS_PER_PAGE;
+    return GONE_ROW_WEIGHT * (uint64_t)(!is_near ? GONE_ROWS_PER_PAGE : gap == 0 ? 1 : gap);
+}
+
 void batch__note_gone(struct batch *batch, struct revision rev, bool is_tombstone)
 {
     ASSERT(!batch->is_sealed);
@@ -210,6 +226,7 @@ void batch__note_gone(struct batch *batch, struct revision rev, bool is_tombston
     if (batch->gone_count > 0 && revision_cmp(batch->gone[batch->gone_count - 1].rev, rev) >= 0) {
         batch->gone_is_sorted = false;
     }
+    batch->weight += gone_weight(batch, rev);
     batch->gone[batch->gone_count++] = (struct row_name){.rev = rev, .is_tombstone = is_tombstone};
     batch->ops++;
 }

@@ -172,6 +172,7 @@ static void drop_committed(struct backend *backend)
     for (size_t i = 0; i < backend->commit_batch_count; i++) {
         struct batch *batch = backend->commit_batch[i];
         backend->commit_ops += batch->ops;
+        backend->sealed_weight -= batch->weight;
         backend->committed_bytes += batch->bytes;
         backend->commit_sequence = batch->sequence;
         list_del(&batch->link);
@@ -280,10 +281,14 @@ static void commit_prepare(struct backend *backend)
     backend->commit_start = env_now_mono(backend->options.env);
 }
 
+static bool is_full(const struct backend *backend)
+{
+    return backend->open->ops >= backend->options.batch_limit || backend_is_congested(backend);
+}
+
 static bool wants_commit(const struct backend *backend)
 {
-    return backend->is_due || !list_empty(&backend->waiters) ||
-           backend->open->ops >= backend->options.batch_limit;
+    return backend->is_due || !list_empty(&backend->waiters) || is_full(backend);
 }
 
 void backend__commit_maybe(struct backend *backend)
@@ -340,7 +345,7 @@ FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why)
 void backend__wrote(struct backend *backend)
 {
     backend__commit_later(backend);
-    if (backend->open->ops >= backend->options.batch_limit) {
+    if (is_full(backend)) {
         backend__commit_maybe(backend);
     }
 }

@@ -56,7 +56,8 @@ struct batch {
     bool is_sealed;
     bool gone_is_sorted;
     uint64_t ops;
-    uint64_t bytes; /* of rows[] */
+    uint64_t bytes;  /* of rows[] */
+    uint64_t weight; /* bytes that it counts for in backend_stats.pending_bytes */
     struct pending_kv *rows;
     size_t row_count;
     size_t row_cap;
@@ -125,6 +126,7 @@ struct backend {
     struct list batches; /* struct batch, oldest first; the last one is open */
     size_t batch_count;
     struct batch *open;
+    uint64_t sealed_weight; /* of the other batches */
     struct chunk_pool pool;
     struct revision last_row; /* the highest put */
 

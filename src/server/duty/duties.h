@@ -4,6 +4,7 @@
 
 #include "server/server_priv.h"
 
+extern const struct duty backpressure_duty; /* backpressure.c */
 extern const struct duty checker_duty;      /* corruption.c */
 extern const struct duty compact_hash_duty; /* compact_hash.c */
 extern const struct duty compactor_duty;    /* compactor.c */

@@ -135,6 +135,13 @@ void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(
                      void *ctx);
 void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
+/* ---- slowing down for the database: backpressure.c ------------------------------------------- */
+
+/* True while no further entry may be begun. An event of the loop ends that: no kick is needed. */
+bool backpressure_pauses_apply(const struct server *server);
+/* True if this outgoing message is an acknowledgement that has been kept, to be sent later. */
+bool backpressure_withholds(struct server *server, const struct raft_message *message);
+
 /* ---- compaction: history.c removes the rows, compact_hash.c keeps hashes of them ------------- */
 
 /* Begins to remove the rows that a compaction has left. */

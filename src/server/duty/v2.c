@@ -77,7 +77,7 @@ static void turn_end(struct server *server)
         uint64_t units = STEP_UNITS;
         has_more = v2store_step(server->machine->v2, &units);
     } while (has_more && server__has_time(server));
-    if (has_more || server__is_applying(server)) {
+    if (has_more || server__can_continue_entries(server)) {
         server__kick(server);
     }
 }

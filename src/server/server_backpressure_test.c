@@ -1,0 +1,84 @@
+/* A single member whose clients write faster than its database can follow. */
+#include "server/server_fixture.h"
+#include "server/slow_database_fixture.h"
+
+#define VALUE_BYTES 10000
+#define PENDING_MAX 200000
+
+static struct call *put_large(struct world *w, unsigned number)
+{
+    static char value[VALUE_BYTES];
+    char key[16];
+    snprintf(key, sizeof(key), "k%u", number);
+    memset(value, 'v', sizeof(value) - 1);
+    return call_submit(w, call_put(key, value));
+}
+
+static void close_world(struct world *w, struct config **config)
+{
+    world_check(w);
+    world_close(w);
+    sim_disk_free(&w->disk);
+    config_free(config);
+}
+
+TEST(server_backpressure, a_slow_database_slows_writes_and_reads_continue)
+{
+    enum { CLIENTS = 50, PUTS = 1000, RATE = 1000000 };
+    struct world w;
+    struct config *config = world_config("100000");
+    struct slow_database slow = {.commit_ns = 10 * NS_PER_MS, .bytes_per_second = RATE};
+    struct call *calls[CLIENTS];
+    world_open(&w, config, sim_disk_new());
+    slow_database_install(&slow, w.server, PENDING_MAX);
+    call_end(&w, call_submit(&w, call_put("small", "value")), STATUS_OK);
+    mono_ns began = sim_env_now(w.env);
+    uint64_t turns = w.server->turn;
+    for (unsigned i = 0; i < PUTS + CLIENTS; i++) {
+        if (i >= CLIENTS) {
+            call_end(&w, calls[i % CLIENTS], STATUS_OK);
+        }
+        if (i < PUTS) {
+            calls[i % CLIENTS] = put_large(&w, i);
+        }
+        assert_in_range(slow_database_pending(&slow), 0, PENDING_MAX + 2 * VALUE_BYTES);
+        if (i % 100 == 99) {
+            mono_ns asked = sim_env_now(w.env);
+            assert_string_equal(world_get(&w, "small", true), "value");
+            assert_in_range(sim_env_now(w.env) - asked, 0, NS_PER_MS);
+            assert_string_equal(world_get(&w, "small", false), "value");
+            assert_in_range(sim_env_now(w.env) - asked, 0, NS_PER_SEC);
+        }
+    }
+    /* The disk is kept busy, and the loop sleeps while it waits. */
+    uint64_t disk_ns = (uint64_t)PUTS * VALUE_BYTES * NS_PER_SEC / RATE;
+    assert_in_range(sim_env_now(w.env) - began, disk_ns * 9 / 10, disk_ns * 12 / 10);
+    assert_in_range(w.server->turn - turns, 1, 5 * PUTS);
+    close_world(&w, &config);
+}
+
+TEST(server_backpressure, a_stop_leaves_paused_entries_to_the_next_start)
+{
+    enum { PUTS = 100 };
+    struct world w;
+    struct config *config = world_config("100000");
+    struct slow_database slow = {.commit_ns = NS_PER_SEC, .bytes_per_second = 1000000};
+    struct call *calls[PUTS];
+    world_open(&w, config, sim_disk_new());
+    slow_database_install(&slow, w.server, PENDING_MAX);
+    int64_t before = mvcc_revision(w.server->machine->mvcc);
+    for (unsigned i = 0; i < PUTS; i++) {
+        calls[i] = put_large(&w, i);
+    }
+    assert_int_equal(call_wait(&w, calls[0]), STATUS_OK);
+    world_stop(&w);
+    assert_in_range(mvcc_revision(w.server->machine->mvcc), before + 1, before + PUTS / 2);
+    struct disk *disk = w.disk;
+    world_free(&w);
+    for (unsigned i = 0; i < PUTS; i++) {
+        call_free(calls[i]);
+    }
+    world_open(&w, config, disk);
+    assert_int_equal(mvcc_revision(w.server->machine->mvcc), before + PUTS);
+    close_world(&w, &config);
+}
