@@ -82,3 +82,63 @@ TEST(server_backpressure, a_stop_leaves_paused_entries_to_the_next_start)
     assert_int_equal(mvcc_revision(w.server->machine->mvcc), before + PUTS);
     close_world(&w, &config);
 }
+
+static uint64_t stored_rows(const struct world *w)
+{
+    struct mvcc_stats stats;
+    mvcc_stats(w->server->machine->mvcc, &stats);
+    return stats.puts - stats.compacted_rows;
+}
+
+/* One revision for each of `count` keys: as single puts, or in one Txn that spans turns. */
+static void update_keys(struct world *w, unsigned count, bool is_txn)
+{
+    struct arena arena;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    arena_init(&arena);
+    struct call **calls = arena_alloc(&arena, count * sizeof(struct call *));
+    txn.success = arena_alloc(&arena, count * sizeof(Etcdserverpb__RequestOp *));
+    for (unsigned i = 0; i < count; i++) {
+        const char *key = arena_printf(&arena, "k%u", i);
+        if (!is_txn) {
+            calls[i] = call_submit(w, call_put(key, "v"));
+            continue;
+        }
+        Etcdserverpb__RequestOp *op = pb_new(&arena, &etcdserverpb__request_op__descriptor);
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        op->request_put = pb_new(&arena, &etcdserverpb__put_request__descriptor);
+        op->request_put->key = pb_binary(slice_str(key));
+        txn.success[txn.n_success++] = op;
+    }
+    if (is_txn) {
+        calls[0] = call_submit(w, call_new(REQUEST_TXN, &txn.base));
+    }
+    for (unsigned i = 0; i < (is_txn ? 1 : count); i++) {
+        call_end(w, calls[i], STATUS_OK);
+    }
+    arena_fini(&arena);
+}
+
+/* 200,000 updates per second, against 20,000 rows per second at compaction's own pace. */
+TEST(server_backpressure, compaction_keeps_pace_with_updates_at_full_speed)
+{
+    enum { KEYS = 2000, INTERVAL = 4, ROUNDS = 6 * INTERVAL };
+    for (unsigned is_txn = 0; is_txn < 2; is_txn++) {
+        struct world w;
+        struct config *config = world_config("1000000");
+        struct slow_database slow = {.commit_ns = 50 * NS_PER_MS, .bytes_per_second = 100000000};
+        world_open(&w, config, sim_disk_new());
+        slow_database_install(&slow, w.server, 0);
+        for (unsigned round = 1; round <= ROUNDS; round++) {
+            update_keys(&w, KEYS, is_txn != 0);
+            sim_env_advance(w.env, 10 * NS_PER_MS);
+            /* The live rows, one interval, and what is written while the one before is removed. */
+            assert_in_range(stored_rows(&w), 0, KEYS + 2 * INTERVAL * KEYS);
+            if (round % INTERVAL == 0) {
+                int64_t revision = mvcc_revision(w.server->machine->mvcc);
+                call_end(&w, call_submit(&w, call_compact(revision, false)), STATUS_OK);
+            }
+        }
+        close_world(&w, &config);
+    }
+}

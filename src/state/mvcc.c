@@ -487,6 +487,7 @@ int64_t mvcc_end(struct mvcc *store)
     mvcc_count_txn(store, store->operations_before);
     if (store->change_count > 0) {
         store->revision++;
+        mvcc__compact_note_changes(store, store->change_count);
         if (store->options.hooks.changed != NULL) {
             store->options.hooks.changed(store->options.hooks.ctx, store->revision, store->changes,
                                          store->change_count);

@@ -243,6 +243,10 @@ FALLIBLE mvcc_compact(struct mvcc *store, int64_t revision);
  * loop), or -1 when there is nothing (more) to remove; mvcc_compact() makes there be something
  * again. Not inside a transaction or between backend_begin() and backend_end(). */
 int mvcc_compact_step(struct mvcc *store);
+/* Rows by which the removal lags behind the writes made since it began. While it is not 0, the next step
+ * is due immediately, whatever the last one returned. 0 also while steps cannot help: the removal waits
+ * for a read, or the backend is congested. */
+uint64_t mvcc_compact_debt(const struct mvcc *store);
 /* True if the removal of rows that is in progress waits for this read. For a detached one it does
  * only after retained_bytes_max was reached. */
 bool mvcc_read_is_waited_for(const struct mvcc_read *read);

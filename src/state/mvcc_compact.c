@@ -10,6 +10,11 @@
  * has lost its tombstone. A restart in the middle just begins again: what is left tells what still
  * has to go.
  *
+ * Pace. On its own the removal is gentle: compact_batch_limit rows between two sleeps, and AHEAD_MAX
+ * rows per commit. Writes can be faster than that, so each change made during a removal adds to a
+ * debt, and while there is debt neither limit applies. If the debt keeps growing, the owner pauses
+ * the writes (mvcc_compact_debt()).
+ *
  * Where we differ from etcd: it looks at every row of the database and keeps those of a set made
  * from its index. What is left at the end is the same. */
 #include "state/mvcc_priv.h"
@@ -21,9 +26,15 @@
 #define SLICE_KEYS 256
 /* Rows removed in one step. Several steps make a batch, and then comes the sleep. */
 #define SLICE_ROWS 32
-/* Rows removed ahead of the commit that takes them out of the file: it reads the page of each and
- * holds in memory what it changes, and must not grow while the one before it takes long. */
+/* Rows removed ahead of the commit that takes them out of the file, unless there is debt: it reads the
+ * page of each, and small commits disturb the WAL's syncs least. */
 #define AHEAD_MAX 1000
+/* Rows of debt for each change. With compaction at regular intervals, a removal then ends within about
+ * half an interval. */
+#define DEBT_PER_CHANGE 3
+/* One huge transaction is not to stop the writes after it for long: some 10 ms of steps. */
+#define DEBT_MAX 32768
+#define WALK_STEP_ROWS 16 /* what a step of the walk pays off */
 /* Orphans of one round: 16 MB. Fewer where tests are to see several rounds. */
 #ifdef SLOW_CHECKS
 #define ORPHANS_MAX 50
@@ -159,6 +170,21 @@ bool mvcc_is_compacted(const struct mvcc *store, int64_t revision)
     return store->finished >= revision;
 }
 
+void mvcc__compact_note_changes(struct mvcc *store, size_t count)
+{
+    if (store->target != -1) {
+        int64_t debt = store->debt + DEBT_PER_CHANGE * (int64_t)count;
+        store->debt = debt < DEBT_MAX ? debt : DEBT_MAX;
+    }
+}
+
+uint64_t mvcc_compact_debt(const struct mvcc *store)
+{
+    bool can_pay =
+        store->debt > 0 && !store->waits_for_reads && !backend_is_congested(store->backend);
+    return can_pay ? (uint64_t)store->debt : 0;
+}
+
 /* ---- removing -------------------------------------------------------------------------------- */
 
 /* Is there a row left that the removal under way takes? */
@@ -175,8 +201,12 @@ static bool is_ahead(struct mvcc *store)
         store->commits = stats.commits;
         store->ahead = 0;
     }
+    if (backend_is_congested(store->backend)) {
+        return true;
+    }
     /* On a full disk a commit may need these very rows to go. */
-    if (store->ahead < AHEAD_MAX || backend_space(store->backend) == BACKEND_SPACE_OUT) {
+    if (store->ahead < AHEAD_MAX || store->debt > 0 ||
+        backend_space(store->backend) == BACKEND_SPACE_OUT) {
         return false;
     }
     backend_retry(store->backend);
@@ -204,6 +234,7 @@ static void remove_rows(struct mvcc *store, uint32_t limit)
     FAILPOINT(compactAfterCommitBatch);
     store->batch_rows += (uint32_t)count;
     store->ahead += (uint32_t)count;
+    store->debt -= (int64_t)count;
     store->stats.compacted_rows += count;
 }
 
@@ -215,6 +246,7 @@ static void removal_end(struct mvcc *store)
     FAILPOINT(compactAfterSetFinishedCompact);
     store->finished = revision;
     store->target = -1;
+    store->debt = 0;
     if (store->compact > revision) {
         removal_begin(store, store->compact);
     }
@@ -258,13 +290,16 @@ int mvcc_compact_step(struct mvcc *store)
     if (store->target == -1) {
         return -1;
     }
-    if (is_held_back(store) || is_ahead(store)) {
+    store->waits_for_reads = is_held_back(store);
+    if (store->waits_for_reads || is_ahead(store)) {
         return (int)store->options.compact_sleep_ms;
     }
     FAILPOINT(compactAfterAcquiredBatchTxLock);
     if (!store->is_removing) {
         bool is_stuck = !mvcc__walk_retaining(store, SLICE_KEYS);
+        store->debt -= is_stuck ? 0 : WALK_STEP_ROWS;
         if (is_stuck && !has_orphan(store)) {
+            store->waits_for_reads = true;
             return (int)store->options.compact_sleep_ms;
         }
         store->is_removing = is_stuck || store->walk.is_done || store->orphans.count >= ORPHANS_MAX;
@@ -285,5 +320,5 @@ int mvcc_compact_step(struct mvcc *store)
     if (store->target == -1) {
         return -1;
     }
-    return is_batch_full ? (int)store->options.compact_sleep_ms : 0;
+    return is_batch_full && store->debt <= 0 ? (int)store->options.compact_sleep_ms : 0;
 }

@@ -73,12 +73,14 @@ struct mvcc {
     bool is_compaction_hash_due;
     int64_t compact_before; /* then: the compact revision that the last compaction found */
 
-    int64_t target;      /* the compaction whose rows are being removed; -1: none */
-    int64_t finished;    /* the last whose rows are gone; -1: none */
-    uint32_t batch_rows; /* removed since the last sleep */
-    bool is_removing;    /* orphans: until none at or below `target` is left */
-    uint32_t ahead;      /* removed since the backend has ended a commit */
-    uint64_t commits;    /* that it had ended by then */
+    int64_t target;       /* the compaction whose rows are being removed; -1: none */
+    int64_t finished;     /* the last whose rows are gone; -1: none */
+    uint32_t batch_rows;  /* removed since the last sleep */
+    bool is_removing;     /* orphans: until none at or below `target` is left */
+    uint32_t ahead;       /* removed since the backend has ended a commit */
+    uint64_t commits;     /* that it had ended by then */
+    int64_t debt;         /* rows by which the removal lags behind the writes; negative: it leads */
+    bool waits_for_reads; /* as the last step found */
     struct orphans orphans;
     struct keyindex_compaction walk; /* finds them */
     struct retention retention;
@@ -101,6 +103,7 @@ void mvcc__parse(const struct mvcc *store, struct revision rev, struct slice raw
 /* Goes on with a compaction that was cut short. Call it after mvcc_open() has read the two
  * markers. */
 void mvcc__compact_resume(struct mvcc *store, int64_t scheduled);
+void mvcc__compact_note_changes(struct mvcc *store, size_t count);
 void mvcc__orphan_add(void *store, struct revision rev, bool is_tombstone);
 bool mvcc__is_orphan(const struct mvcc *store, struct revision rev); /* slow: for checks */
 void mvcc__compact_fini(struct mvcc *store);

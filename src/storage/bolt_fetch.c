@@ -85,7 +85,7 @@ static FALLIBLE fetch_ways(struct bolt_bucket *bucket, const struct slice *keys,
             if (i == 0 || ways[i].child != ways[i - 1].child) {
                 fetch_pages(tx, ways[i].child, 1);
             }
-            if (is_last) {
+            if (is_last && (i == 0 || ways[i].neighbour != ways[i - 1].neighbour)) {
                 fetch_pages(tx, ways[i].neighbour, 1);
             }
         }

@@ -1,4 +1,5 @@
-/* Backpressure from storage: what a member does when its database is slower than its WAL.
+/* Backpressure from storage: what a member does when its database, or the removal of compacted
+ * rows, is slower than its WAL.
  *
  *   1. Applying pauses between two entries, which bounds the pending set. Writes are answered when they
  *      are applied, so this member's clients slow down.
@@ -22,7 +23,7 @@ struct backpressure {
 
 bool backpressure_pauses_apply(const struct server *server)
 {
-    return backend_is_congested(server->machine->backend);
+    return backend_is_congested(server->machine->backend) || server__compaction_lags(server);
 }
 
 bool backpressure_withholds(struct server *server, const struct raft_message *message)
@@ -60,6 +61,11 @@ static void turn(struct server *server)
     if (!state->is_paused && !state->is_withholding) {
         return;
     }
+    /* Pauses for compaction are frequent and take a turn or two: no reason to delay the quorum. */
+    if (!state->is_withholding && !backend_is_congested(server->machine->backend) &&
+        unapplied_entries(server) <= SERVER_APPLY_GAP_MAX) {
+        return;
+    }
     /* A member that is fenced off applies nothing, and would never catch up. */
     state->is_withholding = unapplied_entries(server) > 0 && !digests_is_fenced(server->digests);
     if (!state->is_withholding && state->has_ack) {
@@ -71,9 +77,9 @@ static void turn(struct server *server)
 static void load(struct server *server)
 {
     struct backpressure *state = NEW(struct backpressure);
-    state->paused_seconds =
-        metrics_counter(server->options.metrics, "etcdc_server_apply_paused_seconds_total",
-                        "Time for which committed entries have waited for the database.", "");
+    state->paused_seconds = metrics_counter(
+        server->options.metrics, "etcdc_server_apply_paused_seconds_total",
+        "Time for which committed entries have waited for the database or compaction.", "");
     state->withheld = metrics_counter(
         server->options.metrics, "etcdc_server_acks_withheld_total",
         "Acknowledgements to the leader that were delayed until applying had caught up.", "");

@@ -146,6 +146,8 @@ bool backpressure_withholds(struct server *server, const struct raft_message *me
 
 /* Begins to remove the rows that a compaction has left. */
 void server__compact_soon(struct server *server);
+/* True if the removal is so far behind the writes that they have to wait. */
+bool server__compaction_lags(const struct server *server);
 void server__compacted(void *ctx, int64_t revision); /* machine_hooks.compacted */
 /* Forgets the commits that physical compactions wait for: they will not come. */
 void server__compact_give_up(struct server *server);
