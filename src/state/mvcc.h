@@ -191,8 +191,8 @@ void mvcc_read_open_beside(const struct mvcc_read *other, const struct key_range
 bool mvcc_read_get(const struct mvcc_read *read, struct slice key, struct mvcc_row *out);
 void mvcc_read_close(struct mvcc_read *read);
 /* For a read that lasts as long as a client takes. From now on compaction does not wait for it, but
- * copies into memory the rows that it removes and the read needs. Only mvcc_read_key(), _next(), _row()
- * and _pause() may follow, as far as `need` covers them, and this function with MVCC_NEED_NOTHING. */
+ * copies into memory the rows that it removes and the read needs. It can no longer be measured or
+ * rewound: only what `need` covers may be read. It may be called again with MVCC_NEED_NOTHING. */
 void mvcc_read_detach(struct mvcc_read *read, enum mvcc_read_need need);
 /* How many keys the whole range has, and what their rows take in a RangeResponse. Exact. At the
  * current revision (and outside a transaction's own, older reads) it costs O(log n); at an older

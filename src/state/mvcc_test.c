@@ -303,6 +303,58 @@ TEST(mvcc, an_open_read_holds_the_removal_back)
     teardown(&f);
 }
 
+static struct mvcc_stats stats_of(const struct fixture *f)
+{
+    struct mvcc_stats stats;
+    mvcc_stats(f->store, &stats);
+    return stats;
+}
+
+static void put_many(struct fixture *f, unsigned count, const char *value)
+{
+    begin(f);
+    for (unsigned i = 0; i < count; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "k%05u", i);
+        mvcc_put(f->store, slice_str(key), slice_str(value), 0);
+    }
+    end(f);
+}
+
+TEST(mvcc, rows_retained_for_a_detached_read_are_freed_as_it_advances_and_in_slices_at_its_end)
+{
+    enum { KEYS = 3000, TAKEN = 500 };
+    struct fixture f;
+    struct mvcc_read read;
+    struct mvcc_row row;
+    struct slice raw;
+    struct key_range all = {.kind = KEY_FROM};
+    setup(&f);
+    put_many(&f, KEYS, "old");
+    assert_int_equal(mvcc_read_open(f.store, &all, 0, &read), ERR_OK);
+    mvcc_read_pause(&read);
+    mvcc_read_detach(&read, MVCC_NEED_REST);
+    put_many(&f, KEYS, "new");
+    assert_int_equal(mvcc_compact(f.store, mvcc_revision(f.store)), ERR_OK);
+    for (unsigned i = 0; i < 10 * KEYS && mvcc_compact_step(f.store) >= 0; i++) {
+        manual_settle(&f.manual);
+    }
+    assert_int_equal(stats_of(&f).compacted_rows, KEYS);
+    mvcc_check(f.store);
+    uint64_t all_bytes = stats_of(&f).retained_bytes;
+    for (unsigned i = 0; i < TAKEN; i++) {
+        assert_true(mvcc_read_next(&read, &raw));
+        assert_int_equal(mvcc_row_parse(raw, &row), ERR_OK);
+        assert_true(slice_eq_str(row.value, "old"));
+    }
+    assert_in_range(stats_of(&f).retained_bytes, 1, all_bytes / KEYS * (KEYS - TAKEN + 1));
+    mvcc_read_close(&read);
+    assert_true(mvcc_tidy(f.store, 100));
+    assert_false(mvcc_tidy(f.store, KEYS));
+    assert_int_equal(stats_of(&f).retained_bytes, 0);
+    teardown(&f);
+}
+
 /* etcd issue 17780: the head is a tombstone, compaction removes it, the process dies before the end
  * of the compaction is noted: the revision must not go back. */
 static void assert_row(struct mvcc_read *read, const char *key, const char *value)
