@@ -134,8 +134,8 @@ size_t node_pending(const struct node *node); /* proposals that raft has not tak
 
 struct node_stats {
     uint64_t waiting_bytes; /* memory of the proposals that raft has not taken yet */
-    uint64_t
-        forwarded_dropped; /* other members' proposals that found no room, or waited too long */
+    /* Proposals of other members that found no room, or waited too long. */
+    uint64_t forwarded_dropped;
 };
 struct node_stats node_stats(const struct node *node);
 
