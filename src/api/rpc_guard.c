@@ -30,10 +30,13 @@ static enum status evaluate(const struct rpc_guard *guard)
     return status;
 }
 
-static void recheck(struct rpc_guard *guard)
+static void recheck(struct rpc_guard *guard, bool has_gap)
 {
     struct api *api = guard->api;
     guard->status = evaluate(guard);
+    if (guard->status == STATUS_OK && has_gap && server_auth_is_enabled(api->server)) {
+        guard->status = STATUS_REAUTHENTICATE;
+    }
     if (guard->status != STATUS_OK) {
         list_del(&guard->link);
         list_add_tail(&api->guards.revoked, &guard->link);
@@ -41,11 +44,11 @@ static void recheck(struct rpc_guard *guard)
     }
 }
 
-static void guards_on_auth_change(void *ctx)
+static void guards_on_auth_change(void *ctx, bool has_gap)
 {
     struct api *api = ctx;
     LIST_FOR_EACH (&api->guards.valid, link) {
-        recheck(CONTAINER_OF(link, struct rpc_guard, link));
+        recheck(CONTAINER_OF(link, struct rpc_guard, link), has_gap);
     }
 }
 
@@ -83,7 +86,7 @@ void rpc__guard_begin(struct api *api, struct rpc_guard *guard, const struct ide
     *guard = (struct rpc_guard){.api = api, .who = who, .need = *need, .revoked = revoked};
     list_init(&guard->link);
     list_add_tail(&api->guards.valid, &guard->link);
-    recheck(guard);
+    recheck(guard, false);
 }
 
 void rpc__guard_end(struct rpc_guard *guard)

@@ -109,6 +109,23 @@ static void end(struct watch_call *w, enum grpc_status status, const char *text)
     rpc__finish(call, status, text);
 }
 
+/* Returns true if the client may well have the permission, but has to show it: authentication was enabled
+ * after the stream began, or a snapshot has replaced the users. clientv3 gives up a canceled watch, but
+ * resumes after a broken stream with a new token. So the stream ends, and nothing more is sent on it. */
+static bool must_reauthenticate(const struct watch_call *w)
+{
+    return w->guard.status == STATUS_USER_EMPTY || w->guard.status == STATUS_REAUTHENTICATE;
+}
+
+static void watch_call_revoked(struct rpc_guard *guard)
+{
+    struct watch_call *w = CONTAINER_OF(guard, struct watch_call, guard);
+    const struct status_row *row = status_row(STATUS_REAUTHENTICATE);
+    if (must_reauthenticate(w)) {
+        end(w, row->code, row->text);
+    }
+}
+
 /* ---- events --------------------------------------------------------------------------------- */
 
 static bool sink_writable(void *ctx)
@@ -254,14 +271,18 @@ static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, cons
         .compact_revision = compact_revision,
         .cancel_reason = reason,
     };
-    send_timed(w, &reply, w->watch->times.control);
+    if (!must_reauthenticate(w)) {
+        send_timed(w, &reply, w->watch->times.control);
+    }
 }
 
 static void sink_progress(void *ctx, watch_id id, int64_t revision)
 {
     struct watch_call *w = ctx;
     struct watch_reply reply = {.header = header_at(w->watch, revision), .id = id};
-    send_timed(w, &reply, w->watch->times.progress);
+    if (!must_reauthenticate(w)) { /* it would cover events that were withheld */
+        send_timed(w, &reply, w->watch->times.progress);
+    }
 }
 
 static void *sink_owner(void *ctx)
@@ -385,8 +406,9 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     } else if (message->progress_notify && !timer_running(&w->tick)) {
         tick_start(w);
     }
-    if (err == ERR_OK && w->who.user.len > 0 && !rpc__guard_has_begun(&w->guard)) {
-        rpc__guard_begin(w->watch->api, &w->guard, &w->who, &(struct rpc_need){0}, NULL);
+    if (err == ERR_OK && !rpc__guard_has_begun(&w->guard)) {
+        rpc__guard_begin(w->watch->api, &w->guard, &w->who, &(struct rpc_need){0},
+                         watch_call_revoked);
     }
     rpc__audit_watch(w->call, message, err == ERR_PERM, reply.cancel_reason);
     LOG_DEBUG(server_log(w->watch->api->server), "watch requested", log_i64("watch-id", reply.id),

@@ -103,6 +103,9 @@ static const struct status_row rows[STATUS_COUNT] = {
     /* Not etcd's. Clients ask another member. */
     [STATUS_FENCED] = {GRPC_UNAVAILABLE,
                        "etcdserver: the data of this member differ from those of the majority"},
+    /* Not upstream's. Clients log in again and resume. */
+    [STATUS_REAUTHENTICATE] = {GRPC_UNAVAILABLE,
+                               "etcdserver: authentication has changed; open a new stream"},
     [STATUS_MEMORY_SHORT] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: memory is short"},
     [STATUS_TOLD] = {GRPC_UNKNOWN, "etcdserver: failed"},
 };

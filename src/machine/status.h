@@ -74,8 +74,9 @@ enum status {
     STATUS_DOWNGRADE_BAD_TARGET,
     STATUS_DOWNGRADE_UNDER_WAY,
     STATUS_FENCED,
-    STATUS_MEMORY_SHORT, /* with the request's own text */
-    STATUS_TOLD,         /* the request's own text: what the system said about a file */
+    STATUS_REAUTHENTICATE, /* ends a stream whose user has to be checked from the start */
+    STATUS_MEMORY_SHORT,   /* with the request's own text */
+    STATUS_TOLD,           /* the request's own text: what the system said about a file */
     STATUS_COUNT,
 };
 

@@ -429,6 +429,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
 static bool wants_other_token(const char *reason)
 {
     return strstr(reason, "invalid auth token") != NULL ||
+           strstr(reason, "user name is empty") != NULL || /* authentication has been enabled */
            strstr(reason, "revision of auth store is old") != NULL;
 }
 

@@ -165,10 +165,12 @@ enum status server_permits_admin(const struct server *server, const struct ident
 enum status server_still_permits(const struct server *server, const struct identity *who,
                                  enum auth_right right, struct slice key, struct slice range_end);
 bool server_has_user(const struct server *server, struct slice name);
-/* changed(ctx) is called after each change of users, roles or whether authentication is enabled. It runs
- * between two entries: it may call observers, but must not submit requests. There is one listener, and `ctx`
- * must stay valid until the server has stopped. */
-void server_on_auth_change(struct server *server, void (*changed)(void *ctx), void *ctx);
+/* changed() is called after each change of users, roles or whether authentication is enabled. It runs
+ * between two entries: it may call observers, but must not submit requests. `has_gap`: a snapshot has
+ * skipped changes, so a user of the same name may be someone else. There is one listener, and `ctx` must
+ * stay valid until the server has stopped. */
+typedef void server_auth_change_fn(void *ctx, bool has_gap);
+void server_on_auth_change(struct server *server, server_auth_change_fn *changed, void *ctx);
 
 /* How long answers take, in seconds: the buckets of etcd_server_request_duration_seconds. */
 #define SERVER_ANSWER_BOUNDS 14

@@ -119,7 +119,7 @@ struct server {
     struct server_metrics *metrics;
     struct tokens *tokens;
     struct signed_tokens *signed_tokens; /* NULL: `tokens` are given out */
-    void (*auth_changed)(void *ctx);     /* server_on_auth_change() */
+    server_auth_change_fn *auth_changed; /* server_on_auth_change() */
     void *auth_changed_ctx;
 
     struct duty_turns *duty_turns; /* which duty has work in a turn: duties.c */

@@ -164,6 +164,35 @@ def streams_without_a_user_end_when_authentication_is_enabled():
 
 
 @test
+def clients_with_credentials_resume_their_watches_when_authentication_is_enabled():
+    server = Server(flags=FAST_LOGINS).start()
+    proxy = Proxy([server]).start()
+    add_role(server, "r", "k")
+    add_user(server, "ann", "r")
+
+    def watch(at, *flags):
+        return subprocess.Popen([official("3.7") + "/etcdctl", f"--endpoints={at.url}", f"--dial-timeout={WAIT_SECONDS}s", *flags,
+                                 "watch", "--rev=1", "k"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+
+    with_login = [watch(at, "--user=ann:annpw") for at in (server, proxy)]
+    without = [watch(at) for at in (server, proxy)]
+    try:
+        post(server, "/v3/kv/put", key=b64("k"), value=b64("1"))
+        for process in with_login + without:
+            equal([process.stdout.readline() for _ in range(3)], ["PUT\n", "k\n", "1\n"])
+        post(server, "/v3/kv/put", enable_auth(server), key=b64("k"), value=b64(LATER))
+        for process in with_login:
+            equal([process.stdout.readline() for _ in range(3)], ["PUT\n", "k\n", LATER + "\n"])
+        for process in without:
+            equal(process.communicate(timeout=WAIT_SECONDS)[0], "")
+    finally:
+        for process in with_login + without:
+            process.kill()
+    proxy.stop()
+    server.stop()
+
+
+@test
 def a_member_that_learns_of_a_deletion_from_a_snapshot_ends_streams_and_drops_tokens():
     cluster = Cluster(flags=[*FAST_LOGINS, "--snapshot-count=10", "--snapshot-catchup-entries=5", "--snapshot-catchup-bytes=0"])
     gate = PeerGate(cluster)
@@ -171,12 +200,17 @@ def a_member_that_learns_of_a_deletion_from_a_snapshot_ends_streams_and_drops_to
     follower = cluster.others(leader)[0]
     post(leader, "/v3/election/campaign", name=b64("k"))
     add_user(leader, "ann", "root")
+    add_user(leader, "bob", "root")
     root = enable_auth(leader)
+    watch = GrpcCall(channel_to(follower), "Watch/Watch", create_request(b"x"), [("token", token_of(follower, "bob"))])
+    equal(watch.read()[0], "OK")
     token = [("token", token_of(follower, "ann"))]
     observer = GrpcCall(channel_to(follower), "Election/Observe", message(f1=b"k"), token)
     equal(observer.read()[0], "OK")
     gate.cut(follower, token)
     delete_user(leader, root, "ann")
+    delete_user(leader, root, "bob")
+    add_user(leader, "bob", "root", token=root)  # someone else
     deleted_at = status(leader, [("token", root)])["index"]
 
     def is_compacted():
@@ -188,6 +222,7 @@ def a_member_that_learns_of_a_deletion_from_a_snapshot_ends_streams_and_drops_to
     gate.join()
     wait_for_log(follower, "applied snapshot", WAIT_SECONDS)
     expect_denied({"Observe": observer})
+    contains(first(watch), "authentication has changed")
     contains(first(GrpcCall(channel_to(follower), "Maintenance/Status", b"", token)), "invalid auth token")
     cluster.stop()
 

@@ -109,26 +109,27 @@ enum status server__answer_login(struct server *server, struct server_request *r
     return status;
 }
 
-void server_on_auth_change(struct server *server, void (*changed)(void *ctx), void *ctx)
+void server_on_auth_change(struct server *server, server_auth_change_fn *changed, void *ctx)
 {
     server->auth_changed = changed;
     server->auth_changed_ctx = ctx;
 }
 
-static void report_auth_change(const struct server *server)
+static void report_auth_change(const struct server *server, bool has_gap)
 {
     if (server->auth_changed != NULL) {
-        server->auth_changed(server->auth_changed_ctx);
+        server->auth_changed(server->auth_changed_ctx, has_gap);
     }
 }
 
 /* The entries that a snapshot skips may have deleted any user or changed any password. */
 void server__auth_installed(struct server *server, uint64_t old_revision)
 {
-    if (server_auth_revision(server) != old_revision) {
+    bool has_gap = server_auth_revision(server) != old_revision;
+    if (has_gap) {
         tokens_drop_all(server->tokens);
     }
-    report_auth_change(server);
+    report_auth_change(server, has_gap);
 }
 
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message)
@@ -152,7 +153,7 @@ void server__auth_applied(struct server *server, enum request_kind kind, const v
         tokens_drop_user(server->tokens, slice_str(change->name));
     }
     if (request_type(kind)->right == RIGHT_ADMIN_TWICE) { /* the changes of users and roles */
-        report_auth_change(server);
+        report_auth_change(server, false);
     }
 }
 
