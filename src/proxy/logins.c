@@ -5,14 +5,16 @@
 #include "base/mem.h"
 #include "codec/pbwire.h"
 
-/* rpc.proto: AuthenticateRequest.name, AuthenticateResponse.token */
+/* rpc.proto: AuthenticateRequest.name and .password, AuthenticateResponse.token */
 #define NAME_FIELD 1
+#define PASSWORD_FIELD 2
 #define TOKEN_FIELD 2
 
 struct login {
     struct map_node node;
     struct list link; /* logins.by_age */
     uint8_t digest[SHA256_LEN];
+    uint64_t password_hash; /* seeded: it only tells two passwords apart */
     size_t user_len;
     uint8_t user[];
 };
@@ -105,6 +107,7 @@ void logins_record(struct logins *logins, struct slice request, struct slice res
     memcpy(login->digest, digest, SHA256_LEN);
     memcpy(login->user, user.data, user.len);
     login->user_len = user.len;
+    login->password_hash = hash64(logins->seed, string_field(request, PASSWORD_FIELD));
     logins->user_bytes += user.len;
     list_init(&login->link);
     list_add_tail(&logins->by_age, &login->link);
@@ -121,6 +124,10 @@ void logins_principal(const struct logins *logins, struct slice token, struct bu
     const struct login *login = login_find(logins, digest);
     /* The first byte keeps a user's name from being mistaken for a digest. */
     buf_append_byte(out, login != NULL ? 'u' : 't');
-    buf_append_slice(out, login != NULL ? slice_of(login->user, login->user_len)
-                                        : slice_of(digest, SHA256_LEN));
+    if (login == NULL) {
+        buf_append(out, digest, SHA256_LEN);
+        return;
+    }
+    buf_append(out, &login->password_hash, sizeof(login->password_hash));
+    buf_append(out, login->user, login->user_len);
 }

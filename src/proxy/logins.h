@@ -23,7 +23,8 @@ void logins_free(struct logins **logins); /* NULLs; safe on NULL */
  * token is kept. */
 void logins_record(struct logins *logins, struct slice request, struct slice response);
 /* Appends the principal of a token: bytes that are equal for two tokens only if they are the same token, or
- * are known to belong to the same user. */
+ * are known to come from the same name and password. The name alone would not do: a user who is deleted and
+ * created again is someone else. */
 void logins_principal(const struct logins *logins, struct slice token, struct buf *out);
 
 #endif

@@ -43,12 +43,21 @@ TEST(proxy_logins, only_tokens_of_one_user_have_the_same_principal)
     logins_free(&logins);
 }
 
+TEST(proxy_logins, a_user_with_another_password_is_another_principal)
+{
+    struct logins *logins = logins_new(1);
+    log_in(logins, "ann", "a.1");
+    logins_record(logins, SLICE("\x0a\003ann\x12\003new"), SLICE("\x12\003a.2"));
+    assert_false(share(logins, "a.1", "a.2"));
+    logins_free(&logins);
+}
+
 TEST(proxy_logins, a_repeated_name_is_read_as_the_cluster_reads_it)
 {
     struct logins *logins = logins_new(1);
     log_in(logins, "ann", "a.1");
     log_in(logins, "bob", "b.2");
-    logins_record(logins, SLICE("\x0a\003ann\x0a\003bob"), SLICE("\x12\003b.3"));
+    logins_record(logins, SLICE("\x0a\003ann\x0a\003bob\x12\002pw"), SLICE("\x12\003b.3"));
     assert_true(share(logins, "b.2", "b.3"));
     assert_false(share(logins, "a.1", "b.3"));
     logins_free(&logins);
