@@ -5,6 +5,7 @@
 
 #include "base/digest.h"
 #include "base/gotext.h"
+#include "base/redact.h"
 #include "machine/request_text.h"
 
 #include <inttypes.h>
@@ -71,7 +72,10 @@ static void write_fields(const ProtobufCMessage *message, struct buf *out)
                                                            field->quantifier_offset);
             char *const *texts = *(char *const *const *)at;
             for (size_t k = 0; k < count && field->type == PROTOBUF_C_TYPE_STRING; k++) {
-                write_text(field->name, slice_str(texts[k]), out);
+                struct buf redacted = {0}; /* such lists hold the URLs of members */
+                redact_urls(slice_str(texts[k]), &redacted);
+                write_text(field->name, buf_slice(&redacted), out);
+                buf_fini(&redacted);
             }
         } else if (field->type == PROTOBUF_C_TYPE_STRING) {
             const char *text = *(char *const *)at;
@@ -284,7 +288,7 @@ void web__audit_v2(const struct web *web, struct http_request *request, unsigned
         .client = http_peer(request),
         .user = user.len > 0 ? user : http_common_name(request),
         .request = http_path(request),
-        .error = status < 400 ? NULL : error,
+        .error = status < 300 ? NULL : error, /* a redirected request has done nothing */
         .fields = buf_slice(fields),
     };
     audit_write(audit, &event);

@@ -12,8 +12,8 @@
 
 struct audit_change {
     int64_t revision;
-    char *who;  /* NULL: no line has told */
-    char *time; /* of that line */
+    char *who;  /* NULL: unknown, or nobody, as for an expiry */
+    char *time; /* of the line that counts; NULL: there is none */
 };
 
 void audit_log_want(struct audit_log *log, int64_t revision)
@@ -97,19 +97,21 @@ static struct slice host_of(struct slice client)
     return colon == NULL ? client : slice_of(client.data, (size_t)(colon - client.data));
 }
 
-static void note(struct reading *reading, int64_t revision)
+/* An expiry names nobody, but replaces the line of the same revision from before a restore. */
+static void note(struct reading *reading, int64_t revision, bool is_expiry)
 {
     struct audit_log *log = reading->log;
     struct audit_change *change = find(log, revision);
     const char *time = buf_cstr(&reading->time);
     struct slice who =
         reading->user.len > 0 ? buf_slice(&reading->user) : host_of(buf_slice(&reading->client));
-    if (change == NULL || who.len == 0 || (change->who != NULL && strcmp(change->time, time) > 0)) {
+    if (change == NULL || (who.len == 0 && !is_expiry) ||
+        (change->time != NULL && strcmp(change->time, time) > 0)) {
         return;
     }
     mem_free(change->who);
     mem_free(change->time);
-    change->who = mem_printf("%.*s", (int)who.len, (const char *)who.data);
+    change->who = who.len == 0 ? NULL : mem_printf("%.*s", (int)who.len, (const char *)who.data);
     change->time = mem_strdup(time);
     size_t columns = width_of(who);
     log->columns = columns > log->columns ? columns : log->columns;
@@ -122,6 +124,7 @@ static void take_line(struct reading *reading, struct slice line)
     struct json_reader reader;
     struct slice name;
     int64_t revision = 0;
+    bool is_expiry = false;
     if (line.len == 0 || memmem(line.data, line.len, needle, sizeof(needle) - 1) == NULL) {
         return;
     }
@@ -133,6 +136,8 @@ static void take_line(struct reading *reading, struct slice line)
     while (json_reader_member(&reader, &name)) {
         if (slice_eq_str(name, "ts")) {
             keep(&reading->time, json_reader_string(&reader));
+        } else if (slice_eq_str(name, "msg")) {
+            is_expiry = slice_eq_str(json_reader_string(&reader), "LeaseExpired");
         } else if (slice_eq_str(name, "user")) {
             keep(&reading->user, json_reader_string(&reader));
         } else if (slice_eq_str(name, "client")) {
@@ -144,7 +149,7 @@ static void take_line(struct reading *reading, struct slice line)
         }
     }
     if (json_reader_finish(&reader, NULL) == ERR_OK) {
-        note(reading, revision);
+        note(reading, revision, is_expiry);
     }
     json_reader_fini(&reader);
 }

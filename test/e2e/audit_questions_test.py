@@ -9,9 +9,10 @@ import time
 from pathlib import Path
 
 import grpc
+from auth_clients import request
 from cluster import Cluster, added, status
 from grpc_proxy import Proxy
-from harness import ROOT, Server, contains, ctl, equal, run, test, which
+from harness import ROOT, Server, contains, ctl, equal, free_port, run, test, which
 from pbtiny import Client, compare, delete_request, message, op, put_request, txn_request
 
 AUDIT = ["--audit-log", "audit.json"]
@@ -227,6 +228,35 @@ def v2_deletes_name_their_key_and_recursion():
     equal([fields(line, "request", "key", "recursive") for line in events(server, "DELETE")],
           [("/v2/keys/dir/", "/dir", True), ("/v2/keys/b", "/b", None), ("/v%32/keys/%63", "/c", None)])
     equal([line["key"] for line in events(server, "V2Expired")], ["/brief"])
+
+
+@test
+def a_redirect_is_no_delete_and_a_members_url_has_no_password():
+    server = Server(flags=[*AUDIT, "--enable-v2"]).start()
+    with request(server.url, "DELETE", "/v2/keys/dir//?recursive=true") as response:
+        equal(response.status, 301)
+    ctl(server, "member", "add", "new", "--learner", f"--peer-urls=http://ann:{VALUE.decode()}@127.0.0.1:{free_port()}")
+    contains(await_events(server, "MemberAdd")[0]["request"], "http://(hidden)@127.0.0.1")
+    contains(events(server, "DELETE")[0]["error"], "301")
+    server.stop()
+
+
+@test
+def history_blames_nobody_for_an_expiry_that_reuses_a_revision_after_a_restore():
+    server = Server(flags=AUDIT).start()
+    client = Client(server)
+    call(client, "Lease/LeaseGrant", message(f1=1000, f2=9))
+    put_keys(client, [b"leased"], lease=9)
+    call(client, "KV/DeleteRange", delete_request(b"leased"))
+    client.close()
+    # What the audit log would have if revision 3 had been ann's before a restore, and an expiry after it.
+    path = Path(server.dir, "restored.json")
+    path.write_text('{"ts":"2026-01-02T00:00:00Z","msg":"LeaseExpired","client":"","revision":3}\n'
+                    '{"ts":"2026-01-01T00:00:00Z","msg":"Put","user":"ann","revision":3}\n'
+                    '{"ts":"2026-01-01T00:00:00Z","msg":"Put","user":"bob","revision":2}\n')
+    lines = ctl(server, "history", "leased", "--audit-log", str(path), "-w", "json")[1].splitlines()
+    equal([json.loads(line).get("who") for line in lines], ["bob", None])
+    server.stop()
 
 
 @test
