@@ -159,7 +159,8 @@ static void show_flags(struct ctl *ctl, const struct pflag_set *flags)
     ctl__flush(ctl);
 }
 
-/* The list of endpoints without blanks around them. */
+/* The list of endpoints without blanks around them. Commands print them, and a URL's user and password are
+ * never used, so those are redacted here. */
 static void set_endpoints(struct ctl *ctl, const struct pflag_set *flags)
 {
     const struct pflag *flag = pflag_find(flags, SLICE("endpoints"));
@@ -170,7 +171,14 @@ static void set_endpoints(struct ctl *ctl, const struct pflag_set *flags)
         while (len > 0 && strchr(" \t\r\n\v\f", start[len - 1]) != NULL) {
             len--;
         }
-        endpoints[i] = arena_strndup(&ctl->arena, start, len);
+        struct buf endpoint = {0};
+        if (strncmp(start, "unix", strlen("unix")) == 0) { /* a path may contain '@' */
+            buf_append(&endpoint, start, len);
+        } else {
+            redact_urls(slice_of(start, len), &endpoint);
+        }
+        endpoints[i] = arena_strndup(&ctl->arena, buf_cstr(&endpoint), endpoint.len);
+        buf_fini(&endpoint);
     }
     ctl->options.endpoints = endpoints;
     ctl->options.endpoint_count = flag->list.count;

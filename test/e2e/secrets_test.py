@@ -338,6 +338,9 @@ def proxies_and_etcdctl_show_no_password_or_token():
     for flags in ([f"--user=root:{MARKER}"], ["--user=root", f"--password={MARKER}"]):
         outputs[str(flags)] = output_of(ETCDCTL, "--debug", f"--endpoints={login}", *flags, "put", "k", "v", env={"ETCDCTL_PASSWD": MARKER})
         contains(outputs[str(flags)], "OK\n")
+    for command in ("endpoint health", "endpoint status", "defrag"):
+        outputs[command] = output_of(ETCDCTL, f"--endpoints={login}", f"--user=root:{MARKER}", *command.split())
+        contains(outputs[command], f"@127.0.0.1:{server.port}")
     no_marker({**outputs, **written(server)})
     server.stop()
 
