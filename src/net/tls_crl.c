@@ -12,6 +12,7 @@
 
 #define PEM_BEGIN SLICE("-----BEGIN X509 CRL-----")
 #define PEM_END SLICE("-----END X509 CRL-----")
+#define PEM_END_MISLABELED SLICE("-----END CRL-----") /* RFC 7468 section 6 */
 #define BYTE_ORDER_MARK SLICE("\xef\xbb\xbf")
 #define DER_SEQUENCE 0x30
 
@@ -57,8 +58,8 @@ static bool parse_next(struct slice *rest, X509_CRL **out)
         *out = parse_pem(rest);
         return *out != NULL;
     }
-    if (slice_starts(*rest, PEM_END)) {
-        return false; /* its first line is damaged */
+    if (slice_starts(*rest, PEM_END) || slice_starts(*rest, PEM_END_MISLABELED)) {
+        return false; /* a list whose first line was not recognized */
     }
     if (rest->data[0] == DER_SEQUENCE) {
         /* The tag is also the digit 0, but in UTF-8 text no long-form length can follow it. */

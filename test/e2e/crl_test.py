@@ -88,7 +88,7 @@ def every_layout_is_enforced_after_a_reload():
 def a_malformed_later_list_is_not_ignored():
     lines = EVE.splitlines(keepends=True)
     damaged = (EVE[:-60], b"".join(lines[:2]) + EVE, b"".join(lines[:1] + lines[2:]), b"".join(lines[1:]),
-               lines[0] + b"!" + b"".join(lines[1:])[1:], EVE_DER[:-1])
+               lines[0] + b"!" + b"".join(lines[1:])[1:], EVE_DER[:-1], EVE.replace(b"X509 CRL", b"CRL"))
     for content in damaged:
         server = SecureServer(first, shown, client=ann, flags=["--client-crl-file", crl_file(EMPTY + content)]).start(wait=False)
         equal(server.process.wait(60), 1, content)
