@@ -18,6 +18,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import traceback
 import urllib.error
@@ -80,6 +81,7 @@ SERVICE_COMMANDS = ({"backup", "run"}, {"make-mirror"}, {"ui"})
 _OUR_DIRECTORIES = tuple(os.path.realpath(path) + "/" for path in (BUILD, os.path.join(ROOT, "build"), _scratch))
 _SANITIZER_LOG = os.path.join(_scratch, "sanitizer")
 _supervised = []
+_thread_failures = []
 
 # Reports go to files, which are found even if the program ran in a shell pipeline or its stderr was discarded.
 # Some tests preload a library of their own, ahead of ASan's.
@@ -99,7 +101,8 @@ class Process(subprocess.Popen):
         words = [args] if isinstance(args, (str, bytes, os.PathLike)) else list(args)
         self.words = [os.fsdecode(word) for word in words]
         # Our program may follow a wrapper such as nsenter.
-        programs = [word for word in self.words if word.startswith("/") and os.path.isfile(word) and
+        found = shutil.which(self.words[0], path=(options.get("env") or os.environ).get("PATH"))
+        programs = [word for word in (found or "", *self.words) if word.startswith("/") and os.path.isfile(word) and
                     os.access(word, os.X_OK) and os.path.realpath(word).startswith(_OUR_DIRECTORIES)]
         self.is_ours = bool(programs)
         self.is_service = (any(os.path.basename(program) == "etcd" for program in programs) or
@@ -112,7 +115,10 @@ class Process(subprocess.Popen):
             _supervised.append(self)
 
     def __exit__(self, *error):
+        was_awaited = self.is_awaited
         super().__exit__(*error)
+        if self.is_service:
+            self.is_awaited = was_awaited  # the end of a `with` block waits, but discards the status
         if self in _supervised and self.returncode is not None and self.complaint() is None:
             _supervised.remove(self)  # or it would keep its input and output in memory until the test ends
 
@@ -151,12 +157,21 @@ class Process(subprocess.Popen):
         return f"{' '.join(self.words)[:500]}\n  {what}{tail}"
 
 
+def _on_thread_exception(failure):
+    """Other exceptions are only printed: a thread's client may outlive the server that a test has stopped."""
+    if issubclass(failure.exc_type, AssertionError):
+        _thread_failures.append("".join(traceback.format_exception(failure.exc_value)))
+    else:
+        threading.__excepthook__(failure)
+
+
 subprocess.Popen = Process
+threading.excepthook = _on_thread_exception
 
 
-def _unexpected_exits():
-    """Describes the unexpected exits and sanitizer reports since the last call."""
-    found = []
+def _unnoticed_failures():
+    """Describes the unexpected exits, sanitizer reports and failed threads since the last call."""
+    found = [_thread_failures.pop() for _ in range(len(_thread_failures))]
     for process in list(_supervised):
         if process.poll() is not None:
             _supervised.remove(process)
@@ -364,7 +379,7 @@ def _comment(text):
 
 def _clean():
     """Also judges the exits of test programs that print their own TAP, and exits after the last test."""
-    late = _unexpected_exits()
+    late = _unnoticed_failures()
     for server in list(_servers):
         try:
             server.process.kill()
@@ -374,7 +389,7 @@ def _clean():
     shutil.rmtree(_scratch, ignore_errors=True)
     if late:
         _comment("\n".join(late))
-        print("not ok - no program exited unexpectedly", flush=True)
+        print("not ok - nothing failed after the last test", flush=True)
         os._exit(1)  # an exit handler has no other way to set the status
 
 
@@ -397,7 +412,7 @@ def run():
             skip = " ".join(str(why).split())
         except Exception:  # pylint: disable=broad-except
             errors.append(traceback.format_exc())
-        errors += _unexpected_exits()
+        errors += _unnoticed_failures()
         if errors:
             failed += 1
             _comment("\n".join(errors))

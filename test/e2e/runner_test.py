@@ -9,7 +9,7 @@ import textwrap
 
 from harness import BUILD, ROOT, contains, equal, run, scratch, test, which
 
-HEAD = """import os, signal, subprocess, time
+HEAD = """import os, signal, subprocess, threading, time
 from harness import *
 
 
@@ -74,6 +74,15 @@ def a_failure_on_the_first_run_is_red():
 
 
 @test
+def a_failure_in_another_thread_is_red():
+    is_red("""
+        thread = threading.Thread(target=equal, args=(1, 2, "a write was lost"))
+        thread.start()
+        thread.join()
+    """, "a write was lost")
+
+
+@test
 def a_crash_is_red_however_the_test_continues():
     crash = "server = Server().start()\nos.kill(server.process.pid, signal.SIGABRT)\nserver.process.wait()\n"
     for then in "", "server.restart()", "raise Skip('no tool')":
@@ -95,6 +104,10 @@ def an_exit_that_nobody_asked_for_is_red():
         until_dead(server)
         server.restart()
     """, "exited with status -9")
+    is_red("""
+        with subprocess.Popen(["etcd", "--no-such-flag"], env={"PATH": BUILD}, stderr=subprocess.DEVNULL):
+            pass
+    """, "exited with status 2")
 
 
 @test
