@@ -57,6 +57,9 @@ class Detour(threading.Thread):
     """The way of packets that come late: out of one host's tun device, and after a while into the other's.
     They overtake each other, as the time is drawn for each."""
 
+    FLAGS = IFF_TUN | IFF_NO_PI
+    HEADER = 0  # bytes that these flags put before the IP header
+
     def __init__(self) -> None:
         super().__init__(daemon=True)
         self.devices: dict[bytes, int] = {}  # by address
@@ -64,8 +67,12 @@ class Detour(threading.Thread):
 
     def add(self, name: str, address: str) -> None:
         device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
-        fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN | IFF_NO_PI))
+        fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", name.encode(), self.FLAGS))
         self.devices[bytes(map(int, address.split(".")))] = device
+
+    def due(self, packet: bytes) -> float | None:
+        """When a packet that is sent now arrives, on the monotonic clock; None if it is dropped."""
+        return time.monotonic() + random.uniform(self.low_ms, self.high_ms) / 1000
 
     def run(self) -> None:
         late: list[tuple[float, int, bytes]] = []  # due, number, packet
@@ -76,13 +83,13 @@ class Detour(threading.Thread):
         while True:
             wait = None if not late else max(0.0, (late[0][0] - time.monotonic()) * 1000)
             for device, _ in poll.poll(wait):
-                packet = os.read(device, 65536)
+                packet = os.read(device, 65536 + self.HEADER)
                 number += 1
-                due = time.monotonic() + random.uniform(self.low_ms, self.high_ms) / 1000
-                heapq.heappush(late, (due, number, packet))
+                if packet[self.HEADER] >> 4 == 4 and (due := self.due(packet)) is not None:
+                    heapq.heappush(late, (due, number, packet))
             while late and late[0][0] <= time.monotonic():
                 packet = heapq.heappop(late)[2]
-                target = self.devices.get(packet[16:20]) if packet[0] >> 4 == 4 else None
+                target = self.devices.get(packet[self.HEADER + 16:self.HEADER + 20])
                 if target is not None:
                     try:
                         os.write(target, packet)
@@ -93,7 +100,7 @@ class Detour(threading.Thread):
 class Network:
     """Hosts 0, 1, ... Raises Unavailable."""
 
-    def __init__(self, size: int) -> None:
+    def __init__(self, size: int, detour: Detour | None = None) -> None:
         _leave_the_machine()
         _run("ip", "link", "set", "lo", "up")
         _run("ip", "link", "add", "bridge", "type", "bridge")
@@ -101,7 +108,7 @@ class Network:
         _run("ip", "link", "set", "bridge", "up")
         self.hosts = range(size)
         self.slow: set[tuple[int, int]] = set()
-        self.detour = Detour()
+        self.detour = detour or Detour()
         for host in self.hosts:
             self._add(host)
         self.detour.start()
@@ -133,7 +140,7 @@ class Network:
              stdin=f"add rule ip links input ip saddr {self.address(source)} {some}drop")
 
     def delay(self, one: int, other: int) -> None:
-        """Packets between the two are late and out of order."""
+        """Packets between the two take the detour: by default they are late and out of order."""
         for source, target in ((one, other), (other, one)):
             self.slow.add((source, target))
             _run("ip", "-n", f"h{source + 1}", "route", "replace", f"{self.address(target)}/32",

@@ -1,0 +1,74 @@
+"""Builds and mounts test/slowfs.c, a FUSE file system with the latency and throughput of a given disk."""
+import contextlib
+import functools
+import os
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from harness import ROOT, START_SECONDS, STOP_SECONDS, Skip, equal, scratch, which
+from mounts import own_mounts
+
+
+class Disk(NamedTuple):
+    fsync_ms: float
+    bytes_per_second: float
+    read_ms: float  # of a read that misses the page cache
+
+    def slower(self, factor: float) -> "Disk":
+        return Disk(self.fsync_ms * factor, self.bytes_per_second / factor, self.read_ms * factor)
+
+
+@functools.cache
+def _program() -> str:
+    """Skips if this process cannot mount a FUSE file system."""
+    if os.geteuid() != 0:
+        raise Skip("not root: cannot mount")
+    probe = subprocess.run([which("unshare"), "--mount", "true"], capture_output=True, text=True, check=False)
+    if probe.returncode != 0:
+        raise Skip(probe.stderr.strip())
+    try:
+        os.close(os.open("/dev/fuse", os.O_RDWR))
+    except OSError as error:
+        raise Skip(f"no FUSE: /dev/fuse: {error.strerror}") from None
+    flags = subprocess.run([which("pkg-config"), "--cflags", "--libs", "fuse3"], capture_output=True, text=True, check=False)
+    if flags.returncode != 0:
+        raise Skip("libfuse3-dev is not installed")
+    program = os.path.join(scratch("slowfs"), "slowfs")
+    done = subprocess.run([which("cc"), "-O1", "-D_GNU_SOURCE", "-o", program, os.path.join(ROOT, "test/slowfs.c"),
+                           *flags.stdout.split()], capture_output=True, text=True, check=False)
+    equal(done.returncode, 0, done.stderr)
+    return program
+
+
+@contextlib.contextmanager
+def slow_disk(disk: Disk) -> Iterator[str]:
+    """An empty directory on such a disk, in this process's own mount namespace. Close its files before leaving."""
+    program = _program()
+    own_mounts()
+    backing, point = scratch("backing"), scratch("slow")
+    daemon = subprocess.Popen([program, backing, point, f"{disk.fsync_ms * 1000:.0f}", f"{disk.bytes_per_second:.0f}",
+                               f"{disk.read_ms * 1000:.0f}"])
+    try:
+        end = time.monotonic() + START_SECONDS
+        while not os.path.ismount(point):
+            assert daemon.poll() is None and time.monotonic() < end, f"slowfs did not mount {point}"
+            time.sleep(0.01)
+        try:
+            yield point
+        finally:
+            subprocess.run(["umount", "--lazy", point], check=True)
+    finally:
+        daemon.kill()
+        daemon.wait(STOP_SECONDS)
+        shutil.rmtree(backing)
+
+
+def drop_cache(directory: str) -> None:
+    """Evicts the files below the directory from the page cache, as a reboot would. Mapped pages stay."""
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with open(os.path.join(parent, name), "rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
