@@ -3,10 +3,10 @@
  *
  *     slowfs DIRECTORY MOUNTPOINT FSYNC_US BYTES_PER_SECOND READ_US
  *
- * A write is free until the file is synced; fsync takes FSYNC_US plus the transfer time of the
- * bytes written since the last one. A read that misses the page cache takes READ_US plus its
- * transfer time. All transfers share one queue. The backing files are never synced, which keeps the
- * machine's own disk out of the timing. Runs until it is unmounted or its parent exits. */
+ * Writes go to the kernel's page cache and take their transfer time when they are written back;
+ * fsync waits for that and then takes FSYNC_US. A read that misses the page cache takes READ_US
+ * plus its transfer time. All transfers share one queue. The backing files are never synced, which
+ * keeps the machine's own disk out of the timing. Runs until unmounted or until its parent exits. */
 #define FUSE_USE_VERSION 31
 #include <dirent.h>
 #include <errno.h>
@@ -14,18 +14,17 @@
 #include <fuse.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
 #define NS_PER_SECOND 1000000000LL
-/* A large sync queues one request of this size at a time, so others can interleave with it. */
-#define REQUEST_BYTES (512 * 1024LL)
-#define FILES_MAX 1024
+/* Keeps the writeback of a large file from occupying the queue for long. */
+#define WRITE_BYTES_MAX (256 * 1024)
 
 /* Each waiting call occupies a thread. Since libfuse 3.12 there are only ten by default. */
 #if FUSE_VERSION >= FUSE_MAKE_VERSION(3, 12)
@@ -42,9 +41,6 @@ static int64_t bytes_per_second;
 static pthread_mutex_t queue_lock = PTHREAD_MUTEX_INITIALIZER;
 static int64_t queue_idle_at; /* monotonic ns; guarded by queue_lock */
 
-/* Unsynced bytes by backing descriptor. Those of a file that is closed without a sync are free. */
-static _Atomic int64_t dirty[FILES_MAX];
-
 static int64_t now_ns(void)
 {
     struct timespec now;
@@ -52,28 +48,21 @@ static int64_t now_ns(void)
     return now.tv_sec * NS_PER_SECOND + now.tv_nsec;
 }
 
-static void sleep_until(int64_t ns)
-{
-    struct timespec until = {.tv_sec = ns / NS_PER_SECOND, .tv_nsec = ns % NS_PER_SECOND};
-    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL) == EINTR) {
-    }
-}
-
-/* Blocks the calling FUSE thread for the transfer and the latency. Each request is timed from the
- * end of the one before, so a late wakeup does not lower the throughput. */
+/* Blocks the calling FUSE thread for the queue, the transfer and the latency. */
 static void charge(int64_t bytes, int64_t latency_ns)
 {
     int64_t done = now_ns();
-    for (; bytes > 0; bytes -= REQUEST_BYTES) {
-        int64_t request = bytes < REQUEST_BYTES ? bytes : REQUEST_BYTES;
-        sleep_until(done);
+    if (bytes > 0) {
         pthread_mutex_lock(&queue_lock);
         done = (queue_idle_at > done ? queue_idle_at : done) +
-               request * NS_PER_SECOND / bytes_per_second;
+               bytes * NS_PER_SECOND / bytes_per_second;
         queue_idle_at = done;
         pthread_mutex_unlock(&queue_lock);
     }
-    sleep_until(done + latency_ns);
+    done += latency_ns;
+    struct timespec until = {.tv_sec = done / NS_PER_SECOND, .tv_nsec = done % NS_PER_SECOND};
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL) == EINTR) {
+    }
 }
 
 static const char *relative(const char *path)
@@ -93,6 +82,9 @@ static int fd_of(const struct fuse_file_info *file)
 
 static void *slowfs_init(struct fuse_conn_info *connection, struct fuse_config *config)
 {
+    /* Otherwise each write is a round trip to this process, which penalizes small writes. */
+    connection->want |= FUSE_CAP_WRITEBACK_CACHE;
+    connection->max_write = WRITE_BYTES_MAX;
     /* Otherwise a changed mtime evicts the file's pages, and every read after a write misses. */
     connection->want &= ~(unsigned)FUSE_CAP_AUTO_INVAL_DATA;
     config->kernel_cache = 1;
@@ -108,15 +100,15 @@ static int slowfs_getattr(const char *path, struct stat *out, struct fuse_file_i
 
 static int slowfs_create(const char *path, mode_t mode, struct fuse_file_info *file)
 {
-    int fd = openat(root, relative(path), file->flags, mode);
+    /* With a writeback cache, the kernel reads partly written pages and places appends itself. */
+    int flags = file->flags & ~O_APPEND;
+    if ((flags & O_ACCMODE) == O_WRONLY) {
+        flags = (flags & ~O_ACCMODE) | O_RDWR;
+    }
+    int fd = openat(root, relative(path), flags, mode);
     if (fd < 0) {
         return -errno;
     }
-    if (fd >= FILES_MAX) {
-        close(fd);
-        return -EMFILE;
-    }
-    dirty[fd] = 0;
     file->fh = (uint64_t)fd;
     return 0;
 }
@@ -135,7 +127,10 @@ static int slowfs_read(const char *path, char *out, size_t len, off_t at,
                        struct fuse_file_info *file)
 {
     int got = result(pread(fd_of(file), out, len, at));
-    charge(got, read_ns);
+    /* Zeros stand for holes and preallocated space, which a file system reads without the disk. */
+    if (got > 0 && (out[0] != 0 || memcmp(out, out + 1, (size_t)got - 1) != 0)) {
+        charge(got, read_ns);
+    }
     return got;
 }
 
@@ -143,15 +138,13 @@ static int slowfs_write(const char *path, const char *data, size_t len, off_t at
                         struct fuse_file_info *file)
 {
     int written = result(pwrite(fd_of(file), data, len, at));
-    if (written > 0) {
-        dirty[file->fh] += written;
-    }
+    charge(written, 0);
     return written;
 }
 
 static int slowfs_fsync(const char *path, int is_data_only, struct fuse_file_info *file)
 {
-    charge(atomic_exchange(&dirty[file->fh], 0), fsync_ns);
+    charge(0, fsync_ns);
     return 0;
 }
 
@@ -220,6 +213,13 @@ static int slowfs_chmod(const char *path, mode_t mode, struct fuse_file_info *fi
                                : fchmodat(root, relative(path), mode, 0));
 }
 
+static int slowfs_utimens(const char *path, const struct timespec times[2],
+                          struct fuse_file_info *file)
+{
+    return result(file != NULL ? futimens(fd_of(file), times)
+                               : utimensat(root, relative(path), times, 0));
+}
+
 static int slowfs_statfs(const char *path, struct statvfs *out)
 {
     return result(fstatvfs(root, out));
@@ -245,6 +245,7 @@ static const struct fuse_operations operations = {
     .unlink = slowfs_unlink,
     .rename = slowfs_rename,
     .chmod = slowfs_chmod,
+    .utimens = slowfs_utimens,
     .statfs = slowfs_statfs,
 };
 
