@@ -6,6 +6,7 @@ F ?=
 B ?=
 C ?=
 M ?=
+P ?=
 TIME ?= 60
 PREFIX ?= /usr/local
 ARCH ?=
@@ -57,7 +58,7 @@ endif
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build asan tsan fuzz-build run cluster test test-long check unit corpus \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
-        bench-instructions cover clean deps deps-test deb dist image
+        bench-conditions bench-instructions cover clean deps deps-test deb dist image
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -180,6 +181,9 @@ bench-compare: deps-test release ## measure beside Go etcd into bench/results; R
 	@tools/bench-compare
 	@tools/bench-cluster
 	@tools/bench-clientv3
+
+bench-conditions: deps-test release ## beside Go etcd on slow networks and disks (root, FUSE); P=edge for one profile
+	@tools/bench-conditions $(P)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
 	$(call configure,instructions)
