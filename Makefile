@@ -182,7 +182,7 @@ bench-compare: deps-test release ## measure beside Go etcd into bench/results; R
 	@tools/bench-cluster
 	@tools/bench-clientv3
 
-bench-conditions: deps-test release ## beside Go etcd on slow networks and disks (root, FUSE); P=edge for one profile
+bench-conditions: deps-test release ## compare with upstream etcd on slow networks and disks (root, FUSE); P=edge for one profile
 	@tools/bench-conditions $(P)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
