@@ -213,7 +213,7 @@ def a_proxy_that_cannot_be_asked_forgets_in_time() -> None:
         writer.start()
     writers[2].join()
     code, _, reply = clients[2].call("/etcdserverpb.KV/Range", range_request(b"2"), timeout=0.5)
-    equal((code, reply), ("DEADLINE_EXCEEDED", None))
+    equal((code in ("DEADLINE_EXCEEDED", "CANCELLED"), reply), (True, None), code)  # the proxy's reset may come first
     link.hears.set()
     for writer in writers:
         writer.join()

@@ -117,7 +117,7 @@ def lock_session(at):
     say(c.result(third))
     say(c.keys())
     late = c.start("Lock/Lock", lock(b"a", 7), timeout=0.7)
-    say(c.result(late)[0] in ("UNKNOWN", "DEADLINE_EXCEEDED"))  # the server's word, or the client's own if that is faster
+    say(c.result(late)[0] in ("UNKNOWN", "CANCELLED", "DEADLINE_EXCEEDED"))  # the server's error or reset, or the client's own
     c.wait_keys(1, b"a/", b"a0")
     code, _, fields, _ = c.call("Lock/Lock", lock(b"own"))
     say((code, fields[2].startswith(b"own/")))

@@ -1,4 +1,4 @@
-"""Python's gRPC client at full speed, with calls that it gives up: its connection stays, as at Go's etcd.
+"""Python's gRPC client at a high rate, with calls that it gives up: its connection stays, as at Go's etcd.
 
 C++, Ruby and PHP have the same core."""
 import random
@@ -18,6 +18,8 @@ from pbtiny import message, put_request, range_request  # noqa: E402
 
 SECONDS = 3
 THREADS = 4
+# A fast machine would exceed H2_RESETS_PER_SEC (5,000), above which the server closes the connection as a flood.
+CALLS_PER_SECOND_MAX = 2000
 random.seed(pick_seed())
 
 server = Server().start()
@@ -43,6 +45,7 @@ def flat_out(call, allowed=()):
         count = 0
         while time.monotonic() < end:
             count += 1
+            time.sleep(THREADS / CALLS_PER_SECOND_MAX)
             try:
                 call()
             except grpc.RpcError as error:
