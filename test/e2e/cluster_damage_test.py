@@ -5,15 +5,15 @@ import subprocess
 import time
 
 from cluster import Cluster, Load, status, wait_for_log
-from harness import ROOT, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, official, run, test
+from harness import ROOT, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, if_official, run, test
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
 CHECKS = ("--corrupt-check-time=1s", "--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=1s")
 
 
 def mixed(*flags):
-    """Ours, an etcd, ours."""
-    return Cluster(binaries=[None, official("3.6") + "/etcd", None], flags=flags).start()
+    """Ours, upstream if it is available, ours."""
+    return Cluster(binaries=[None, *(if_official("3.6") or [None]), None], flags=flags).start()
 
 
 def lead(cluster, member):

@@ -4,7 +4,7 @@ import subprocess
 
 from certificates import Authority, SecureServer
 from cluster import Cluster, same_state
-from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, official, run, scratch, test
+from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, official, run, scratch, test
 from nameserver import DOMAIN, SERVICES, enter
 
 enter()
@@ -85,7 +85,7 @@ def etcdctl_finds_its_endpoints():
     server = Server().start()
     ctl(server, "put", "a", "1")
     SERVICES[f"_etcd-client._tcp.{DOMAIN}"] = [(1, 0, server.port, f"m0.{DOMAIN}")]
-    for binary in (ETCDCTL, official("3.6") + "/etcdctl"):
+    for binary in (ETCDCTL, *if_official("3.6", "etcdctl")):
         said = subprocess.run([binary, "--discovery-srv", DOMAIN, "get", "a"], capture_output=True, text=True, timeout=30,
                               check=False)
         equal((said.returncode, said.stdout), (0, "a\n1\n"), binary)

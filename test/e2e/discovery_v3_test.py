@@ -1,9 +1,8 @@
 """--discovery-endpoints: members that do not know each other meet at another etcd's keys. The official 3.6 is the judge:
 its members and ours found a cluster together, and it refuses what ours refuses."""
-import os
 import time
 
-from harness import Server, contains, ctl, equal, official, run, test
+from harness import Server, contains, ctl, equal, if_official, official, run, test
 
 PREFIX = "/_etcd/registry"
 
@@ -72,7 +71,7 @@ def what_the_service_lacks_is_said():
                              ("zero", "0", "discovery: size key is bad")):
         if size is not None:
             wanted(service, token, size)
-        for binary in (None, os.path.join(official("3.6"), "etcd")):
+        for binary in (None, *if_official("3.6")):
             one = Member(service, token, "one", binary).start(wait=False)
             equal(one.process.wait(20) != 0, True)
             contains(one.logged(), why)

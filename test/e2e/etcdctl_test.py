@@ -6,7 +6,7 @@ import threading
 
 from certificates import Authority, SecureServer
 from cluster import Cluster
-from harness import ETCDCTL, Server, contains, ctl, equal, official, run, test
+from harness import ETCDCTL, Server, contains, ctl, equal, if_official, official, run, test
 
 
 def refused(server, *words, says, status=128, **options):
@@ -153,7 +153,7 @@ def a_password_from_standard_input_is_the_whole_line():
 
 @test
 def auth_enable_makes_the_role_of_root():
-    for binary in (None, official("3.7") + "/etcd"):
+    for binary in (None, *if_official("3.7")):
         server = Server(binary=binary).start()
         ctl(server, "user", "add", "root:pw")
         equal(ctl(server, "auth", "enable")[1], "Authentication Enabled\n")

@@ -38,6 +38,7 @@ LONG_ONLY = "long test: make test-long runs it"
 _scratch = tempfile.mkdtemp(prefix="etcdc-e2e-", dir=os.environ.get("TMPDIR", "/var/tmp"))
 _servers = []
 _tests = []
+_skipped_parts = set()
 
 # A shell starts what it puts in the background with SIGINT ignored, and programs started here would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -49,8 +50,10 @@ class Skip(Exception):
 
 
 def skipped_part(what, why):
-    """Reports that a test continues without one of its parts. The part is counted as skipped."""
-    print(f"# skipped part: {what}: {why}", flush=True)
+    """Reports that a test continues without one of its parts. The part counts as one skip for the whole program."""
+    if what not in _skipped_parts:
+        _skipped_parts.add(what)
+        print(f"# skipped part: {what}: {why}", flush=True)
 
 
 def built(path):
@@ -333,14 +336,20 @@ def official(version):
     return done.stdout.strip()
 
 
+def if_official(version, program="etcd"):
+    """A list with the path of that upstream program, or an empty one: for a test that is useful without it."""
+    try:
+        return [os.path.join(official(version), program)]
+    except Skip as why:
+        skipped_part(f"the same with upstream {version}", why)
+        return []
+
+
 def binaries():
     """Each kind of server that can be had here: ours, Debian's etcd 3.4 and Go's etcd 3.7."""
     yield ETCD
     yield which("etcd")
-    try:
-        yield os.path.join(official("3.7"), "etcd")
-    except Skip as why:
-        skipped_part("comparison with upstream 3.7", why)
+    yield from if_official("3.7")
 
 
 def equal(got, want, what=""):

@@ -10,7 +10,7 @@ import time
 
 from certificates import Authority
 from cluster import Cluster, added, same_state
-from harness import ETCD, Server, contains, ctl, equal, official, run, scratch, test
+from harness import ETCD, Server, contains, ctl, equal, if_official, official, run, scratch, test
 from nameserver import DOMAIN, POINTERS, enter, name_hosts
 
 enter()
@@ -152,7 +152,7 @@ def spellings(port: int) -> list[tuple[str, str]]:
 
 @test
 def names_and_addresses_of_one_place_are_the_same_at_the_first_start():
-    for binary in (official("3.7") + "/etcd", None):
+    for binary in (*if_official("3.7"), None):
         for own, shown in spellings(0):
             server = Given("m", binary)
             server.own = own.replace(":0", f":{server.peer_port}")
@@ -165,7 +165,7 @@ def names_and_addresses_of_one_place_are_the_same_at_the_first_start():
 
 @test
 def another_place_is_refused_at_the_first_start():
-    for binary in (official("3.7") + "/etcd", None):
+    for binary in (*if_official("3.7"), None):
         server = Given("m", binary)
         server.own = f"http://127.0.0.2:{server.peer_port}"
         server.flags += ["--initial-cluster", f"m=http://m.{DOMAIN}:{server.peer_port}"]
@@ -197,7 +197,7 @@ def a_snapshot_is_restored_under_another_spelling():
     snapshot = os.path.join(scratch("snapshot"), "db")
     ctl(server, "snapshot", "save", snapshot)
     server.stop()
-    for binary in (official("3.7") + "/etcdutl", os.path.join(os.path.dirname(ETCD), "etcdutl")):
+    for binary in (*if_official("3.7", "etcdutl"), os.path.join(os.path.dirname(ETCD), "etcdutl")):
         for own, shown in spellings(2380):
             folder = os.path.join(scratch("restored"), "data")
             said = subprocess.run([binary, "snapshot", "restore", snapshot, "--data-dir", folder, "--name", "m",

@@ -10,7 +10,7 @@ import time
 import h2raw
 from certificates import Authority, SecureServer, openssl
 from cluster import Cluster, same_state, wait_for_log
-from harness import Server, Skip, contains, ctl, equal, free_port, official, run, test, which
+from harness import Server, Skip, contains, ctl, equal, free_port, if_official, official, run, test, which
 from node_client import FOLDER, installed
 
 HERE = "IP:127.0.0.1,DNS:localhost"
@@ -198,7 +198,7 @@ def a_certificate_of_another_name_gets_the_alert_that_go_sends():
 
 @test
 def an_address_serves_with_tls_and_without():
-    for binary in (official("3.7") + "/etcd", None):
+    for binary in (*if_official("3.7"), None):
         server = SecureServer(authority, shown, binary=binary)
         plain = server.url.replace("https:", "http:")
         server.flags += ["--listen-client-urls", f"{plain},{server.url}", "--advertise-client-urls", f"{plain},{server.url}"]
@@ -217,7 +217,7 @@ def an_address_serves_with_tls_and_without():
 
 @test
 def a_server_shows_the_certificates_of_its_file_and_no_others():
-    for binary in (None, official("3.6") + "/etcd"):
+    for binary in (None, *if_official("3.6")):
         server = SecureServer(authority, shown, client=alice, binary=binary).start()
         said = output("openssl", "s_client", "-showcerts", "-connect", server.url[8:], "-cert", alice[0], "-key", alice[1], stdin="Q\n")
         equal(said.count("-----BEGIN CERTIFICATE-----"), 1, said)
