@@ -65,6 +65,11 @@ static struct file *begin_file_change(struct file *file)
     return file_of(file)->real;
 }
 
+static struct host_disk_usage *usage_of(struct disk *disk, const char *path)
+{
+    return &disk_of(disk)->usage[strstr(path, "/wal") != NULL ? HOST_DEVICE_WAL : HOST_DEVICE_DATA];
+}
+
 /* ---- names ----------------------------------------------------------------------------------- */
 
 static enum err host_open(struct disk *disk, const char *path, unsigned flags, struct file **out,
@@ -105,6 +110,7 @@ static enum err host_rmdir(struct disk *disk, const char *path, struct errbuf *w
 
 static enum err host_sync_dir(struct disk *disk, const char *path, struct errbuf *why)
 {
+    usage_of(disk, path)->syncs++;
     return end_change(disk, disk_sync_dir(begin_change(disk), path, why));
 }
 
@@ -146,12 +152,14 @@ static enum err host_chmod(struct disk *disk, const char *path, uint32_t mode, s
 static enum err host_pread(struct file *file, void *data, size_t len, uint64_t offset,
                            size_t *n_out, struct errbuf *why)
 {
+    usage_of(file->disk, file->path)->read_bytes += len;
     return end(file->disk, file_pread(begin_file(file), data, len, offset, n_out, why));
 }
 
 static enum err host_pwrite(struct file *file, const void *data, size_t len, uint64_t offset,
                             struct errbuf *why)
 {
+    usage_of(file->disk, file->path)->written_bytes += len;
     return end_change(file->disk, file_pwrite(begin_file_change(file), data, len, offset, why));
 }
 
@@ -172,11 +180,13 @@ static enum err host_truncate(struct file *file, uint64_t len, struct errbuf *wh
 
 static enum err host_sync(struct file *file, struct errbuf *why)
 {
+    usage_of(file->disk, file->path)->syncs++;
     return end_change(file->disk, file_sync(begin_file_change(file), why));
 }
 
 static enum err host_sync_data(struct file *file, struct errbuf *why)
 {
+    usage_of(file->disk, file->path)->syncs++;
     return end_change(file->disk, file_sync_data(begin_file_change(file), why));
 }
 

@@ -7,6 +7,15 @@
 
 #include "env/env.h"
 
+enum host_device { HOST_DEVICE_DATA, HOST_DEVICE_WAL, HOST_DEVICE_COUNT };
+
+/* What the program has done with the files of one device. */
+struct host_disk_usage {
+    uint64_t written_bytes;
+    uint64_t read_bytes;
+    uint64_t syncs;
+};
+
 struct host_disk {
     struct disk disk;
     struct disk *real;
@@ -15,7 +24,8 @@ struct host_disk {
     bool dies_before;       /* that one has no effect */
     void (*die)(void *ctx); /* does not return */
     void *ctx;
-    struct mem_scope *scope; /* the program's, during an operation */
+    struct mem_scope *scope;                         /* the program's, during an operation */
+    struct host_disk_usage usage[HOST_DEVICE_COUNT]; /* the owner resets it */
 };
 
 void host_disk_init(struct host_disk *disk, struct disk *real, void (*die)(void *ctx), void *ctx);

@@ -23,6 +23,8 @@ struct sim_host {
     struct loop *loop;
     unsigned number;
     uint64_t delay_ns;
+    struct sim_hardware hardware;
+    mono_ns busy_until[HOST_DEVICE_COUNT];
     int32_t drift_ppm;
     mono_ns paused_until;
     enum sim_death death; /* of sim_kill_at() */
@@ -100,6 +102,51 @@ mono_ns sim_now(const struct sim *sim)
     return sim->now;
 }
 
+/* ---- hardware -------------------------------------------------------------------------------- */
+
+static uint64_t service_ns(const struct sim_device *device, const struct host_disk_usage *usage)
+{
+    return usage->written_bytes * NS_PER_SEC / device->bytes_per_second +
+           usage->syncs * device->sync_ns +
+           usage->read_bytes / SIM_READAHEAD_BYTES * device->read_ns;
+}
+
+/* A job has its effects when it starts; the program learns of them when the devices have served it. */
+static mono_ns run_job(void *ctx, struct job *job)
+{
+    struct sim_host *host = ctx;
+    const struct sim_hardware *hardware = &host->hardware;
+    mono_ns finished = host->sim->now + hardware->job_ns;
+    memset(host->view.usage, 0, sizeof(host->view.usage));
+    job->run(job);
+    for (unsigned i = 0; i < HOST_DEVICE_COUNT; i++) {
+        bool is_own = i == HOST_DEVICE_WAL && hardware->wal.bytes_per_second > 0;
+        mono_ns *busy_until = &host->busy_until[is_own ? HOST_DEVICE_WAL : HOST_DEVICE_DATA];
+        uint64_t ns = service_ns(is_own ? &hardware->wal : &hardware->data, &host->view.usage[i]);
+        if (ns > 0) {
+            finished = (*busy_until > finished ? *busy_until : finished) + ns;
+            *busy_until = finished;
+        }
+    }
+    return finished;
+}
+
+static void use_hardware(struct sim_host *host)
+{
+    if (host->hardware.pool_threads > 0) {
+        sim_env_time_jobs(host->env, run_job, host, host->hardware.pool_threads);
+    }
+}
+
+void sim_host_hardware(struct sim_host *host, const struct sim_hardware *hardware)
+{
+    ASSERT(hardware->pool_threads > 0 || host->hardware.pool_threads == 0);
+    host->hardware = *hardware;
+    if (sim_is_up(host)) {
+        use_hardware(host);
+    }
+}
+
 /* ---- a program ------------------------------------------------------------------------------- */
 
 static void insert_disk(struct sim_host *host)
@@ -172,6 +219,7 @@ void sim_boot(struct sim_host *host, sim_main_fn *main, void *ctx)
     sim_net_join(host->sim->net, host->env);
     sim_net_place(host->env, host->number);
     sim_env_delay_jobs(host->env, host->delay_ns);
+    use_hardware(host);
     set_clock(host);
     sim_env_drift(host->env, host->drift_ppm);
     host->loop = loop_new(host->env);
@@ -323,6 +371,11 @@ struct env *sim_host_env(struct sim_host *host)
 struct loop *sim_host_loop(struct sim_host *host)
 {
     return host->loop;
+}
+
+size_t sim_host_heap_bytes(const struct sim_host *host)
+{
+    return mem_scope_bytes(host->scope);
 }
 
 struct disk *sim_host_disk(struct sim_host *host)

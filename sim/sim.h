@@ -11,7 +11,8 @@
  * ends with it, wherever it stands: sim_kill_at() ends it in the middle of an operation of its
  * disk, and fatal() ends the program, not the process.
  *
- * A job on an executor takes as long as the host's disk is slow (sim_host_delay).
+ * A job on an executor starts after the host's delay (sim_host_delay). It then takes no time, unless
+ * the host has hardware (sim_host_hardware).
  *
  * Threads: one, and one world at a time. The same seed and calls give the same outcome. */
 #ifndef SIM_SIM_H
@@ -27,6 +28,22 @@ struct sim_host;
 enum sim_death {
     SIM_DEATH_KILL,  /* kill -9: the system is well and still has what the program wrote */
     SIM_DEATH_POWER, /* what was not synced is lost, kept or torn, as drawn */
+};
+
+/* A block device serves the I/O of one job at a time, in the order of arrival. */
+struct sim_device {
+    uint64_t bytes_per_second; /* of writes */
+    uint64_t sync_ns;
+    uint64_t read_ns; /* for each SIM_READAHEAD_BYTES that a job reads; the rest is cached */
+};
+#define SIM_READAHEAD_BYTES ((uint64_t)128 * 1024)
+
+/* Only jobs are charged: I/O on the event loop takes no time. */
+struct sim_hardware {
+    struct sim_device data;
+    struct sim_device wal; /* all 0: the WAL shares the device of the data */
+    uint64_t job_ns;       /* CPU time of every job */
+    unsigned pool_threads; /* up to SIM_THREADS_MAX; 0: jobs take no time and never queue */
 };
 
 struct sim *sim_new(uint64_t seed);
@@ -51,6 +68,8 @@ void sim_kill_at(struct sim_host *host, uint64_t count, enum sim_death death);
  * its loop. Returns how many blocks of memory it has not freed. */
 size_t sim_exit(struct sim_host *host);
 void sim_host_delay(struct sim_host *host, uint64_t ns);
+/* Also for programs to come. Once a host has hardware, it can only get other hardware. */
+void sim_host_hardware(struct sim_host *host, const struct sim_hardware *hardware);
 /* Gives the host an empty disk; while no program runs. */
 void sim_host_wipe(struct sim_host *host);
 /* Its program stands still until then, as under SIGSTOP; connections stay. Half of the time that
@@ -67,6 +86,7 @@ struct sim_net *sim_network(struct sim *sim);
 /* While it is up. */
 struct env *sim_host_env(struct sim_host *host);
 struct loop *sim_host_loop(struct sim_host *host);
+size_t sim_host_heap_bytes(const struct sim_host *host); /* slow */
 const char *sim_host_name(const struct sim_host *host);
 /* The last words of a program that ended in fatal(); "" when none has. */
 const char *sim_host_fatal(const struct sim_host *host);

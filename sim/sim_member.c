@@ -51,7 +51,7 @@ void sim_member_init(struct sim_member *member, struct sim *sim, unsigned number
 {
     char name[16];
     char cluster[256] = "";
-    *member = (struct sim_member){0};
+    *member = (struct sim_member){.wal_segment_bytes = 65536};
     snprintf(name, sizeof(name), "m%u", number);
     member->host = sim_host_new(sim, name);
     for (unsigned i = 1; i <= (founders == 0 ? number : founders); i++) {
@@ -103,7 +103,7 @@ static bool start(struct sim_member *member)
         .env = sim_host_env(member->host),
         .loop = sim_host_loop(member->host),
         .config = member->config,
-        .wal_segment_bytes = 65536,
+        .wal_segment_bytes = member->wal_segment_bytes,
         .log_kept_bytes = member->log_kept_bytes,
         .pending_bytes_max = member->pending_bytes_max,
         .on_removed = on_removed,

@@ -17,6 +17,7 @@ struct sim_member {
     size_t flag_count;
     uint64_t log_kept_bytes;    /* embed_options' */
     uint64_t pending_bytes_max; /* the same */
+    uint64_t wal_segment_bytes; /* the same; at first 64 KiB */
     struct config *config;      /* these two are the program's memory, and go with it */
     struct embed *embed;        /* NULL: it still asks the others who it is */
     struct joining *joining;

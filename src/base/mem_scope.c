@@ -7,6 +7,8 @@
 #include "base/mem.h"
 #include "base/mem_priv.h"
 
+#include <malloc.h>
+
 #define CAP_MIN ((size_t)4096)
 
 struct mem_scope {
@@ -135,6 +137,18 @@ struct mem_scope *mem_scope_enter(struct mem_scope *scope)
 size_t mem_scope_count(const struct mem_scope *scope)
 {
     return scope->count;
+}
+
+size_t mem_scope_bytes(const struct mem_scope *scope)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < table.cap; i++) {
+        const struct owned *block = &table.slots[i];
+        if (block->scope == scope) {
+            bytes += block->mapped_len > 0 ? block->mapped_len : malloc_usable_size(block->ptr);
+        }
+    }
+    return bytes;
 }
 
 static void release(const struct owned *block)

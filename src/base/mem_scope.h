@@ -27,5 +27,7 @@ void mem_scope_free(struct mem_scope **scope);
 struct mem_scope *mem_scope_enter(struct mem_scope *scope);
 /* Blocks that belong to it. */
 size_t mem_scope_count(const struct mem_scope *scope);
+/* Their size, as the allocator has rounded it. Slow: it visits the blocks of all scopes. */
+size_t mem_scope_bytes(const struct mem_scope *scope);
 
 #endif

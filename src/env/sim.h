@@ -63,6 +63,12 @@ void sim_env_interrupt(struct env *env);
 /* Jobs submitted from now on run this much later (simulated time). At first 0: they run in the
  * next poll(). Jobs of all executors run in order of (due time, submission). */
 void sim_env_delay_jobs(struct env *env, uint64_t ns);
+/* Calls job->run(), and returns the true time at which that work is finished. */
+typedef mono_ns sim_job_fn(void *ctx, struct job *job);
+#define SIM_THREADS_MAX 4
+/* From now on jobs are run through `run`. Each occupies a thread of its executor until it is
+ * finished, and done() is called only then; further jobs queue. The pool has `pool_threads`. */
+void sim_env_time_jobs(struct env *env, sim_job_fn *run, void *ctx, unsigned pool_threads);
 /* Jobs that are under way end within this time. */
 void sim_env_hasten_jobs(struct env *env, uint64_t ns);
 

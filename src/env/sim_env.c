@@ -65,6 +65,7 @@ struct sim_entry {
     uint64_t sequence;
     struct job *job;
     struct sim_executor *executor;
+    bool has_run; /* `due` is when it is finished */
 };
 
 struct sim_env {
@@ -80,6 +81,8 @@ struct sim_env {
     struct heap queue; /* of sim_entry */
     uint64_t sequence;
     uint64_t job_delay;
+    sim_job_fn *run_job; /* NULL: jobs take no time */
+    void *run_job_ctx;
     size_t executor_count;
     bool is_woken;
     bool is_interrupted;
@@ -90,6 +93,8 @@ struct sim_executor {
     struct sim_env *env;
     size_t queue_len;
     mono_ns last_due; /* of its jobs: a shorter delay does not overtake */
+    unsigned threads;
+    mono_ns free_at[SIM_THREADS_MAX]; /* when each thread finishes its job */
     bool is_closed;
     unsigned run_depth; /* freed when 0 and closed */
 };
@@ -127,11 +132,14 @@ static void run_entry(struct sim_env *env, struct sim_entry *entry)
 {
     struct sim_executor *executor = entry->executor;
     struct job *job = entry->job;
+    bool has_run = entry->has_run;
     heap_remove(&env->queue, &entry->node);
     mem_free(entry);
     executor->queue_len--;
     executor->run_depth++;
-    job->run(job);
+    if (!has_run) {
+        job->run(job);
+    }
     job->done(job);
     executor->run_depth--;
     if (executor->is_closed && executor->run_depth == 0 && executor->queue_len == 0) {
@@ -139,14 +147,31 @@ static void run_entry(struct sim_env *env, struct sim_entry *entry)
     }
 }
 
-/* The first entry of `executor` in the order of running, or NULL. */
+/* Runs the job if a thread is free. The entry is due again when the job is finished, or when a thread
+ * becomes free; equal times are ordered by submission, so the queue is FIFO. */
+static void start_entry(struct sim_env *env, struct sim_entry *entry)
+{
+    struct sim_executor *executor = entry->executor;
+    mono_ns *free_at = &executor->free_at[0];
+    for (unsigned i = 1; i < executor->threads; i++) {
+        free_at = executor->free_at[i] < *free_at ? &executor->free_at[i] : free_at;
+    }
+    heap_remove(&env->queue, &entry->node);
+    if (*free_at <= entry->due) {
+        *free_at = env->run_job(env->run_job_ctx, entry->job);
+        entry->has_run = true;
+    }
+    entry->due = *free_at;
+    heap_push(&env->queue, &entry->node);
+}
+
+/* The entry of `executor` that was submitted first, or NULL. */
 static struct sim_entry *first_of(struct sim_env *env, const struct sim_executor *executor)
 {
     struct sim_entry *first = NULL;
     for (size_t i = 0; i < env->queue.count; i++) {
         struct sim_entry *entry = CONTAINER_OF(env->queue.nodes[i], struct sim_entry, node);
-        if (entry->executor == executor &&
-            (first == NULL || entry_less(&entry->node, &first->node))) {
+        if (entry->executor == executor && (first == NULL || entry->sequence < first->sequence)) {
             first = entry;
         }
     }
@@ -177,6 +202,7 @@ static struct executor *sim_executor_new(struct env *base, const char *name, uns
     struct sim_executor *executor = NEW(struct sim_executor);
     executor->executor.ops = &sim_executor_ops;
     executor->env = sim_of(base);
+    executor->threads = threads < SIM_THREADS_MAX ? threads : SIM_THREADS_MAX;
     executor->env->executor_count++;
     return &executor->executor;
 }
@@ -254,7 +280,11 @@ static void run_due(struct sim_env *env)
         if (entry->due > env->mono || entry->sequence > last) {
             return;
         }
-        run_entry(env, entry);
+        if (env->run_job != NULL && !entry->has_run) {
+            start_entry(env, entry);
+        } else {
+            run_entry(env, entry);
+        }
     }
 }
 
@@ -353,6 +383,14 @@ void sim_env_jump_wall(struct env *env, int64_t ns)
 void sim_env_delay_jobs(struct env *env, uint64_t ns)
 {
     sim_of(env)->job_delay = ns;
+}
+
+void sim_env_time_jobs(struct env *env, sim_job_fn *run, void *ctx, unsigned pool_threads)
+{
+    ASSERT(pool_threads > 0 && pool_threads <= SIM_THREADS_MAX);
+    sim_of(env)->run_job = run;
+    sim_of(env)->run_job_ctx = ctx;
+    CONTAINER_OF(env->pool, struct sim_executor, executor)->threads = pool_threads;
 }
 
 static struct sim_entry *one_later_than(const struct sim_env *env, mono_ns due)

@@ -42,6 +42,12 @@ static void submit(struct work *work, struct executor *executor, char name, stru
     executor_submit(executor, &work->job);
 }
 
+static mono_ns run_for_10_ms(void *ctx, struct job *job)
+{
+    job->run(job);
+    return sim_env_now(ctx) + 10 * NS_PER_MS;
+}
+
 static void assert_story(struct buf *story, const char *expected)
 {
     assert_string_equal(buf_cstr(story), expected);
@@ -212,4 +218,30 @@ TEST(sim_env, a_done_may_close_its_own_executor)
     assert_story(&story, "ra da rb db rc dc ");
     sim_env_free(&env);
     buf_fini(&story);
+}
+
+TEST(sim_env, timed_jobs_queue_for_the_threads_of_their_executor)
+{
+    struct env *env = sim_env_new(1, NULL);
+    struct executor *serial = env_executor_new(env, "serial", 1);
+    struct buf story = {0};
+    struct work works[6];
+    mono_ns began = sim_env_now(env);
+    sim_env_time_jobs(env, run_for_10_ms, env, 2);
+    for (unsigned i = 0; i < 3; i++) {
+        submit(&works[i], env->pool, (char)('a' + i), &story);
+        submit(&works[3 + i], serial, (char)('x' + i), &story);
+    }
+    env_poll(env, UINT64_MAX);
+    assert_story(&story, "ra rx rb ");
+    env_poll(env, UINT64_MAX);
+    assert_int_equal(sim_env_now(env) - began, 10 * NS_PER_MS);
+    assert_story(&story, "da dx db ry rc ");
+    executor_close(&serial); /* no job runs twice */
+    assert_story(&story, "dy rz dz ");
+    env_poll(env, UINT64_MAX);
+    assert_int_equal(sim_env_now(env) - began, 20 * NS_PER_MS);
+    assert_story(&story, "dc ");
+    buf_fini(&story);
+    sim_env_free(&env);
 }

@@ -284,7 +284,9 @@ static enum err sim_read(struct sock *base, void *data, size_t len, size_t *n_ou
 
 static size_t room_of(const struct sim_sock *sock)
 {
-    return sock->peer == NULL ? 0 : SIM_NET_WINDOW - sock->peer->queued;
+    size_t window = link_of(sock->host->world, sock->host->place, sock->far)->window_bytes;
+    window = window == 0 ? SIM_NET_WINDOW : window;
+    return sock->peer == NULL || sock->peer->queued > window ? 0 : window - sock->peer->queued;
 }
 
 static bool is_place_taken(const struct sim_net *net, unsigned place)

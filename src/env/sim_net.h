@@ -40,8 +40,9 @@ struct sim_link {
     /* Bandwidth; 0: unlimited. All connections share it through one FIFO queue, as behind a router,
      * and the delay starts when a segment has left that queue. */
     uint64_t bytes_per_second;
-    bool is_refusing; /* new connections in this direction are refused */
-    bool is_cut;      /* what is on its way arrives when the link is mended, as with TCP, unless
+    size_t window_bytes; /* of each connection; 0: SIM_NET_WINDOW */
+    bool is_refusing;    /* new connections in this direction are refused */
+    bool is_cut;         /* what is on its way arrives when the link is mended, as with TCP, unless
                            the sender has lost power meanwhile */
 };
 /* Yours to change until a host turns. */
