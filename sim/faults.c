@@ -65,7 +65,10 @@ void faults__mend_links(struct world *world)
     for (unsigned from = 0; from < SIM_NET_PLACES; from++) {
         for (unsigned to = 0; to < SIM_NET_PLACES; to++) {
             *sim_net_link(net, from, to) = (struct sim_link){
-                .delay_ns = world->options.link_ns, .jitter_ns = world->options.link_ns / 2};
+                .delay_ns = world->options.link_ns,
+                .jitter_ns = world->options.link_ns / 2,
+                .bytes_per_second = world->options.link_bytes_per_second,
+            };
         }
     }
 }

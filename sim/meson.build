@@ -22,6 +22,12 @@ if cmocka_dep.found()
     'faults_election.c',
     'history.c',
     'places.c',
+    'slow.c',
+    'slow_checks.c',
+    'slow_clients.c',
+    'slow_leases.c',
+    'slow_plan.c',
+    'slow_reader.c',
     'world.c',
   ), include_directories: inc, dependencies: [proto_dep])
   world_dep = declare_dependency(link_with: world_lib, dependencies: sim_dep)

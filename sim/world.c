@@ -16,6 +16,9 @@
  * leader gives all of them their time again. */
 #define LEASE_SLACK_NS (8 * NS_PER_SEC)
 
+/* Every seed that is a multiple of this is slow but healthy. */
+#define HEALTHY_EVERY 10
+
 /* Without pre-vote, a member that cannot win may disturb the only one that can, again and again:
  * etcd's default is to have it. */
 static uint64_t patience(const struct world *world)
@@ -79,6 +82,31 @@ static unsigned chosen_faults(const char *names)
     return faults;
 }
 
+/* Limits of a few entries, so that flow control is at work while things go wrong. */
+static void draw_constraints(struct sim_rng *rng, struct options *options)
+{
+    uint64_t message_bytes = (uint64_t)64 << sim_rng_below(rng, 7);
+    options->knobs = (struct knobs){
+        .message_bytes = message_bytes,
+        .inflight_bytes = message_bytes * (4 + sim_rng_below(rng, 13)),
+        .proposal_batch_bytes = message_bytes,
+        .read_retry_ns = (10 + sim_rng_below(rng, 490)) * NS_PER_MS,
+        .lease_forwards = 1 + sim_rng_below(rng, 2),
+        .expiry_window = 1 + sim_rng_below(rng, 4),
+        .log_compaction_step = 1 + sim_rng_below(rng, 20),
+        .compaction_debt = 1 + sim_rng_below(rng, 20),
+        .retained_bytes = 1 + sim_rng_below(rng, 200000),
+    };
+    options->hardware = (struct sim_hardware){
+        .data = {.bytes_per_second = (5 + sim_rng_below(rng, 120)) << 20,
+                 .sync_ns = sim_rng_below(rng, 5 * NS_PER_MS),
+                 .read_ns = NS_PER_MS},
+        .job_ns = sim_rng_below(rng, NS_PER_MS),
+        .pool_threads = 1 + (unsigned)sim_rng_below(rng, SIM_THREADS_MAX),
+    };
+    options->link_bytes_per_second = (1 + sim_rng_below(rng, 20)) << 20;
+}
+
 static void draw_options(struct world *world, const char *faults)
 {
     struct sim_rng *rng = &world->rng;
@@ -112,6 +140,9 @@ static void draw_options(struct world *world, const char *faults)
     }
     options->faults |= options->faults == 0 ? 1u << FAULT_BOUNCE : 0;
     options->has_users = sim_rng_chance(rng, 25);
+    if (sim_rng_chance(rng, 35)) {
+        draw_constraints(rng, options);
+    }
     if (faults != NULL) {
         options->faults = chosen_faults(faults);
     }
@@ -120,14 +151,16 @@ static void draw_options(struct world *world, const char *faults)
     size_t len = (size_t)snprintf(
         text, size,
         "members=%u/%u workers=%u keys=%u think=%llums disk=%lluus link=%lluus heartbeat=%u "
-        "election=%u snapshot-count=%u pre-vote=%d users=%d time=%llus pause=%llums faults=",
+        "election=%u snapshot-count=%u pre-vote=%d users=%d time=%llus pause=%llums "
+        "window=%llu pool=%u faults=",
         options->members, options->hosts, options->workers * CLIENT_HOSTS, options->keys,
         (unsigned long long)(options->think_ns / NS_PER_MS),
         (unsigned long long)(options->disk_ns / NS_PER_US),
         (unsigned long long)(options->link_ns / NS_PER_US), options->heartbeat_ms,
         options->election_ms, options->snapshot_count, options->pre_vote, options->has_users,
         (unsigned long long)(options->faults_ns / NS_PER_SEC),
-        (unsigned long long)(options->pause_ns / NS_PER_MS));
+        (unsigned long long)(options->pause_ns / NS_PER_MS),
+        (unsigned long long)options->knobs.inflight_bytes, options->hardware.pool_threads);
     for (unsigned i = 0; i < FAULT_COUNT; i++) {
         if ((options->faults >> i) & 1) {
             len += (size_t)snprintf(text + len, size - len, "%s,", fault_names[i]);
@@ -185,21 +218,10 @@ void world_boot(struct world *world, struct world_member *member)
     }
 }
 
-static void member_init(struct world *world, unsigned at)
+static void configure_for_faults(const struct options *options, struct world_member *member)
 {
-    struct world_member *member = &world->members[at];
-    const struct options *options = &world->options;
-    sim_member_init(&member->member, world->sim, at + 1,
-                    at < options->members ? options->members : 0);
-    member->is_absent = at >= options->members;
-    sim_member_flag(&member->member, "--heartbeat-interval=%u", options->heartbeat_ms);
-    sim_member_flag(&member->member, "--election-timeout=%u", options->election_ms);
-    sim_member_flag(&member->member, "--snapshot-count=%u", options->snapshot_count);
-    sim_member_flag(&member->member, "--experimental-snapshot-catchup-entries=%u",
-                    options->snapshot_count / 4);
     member->member.log_kept_bytes = 1; /* who was away for a while gets the database */
     member->member.pending_bytes_max = options->keys % 4 == 1 ? 1024 : 0; /* a few entries */
-    sim_member_flag(&member->member, "--pre-vote=%s", options->pre_vote ? "true" : "false");
     sim_member_flag(&member->member, "--strict-reconfig-check=%s",
                     options->is_strict ? "true" : "false");
     sim_member_flag(&member->member, "--backend-batch-interval=20ms");
@@ -216,6 +238,27 @@ static void member_init(struct world *world, unsigned at)
         sim_member_flag(&member->member, "--corrupt-check-time=1s");
         sim_member_flag(&member->member, "--feature-gates=CompactHashCheck=true");
         sim_member_flag(&member->member, "--compact-hash-check-time=1s");
+    }
+    sim_host_hardware(member->member.host, &options->hardware);
+}
+
+static void member_init(struct world *world, unsigned at)
+{
+    struct world_member *member = &world->members[at];
+    const struct options *options = &world->options;
+    sim_member_init(&member->member, world->sim, at + 1,
+                    at < options->members ? options->members : 0);
+    member->is_absent = at >= options->members;
+    sim_member_flag(&member->member, "--heartbeat-interval=%u", options->heartbeat_ms);
+    sim_member_flag(&member->member, "--election-timeout=%u", options->election_ms);
+    sim_member_flag(&member->member, "--snapshot-count=%u", options->snapshot_count);
+    sim_member_flag(&member->member, "--experimental-snapshot-catchup-entries=%u",
+                    options->snapshot_count / 4);
+    sim_member_flag(&member->member, "--pre-vote=%s", options->pre_vote ? "true" : "false");
+    if (world->slow != NULL) {
+        slow_configure(world->slow, &member->member);
+    } else {
+        configure_for_faults(options, member);
     }
     sim_member_flag(&member->member, "--bcrypt-cost=4"); /* the least */
     sim_member_flag(&member->member, "--log-level=%s", world->trace ? "info" : "error");
@@ -335,7 +378,9 @@ static void witness_rows(struct world *world, struct world_member *member, struc
         verdict_fail(world->verdict, "%s is at revision %lld without its changes", name_of(member),
                      (long long)member->told);
     }
-    check_changes(world, known + 1);
+    if (world->slow == NULL) { /* its clients have checks of their own */
+        check_changes(world, known + 1);
+    }
 }
 
 /* One that was removed has stopped, and leaves nothing. */
@@ -395,7 +440,7 @@ static void witness(struct world *world, struct world_member *member)
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-static void step(struct world *world)
+struct sim_host *world_step(struct world *world)
 {
     if (world->options.hosts > world->options.members &&
         sim_now(world->sim) > world->tended + 100 * NS_PER_MS) {
@@ -422,13 +467,14 @@ static void step(struct world *world)
     } else if (!sim_is_up(host)) {
         verdict_fail(world->verdict, "%s has ended: %s", sim_host_name(host), sim_host_fatal(host));
     }
+    return host;
 }
 
 void world_run_for(struct world *world, uint64_t ns)
 {
     for (mono_ns until = sim_now(world->sim) + ns;
          sim_now(world->sim) < until && !world->verdict->is_bad;) {
-        step(world);
+        world_step(world);
     }
 }
 
@@ -441,7 +487,7 @@ static void run_faults(struct world *world)
             faults_next(world);
             next = sim_now(world->sim) + sim_rng_below(&world->rng, 2 * world->options.pause_ns);
         } else {
-            step(world);
+            world_step(world);
         }
     }
 }
@@ -473,7 +519,7 @@ static void run_healing(struct world *world)
                          at / WORKERS_MAX + 1, at % WORKERS_MAX + 1,
                          (unsigned long long)((HEALING_NS + patience(world)) / NS_PER_SEC));
         }
-        step(world);
+        world_step(world);
     }
 }
 
@@ -607,10 +653,18 @@ static void compare_users(struct world *world)
 
 /* ---- a whole run ----------------------------------------------------------------------------- */
 
-static void world_open(struct world *world, uint64_t seed, const char *faults)
+static void world_open(struct world *world, uint64_t seed, const struct world_wish *wish)
 {
+    bool has_knobs = knobs_set(&(struct knobs){0});
+    bool is_healthy = wish->is_healthy || (wish->faults == NULL && seed % HEALTHY_EVERY == 0);
     sim_rng_init(&world->rng, seed);
-    draw_options(world, faults);
+    if (is_healthy && has_knobs) { /* its checks assume the limits that it has drawn */
+        world->slow = slow_new(world);
+        world->phase = PHASE_HEALING;
+    } else {
+        draw_options(world, wish->faults);
+    }
+    knobs_set(&world->options.knobs);
     world->sim = sim_new(seed);
     world->history = history_new(world->verdict);
     world->once = check_once_new(world->verdict);
@@ -625,8 +679,21 @@ static void world_open(struct world *world, uint64_t seed, const char *faults)
         world->client_hosts[i] = sim_host_new(world->sim, name);
     }
     faults_end(world); /* as it does at last: all is well, and every member runs */
+}
+
+static void run_with_faults(struct world *world)
+{
     for (unsigned i = 0; i < CLIENT_HOSTS; i++) {
         clients_boot(world, i);
+    }
+    run_faults(world);
+    if (!world->verdict->is_bad) {
+        faults_end(world);
+        world->phase = PHASE_HEALING;
+        run_healing(world);
+    }
+    if (!world->verdict->is_bad) {
+        run_to_rest(world);
     }
 }
 
@@ -637,6 +704,7 @@ static void world_close(struct world *world)
     check_once_free(&world->once);
     history_free(&world->history);
     sim_free(&world->sim);
+    slow_free(&world->slow);
 }
 
 /* A clean stop leaves nothing. */
@@ -666,16 +734,12 @@ void world_run(uint64_t seed, const struct world_wish *wish, struct world_result
     world->result = out;
     world->verdict = &out->verdict;
     world->trace = wish->trace;
-    world_open(world, seed, wish->faults);
+    world_open(world, seed, wish);
     SAY(world, "world", "%s", out->options);
-    run_faults(world);
-    if (!world->verdict->is_bad) {
-        faults_end(world);
-        world->phase = PHASE_HEALING;
-        run_healing(world);
-    }
-    if (!world->verdict->is_bad) {
-        run_to_rest(world);
+    if (world->slow != NULL) {
+        slow_run(world->slow);
+    } else {
+        run_with_faults(world);
     }
     if (!world->verdict->is_bad) {
         compare_hashes(world);

@@ -4,6 +4,9 @@
  *   healing  all faults end; every client must get an answer soon
  *   rest     clients stop; all members must come to the same state, and know all that was written
  *
+ * Every tenth seed is slow but healthy instead (slow.c): nothing fails, and the cluster must serve a
+ * load that fits its hardware. That needs a build with knobs (base/knob.h).
+ *
  * Everything is drawn from the seed: the size of the cluster, its flags, what clients do, which
  * faults there are and when. The same seed and the same program give the same digest. */
 #ifndef SIM_WORLD_H
@@ -28,6 +31,7 @@ struct world_result {
 struct world_wish {
     bool trace;         /* tells on standard output what happens */
     const char *faults; /* "kill,cut": these alone, to find out what matters; NULL: as drawn */
+    bool is_healthy;    /* whatever the seed */
 };
 void world_run(uint64_t seed, const struct world_wish *wish, struct world_result *out);
 

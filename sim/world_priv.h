@@ -1,9 +1,10 @@
-/* Shared by world.c, faults.c and clients*.c: what a world consists of. */
+/* Shared by world.c, faults.c, clients*.c and slow*.c: what a world consists of. */
 #ifndef SIM_WORLD_PRIV_H
 #define SIM_WORLD_PRIV_H
 
 #include "world.h"
 
+#include "base/knob.h"
 #include "check_lease.h"
 #include "check_raft.h"
 #include "check_request.h"
@@ -59,6 +60,9 @@ struct options {
     bool pre_vote;
     bool is_strict; /* --strict-reconfig-check */
     bool has_users; /* rights are checked, and change */
+    struct knobs knobs;
+    struct sim_hardware hardware;
+    uint64_t link_bytes_per_second; /* 0: unlimited */
 };
 
 struct world_member {
@@ -93,6 +97,7 @@ struct right {
 };
 
 struct clients;
+struct slow;
 
 /* What the world knows of a worker, whose own memory goes with its program. */
 struct worker_record {
@@ -109,7 +114,8 @@ struct world {
     struct verdict *verdict;
     bool trace;
     enum phase phase;
-    mono_ns healed; /* when all faults ended */
+    struct slow *slow; /* NULL: the seed has faults */
+    mono_ns healed;    /* when all faults ended */
 
     struct world_member members[MEMBERS_MAX];
     struct place places[MEMBERS_MAX]; /* the newest membership that any member has applied */
@@ -141,6 +147,8 @@ __attribute__((format(printf, 3, 4))) void world_say(struct world *world, const 
     } while (0)
 /* Makes the digest depend on it. */
 void world_note(struct world *world, uint64_t what);
+/* Turns one host, and checks what it has done. Returns that host. */
+struct sim_host *world_step(struct world *world);
 /* Goes on until the time has passed, or something is wrong. */
 void world_run_for(struct world *world, uint64_t ns);
 /* Starts a member; a reason why it should not have failed to is the verdict. */
@@ -174,6 +182,13 @@ void faults_next(struct world *world);
 /* Called after a turn of a member that is up: some moments are worth more than others. */
 void faults_after_turn(struct world *world, struct world_member *member);
 void faults_end(struct world *world);
+
+/* slow*.c: slow but healthy seeds */
+struct slow *slow_new(struct world *world); /* draws the world's options, too */
+void slow_free(struct slow **slow);         /* NULLs; safe on NULL */
+void slow_configure(struct slow *slow, struct sim_member *member);
+/* Boots the clients, and runs until all members have the same state or something is wrong. */
+void slow_run(struct slow *slow);
 
 /* clients.c */
 void clients_boot(struct world *world, unsigned host);

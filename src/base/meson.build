@@ -11,6 +11,7 @@ base_lib = static_library('base', files(
   'gotext.c',
   'gotime.c',
   'itree.c',
+  'knob.c',
   'linmap.c',
   'log.c',
   'mem.c',

@@ -52,6 +52,21 @@
     /* Users. */                                                                                   \
     X(refuse_early, "who may not write is refused by a member that has not heard of all changes")  \
     X(rights_once, "rights are not asked for again when an entry is applied")                      \
+    /* Flow control: only slow but healthy seeds find these. */                                    \
+    X(unbounded_inflight, "a leader sends a follower any number of bytes ahead")                   \
+    X(probe_resent, "every heartbeat response makes the leader resend its probe")                  \
+    X(unbounded_log, "a leader appends proposals however much is unapplied")                       \
+    X(second_snapshot, "the log is compacted while a member catches up after a snapshot")          \
+    X(log_compacted_once, "one slice of the Raft log is compacted per snapshot")                   \
+    X(read_retry_discards, "retrying a read index discards the response to the last try")          \
+    X(lease_window_fixed, "a follower forwards a fixed number of renewals per round trip")         \
+    X(expiry_per_round_trip, "a fixed number of leases expires per round trip")                    \
+    X(apply_never_pauses, "entries are applied however far the database is behind")                \
+    X(acks_not_withheld, "a follower acknowledges entries however many are unapplied")             \
+    X(reader_holds_pages, "no freed page is reused while an older reader is open")                 \
+    X(reader_holds_history, "compaction waits for a slow client")                                  \
+    X(busy_is_hung, "a leader hands over although all disks are equally busy")                     \
+    X(hasty_election, "followers campaign as soon as connections to the leader break")             \
     /* Watches and clients. */                                                                     \
     X(progress_early, "a progress notification overtakes events")                                  \
     X(watch_resumes_early, "a watch that goes on is told its last revision again")                 \

@@ -12,6 +12,8 @@
 #define PEER_PEERS_PRIV_H
 
 #include "net/http_client.h"
+
+#include "base/knob.h"
 #include "peer/peer_codec.h"
 #include "peer/peers.h"
 
@@ -19,7 +21,7 @@
 #define PEER_REDIAL_NS (100 * NS_PER_MS)
 /* Bytes of messages that wait for one stream, beyond the first; further ones are dropped. This is a
  * last resort: raft's window and peers_has_room() stop the senders long before. */
-#define PEER_QUEUE_BYTES_MAX ((size_t)64 * 1024 * 1024)
+#define PEER_QUEUE_BYTES_MAX KNOB(peer_queue_bytes, (size_t)64 * 1024 * 1024)
 #define PEER_POSTS_MAX 4 /* at once */
 #define PEER_POSTS_QUEUED 64
 #define PEER_ID_TEXT 17

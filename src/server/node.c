@@ -1,6 +1,7 @@
 #include "server/node.h"
 
 #include "base/failpoint.h"
+#include "base/knob.h"
 #include "base/mem.h"
 #include "base/planted.h"
 
@@ -8,10 +9,10 @@
  * time out. The protocol cannot slow a forwarding member, so this has to absorb its bursts. */
 #define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
 /* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
-#define BATCH_BYTES ((uint64_t)1 << 20)
+#define BATCH_BYTES KNOB(proposal_batch_bytes, (uint64_t)1 << 20)
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
-#define WRITE_NS_PER_BYTE 250
+#define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
 /* A member whose last response is so many ticks older than another's may be down, and is not chosen
  * as the successor. Members that respond to every heartbeat differ by at most one. */
 #define SILENT_TICKS 2
@@ -346,7 +347,7 @@ static void prune_proposals(struct node *node)
 static bool is_log_full(const struct node *node)
 {
     uint64_t max = node->options.unapplied_bytes_max;
-    return max > 0 && raft_unapplied_bytes(node->raft) >= max;
+    return max > 0 && raft_unapplied_bytes(node->raft) >= max && !PLANTED(unbounded_log);
 }
 
 /* True if there is a leader, and it or the connection to it can take another batch. */

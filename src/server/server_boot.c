@@ -12,6 +12,7 @@
  * Everything here is synchronous: nobody is served yet. */
 #include "server/server_priv.h"
 
+#include "base/knob.h"
 #include "base/planted.h"
 #include "codec/raftpb.h"
 #include "founding/founding.h"
@@ -379,8 +380,9 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
         raft_config_default(server->machine->member_id, env_random_u64(server->options.env));
     config.election_ticks = (uint32_t)boot->config->election_ticks;
     config.pre_vote = boot->config->pre_vote;
-    config.inflight_bytes_max = SERVER_INFLIGHT_BYTES_MAX;
-    config.repeats_probes_empty = true;
+    config.message_bytes_max = KNOB(message_bytes, config.message_bytes_max);
+    config.inflight_bytes_max = PLANTED(unbounded_inflight) ? 0 : SERVER_INFLIGHT_BYTES_MAX;
+    config.repeats_probes_empty = !PLANTED(probe_resent);
     config.trace = trace;
     config.trace_priv = server;
     if (boot->has_snap) {

@@ -15,6 +15,7 @@
  * Compatibility: as etcd, whose Go members can be at the other end. */
 #include "server/server_priv.h"
 
+#include "base/planted.h"
 #include "storage/bolt.h"
 
 /* The log is no longer kept for a member that has its snapshot and makes no progress for so long. */
@@ -187,7 +188,8 @@ static bool track_catch_up(struct delivery *delivery, raft_index wanted)
     /* Installing a large database may take any time, during which the member stays connected. */
     bool is_installing = server->is_leader && peer.match < delivery->needs_after &&
                          server__reaches(delivery->server, peer.id);
-    bool is_caught_up = peer.match >= delivery->needs_after && peer.match >= wanted;
+    bool is_caught_up =
+        (peer.match >= delivery->needs_after && peer.match >= wanted) || PLANTED(second_snapshot);
     return !is_caught_up && delivery->needs_after + 1 >= status.first_index &&
            (is_installing || now - delivery->progressed_at < KEPT_NS);
 }

@@ -3,6 +3,8 @@
 #define SERVER_SERVER_PRIV_H
 
 #include "server/observer.h"
+
+#include "base/knob.h"
 #include "server/server.h"
 
 #include "config/startup_log.h"
@@ -17,9 +19,9 @@
 /* Payload that a leader sends to one follower ahead of its acknowledgements; the rest waits in the
  * Raft log. It fills 1 Gbit/s at a round trip of 125 ms, and stays well below the peer queue's
  * limit, so that a slow follower never causes dropped messages. */
-#define SERVER_INFLIGHT_BYTES_MAX ((uint64_t)16 << 20)
+#define SERVER_INFLIGHT_BYTES_MAX KNOB(inflight_bytes, (uint64_t)16 << 20)
 /* A read index that has not come by then is requested again; the earlier request stays valid. */
-#define SERVER_READ_RETRY_NS (500 * NS_PER_MS)
+#define SERVER_READ_RETRY_NS KNOB(read_retry_ns, 500 * NS_PER_MS)
 /* Old segments and snapshot files are looked for this often. */
 #define SERVER_PURGE_NS (30 * NS_PER_SEC)
 /* The cluster version that a new directory records: that of the oldest etcd that can read it. An

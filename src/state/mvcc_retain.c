@@ -11,6 +11,7 @@
 #include "state/mvcc_priv.h"
 
 #include "base/digest.h"
+#include "base/knob.h"
 
 #define RETAINED_BYTES_MAX ((uint64_t)256 << 20)
 #define MALLOC_OVERHEAD 16
@@ -293,7 +294,7 @@ void mvcc__retained_release(struct mvcc_read *read)
 void mvcc__retention_init(struct mvcc *store)
 {
     if (store->options.retained_bytes_max == 0) {
-        store->options.retained_bytes_max = RETAINED_BYTES_MAX;
+        store->options.retained_bytes_max = KNOB(retained_bytes, RETAINED_BYTES_MAX);
     }
     linmap_init(&store->retention.rows, retained_hash, store);
     list_init(&store->retention.released);

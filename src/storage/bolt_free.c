@@ -13,6 +13,8 @@
  * bbolt keeps sorted arrays or maps of spans; the order of allocation is free by the format. */
 #include "storage/bolt_priv.h"
 
+#include "base/planted.h"
+
 #define WORD_BITS 64u
 #define FREE_BLOCK 4096u /* pages */
 #define BLOCK_WORDS (FREE_BLOCK / WORD_BITS)
@@ -160,7 +162,7 @@ void bolt__free_release(struct bolt_free *f, struct bolt_runs *retained, struct 
 {
     for (size_t at = 0; at < retained->count; at++) {
         const struct bolt_run *run = &retained->runs[at];
-        if (older != NULL && run->born <= older_txid) {
+        if (older != NULL && (run->born <= older_txid || PLANTED(reader_holds_pages))) {
             runs_push(older, *run);
             continue;
         }

@@ -11,6 +11,8 @@
  * for the entries before it, as always. */
 #include "server/duty/duties.h"
 
+#include "base/planted.h"
+
 struct backpressure {
     bool is_withholding;
     bool has_ack;
@@ -23,13 +25,15 @@ struct backpressure {
 
 bool backpressure_pauses_apply(const struct server *server)
 {
-    return backend_is_congested(server->machine->backend) || server__compaction_lags(server);
+    return (backend_is_congested(server->machine->backend) && !PLANTED(apply_never_pauses)) ||
+           server__compaction_lags(server);
 }
 
 bool backpressure_withholds(struct server *server, const struct raft_message *message)
 {
     struct backpressure *state = server->backpressure;
-    if (!state->is_withholding || message->type != RAFT_MSG_APP_RESP || message->reject) {
+    if (!state->is_withholding || message->type != RAFT_MSG_APP_RESP || message->reject ||
+        PLANTED(acks_not_withheld)) {
         return false;
     }
     if (!state->has_ack || message->term != state->ack.term || message->index > state->ack.index) {

@@ -10,6 +10,8 @@
  * Compatibility: etcd does the first. */
 #include "server/duty/duties.h"
 
+#include "base/planted.h"
+
 struct elections {
     bool has_campaigned; /* as the only voter, at start */
     bool is_past_first;  /* the first election is not hastened any more */
@@ -74,6 +76,9 @@ static void hasten_without_leader(struct server *server)
     uint64_t ticks = server->config->election_ticks;
     uint64_t grace = ticks * GRACE_PERCENT / 100 + 1; /* the first tick may come immediately */
     elections->down_ticks++;
+    if (PLANTED(hasty_election) && elections->down_ticks == 1) {
+        node_advance(server->node, ticks_to_skip(server));
+    }
     if (elections->down_ticks == grace) {
         node_advance(server->node, (uint32_t)(ticks - grace));
     }

@@ -6,12 +6,14 @@
  * turn, and if that is not enough, applying pauses for some turns. */
 #include "server/duty/duties.h"
 
+#include "base/knob.h"
+
 /* Steps of a compaction in one turn: some 0.3 ms, and no more begin when the turn is that old. */
 #define COMPACT_STEPS 6
 #define COMPACT_NS (400 * NS_PER_US)
 #define COMPACT_STEPS_LAGGING 64 /* while there is debt; COMPACT_NS still holds */
 /* Rows of debt at which applying pauses: more than the entries of one turn add. */
-#define DEBT_PAUSE 4096
+#define DEBT_PAUSE KNOB(compaction_debt, 4096)
 
 /* Changes of past transactions that a turn lets go of: some 0.1 ms. */
 #define TIDY_ROWS 4096

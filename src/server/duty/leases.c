@@ -24,6 +24,7 @@
 #include "server/duty/duties.h"
 
 #include "base/failpoint.h"
+#include "base/knob.h"
 #include "base/planted.h"
 #include "codec/pb.h"
 #include "codec/pbwire.h"
@@ -207,9 +208,10 @@ static size_t let_run_out(struct lease_desk *desk)
     mono_ns now = loop_now(server->loop);
     uint64_t work_before = lessor_ending_work(lessor);
     lease_id ids[WINDOW];
-    size_t count = lessor_expire(lessor, WINDOW, ids, ARRAY_LEN(ids));
+    size_t count = lessor_expire(lessor, KNOB(expiry_window, WINDOW), ids, ARRAY_LEN(ids));
     /* If applying is the bottleneck, more revokes would only delay the writes of clients. */
-    if (count == 0 && now >= desk->paced_until && !server__is_applying(server)) {
+    if (count == 0 && now >= desk->paced_until && !server__is_applying(server) &&
+        !PLANTED(expiry_per_round_trip)) {
         count = expire_beyond_window(desk, ids);
     }
     if (count > 0) {

@@ -18,6 +18,8 @@
 
 #include "base/budget.h"
 #include "base/failpoint.h"
+#include "base/knob.h"
+#include "base/planted.h"
 
 #include <inttypes.h>
 
@@ -28,7 +30,7 @@
  * that are kept before it. */
 #define MEMORY_PARTS 16
 /* Entries dropped from memory per iteration of the loop, in about 2 ms; the rest follow in the next. */
-#define COMPACT_MAX 50000
+#define COMPACT_MAX KNOB(log_compaction_step, 50000)
 
 struct snapshotter {
     struct server *server;
@@ -132,7 +134,7 @@ static void compact_step(struct server *server)
         return;
     }
     s->kept_bytes -= budget_least(bytes, s->kept_bytes);
-    if (to < s->compact_to) {
+    if (to < s->compact_to && !PLANTED(log_compacted_once)) {
         server__kick(server);
         return;
     }

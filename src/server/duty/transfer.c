@@ -2,6 +2,7 @@
  * because the leader stops, or because its disk does not answer. */
 #include "server/duty/duties.h"
 
+#include "base/planted.h"
 #include "rpc.pb-c.h"
 
 struct transfers {
@@ -131,7 +132,7 @@ static void tick(struct server *server)
                      log_str("path", config_wal_dir(server->config)));
         }
     }
-    if (hangs_ns > 0 && is_outpaced) {
+    if (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) {
         server__yield(server);
     }
 }

@@ -11,6 +11,8 @@
 #include "server/server_priv.h"
 
 #include "base/budget.h"
+#include "base/knob.h"
+#include "base/planted.h"
 #include "codec/pb.h"
 
 #include "lease.pb-c.h"
@@ -19,7 +21,7 @@
 #define ANSWER_MAX ((size_t)512 * 1024 * 1024)
 /* Requests in flight; further ones queue. The maximum allows 20,000 renewals per second at a round
  * trip of 100 ms. */
-#define WINDOW_MIN 32
+#define WINDOW_MIN KNOB(lease_forwards, 32)
 #define WINDOW_MAX PEERS_KEPT_CONNECTIONS_MAX
 /* The window grows by one connection for each such time that requests queue. */
 #define GROW_NS (2 * NS_PER_MS)
@@ -51,7 +53,7 @@ static void resize_window(struct server *server)
     }
     uint64_t steps = (now - window->grown_at) / GROW_NS;
     window->grown_at += steps * GROW_NS;
-    if (steps > 0 && !net_is_crowded(server->options.env->net)) {
+    if (steps > 0 && !net_is_crowded(server->options.env->net) && !PLANTED(lease_window_fixed)) {
         window->extra += (size_t)budget_least(steps, WINDOW_MAX - size);
     }
 }

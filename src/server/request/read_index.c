@@ -2,6 +2,8 @@
  * confirms (server/request/queue.c has the states); what they read is in server/request/local.c. */
 #include "server/server_priv.h"
 
+#include "base/planted.h"
+
 /* 0 if there is none. */
 static uint64_t newest_context(const struct read_attempts *attempts)
 {
@@ -13,6 +15,9 @@ void server__ask_read_index(struct server *server, struct read_attempts *attempt
 {
     uint8_t context[8];
     uint64_t id = id_generator_next(&server->ids);
+    if (PLANTED(read_retry_discards)) {
+        attempts->count = 0;
+    }
     attempts->contexts[attempts->count++ % ARRAY_LEN(attempts->contexts)] = id;
     attempts->sent_at = loop_now(server->loop);
     put_be64(context, id);
@@ -37,7 +42,7 @@ void server__retry_read_index(struct server *server)
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log, "waiting for ReadIndex response took too long, retrying",
                  log_u64("sent-request-id", newest_context(attempts)),
-                 log_duration("retry-timeout", SERVER_READ_RETRY_NS));
+                 log_duration("retry-timeout", (int64_t)SERVER_READ_RETRY_NS));
         server__ask_read_index(server, attempts);
     }
 }

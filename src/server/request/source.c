@@ -12,6 +12,7 @@
 #include "server/server_priv.h"
 
 #include "base/budget.h"
+#include "base/planted.h"
 
 /* A reply up to this long is made whole: it takes less than a source's way through the layers. */
 #define WHOLE_MAX ((uint64_t)64 * 1024)
@@ -155,7 +156,9 @@ void server__answer_stream(struct server *server, struct server_request *request
         request->source = (struct reply_source){
             .len = len, .fill = source_fill, .close = source_close, .ctx = job};
         list_add_tail(&server->sources, &job->link);
-        reply_stream_detach(stream);
+        if (!PLANTED(reader_holds_history)) {
+            reply_stream_detach(stream);
+        }
         reply_stream_pause(stream);
         request->ended_at = env_now_mono(server->options.env);
     } else {
