@@ -81,7 +81,10 @@ static void count_snapshots(struct slow *slow, unsigned member)
     raft_index index = peer.state == RAFT_PEER_SNAPSHOT ? peer.pending_snapshot : 0;
     if (index != 0 && index != slow->snapshot_index[member] && slow_server(slow, member) != NULL) {
         SAY(slow->world, "check", "m%u is sent a snapshot", member + 1);
-        expect_at_most(slow, member, "snapshots", ++slow->snapshots[member], 1);
+        slow->snapshots[member]++;
+        if (member != slow->slow_member) { /* which may catch up and fall behind again */
+            expect_at_most(slow, member, "snapshots", slow->snapshots[member], 1);
+        }
         if (member == slow->restarted) {
             slow->catch_up.after = slow_server(slow, slow->leader)->machine->applied;
         }
@@ -102,7 +105,7 @@ void slow_catch_up_begin(struct slow *slow)
     slow->catch_up = (struct slow_catch_up){
         .began = sim_now(slow->world->sim),
         .sent_before = sent_to_restarted(slow),
-        .after = status_of(slow, slow->restarted).last_index,
+        .after = peer_of(slow, slow->restarted).match, /* the leader cannot know of more */
     };
 }
 

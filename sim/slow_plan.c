@@ -111,7 +111,7 @@ static void draw_load(struct slow *slow)
         plan->value_bytes = plan->bytes_per_second / PUTS_PER_SECOND_MAX;
     }
     plan->keys = (unsigned)(budget_least(2 * plan->capacity, 1000 * KIB) / plan->value_bytes) + 1;
-    plan->leases = (unsigned)between(slow, 1, slow_below(slow, 2) == 0 ? 10 : SLOW_LEASES_MAX);
+    plan->leases = (unsigned)between(slow, 1, slow_below(slow, 4) == 0 ? 10 : SLOW_LEASES_MAX);
     uint64_t step_ns = 2 * plan->link.delay_ns + 2 * plan->hardware.data.sync_ns;
     plan->latency_ns = NS_PER_SEC + 5 * step_ns * (plan->is_leader_slow ? SLOWER : 1) +
                        2 * plan->burst_bytes * NS_PER_SEC / plan->capacity;
@@ -135,7 +135,7 @@ static void describe(const struct slow *slow, const struct profile *profile)
         slow->world->result->options, sizeof(slow->world->result->options),
         "healthy %s members=%u slow=%s%s event=%s reader=%s link=%lluKiB/s wal-disk=%d pool=%u "
         "window=%lluKiB capacity=%lluKiB/s load=%lluKiB/s burst=%lluKiB value=%llu keys=%u "
-        "leases=%u snapshot-count=%u scrub=%d",
+        "leases=%u snapshot-count=%u short-log=%d scrub=%d",
         profile->name, options->members, plan->is_leader_slow ? "leading-" : "",
         part_names[plan->part], event_names[plan->event], reader_names[plan->reader],
         (unsigned long long)(plan->link.bytes_per_second / KIB),
@@ -144,7 +144,7 @@ static void describe(const struct slow *slow, const struct profile *profile)
         (unsigned long long)(plan->capacity / KIB),
         (unsigned long long)(plan->bytes_per_second / KIB),
         (unsigned long long)(plan->burst_bytes / KIB), (unsigned long long)plan->value_bytes,
-        plan->keys, plan->leases, options->snapshot_count, plan->scrubs);
+        plan->keys, plan->leases, options->snapshot_count, plan->has_short_log, plan->scrubs);
 }
 
 struct slow *slow_new(struct world *world)
@@ -165,6 +165,8 @@ struct slow *slow_new(struct world *world)
         plan->event = events[slow_below(slow, ARRAY_LEN(events))];
     }
     plan->reader = (enum slow_reader)slow_below(slow, READER_COUNT);
+    plan->has_short_log =
+        plan->event == EVENT_SNAPSHOT || (plan->part != PART_NONE && slow_below(slow, 2) == 0);
     plan->scrubs = slow_below(slow, 3) == 0;
     unsigned members = slow_below(slow, 6) == 0 ? SLOW_MEMBERS_MAX : 3;
     world->options = (struct options){
@@ -196,7 +198,7 @@ void slow_configure(struct slow *slow, struct sim_member *member)
     const struct slow_plan *plan = &slow->plan;
     member->wal_segment_bytes = 1024 * KIB;
     member->pending_bytes_max = plan->pending_bytes;
-    member->log_kept_bytes = plan->event == EVENT_SNAPSHOT ? 1 : 0;
+    member->log_kept_bytes = plan->has_short_log ? 1 : 0;
     if (plan->scrubs) {
         sim_member_flag(member, "--scrub-interval=2s");
     }

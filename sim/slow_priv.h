@@ -55,6 +55,7 @@ struct slow_plan {
     unsigned keys;
     unsigned leases;
     bool scrubs;
+    bool has_short_log; /* none of it is kept for a follower that lags */
 };
 
 /* The server counts the TTL from some moment between a request and its response. */

@@ -538,7 +538,8 @@ uint64_t node_stalled_ns(const struct node *node)
     }
     const struct slot *oldest = CONTAINER_OF(node->in_flight.next, struct slot, link);
     mono_ns started = oldest->began > node->written_at ? oldest->began : node->written_at;
-    uint64_t took_ns = loop_now(node->options.loop) - started;
+    uint64_t took_ns =
+        loop_now(node->options.loop) - (PLANTED(busy_is_hung) ? oldest->began : started);
     uint64_t allowed_ns = node->options.stall_ns;
     if (oldest->is_written || took_ns < allowed_ns) {
         return 0;

@@ -14,7 +14,8 @@ PROGRAM = os.environ.get("SIM_PROGRAM", "build/sim/sim/sim")
 WEEK = "build/sim/test/week_test"
 SEEDS = 5000 if long_form() else 300
 # Found within a few seeds each; the long form looks for all of them.
-QUICK_BUGS = ["skip_sync", "replay_twice", "followers_check_less", "compact_one_less"]
+QUICK_BUGS = ["skip_sync", "replay_twice", "followers_check_less", "compact_one_less",
+              "second_snapshot", "unbounded_log"]
 BUG_SEEDS = 2000
 
 
