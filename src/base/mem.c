@@ -75,6 +75,11 @@ __attribute__((noinline)) static void *resize_secret(void *ptr, size_t len)
 
 /* ---- the heap -------------------------------------------------------------------------------- */
 
+size_t mem__heap_len(void *ptr)
+{
+    return malloc_usable_size(ptr);
+}
+
 /* New memory belongs to the scope that is entered, if there is one. */
 static void *owned(void *ptr, size_t mapped_len)
 {

@@ -22,4 +22,7 @@ void mem__own(void *ptr, size_t mapped_len, struct mem_scope *scope);
 /* Ends the ownership of a block; returns the scope that had it. */
 struct mem_scope *mem__disown(const void *ptr);
 
+/* The size of a block that is not a mapping, as the allocator has rounded it. */
+size_t mem__heap_len(void *ptr);
+
 #endif

@@ -7,8 +7,6 @@
 #include "base/mem.h"
 #include "base/mem_priv.h"
 
-#include <malloc.h>
-
 #define CAP_MIN ((size_t)4096)
 
 struct mem_scope {
@@ -145,7 +143,7 @@ size_t mem_scope_bytes(const struct mem_scope *scope)
     for (size_t i = 0; i < table.cap; i++) {
         const struct owned *block = &table.slots[i];
         if (block->scope == scope) {
-            bytes += block->mapped_len > 0 ? block->mapped_len : malloc_usable_size(block->ptr);
+            bytes += block->mapped_len > 0 ? block->mapped_len : mem__heap_len(block->ptr);
         }
     }
     return bytes;
