@@ -15,7 +15,7 @@ WEEK = "build/sim/test/week_test"
 SEEDS = 5000 if long_form() else 300
 # Found within a few seeds each; the long form looks for all of them.
 QUICK_BUGS = ["skip_sync", "replay_twice", "followers_check_less", "compact_one_less",
-              "second_snapshot", "unbounded_log"]
+              "unbounded_inflight", "unbounded_log"]
 BUG_SEEDS = 2000
 
 
