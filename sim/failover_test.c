@@ -214,3 +214,28 @@ TEST(failover, a_stopping_leader_finds_a_successor_right_after_a_quorum_check)
     expect_prompt_handover(&c);
     cluster_close(&c);
 }
+
+/* ---- a member that loses its leader ---------------------------------------------------------- */
+
+/* Nobody cancels a request of another member, so it would also keep this one from stopping. */
+TEST(failover, a_read_whose_entries_never_arrive_times_out)
+{
+    struct cluster c;
+    struct tally puts = {0};
+    struct tally reads = {0};
+    cluster_open(&c, 5, 3, NULL);
+    unsigned late = c.followers[0];
+    cluster_link(&c, c.leader, late)->bytes_per_second = 1000000;
+    for (unsigned i = 0; i < 3; i++) {
+        cluster_put(&c, c.leader, "k", 1000000, 0, &puts);
+    }
+    cluster_wait_ok(&c, &puts);
+    cluster_get(&c, late, "k", &reads);
+    cluster_run(&c, NS_PER_SEC);
+    assert_false(list_empty(&cluster_server(&c, late)->requests[REQUEST_CONFIRMED]));
+    sim_kill(c.members[c.leader].host, SIM_DEATH_KILL);
+    sim_kill(c.members[c.followers[1]].host, SIM_DEATH_KILL);
+    cluster_wait(&c, &reads);
+    assert_int_equal(reads.last_failure, STATUS_TIMEOUT);
+    cluster_close(&c);
+}

@@ -83,6 +83,7 @@ void server__time_out(struct server *server)
         refuse_without_leader(server, REQUEST_PROPOSED);
         refuse_without_leader(server, REQUEST_ASKING);
         refuse_without_leader(server, REQUEST_READING);
+        time_out(server, REQUEST_CONFIRMED); /* its entries may never arrive */
     }
     time_out(server, REQUEST_PROPOSED);
     time_out_read_index(server);
