@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import BUILD, ETCDCTL, ROOT, Server, built, scratch, which
+from harness import BUILD, ETCDCTL, IS_SANITIZED, ROOT, Server, built, scratch, which
 from harness import ctl as harness_ctl
 
 WAIT_SECONDS = 20
@@ -91,7 +91,8 @@ def installed():
     for tool in ("meson", "pkg-config", "cc"):
         which(tool)
     where = scratch("installed")
-    subprocess.run(["meson", "install", "-C", BUILD, "--no-rebuild", "--quiet", "--destdir", where], check=True,
+    build = os.path.join(ROOT, "build/release") if IS_SANITIZED else BUILD  # ordinary programs cannot link a sanitized library
+    subprocess.run(["meson", "install", "-C", build, "--no-rebuild", "--quiet", "--destdir", where], check=True,
                    capture_output=True)
     (config,) = [folder for folder, _, names in os.walk(where) if "etcdclient.pc" in names]
     env = dict(os.environ, PKG_CONFIG_LIBDIR=config, PKG_CONFIG_SYSROOT_DIR=where,

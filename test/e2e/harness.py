@@ -91,6 +91,10 @@ _thread_failures = []
 for _name, _options in (("ASAN", "abort_on_error=1:verify_asan_link_order=0"), ("TSAN", "halt_on_error=1:abort_on_error=1"),
                         ("UBSAN", "halt_on_error=1:abort_on_error=1:print_stacktrace=1")):
     os.environ[f"{_name}_OPTIONS"] = f"{os.environ.get(f'{_name}_OPTIONS', '')}:{_options}:log_path={_SANITIZER_LOG}"
+# After a fatal error connections are still open. Their buffers are referenced from slabs, which LSan does not scan.
+with open(os.path.join(_scratch, "lsan.supp"), "w", encoding="ascii") as _suppressions:
+    _suppressions.write("leak:h2_mem.c\n")
+os.environ["LSAN_OPTIONS"] = f"suppressions={_suppressions.name}:print_suppressions=0"
 
 
 class Process(subprocess.Popen):
@@ -131,7 +135,7 @@ class Process(subprocess.Popen):
 
     def send_signal(self, sig):
         if sig in STOP_SIGNALS and self.poll() is None:
-            self.expect_exit(0, -sig, 128 + sig)
+            self.expect_exit(0, -sig, 128 + sig, -signal.SIGPIPE)  # the test may close its output before it has exited
             if not self.is_service:
                 self.expect_exit(1)  # an interrupted command reports "context canceled"
         super().send_signal(sig)

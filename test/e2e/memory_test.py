@@ -7,7 +7,7 @@ import time
 from grpc import RpcError, StatusCode
 
 from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
-from harness import ETCD, Server, contains, equal, run, test
+from harness import ETCD, IS_SANITIZED, Server, Skip, contains, equal, run, test
 from hostile import HEAD, PUT_HEAD
 from pbtiny import Client, field, parse, put_request, range_request
 from watchlib import create_request
@@ -82,6 +82,8 @@ def unread_watchers(server: Server, streams: int, each: int) -> list[Peer]:
 
 @test
 def near_the_ceiling_large_requests_are_refused_and_small_ones_served():
+    if IS_SANITIZED:
+        raise Skip("a sanitizer's own memory exceeds the limit")
     server = Server(flags=["--max-memory-bytes", str(CEILING)]).start()
     control = Client(server)
     lease = dict(parse(control.call("/etcdserverpb.Lease/LeaseGrant", field(1, 60))[2]))[2]
