@@ -32,7 +32,8 @@ class Cluster:
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             for member in self.members:
-                if member.process.poll() is None and status(member).get("leader") == status(member)["id"]:
+                found = status(member) if member.process.poll() is None else {"id": None}
+                if found["id"] is not None and found["leader"] == found["id"]:
                     return member
             time.sleep(0.02)
         raise AssertionError("nobody leads:\n" + self.members[0].logged()[-3000:])

@@ -5,7 +5,7 @@ import signal
 import subprocess
 import time
 
-from cluster import Cluster, Load, same_state, status, wait_for_log
+from cluster import Cluster, Load, same_state, status
 from harness import ROOT, alarm_comes, contains, ctl, equal, official, run, test
 from pbtiny import Client, message, put_request
 
@@ -91,14 +91,17 @@ def an_alarm_of_data_that_were_healed_is_cleared():
 def a_value_that_changed_on_a_disk_raises_the_alarm_and_is_healed():
     """No entry writes other rows for it, so only a check can find it, whoever leads."""
     for leads in (False, True):
-        cluster = Cluster(flags=["--corrupt-check-time=1s"]).start()
+        # Only a leader checks. If `wrong` is to lead, the others must not find it out before it does.
+        checks = ["--corrupt-check-time=1s"]
+        cluster = Cluster(flags=[] if leads else checks).start()
         cluster.ctl("put", "a", "sound")
         wrong = cluster.others(cluster.leader())[0]
         ctl(wrong, "get", "a")
         damage(wrong)
+        wrong.flags += checks
         wrong.start(wait=False)
         if leads:
-            wait_for_log(wrong, "ready to serve client requests")
+            wrong.wait_healthy()
             lead(cluster, wrong)
         alarm_comes(cluster.others(wrong)[0], "alarm:CORRUPT", seconds=20)
         comes(wrong, HEALED)
