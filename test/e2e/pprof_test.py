@@ -57,6 +57,7 @@ def the_processor_profile_names_our_functions():
 @test
 def threads_and_memory_have_profiles():
     server = Server(flags=["--enable-pprof"]).start()
+    ctl(server, "defrag")  # a thread starts with its first job, and the first commit may be 100 ms away
     contains(top(f"{server.url}/debug/pprof/goroutine"), "Type: thread")
     contains(top(f"{server.url}/debug/pprof/heap"), "Type: inuse_space")
     stacks = server.get("/debug/pprof/goroutine?debug=1")[2]
