@@ -244,6 +244,7 @@ def old_files_go():
         backup.wait(lambda: backup.last(), revision(server))
         assert 3 <= len(backup.snapshots()) <= 6, backup.snapshots()
         assert len(backup.change_files()) < 150, len(backup.change_files())
+        backup.stop()  # or retention deletes files while they are read
         check_complete(backup, server)
     server.stop()
 

@@ -222,6 +222,8 @@ def a_follower_dies_at_each_point_of_taking_a_database():
         follower.env = {}
         follower.start()
         equal(len(ctl(follower, "get", point, "--prefix", "--keys-only")[1].split()), 40)
+        for _ in range(30):  # the leader keeps its Raft log until a compaction finds that the follower has caught up
+            ctl(follower, "put", "caught-up", "1")
     same_state(cluster.members)
     cluster.stop()
 
