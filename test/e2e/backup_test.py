@@ -78,7 +78,7 @@ def the_hash_of_the_cluster_is_noted():
         time.sleep(0.5)
         ctl(server, "put", "a", "2")
         backup.wait(lambda: len(backup.change_files()), 1)
-        found = [record[HASH] for path in backup.change_files() for record in records(path) if HASH in record]
+        found = backup.read_change_files(lambda paths: [record[HASH] for path in paths for record in records(path) if HASH in record])
         client = Client(server)
         for fields in found:
             equal(fields.get(3), hash_kv(client, fields[1])[0])

@@ -60,6 +60,15 @@ class Backup:
     def change_files(self):
         return sorted(glob.glob(f"{self.folder}/*.changes.gz"))
 
+    def read_change_files(self, read):
+        """read(paths). A running service merges files, so one that was listed may be gone: then they are listed again."""
+        while True:
+            paths = self.change_files()
+            try:
+                return read(paths)
+            except FileNotFoundError:
+                assert self.change_files() != paths
+
     def last(self):
         """The newest revision in a file."""
         return max((int(os.path.basename(path).partition("_")[0].rpartition("-")[2])
@@ -116,7 +125,7 @@ def check_complete(backup, server):
     there = rows(path, "key")
     begin = min(int(os.path.basename(name).partition("_")[0]) for name in backup.snapshots())
     wanted = {key: row for key, row in there.items() if int.from_bytes(key[:8], "big") > begin}
-    got = {key: row for key, row in changes(backup.change_files()).items() if int.from_bytes(key[:8], "big") > begin}
+    got = {key: row for key, row in backup.read_change_files(changes).items() if int.from_bytes(key[:8], "big") > begin}
     missing = sorted(int.from_bytes(key[:8], "big") for key in wanted.keys() - got.keys())
     assert not missing, f"missing revisions: {missing[:10]}, {len(missing)} in all\n{backup.said()[-3000:]}"
     assert got == wanted, f"{len(got)} rows, not {len(wanted)}"
