@@ -84,7 +84,7 @@ static void draw_limits(struct slow *slow, const struct profile *profile)
     };
 }
 
-/* Of the members that every write needs: a slow follower is not among them. */
+/* Capacity of the members that every write needs; a slow follower is not among them. */
 static uint64_t capacity_of(const struct slow *slow)
 {
     const struct slow_plan *plan = &slow->plan;

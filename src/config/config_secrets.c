@@ -1,4 +1,4 @@
-/* Which settings are secret, and the command line without them. Userinfo in a URL is secret in any setting
+/* Secret settings, and the command line without them. Userinfo in a URL is secret in any setting
  * (base/redact.h). */
 #include "config/config_priv.h"
 

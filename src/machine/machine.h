@@ -56,7 +56,7 @@ struct machine_done {
     struct slice reply;          /* or */
     struct reply_stream *stream; /* a large one, to be closed by its owner */
     struct slice user;           /* who asked for it, as the entry says */
-    /* Of a Txn, DeleteRange or LeaseRevoke that succeeded, if machine.summarizes; else NULL. */
+    /* What a successful Txn, DeleteRange or LeaseRevoke did; NULL unless machine.summarizes. */
     const struct txn_summary *summary;
 };
 

@@ -13,7 +13,7 @@
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
 #define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
-/* A member whose last response is so many ticks older than another's may be down, and is not chosen
+/* A member whose last response is this many ticks older than another's may be down, and is not chosen
  * as the successor. Members that respond to every heartbeat differ by at most one. */
 #define SILENT_TICKS 2
 

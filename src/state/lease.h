@@ -150,7 +150,7 @@ struct lessor_stats {
 void lessor_stats(const struct lessor *lessor, struct lessor_stats *out);
 /* Leases named by lessor_expire() that are still there. */
 uint64_t lessor_ending(const struct lessor *lessor);
-/* Those leases plus their keys: what counts against the window of lessor_expire(). */
+/* The expiring leases plus their keys: what counts against the window of lessor_expire(). */
 uint64_t lessor_ending_work(const struct lessor *lessor);
 /* Grows with every revoke, checkpoint, promotion and demotion: with whatever lessor_renew() may
  * have made somebody wait for. */
