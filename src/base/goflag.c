@@ -1,5 +1,6 @@
 #include "base/goflag.h"
 
+#include "base/duration.h"
 #include "base/gotext.h"
 #include "base/mem.h"
 
@@ -86,6 +87,8 @@ FALLIBLE goflag_assign(const struct goflag *flag, const char *value, struct errb
         return set_uint32(flag->target, value, why);
     case GOFLAG_FLOAT:
         return value_error(go_parse_float(text, flag->target, NULL), why);
+    case GOFLAG_OWN_DURATION:
+        return duration_parse(text, flag->target, why);
     case GOFLAG_DURATION:
         return value_error(go_parse_duration(text, flag->target, NULL), why);
     case GOFLAG_STRING:

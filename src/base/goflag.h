@@ -22,9 +22,10 @@ enum goflag_kind {
     GOFLAG_UINT,   /* uint64_t */
     GOFLAG_UINT32, /* uint64_t holding at most 32 bits, base 10 or prefixed (etcd's uint32Value) */
     GOFLAG_FLOAT,  /* double */
-    GOFLAG_DURATION, /* int64_t, nanoseconds */
-    GOFLAG_STRING,   /* const char *, never NULL */
-    GOFLAG_FUNC,     /* goflag_set_fn */
+    GOFLAG_DURATION,     /* int64_t, nanoseconds */
+    GOFLAG_OWN_DURATION, /* the same in the grammar of base/duration.h */
+    GOFLAG_STRING,       /* const char *, never NULL */
+    GOFLAG_FUNC,         /* goflag_set_fn */
 };
 
 struct goflag;

@@ -4,6 +4,7 @@ base_lib = static_library('base', files(
   'coll.c',
   'crc32c.c',
   'digest.c',
+  'duration.c',
   'edits.c',
   'err.c',
   'failpoint.c',

@@ -38,7 +38,10 @@ static const char *type_name(enum pflag_type type)
         return " uint";
     case PFLAG_FLOAT64:
         return " float";
+    case PFLAG_TIME:
+        return " time";
     case PFLAG_DURATION:
+    case PFLAG_INTERVAL:
         return " duration";
     case PFLAG_STRINGS:
         return " strings";
@@ -67,7 +70,7 @@ static void append_default(const struct pflag_spec *spec, struct buf *out)
     for (size_t i = 0; i < ARRAY_LEN(zeros); i++) {
         is_zero = is_zero || slice_eq_str(buf_slice(&initial), zeros[i]);
     }
-    if (spec->type == PFLAG_STRING ? spec->initial[0] != 0 : !is_zero) {
+    if (spec->initial[0] != 0 && (spec->type == PFLAG_STRING || !is_zero)) {
         buf_append_str(out, " (default ");
         if (spec->type == PFLAG_STRING) {
             go_quote(slice_str(spec->initial), out);

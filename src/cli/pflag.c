@@ -4,6 +4,7 @@
  * next word; short flags may be run together, and the first that takes a value takes the rest. */
 #include "cli/pflag.h"
 
+#include "base/duration.h"
 #include "base/gotext.h"
 #include "base/mem.h"
 
@@ -125,6 +126,18 @@ static FALLIBLE list_set(struct pflag_set *set, struct pflag *flag, const char *
     return err;
 }
 
+static FALLIBLE interval_set(struct pflag *flag, struct slice text, struct buf *why)
+{
+    struct errbuf cause = {"the interval must be greater than zero"};
+    int64_t ns = 0;
+    if (duration_parse(text, &ns, &cause) != ERR_OK || ns == 0) {
+        buf_append_str(why, cause.text);
+        return ERR_INVALID;
+    }
+    flag->number = ns;
+    return ERR_OK;
+}
+
 static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char *value,
                           struct buf *why)
 {
@@ -136,6 +149,7 @@ static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char 
         err = go_parse_bool(text, &flag->boolean, &cause);
         return err == ERR_OK ? err : number_error("ParseBool", value, &cause, why);
     case PFLAG_STRING:
+    case PFLAG_TIME:
         flag->text = arena_strndup(&set->arena, value, text.len);
         return ERR_OK;
     case PFLAG_INT64:
@@ -154,6 +168,8 @@ static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char 
             return ERR_INVALID;
         }
         return ERR_OK;
+    case PFLAG_INTERVAL:
+        return interval_set(flag, text, why);
     case PFLAG_STRINGS:
         return list_set(set, flag, value, why);
     }
@@ -164,7 +180,13 @@ enum err pflag_set_value(struct pflag_set *set, struct pflag *flag, const char *
                          struct buf *why)
 {
     struct buf cause = {0};
-    enum err err = value_set(set, flag, value, &cause);
+    enum err err = ERR_INVALID;
+    if (flag->spec->type == PFLAG_TIME && value[0] == 0) {
+        /* An unset shell variable must not silently mean "now". */
+        buf_append_str(&cause, "the time must not be empty");
+    } else {
+        err = value_set(set, flag, value, &cause);
+    }
     if (err == ERR_OK) {
         flag->changed = true;
     } else {
@@ -254,7 +276,8 @@ bool pflag_bool(const struct pflag_set *set, const char *name)
 int64_t pflag_i64(const struct pflag_set *set, const char *name)
 {
     const struct pflag *flag = defined(set, name);
-    ASSERT(flag->spec->type == PFLAG_INT64 || flag->spec->type == PFLAG_DURATION);
+    ASSERT(flag->spec->type == PFLAG_INT64 || flag->spec->type == PFLAG_DURATION ||
+           flag->spec->type == PFLAG_INTERVAL);
     return flag->number;
 }
 
@@ -275,7 +298,7 @@ double pflag_f64(const struct pflag_set *set, const char *name)
 const char *pflag_str(const struct pflag_set *set, const char *name)
 {
     const struct pflag *flag = defined(set, name);
-    ASSERT(flag->spec->type == PFLAG_STRING);
+    ASSERT(flag->spec->type == PFLAG_STRING || flag->spec->type == PFLAG_TIME);
     return flag->text;
 }
 
@@ -466,6 +489,7 @@ void pflag_format(const struct pflag *flag, struct buf *out)
         buf_append_str(out, flag->boolean ? "true" : "false");
         break;
     case PFLAG_STRING:
+    case PFLAG_TIME:
         buf_append_str(out, flag->text);
         break;
     case PFLAG_INT64:
@@ -478,6 +502,7 @@ void pflag_format(const struct pflag *flag, struct buf *out)
         go_format_float_v(flag->real, out);
         break;
     case PFLAG_DURATION:
+    case PFLAG_INTERVAL:
         go_format_duration(flag->number, out);
         break;
     case PFLAG_STRINGS:

@@ -22,6 +22,8 @@ enum pflag_type {
     PFLAG_UINT64,   /* Go's uint */
     PFLAG_FLOAT64,  /* Go's float64 */
     PFLAG_DURATION, /* nanoseconds; "1m30s" */
+    PFLAG_INTERVAL, /* nanoseconds, above 0; "1d12h" (base/duration.h). Not for upstream's flags */
+    PFLAG_TIME,     /* text that the command parses as a time; "" only if the flag is not given */
     PFLAG_STRINGS,  /* comma separated, CSV quoting; repeats add up */
 };
 
@@ -40,7 +42,7 @@ struct pflag {
     bool changed; /* given on the command line or set by pflag_set_value() */
     union {
         bool boolean;
-        int64_t number; /* PFLAG_INT64, PFLAG_DURATION */
+        int64_t number; /* PFLAG_INT64, PFLAG_DURATION, PFLAG_INTERVAL */
         uint64_t unsigned_number;
         double real;
         const char *text;

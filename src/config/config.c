@@ -121,7 +121,7 @@ static void bind_flags(struct config *config)
         struct goflag *flag = &priv->flags[i];
         priv->bindings[i] = (struct config_binding){.row = row, .config = config};
         flag->name = row->name;
-        flag->kind = flag_kind(row->kind);
+        flag->kind = row->is_own ? GOFLAG_OWN_DURATION : flag_kind(row->kind);
         flag->target = config__place(config, row);
         if (flag->kind == GOFLAG_FUNC) {
             flag->fn = set_bound;

@@ -2,6 +2,23 @@
 
 /* ---- running --------------------------------------------------------------------------------- */
 
+TEST(config, only_our_own_flags_take_days)
+{
+    struct run run = {0};
+    run_line(&run, "--scrub-interval 1d12h");
+    assert_int_equal(run.config->scrub_interval_ns, INT64_C(129600000000000));
+    run_fini(&run);
+    run_file(&run, "scrub-interval: 1w\n");
+    assert_int_equal(run.config->scrub_interval_ns, INT64_C(604800000000000));
+    run_fini(&run);
+    run_line(&run, "--scrub-interval -1s");
+    expect_in(&run.err, "must not be negative");
+    run_fini(&run);
+    run_line(&run, "--corrupt-check-time 1d");
+    expect_in(&run.err, "parse error");
+    run_fini(&run);
+}
+
 TEST(config, without_flags_everything_has_etcds_default)
 {
     struct run run;

@@ -471,7 +471,7 @@ static const struct pflag_spec history_flags[] = {
     {"diff", 0, PFLAG_BOOL, "false", "show how each value differs from the one before", NULL},
     {"limit", 0, PFLAG_INT64, "0", "only so many changes, the newest (0: all)", NULL},
     {"prefix", 0, PFLAG_BOOL, "false", "of all keys that begin with the given one", NULL},
-    {"since", 0, PFLAG_STRING, "",
+    {"since", 0, PFLAG_TIME, "",
      "only changes from this revision on, or after a time, as in `get --at` (etcd.c)", NULL},
 };
 
@@ -508,7 +508,7 @@ static const char du_long[] =
     "they were created. Older values take space too, until they are compacted.";
 static const struct pflag_spec top_flags[] = {
     {"depth", 0, PFLAG_INT64, "1", "names between / below the prefix that make a row", NULL},
-    {"interval", 0, PFLAG_DURATION, "1s", "how long changes are counted, at least", NULL},
+    {"interval", 0, PFLAG_INTERVAL, "1s", "how long changes are counted, at least", NULL},
     {"limit", 0, PFLAG_INT64, "20", "most prefixes and clients to show, the busiest first", NULL},
     {"once", 0, PFLAG_BOOL, "false", "print one interval and end, also on a terminal", NULL},
     {"sort", 0, PFLAG_STRING, "changes", "order of the prefixes: by changes, bytes or name", NULL},
@@ -533,8 +533,8 @@ static const char ui_long[] =
     "The address is good for one browser. An address that other machines can reach needs TLS.";
 
 static const struct pflag_spec export_flags[] = {
-    {"at", 0, PFLAG_STRING, "",
-     "the store as of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c)", NULL},
+    {"at", 0, PFLAG_TIME, "", "the store as of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c)",
+     NULL},
     BACKUP_FLAG,
     {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
     {"rev", 0, PFLAG_INT64, "0", "the store as of this revision (0: now)", NULL},

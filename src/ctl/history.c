@@ -251,7 +251,8 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
                               .tell = tell,
                               .ctx = history};
     if (!history->is_json) {
-        buf_printf(&ctl->out, "REVISION  %s", has_times(history) ? "TIME                 " : "");
+        buf_printf(&ctl->out, "REVISION  %s",
+                   has_times(history) ? "TIME                       " : "");
         if (history->has_who) {
             buf_printf(&ctl->out, "%-*s  ", (int)who_columns(history), "WHO");
         }

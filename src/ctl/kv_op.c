@@ -16,7 +16,7 @@ const struct pflag_spec kv_put_flags[KV_PUT_FLAGS] = {
 };
 
 const struct pflag_spec kv_get_flags[KV_GET_FLAGS] = {
-    {"at", 0, PFLAG_STRING, "",
+    {"at", 0, PFLAG_TIME, "",
      "read the store as of a time: '10 minutes ago', 'yesterday 10:00', 2026-12-23T10:00 (etcd.c)",
      NULL},
     {"backup", 0, PFLAG_STRING, "", "read this folder of `etcdctl backup run`, not the cluster",

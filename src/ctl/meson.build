@@ -94,4 +94,5 @@ fuzzers += [
   ['pflag', files('pflag_fuzz.c'), ctl_dep],
   ['records', files('records_fuzz.c'), ctl_dep],
   ['txn_parse', files('txn_parse_fuzz.c'), ctl_dep],
+  ['when', files('when_fuzz.c'), ctl_dep],
 ]

@@ -1,10 +1,15 @@
-/* Points in time as people write them: how long ago, a time of day, or a date.
+/* The grammar of times in the flags that upstream etcd does not have. It ignores case.
  *
- *   90s, 10m, 2h, 1h30m, '10 minutes ago', '2 days ago'
- *   10:30, 'yesterday 10:30', 'today 10:30:15'
- *   2026-12-23, 2026-12-23T10:00, '2026-12-23 10:00:15', 2026-12-23T10:00:15.5+01:00, ...Z
+ *   relative     now, 90s, 1.5h, 1d12h, '10 minutes ago' (any duration of base/duration.h)
+ *   time of day  2:15, 10:30:15, '2:15 pm', 'yesterday 10:30', 'today 10:30'
+ *   RFC 3339     2026-12-23, '2026-12-23 10:00', 2026-12-23T10:00:15.5+01:00, 2026-12-23T09:00Z
+ *   date(1)      'Wed Dec 23 10:00:15 UTC 2026', 'Wed, 23 Dec 2026 10:00:15 +0100'
+ *   Unix time    @1798020015, @1798020015.5
+ *   backup file  000000001234_2026-12-23T104100Z.db, its path, or only 2026-12-23T104100Z
  *
- * Times without a zone are local ones. A day without a time means its beginning.
+ * A time without a zone is local, and is rejected if a change of the UTC offset repeats or skips it.
+ * A date without a time means the start of that day. A zone abbreviation is accepted if the local
+ * zone uses it at that time, or if it has one meaning worldwide.
  *
  * Threads: no shared state, except that TZ is read. */
 #ifndef CTL_WHEN_H
@@ -12,14 +17,17 @@
 
 #include "base/bytes.h"
 
-/* Milliseconds since 1970. ERR_INVALID with a sentence that gives examples, also for a time after
- * `now_ms`. */
+/* Parses a time into milliseconds since 1970. Returns ERR_INVALID for any other text, including
+ * the empty one, and for a time after `now_ms`. */
 FALLIBLE when_parse(struct slice text, int64_t now_ms, int64_t *out, struct errbuf *why);
 
-/* "2026-12-23 10:00:15" in local time. */
-#define WHEN_COLUMNS 19
+/* Parses a duration with duration_parse(): 0 is accepted, a negative duration is not. */
+FALLIBLE when_parse_duration(struct slice text, int64_t *ns_out, struct errbuf *why);
+
+/* Appends the local time, "2026-12-23 10:00:15+01:00", which when_parse() accepts in any zone. */
+#define WHEN_COLUMNS 25
 void when_print(int64_t ms, struct buf *out);
-/* "2026-12-23T09:00:15.500Z" */
+/* Appends "2026-12-23T09:00:15.500Z". */
 void when_print_utc(int64_t ms, struct buf *out);
 
 #endif

@@ -23,7 +23,7 @@ import urllib.request
 # Each matches what a page shows and what may come instead of it.
 DIFFERS = {
     "id": r"\b[0-9a-f]{13,20}\b",  # without leading zeros; some are decimal
-    "time": r"\b\d{4}-\d\d-\d\d[T ]\d\d:[\d:.]+Z?",
+    "time": r"\b\d{4}-\d\d-\d\d[T ]\d\d:[\d:.]+(?:Z|[+-]\d\d:\d\d)?",
     "hash": r"\b[0-9a-f]{7,8}(?= \|)|\b\d{8,10}\b",
     "size": r"\b\d+(?:\.\d+)? [kM]?B\b|\b\d+%",
     "seconds that remain": r"(?<=remaining\()\d+",

@@ -79,7 +79,7 @@ BEGAN = backup_files.now_ms() // 1000
 def seconds_ago(seconds):
     """Before the test began. (ms since 1970, the same as --to-time takes it)"""
     ms = (BEGAN - seconds) * 1000
-    return ms, datetime.datetime.fromtimestamp(ms // 1000).strftime("%Y-%m-%d %H:%M:%S")
+    return ms, datetime.datetime.fromtimestamp(ms // 1000).astimezone().isoformat(" ")
 
 
 @test

@@ -54,7 +54,11 @@ def get_reads_the_store_as_of_a_time() -> None:
     equal([value_at(server, "a", when) for when in times], ["one", "two", "three"])
     equal(value_at(server, "a", "0s"), "")
     equal(value_at(server, "a", oldest(server)), "")
-    contains(refused(server, "get", "a", "--at", "soon"), "write '10 minutes ago', 2h,")
+    contains(refused(server, "get", "a", "--at", "soon"), "use '10 minutes ago', 1.5h,")
+    for words in (["get", "a", "--at"], ["export", "--at"], ["history", "a", "--since"]):
+        contains(refused(server, *words, ""), "the time must not be empty")
+    contains(refused(server, "top", "--interval", "0s"), "must be greater than zero")
+    contains(refused(server, "top", "--interval", "-1d"), "must not be negative")
     contains(refused(server, "get", "a", "--at", "2120-01-01"), "is in the future")
     contains(refused(server, "get", "a", "--at", "1s", "--rev", "2"), "exclude each other")
     server.stop()
@@ -69,11 +73,11 @@ def history_shows_and_takes_times() -> None:
         shown = json.loads(line)["time"]
         assert shown <= when and shown[:16] >= iso(time.time() - 60)[:16], (shown, when)
     simple = ctl(server, "history", "a", env={"TZ": "UTC"})[1].splitlines()
-    contains(simple[0], "REVISION  TIME                 CHANGE")
-    contains(simple[1], json.loads(lines[0])["time"][:19].replace("T", " ") + "  create")
+    contains(simple[0], "REVISION  TIME                       CHANGE")
+    contains(simple[1], json.loads(lines[0])["time"][:19].replace("T", " ") + "+00:00  create")
     since = ctl(server, "history", "a", "--since", first, "-w", "json")[1]
     equal([json.loads(line)["value"] for line in since.splitlines()], ["two"])
-    contains(refused(server, "history", "a", "--since", "-3"), "is no time")
+    contains(refused(server, "history", "a", "--since", "-3"), "is not a valid time")
     server.stop()
 
 
