@@ -325,7 +325,7 @@ static FALLIBLE reject_local(const char *problem, int64_t one_s, int64_t other_s
     return err;
 }
 
-/* Applies the zone. mktime() would silently pick one reading of a repeated or skipped time, so this
+/* Applies the zone. mktime(3) would silently pick one reading of a repeated or skipped time, so this
  * function tries the offsets that apply a day earlier and a day later. */
 static FALLIBLE resolve(const struct civil *civil, int64_t *seconds_out, struct errbuf *why)
 {
