@@ -42,7 +42,8 @@ static enum err run(void *ctx, struct env *env, const struct terminal_process *p
                     struct errbuf *why)
 {
     (void)ctx;
-    return posix_run(env, process->argv, process->environment, process->done, process->arg, why);
+    return posix_run_group(env, process->argv, process->environment, process->done, process->arg,
+                           process->group_out, why);
 }
 
 static void on_interrupt(void *ctx, struct env *env, void (*interrupt)(int signum, void *arg),
@@ -82,6 +83,7 @@ int main(int argc, char **argv, char **environment)
         .read_password = read_password,
         .await_input = await_input,
         .run = run,
+        .stop_group = posix_stop_group,
         .exit_text = posix_exit_text,
         .on_interrupt = on_interrupt,
         .is_watched = is_watched,

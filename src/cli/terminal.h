@@ -22,6 +22,8 @@ struct terminal_process {
     /* How it ended: an exit status, or a signal and its status. Once, from the loop. */
     void (*done)(void *arg, int status, int signum);
     void *arg;
+    /* If not NULL, the program runs in a new process group, whose ID is stored here for stop_group(). */
+    int *group_out;
 };
 
 struct resolver;
@@ -41,6 +43,8 @@ struct terminal {
      * sentence; NULL: there are no programs. */
     enum err (*run)(void *ctx, struct env *env, const struct terminal_process *process,
                     struct errbuf *why);
+    /* Sends SIGTERM, or SIGKILL if `is_forced`, to every process of a group. Not NULL where run is not. */
+    void (*stop_group)(int group, bool is_forced);
     /* What Go says of its end: "exit status 3". */
     void (*exit_text)(int status, int signum, char *out, size_t cap);
     /* From now on interrupt(arg) is called, from the loop, instead of dying of an interrupt. NULL:

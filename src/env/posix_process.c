@@ -5,6 +5,7 @@
 
 #include <ctype.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -68,8 +69,14 @@ static FALLIBLE refused(int failed, const char *name, struct errbuf *why)
     return errf(why, err, "fork/exec %s: %s", name, reason);
 }
 
-enum err posix_run(struct env *base, const char *const *argv, const char *const *environment,
+enum err posix_run(struct env *env, const char *const *argv, const char *const *environment,
                    posix_exit_fn *done, void *ctx, struct errbuf *why)
+{
+    return posix_run_group(env, argv, environment, done, ctx, NULL, why);
+}
+
+enum err posix_run_group(struct env *base, const char *const *argv, const char *const *environment,
+                         posix_exit_fn *done, void *ctx, int *group_out, struct errbuf *why)
 {
     struct posix_env *env = posix_of(base);
     struct posix_process *process = NEW(struct posix_process);
@@ -83,6 +90,7 @@ enum err posix_run(struct env *base, const char *const *argv, const char *const 
         .file = argv[0],
         .args = (char **)(uintptr_t)argv,
         .env = (char **)(uintptr_t)environment,
+        .flags = group_out != NULL ? UV_PROCESS_DETACHED : 0,
         .stdio_count = 3,
         .stdio = files,
     };
@@ -95,7 +103,16 @@ enum err posix_run(struct env *base, const char *const *argv, const char *const 
         uv_close((uv_handle_t *)&process->handle, process_closed);
         return refused(failed, argv[0], why);
     }
+    if (group_out != NULL) {
+        *group_out = process->handle.pid;
+    }
     return ERR_OK;
+}
+
+void posix_stop_group(int group, bool is_forced)
+{
+    ASSERT(group > 1);
+    (void)kill(-group, is_forced ? SIGKILL : SIGTERM); /* fails only if the group is empty */
 }
 
 void posix_exit_text(int status, int signum, char *out, size_t cap)

@@ -24,6 +24,12 @@ typedef void posix_exit_fn(void *ctx, int status, int signum);
 FALLIBLE posix_run(struct env *env, const char *const *argv, const char *const *environment,
                    posix_exit_fn *done, void *ctx, struct errbuf *why);
 
+/* As posix_run(). If `group_out` is not NULL, the program leads a new process group, whose ID is stored there. */
+FALLIBLE posix_run_group(struct env *env, const char *const *argv, const char *const *environment,
+                         posix_exit_fn *done, void *ctx, int *group_out, struct errbuf *why);
+/* Sends SIGTERM, or SIGKILL if `is_forced`, to the processes that are left in such a group. */
+void posix_stop_group(int group, bool is_forced);
+
 /* What Go says of a program that failed: "exit status 3", "signal: killed". */
 void posix_exit_text(int status, int signum, char *out, size_t cap);
 
