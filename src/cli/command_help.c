@@ -31,6 +31,7 @@ static const char *type_name(enum pflag_type type)
     case PFLAG_BOOL:
         return "";
     case PFLAG_STRING:
+    case PFLAG_NONEMPTY:
         return " string";
     case PFLAG_INT64:
         return " int";

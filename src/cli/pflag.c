@@ -150,6 +150,7 @@ static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char 
         return err == ERR_OK ? err : number_error("ParseBool", value, &cause, why);
     case PFLAG_STRING:
     case PFLAG_TIME:
+    case PFLAG_NONEMPTY:
         flag->text = arena_strndup(&set->arena, value, text.len);
         return ERR_OK;
     case PFLAG_INT64:
@@ -184,6 +185,8 @@ enum err pflag_set_value(struct pflag_set *set, struct pflag *flag, const char *
     if (flag->spec->type == PFLAG_TIME && value[0] == 0) {
         /* An unset shell variable must not silently mean "now". */
         buf_append_str(&cause, "the time must not be empty");
+    } else if (flag->spec->type == PFLAG_NONEMPTY && value[0] == 0) {
+        buf_append_str(&cause, "the value must not be empty");
     } else {
         err = value_set(set, flag, value, &cause);
     }
@@ -298,7 +301,8 @@ double pflag_f64(const struct pflag_set *set, const char *name)
 const char *pflag_str(const struct pflag_set *set, const char *name)
 {
     const struct pflag *flag = defined(set, name);
-    ASSERT(flag->spec->type == PFLAG_STRING || flag->spec->type == PFLAG_TIME);
+    ASSERT(flag->spec->type == PFLAG_STRING || flag->spec->type == PFLAG_TIME ||
+           flag->spec->type == PFLAG_NONEMPTY);
     return flag->text;
 }
 
@@ -490,6 +494,7 @@ void pflag_format(const struct pflag *flag, struct buf *out)
         break;
     case PFLAG_STRING:
     case PFLAG_TIME:
+    case PFLAG_NONEMPTY:
         buf_append_str(out, flag->text);
         break;
     case PFLAG_INT64:
