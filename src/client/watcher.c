@@ -653,6 +653,11 @@ void client_watcher_pause(struct client_watcher *watcher, bool is_paused)
     client_stream_pause(&watcher->stream, is_paused);
 }
 
+bool client_watch_is_active(const struct client_watch *watch)
+{
+    return watch->state == WATCH_ACTIVE;
+}
+
 int64_t client_watch_next_revision(const struct client_watch *watch)
 {
     return watch->next_revision;

@@ -72,6 +72,9 @@ void client_watcher_progress(struct client_watcher *watcher);
 /* While paused nothing is told, and the server runs into our window. */
 void client_watcher_pause(struct client_watcher *watcher, bool is_paused);
 
+/* Returns true if a server has created the watch and its stream has not failed since. */
+bool client_watch_is_active(const struct client_watch *watch);
+
 /* The revision the watch would resume from; 0: it has seen none. */
 int64_t client_watch_next_revision(const struct client_watch *watch);
 
