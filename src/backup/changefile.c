@@ -6,6 +6,7 @@
  * gzip's checksum covers them. End proves that nothing is missing between the two. */
 #include "backup/changefile.h"
 
+#include "base/digest.h"
 #include "codec/gzip.h"
 #include "codec/pb.h"
 #include "codec/pbwire.h"
@@ -19,6 +20,34 @@
 #define RECORD_LEN_MAX ((size_t)512 << 20)
 #define READ_STEP ((size_t)65536)
 #define GZIP_FIRST_BYTE 0x1f
+#define TIME_MS_MAX (INT64_MAX / 1000000) /* callers convert times to nanoseconds */
+
+/* ---- history checksums ----------------------------------------------------------------------- */
+
+/* The low half is the CRC. The high half identifies the start of the recording and is never 0. */
+#define CRC_BITS 32
+
+uint64_t changefile_checksum_start(int64_t revision)
+{
+    return (uint64_t)(revision % UINT32_MAX + 1) << CRC_BITS;
+}
+
+bool changefile_checksums_conflict(uint64_t a, uint64_t b)
+{
+    return a >> CRC_BITS == b >> CRC_BITS && a != b;
+}
+
+static uint64_t checksum_add(uint64_t checksum, struct revision revision, bool is_delete,
+                             struct slice row)
+{
+    uint8_t bytes[TOMBSTONE_LEN];
+    if (checksum == 0) {
+        return 0;
+    }
+    struct slice name = revision_encode(revision, is_delete, bytes);
+    uint32_t crc = crc32c((uint32_t)checksum, name.data, name.len);
+    return checksum >> CRC_BITS << CRC_BITS | crc32c(crc, row.data, row.len);
+}
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
@@ -28,6 +57,7 @@ struct changefile_writer {
     struct buf file;
     uint64_t len;
     uint64_t changes;
+    uint64_t checksum;
     struct revision last;
 };
 
@@ -44,7 +74,8 @@ static void write_record(struct changefile_writer *writer, const Backuppb__Recor
     }
 }
 
-struct changefile_writer *changefile_writer_new(uint64_t cluster_id, struct changefile_point begin)
+struct changefile_writer *changefile_writer_new(const struct changefile_origin *origin,
+                                                struct changefile_point begin)
 {
     struct changefile_writer *writer = NEW(struct changefile_writer);
     Backuppb__Record record = BACKUPPB__RECORD__INIT;
@@ -52,7 +83,11 @@ struct changefile_writer *changefile_writer_new(uint64_t cluster_id, struct chan
     writer->gzip = gzip_writer_new(GZIP_FAST);
     writer->last = (struct revision){.main = begin.revision, .sub = UINT32_MAX};
     head.format = FORMAT;
-    head.cluster_id = cluster_id;
+    writer->checksum = origin->checksum;
+    head.cluster_id = origin->cluster_id;
+    head.timeline = origin->timeline;
+    head.checksum = origin->checksum;
+    head.is_after_step = begin.is_after_step;
     head.revision = begin.revision;
     head.time = begin.ms;
     record.begin = &head;
@@ -79,6 +114,7 @@ void changefile_writer_change(struct changefile_writer *writer, struct revision 
     ASSERT(revision_cmp(writer->last, revision) < 0);
     writer->last = revision;
     writer->changes++;
+    writer->checksum = checksum_add(writer->checksum, revision, is_delete, row);
     change.revision = revision.main;
     change.sub = revision.sub;
     change.is_delete = is_delete;
@@ -94,6 +130,8 @@ void changefile_writer_point(struct changefile_writer *writer, struct changefile
     ASSERT(point.revision >= writer->last.main);
     message.revision = point.revision;
     message.time = point.ms;
+    message.compact_revision = point.compact_revision;
+    message.is_after_step = point.is_after_step;
     record.point = &message;
     write_record(writer, &record);
 }
@@ -124,6 +162,11 @@ uint64_t changefile_writer_len(const struct changefile_writer *writer)
     return writer->len;
 }
 
+uint64_t changefile_writer_checksum(const struct changefile_writer *writer)
+{
+    return writer->checksum;
+}
+
 void changefile_writer_finish(struct changefile_writer *writer, struct changefile_point end,
                               struct buf *out)
 {
@@ -132,6 +175,8 @@ void changefile_writer_finish(struct changefile_writer *writer, struct changefil
     ASSERT(end.revision >= writer->last.main);
     message.revision = end.revision;
     message.time = end.ms;
+    message.compact_revision = end.compact_revision;
+    message.is_after_step = end.is_after_step;
     message.changes = writer->changes;
     record.end = &message;
     write_record(writer, &record);
@@ -158,6 +203,7 @@ struct changefile_reader {
     bool is_full;       /* gzip may have more for `text` without new bytes */
     struct revision last;
     uint64_t changes; /* since Begin */
+    uint64_t checksum;
 };
 
 struct changefile_reader *changefile_reader_new(const struct changefile_source *source)
@@ -279,6 +325,15 @@ static bool has_record(const struct changefile_reader *reader, struct slice *out
     return (size_t)(end - at) >= len;
 }
 
+static FALLIBLE check_time(const struct changefile_reader *reader,
+                           const struct changefile_point *point, struct errbuf *why)
+{
+    bool is_valid = point->ms >= 0 && point->ms <= TIME_MS_MAX && point->compact_revision >= 0 &&
+                    point->compact_revision <= point->revision &&
+                    point->revision <= REVISION_MAIN_MAX;
+    return is_valid ? ERR_OK : damaged(reader, why, "a timestamp or revision is out of range");
+}
+
 static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Begin *begin,
                             struct changefile_record *out, struct errbuf *why)
 {
@@ -293,9 +348,12 @@ static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Be
     reader->changes = 0;
     reader->last = (struct revision){.main = begin->revision, .sub = UINT32_MAX};
     out->kind = CHANGEFILE_BEGIN;
-    out->cluster_id = begin->cluster_id;
-    out->point = (struct changefile_point){.revision = begin->revision, .ms = begin->time};
-    return ERR_OK;
+    reader->checksum = begin->checksum;
+    out->origin = (struct changefile_origin){
+        .cluster_id = begin->cluster_id, .timeline = begin->timeline, .checksum = begin->checksum};
+    out->point = (struct changefile_point){
+        .revision = begin->revision, .ms = begin->time, .is_after_step = begin->is_after_step};
+    return check_time(reader, &out->point, why);
 }
 
 static FALLIBLE check_change(struct changefile_reader *reader, const Backuppb__Change *change,
@@ -311,6 +369,7 @@ static FALLIBLE check_change(struct changefile_reader *reader, const Backuppb__C
     out->kind = CHANGEFILE_CHANGE;
     out->is_delete = change->is_delete;
     out->row = pb_bytes(change->row);
+    reader->checksum = checksum_add(reader->checksum, out->revision, out->is_delete, out->row);
     return ERR_OK;
 }
 
@@ -321,8 +380,11 @@ static FALLIBLE check_point(struct changefile_reader *reader, const Backuppb__Po
         return damaged(reader, why, "a time is out of order");
     }
     out->kind = CHANGEFILE_POINT;
-    out->point = (struct changefile_point){.revision = point->revision, .ms = point->time};
-    return ERR_OK;
+    out->point = (struct changefile_point){.revision = point->revision,
+                                           .ms = point->time,
+                                           .compact_revision = point->compact_revision,
+                                           .is_after_step = point->is_after_step};
+    return check_time(reader, &out->point, why);
 }
 
 static FALLIBLE check_end(struct changefile_reader *reader, const Backuppb__End *end,
@@ -334,8 +396,11 @@ static FALLIBLE check_end(struct changefile_reader *reader, const Backuppb__End 
     }
     reader->is_inside = false;
     out->kind = CHANGEFILE_END;
-    out->point = (struct changefile_point){.revision = end->revision, .ms = end->time};
-    return ERR_OK;
+    out->point = (struct changefile_point){.revision = end->revision,
+                                           .ms = end->time,
+                                           .compact_revision = end->compact_revision,
+                                           .is_after_step = end->is_after_step};
+    return check_time(reader, &out->point, why);
 }
 
 static FALLIBLE read_record(struct changefile_reader *reader, struct slice bytes,
@@ -387,11 +452,33 @@ FALLIBLE changefile_reader_next(struct changefile_reader *reader, struct changef
         TRY(fill_text(reader, why));
     }
     reader->text_at = (size_t)(bytes.data - reader->text.data) + bytes.len;
+    uint64_t before = reader->checksum;
     TRY(read_record(reader, bytes, out, why));
+    out->checksum_before = before;
+    out->checksum = reader->checksum;
     /* The end counts when gzip's checksum has been right. */
     while (out->kind == CHANGEFILE_END && !reader->is_member_end &&
            reader->text_at == reader->text.len) {
         TRY(fill_text(reader, why));
     }
     return ERR_OK;
+}
+
+FALLIBLE changefile_read_end(struct disk *disk, const char *path, struct changefile_record *out,
+                             struct errbuf *why)
+{
+    struct changefile_reader *reader = NULL;
+    struct changefile_record first;
+    struct changefile_record record;
+    TRY(changefile_reader_open(disk, path, &reader, why));
+    enum err err = changefile_reader_next(reader, &first, why);
+    err = err == ERR_EOF ? damaged(reader, why, "the file is empty") : err;
+    while (err == ERR_OK && (err = changefile_reader_next(reader, &record, why)) == ERR_OK) {
+        if (record.kind == CHANGEFILE_END) {
+            *out = record;
+            out->origin = first.origin;
+        }
+    }
+    changefile_reader_free(&reader);
+    return err == ERR_EOF ? ERR_OK : err;
 }

@@ -12,8 +12,24 @@
 /* At this time the store had this revision. */
 struct changefile_point {
     int64_t revision;
-    int64_t ms; /* since 1970; 0: not known */
+    int64_t ms;               /* since 1970; 0: not known */
+    int64_t compact_revision; /* a lower bound of the cluster's; 0: not known */
+    bool is_after_step;       /* `ms` and the previous point's time are not from one steady clock */
 };
+
+/* The history that a change file belongs to. */
+struct changefile_origin {
+    uint64_t cluster_id;
+    uint64_t timeline;
+    uint64_t checksum; /* of the changes before the file; 0: none */
+};
+
+/* A history checksum is a running CRC of changes. It exposes two files that cover consecutive revisions of
+ * different histories. This function returns the initial value for a recording that starts after `revision`. */
+uint64_t changefile_checksum_start(int64_t revision);
+/* Returns true if two checksums of the same revision prove that the histories differ. Checksums of recordings with
+ * different starts prove nothing. */
+bool changefile_checksums_conflict(uint64_t a, uint64_t b);
 
 /* What the cluster answered to HashKV of a revision. */
 struct changefile_hash {
@@ -27,7 +43,8 @@ struct changefile_hash {
 /* Keeps the compressed file in memory. */
 struct changefile_writer;
 /* A file with all changes behind `begin`. */
-struct changefile_writer *changefile_writer_new(uint64_t cluster_id, struct changefile_point begin);
+struct changefile_writer *changefile_writer_new(const struct changefile_origin *origin,
+                                                struct changefile_point begin);
 void changefile_writer_free(struct changefile_writer **writer); /* finished or not; safe on NULL */
 
 /* `row`: a KeyValue as Go marshals it (kv_row_encode()); of a deletion with its key only. In the order of
@@ -41,6 +58,8 @@ void changefile_writer_lease(struct changefile_writer *writer, int64_t id, int64
 void changefile_writer_hash(struct changefile_writer *writer, const struct changefile_hash *hash);
 /* Bytes that went in so far. */
 uint64_t changefile_writer_len(const struct changefile_writer *writer);
+/* Returns the history checksum after the last change. */
+uint64_t changefile_writer_checksum(const struct changefile_writer *writer);
 /* Appends the whole file to `out`. It has all changes up to `end`. */
 void changefile_writer_finish(struct changefile_writer *writer, struct changefile_point end,
                               struct buf *out);
@@ -48,7 +67,7 @@ void changefile_writer_finish(struct changefile_writer *writer, struct changefil
 /* ---- reading --------------------------------------------------------------------------------- */
 
 enum changefile_kind {
-    CHANGEFILE_BEGIN,  /* cluster_id, point */
+    CHANGEFILE_BEGIN,  /* origin, point */
     CHANGEFILE_CHANGE, /* revision, is_delete, row */
     CHANGEFILE_POINT,  /* point */
     CHANGEFILE_LEASE,  /* lease, ttl_s */
@@ -58,7 +77,9 @@ enum changefile_kind {
 
 struct changefile_record {
     enum changefile_kind kind;
-    uint64_t cluster_id;
+    struct changefile_origin origin;
+    uint64_t checksum_before; /* the history checksum before this record */
+    uint64_t checksum;        /* the history checksum after this record */
     struct changefile_point point;
     struct revision revision;
     bool is_delete;
@@ -88,6 +109,9 @@ void changefile_reader_free(struct changefile_reader **reader); /* safe on NULL 
  * other errors  of the source */
 FALLIBLE changefile_reader_next(struct changefile_reader *reader, struct changefile_record *out,
                                 struct errbuf *why);
+/* Reads a whole file, and returns its last CHANGEFILE_END with the origin of its first record. */
+FALLIBLE changefile_read_end(struct disk *disk, const char *path, struct changefile_record *out,
+                             struct errbuf *why);
 /* After CHANGEFILE_END and ERR_EOF: bytes that were read from the source and come behind it. */
 struct slice changefile_reader_rest(const struct changefile_reader *reader);
 

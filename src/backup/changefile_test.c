@@ -10,7 +10,8 @@ static const struct changefile_point begin = {.revision = 10, .ms = 1000};
 static struct buf make_file(int64_t first, int64_t last, size_t row_len)
 {
     struct changefile_point point = {.revision = first - 1, .ms = 1000 * (first - 1)};
-    struct changefile_writer *writer = changefile_writer_new(CLUSTER, point);
+    struct changefile_writer *writer =
+        changefile_writer_new(&(struct changefile_origin){.cluster_id = CLUSTER}, point);
     struct buf row = {0};
     struct buf out = {0};
     memset(buf_extend(&row, row_len), 'x', row_len);
@@ -62,7 +63,8 @@ static enum err read_all(struct slice file, size_t step, uint64_t *changes_out, 
 
 TEST(changefile, gives_back_what_was_written)
 {
-    struct changefile_writer *writer = changefile_writer_new(CLUSTER, begin);
+    struct changefile_writer *writer =
+        changefile_writer_new(&(struct changefile_origin){.cluster_id = CLUSTER}, begin);
     struct buf file = {0};
     struct changefile_record record;
     changefile_writer_change(writer, (struct revision){.main = 11}, false, SLICE("row"));
@@ -79,7 +81,7 @@ TEST(changefile, gives_back_what_was_written)
     struct changefile_reader *reader = changefile_reader_new(&source);
     assert_int_equal(changefile_reader_next(reader, &record, NULL), ERR_OK);
     assert_int_equal(record.kind, CHANGEFILE_BEGIN);
-    assert_int_equal(record.cluster_id, CLUSTER);
+    assert_int_equal(record.origin.cluster_id, CLUSTER);
     assert_int_equal(record.point.revision, 10);
     assert_int_equal(record.point.ms, 1000);
     assert_int_equal(changefile_reader_next(reader, &record, NULL), ERR_OK);

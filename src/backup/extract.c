@@ -1,6 +1,7 @@
 #include "backup/extract.h"
 
 #include "backup/batch.h"
+#include "backup/snapshot.h"
 #include "codec/pbwire.h"
 
 struct extract {
@@ -9,6 +10,7 @@ struct extract {
     struct bolt_tx *tx;   /* of the snapshot */
     struct batch batch;
     struct errbuf *why;
+    bool is_continued;
 };
 
 static FALLIBLE explain(const struct extract *e, enum err err)
@@ -81,11 +83,12 @@ static FALLIBLE copy_snapshot(struct extract *e)
     const struct bolt_options options = {.read_only = true};
     struct disk *disk = e->replay->folder->disk;
     struct bolt *db = NULL;
+    TRY(backup_snapshot_copy(disk, e->snapshot, NULL, e->why));
     TRY(bolt_open(disk, e->snapshot, &options, &db, e->why));
     e->tx = bolt_read_begin(db);
     bolt_tx_set_scanning(e->tx, true);
     enum err err = batch_open(disk, e->replay->database, e->why, &e->batch);
-    err = err == ERR_OK ? copy_compaction(e) : err;
+    err = err == ERR_OK && !e->is_continued ? copy_compaction(e) : err;
     err = err == ERR_OK ? copy_keys(e) : err;
     err = batch_close(&e->batch, err);
     bolt_read_end(&e->tx);
@@ -93,11 +96,14 @@ static FALLIBLE copy_snapshot(struct extract *e)
     return err;
 }
 
-FALLIBLE backup_extract(const struct backup_replay *replay, struct errbuf *why)
+FALLIBLE backup_extract(const struct backup_replay *replay, bool is_continued, struct errbuf *why)
 {
-    struct extract e = {.replay = replay, .why = why};
-    int64_t written_ms = 0;
+    struct extract e = {.replay = replay, .why = why, .is_continued = is_continued};
+    struct backup_findings findings = {0};
     e.snapshot = backup_folder_path(replay->folder, replay->chain->snapshot);
-    TRY(copy_snapshot(&e));
-    return backup_replay_run(replay, &written_ms, why);
+    enum err err = copy_snapshot(&e);
+    replay->folder->unreadable = err == ERR_CORRUPT ? replay->chain->snapshot : NULL;
+    err = err == ERR_OK ? backup_replay_run(replay, &findings, why) : err;
+    buf_fini(&findings.guessed_leases);
+    return err;
 }

@@ -9,7 +9,8 @@
 
 #include "backup/replay.h"
 
-/* Makes replay->database, with the keys of replay->range. The errors are those of backup_replay_run(). */
-FALLIBLE backup_extract(const struct backup_replay *replay, struct errbuf *why);
+/* Makes replay->database with the keys of replay->range, after it has checked the snapshot's digest. With
+ * `is_continued`, it adds a later span to an existing database. The errors are those of backup_replay_run(). */
+FALLIBLE backup_extract(const struct backup_replay *replay, bool is_continued, struct errbuf *why);
 
 #endif

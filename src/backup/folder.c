@@ -1,96 +1,9 @@
 #include "backup/folder.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
-#define SNAPSHOT_END ".db"
-#define CHANGES_END ".changes.gz"
-#define TIME_FORMAT "%Y-%m-%dT%H%M%SZ"
-#define TIME_LEN 18
-#define MS_PER_SEC 1000
-
-static bool has_end(struct slice text, struct slice end)
-{
-    return text.len >= end.len && slice_starts(slice_skip(text, text.len - end.len), end);
-}
-
-/* ---- names ----------------------------------------------------------------------------------- */
-
-void backup_file_name(const struct backup_file *file, struct buf *out)
-{
-    time_t seconds = (time_t)(file->ms / MS_PER_SEC);
-    char text[TIME_LEN + 8];
-    struct tm tm;
-    gmtime_r(&seconds, &tm);
-    size_t len = strftime(text, sizeof(text), TIME_FORMAT, &tm);
-    ASSERT(len > 0);
-    if (!file->is_snapshot) {
-        buf_printf(out, "%012" PRId64 "-", file->after + 1);
-    }
-    buf_printf(out, "%012" PRId64 "_%s%s", file->last, text,
-               file->is_snapshot ? SNAPSHOT_END : CHANGES_END);
-}
-
-static bool parse_time(struct slice text, int64_t *ms_out)
-{
-    struct tm tm = {0};
-    struct tm normal;
-    char copy[TIME_LEN + 1];
-    char again[TIME_LEN + 8];
-    if (text.len != TIME_LEN) {
-        return false;
-    }
-    memcpy(copy, text.data, TIME_LEN);
-    copy[TIME_LEN] = '\0';
-    if (sscanf(copy, "%4d-%2d-%2dT%2d%2d%2dZ", &tm.tm_year, &tm.tm_mon, &tm.tm_mday, &tm.tm_hour,
-               &tm.tm_min, &tm.tm_sec) != 6) {
-        return false;
-    }
-    tm.tm_year -= 1900;
-    tm.tm_mon--;
-    time_t seconds = timegm(&tm);
-    *ms_out = (int64_t)seconds * MS_PER_SEC;
-    return seconds >= 0 && gmtime_r(&seconds, &normal) != NULL &&
-           strftime(again, sizeof(again), TIME_FORMAT, &normal) == TIME_LEN &&
-           strcmp(copy, again) == 0;
-}
-
-static bool parse_revision(struct slice text, int64_t *out)
-{
-    return slice_to_i64(text, out) == ERR_OK && *out >= 0 && *out <= REVISION_MAIN_MAX;
-}
-
-bool backup_file_parse(const char *name, struct backup_file *out)
-{
-    struct slice text = slice_str(name);
-    struct slice revisions;
-    struct slice first;
-    struct slice end = SLICE(SNAPSHOT_END);
-    *out = (struct backup_file){.name = name, .is_snapshot = has_end(text, end)};
-    if (!out->is_snapshot) {
-        end = SLICE(CHANGES_END);
-        if (!has_end(text, end)) {
-            return false;
-        }
-    }
-    text.len -= end.len;
-    struct slice time = slice_split(text, '_', &revisions);
-    if (!parse_time(time, &out->ms)) {
-        return false;
-    }
-    if (out->is_snapshot) {
-        bool is_good = parse_revision(revisions, &out->last);
-        out->after = out->last;
-        return is_good;
-    }
-    struct slice last = slice_split(revisions, '-', &first);
-    if (!parse_revision(first, &out->after) || !parse_revision(last, &out->last)) {
-        return false;
-    }
-    return out->after-- > 0 && out->after <= out->last;
-}
+#define LIST_TRIES 5
 
 /* ---- the folder ------------------------------------------------------------------------------ */
 
@@ -107,18 +20,21 @@ static void add_name(const char *name, void *ctx)
     if (!backup_file_parse(name, &file)) {
         return;
     }
-    if (folder->count == listing->cap) {
+    if (folder->all_count == listing->cap) {
         listing->cap = listing->cap == 0 ? 64 : 2 * listing->cap;
-        folder->files = mem_realloc(folder->files, listing->cap * sizeof(folder->files[0]));
+        folder->all = mem_realloc(folder->all, listing->cap * sizeof(folder->all[0]));
     }
     file.name = arena_strndup(&folder->arena, name, strlen(name));
-    folder->files[folder->count++] = file;
+    folder->all[folder->all_count++] = file;
 }
 
 static int compare(const void *left, const void *right)
 {
     const struct backup_file *a = left;
     const struct backup_file *b = right;
+    if (a->timeline != b->timeline) {
+        return a->timeline < b->timeline ? -1 : 1;
+    }
     if (a->after != b->after) {
         return a->after < b->after ? -1 : 1;
     }
@@ -134,8 +50,8 @@ static int compare(const void *left, const void *right)
 static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
 {
     size_t kept = 0;
-    for (size_t i = 0; i < folder->count; i++) {
-        struct backup_file *file = &folder->files[i];
+    for (size_t i = 0; i < folder->all_count; i++) {
+        struct backup_file *file = &folder->all[i];
         struct file_info info;
         enum err err = disk_stat(folder->disk, backup_folder_path(folder, file), &info, why);
         if (err == ERR_NOT_FOUND) {
@@ -143,9 +59,9 @@ static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
         }
         TRY(err);
         file->size = info.size;
-        folder->files[kept++] = *file;
+        folder->all[kept++] = *file;
     }
-    folder->count = kept;
+    folder->all_count = kept;
     return ERR_OK;
 }
 
@@ -156,25 +72,91 @@ FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_f
     *out = (struct backup_folder){.disk = disk};
     arena_init(&out->arena);
     out->path = arena_strndup(&out->arena, path, strlen(path));
-    enum err err = disk_list(disk, path, add_name, &listing, why);
-    if (err == ERR_OK) {
-        err = read_sizes(out, why);
+    enum err err = ERR_OK;
+    size_t listed = SIZE_MAX;
+    /* If a file vanishes, a running service has merged it into one that this listing may lack. */
+    for (int i = 0; i < LIST_TRIES && err == ERR_OK && out->all_count != listed; i++) {
+        out->all_count = 0;
+        err = disk_list(disk, path, add_name, &listing, why);
+        listed = out->all_count;
+        err = err == ERR_OK ? read_sizes(out, why) : err;
     }
     if (err != ERR_OK) {
         backup_folder_fini(out);
         return err;
     }
-    if (out->count > 0) {
-        qsort(out->files, out->count, sizeof(out->files[0]), compare);
+    if (out->all_count > 0) {
+        qsort(out->all, out->all_count, sizeof(out->all[0]), compare);
+        backup_folder_select(out, out->all[out->all_count - 1].timeline);
     }
     return ERR_OK;
 }
 
 void backup_folder_fini(struct backup_folder *folder)
 {
-    mem_free(folder->files);
+    mem_free(folder->all);
     arena_fini(&folder->arena);
     *folder = (struct backup_folder){0};
+}
+
+bool backup_folder_select(struct backup_folder *folder, uint64_t timeline)
+{
+    folder->timeline = timeline;
+    folder->files = folder->all;
+    folder->count = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        if (folder->all[i].timeline == timeline && folder->count++ == 0) {
+            folder->files = &folder->all[i];
+        }
+    }
+    return folder->count > 0;
+}
+
+bool backup_folder_select_first(struct backup_folder *folder)
+{
+    return folder->all_count > 0 && backup_folder_select(folder, folder->all[0].timeline);
+}
+
+bool backup_folder_select_next(struct backup_folder *folder)
+{
+    for (size_t i = 0; i < folder->all_count; i++) {
+        if (folder->all[i].timeline > folder->timeline) {
+            return backup_folder_select(folder, folder->all[i].timeline);
+        }
+    }
+    return false;
+}
+
+void backup_folder_forget(struct backup_folder *folder, const bool *drops)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        if (!drops[i]) {
+            folder->all[kept++] = folder->all[i];
+        }
+    }
+    folder->all_count = kept;
+    folder->unreadable = NULL;
+    backup_folder_select(folder, folder->timeline);
+}
+
+const struct backup_file *backup_folder_newest_snapshot(const struct backup_folder *folder)
+{
+    for (size_t i = folder->count; i > 0; i--) {
+        if (folder->files[i - 1].is_snapshot) {
+            return &folder->files[i - 1];
+        }
+    }
+    return NULL;
+}
+
+int64_t backup_folder_last(const struct backup_folder *folder)
+{
+    int64_t last = 0;
+    for (size_t i = 0; i < folder->count; i++) {
+        last = folder->files[i].last > last ? folder->files[i].last : last;
+    }
+    return last;
 }
 
 const char *backup_folder_path(struct backup_folder *folder, const struct backup_file *file)
@@ -215,7 +197,13 @@ static void follow(struct backup_folder *folder, const struct backup_file *snaps
 
 static FALLIBLE no_snapshot(const struct backup_folder *folder, struct errbuf *why)
 {
-    return errf(why, ERR_NOT_FOUND, "%s: there is no snapshot of a backup", folder->path);
+    char id[BACKUP_TIMELINE_LEN + 1];
+    if (folder->count == folder->all_count) {
+        return errf(why, ERR_NOT_FOUND, "%s: there is no snapshot of a backup", folder->path);
+    }
+    return errf(why, ERR_NOT_FOUND,
+                "%s: timeline %s has no snapshot; choose another with --timeline", folder->path,
+                backup_timeline_text(folder->timeline, id));
 }
 
 /* The oldest snapshot behind a revision; NULL: there is none. */
@@ -271,17 +259,23 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
                 folder->path, out->last + 1, later->after);
 }
 
-FALLIBLE backup_chain_all(struct backup_folder *folder, struct backup_chain *out,
-                          struct errbuf *why)
+void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, int64_t ms,
+                                struct backup_chain *chain)
 {
-    const struct backup_file *snapshot = snapshot_behind(folder, -1);
-    if (snapshot == NULL) {
-        return no_snapshot(folder, why);
+    const struct backup_file *snapshot = NULL;
+    struct backup_chain other;
+    if (chain->snapshot->last != revision || chain->snapshot->ms <= ms) {
+        return;
     }
-    for (; snapshot != NULL; snapshot = snapshot_behind(folder, out->last)) {
-        follow(folder, snapshot, INT64_MAX, out);
+    for (const struct backup_file *file = folder->files; file < chain->snapshot; file++) {
+        if (file->is_snapshot && (file->last < revision || file->ms <= ms)) {
+            snapshot = file;
+        }
     }
-    return ERR_OK;
+    if (snapshot != NULL) {
+        follow(folder, snapshot, revision, &other);
+        *chain = other.last >= revision ? other : *chain;
+    }
 }
 
 bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out)
@@ -318,80 +312,12 @@ static bool is_of_older_times(const struct backup_folder *folder, const struct b
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out)
 {
-    struct backup_span next;
-    if (is_of_older_times(folder, span) || !backup_span_behind(folder, span->last, &next)) {
+    const struct backup_file *next = snapshot_behind(folder, span->last);
+    if (next != NULL && is_of_older_times(folder, span)) {
         return false;
     }
+    /* Without a later snapshot, the change files after a missing one cannot be restored either. */
     *first_out = span->last + 1;
-    *last_out = next.first->last - 1;
+    *last_out = next != NULL ? next->last - 1 : backup_folder_last(folder);
     return *first_out <= *last_out;
-}
-
-/* ---- times ----------------------------------------------------------------------------------- */
-
-/* Goes on to the last time at or before `ms` that the file tells, and to the first one behind it. */
-static FALLIBLE read_points(struct backup_folder *folder, const struct backup_file *file,
-                            int64_t ms, struct backup_moment *out, struct errbuf *why)
-{
-    struct changefile_reader *reader = NULL;
-    struct changefile_record record;
-    TRY(changefile_reader_open(folder->disk, backup_folder_path(folder, file), &reader, why));
-    enum err err = ERR_OK;
-    while (out->next_ms == 0 && (err = changefile_reader_next(reader, &record, why)) == ERR_OK) {
-        if (record.point.ms == 0 || record.point.revision < out->point.revision) {
-            continue; /* no time, or of a file that overlaps the one before */
-        }
-        if (record.point.ms <= ms) {
-            out->point = record.point;
-        } else {
-            out->next_ms = record.point.ms;
-            out->next_revision = record.point.revision;
-        }
-    }
-    changefile_reader_free(&reader);
-    return err == ERR_EOF ? ERR_OK : err;
-}
-
-FALLIBLE backup_moment_at(struct backup_folder *folder, int64_t ms, struct backup_moment *out,
-                          struct errbuf *why)
-{
-    const struct backup_file *first = snapshot_behind(folder, -1);
-    const struct backup_file *base = NULL;
-    struct backup_chain chain;
-    if (first == NULL) {
-        return no_snapshot(folder, why);
-    }
-    /* Names tell times to a second: a snapshot of the same second may be a little later, and changes lead to
-     * that time more exactly. */
-    for (size_t i = 0; i < folder->count; i++) {
-        const struct backup_file *file = &folder->files[i];
-        if (file->is_snapshot && file->ms <= ms && (base == NULL || file->ms + MS_PER_SEC <= ms)) {
-            base = file;
-        }
-    }
-    if (base == NULL) {
-        struct buf name = {0};
-        backup_file_name(first, &name);
-        enum err err = errf(why, ERR_NOT_FOUND, "%s begins later, with %.*s", folder->path,
-                            (int)name.len, (const char *)name.data);
-        buf_fini(&name);
-        return err;
-    }
-    *out = (struct backup_moment){.point = {.revision = base->last, .ms = base->ms}};
-    follow(folder, base, INT64_MAX, &chain);
-    for (size_t i = 0; i < chain.count && out->next_ms == 0; i++) {
-        /* Only the file that `ms` lies in has to be read. */
-        if (chain.changes[i]->ms + MS_PER_SEC <= ms) {
-            out->point = (struct changefile_point){.revision = chain.changes[i]->last,
-                                                   .ms = chain.changes[i]->ms};
-        } else {
-            TRY(read_points(folder, chain.changes[i], ms, out, why));
-        }
-    }
-    const struct backup_file *later = behind_gap(folder, &chain);
-    if (out->next_ms == 0 && later != NULL) {
-        out->next_ms = later->ms;
-        out->next_revision = later->last;
-    }
-    return ERR_OK;
 }

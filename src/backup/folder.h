@@ -1,11 +1,14 @@
-/* The folder of a backup: snapshots, and change files that lead from one to the next.
+/* The directory of a backup: snapshots, and change files that lead from one to the next.
  *
- *   000000001234_2026-12-23T104100Z.db                       etcd's snapshot of revision 1234
- *   000000001235-000000001300_2026-12-23T104101Z.changes.gz  what was written by revisions 1235 to 1300
+ *   000000001234_2026-12-23T104100Z_TIMELINE.db                       a snapshot of revision 1234
+ *   000000001235-000000001300_2026-12-23T104101Z_TIMELINE.changes.gz  the writes of revisions 1235 to 1300
  *
- * The time is that at which the last revision was current, in UTC. In the order of their names each file
- * follows from those before it. Change files may overlap, because small ones are joined to larger ones.
- * Files with other names are not read: a file that ends in ".part", for example, is not complete yet.
+ * The time is that at which the last revision was current, in UTC. Change files may overlap, because small ones
+ * are merged into larger ones. Files with other names are ignored.
+ *
+ * A timeline is one history of the cluster. A restore or a rebuild gives old revision numbers a new meaning, so
+ * the service then starts a new timeline with a snapshot of its own. Files of different timelines are never
+ * combined: every function below works on the selected timeline only.
  *
  * Threads: one at a time. */
 #ifndef BACKUP_FOLDER_H
@@ -14,7 +17,18 @@
 #include "backup/changefile.h"
 #include "base/mem.h"
 
+/* A timeline ID is its start time in seconds, followed by random bits: IDs sort by age, and two services never
+ * choose the same one. The text form is "20261223104100-3fa9c1". Files whose names have no timeline, as written
+ * by releases without timelines, belong to timeline 0. */
+#define BACKUP_TIMELINE_LEN 21
+/* Returns an ID above `previous`, even if the clock was set back. */
+uint64_t backup_timeline_new(int64_t now_ms, uint64_t random, uint64_t previous);
+/* Returns `out`. */
+const char *backup_timeline_text(uint64_t timeline, char out[BACKUP_TIMELINE_LEN + 1]);
+bool backup_timeline_parse(struct slice text, uint64_t *out);
+
 struct backup_file {
+    uint64_t timeline;
     bool is_snapshot;
     int64_t
         after; /* its changes are those behind this revision; of a snapshot the same as `last` */
@@ -29,18 +43,37 @@ void backup_file_name(const struct backup_file *file, struct buf *out);
 /* The reverse; false: it is no name of a backup's file. `name` is borrowed. */
 bool backup_file_parse(const char *name, struct backup_file *out);
 
+/* Compares everything that the name holds. */
+bool backup_file_is_same(const struct backup_file *a, const struct backup_file *b);
+
 struct backup_folder {
     struct disk *disk;
     const char *path;
-    struct backup_file *files; /* by `after`, snapshots first */
+    struct backup_file *all; /* by timeline, then by `after`, snapshots first */
+    size_t all_count;
+    uint64_t timeline;         /* the selected one */
+    struct backup_file *files; /* the part of `all` that belongs to it */
     size_t count;
+    /* A reader that fails sets this to the file that it could not read, so that the caller can try without it. */
+    const struct backup_file *unreadable;
     struct arena arena;
 };
 
-/* ERR_NOT_FOUND and other errors of the disk. A folder without files of a backup is none. */
+/* Lists the directory and selects the newest timeline. Returns ERR_NOT_FOUND and other errors of the disk. */
 FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_folder *out,
                             struct errbuf *why);
 void backup_folder_fini(struct backup_folder *folder);
+/* Selects a timeline. Returns false if it has no files. */
+bool backup_folder_select(struct backup_folder *folder, uint64_t timeline);
+/* These select the oldest timeline, and the one after the selected one. They return false if there is none. */
+bool backup_folder_select_first(struct backup_folder *folder);
+bool backup_folder_select_next(struct backup_folder *folder);
+/* Removes the files with drops[i] set from `all`, not from the disk. Pointers to files become invalid. */
+void backup_folder_forget(struct backup_folder *folder, const bool *drops);
+/* Returns the snapshot with the highest revision, or NULL. */
+const struct backup_file *backup_folder_newest_snapshot(const struct backup_folder *folder);
+/* Returns the highest revision in any file of the selected timeline, or 0. */
+int64_t backup_folder_last(const struct backup_folder *folder);
 /* The whole path of a file, in the folder's arena. */
 const char *backup_folder_path(struct backup_folder *folder, const struct backup_file *file);
 
@@ -61,13 +94,13 @@ struct backup_chain {
  *                 yet: the sentence says which revisions there are */
 FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct backup_chain *out,
                          struct errbuf *why);
+/* Replaces the chain's snapshot, which must lead to `revision`, with the newest one taken by time `ms`, if that
+ * leads there too. Snapshots of one revision can differ in users and roles. */
+void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, int64_t ms,
+                                struct backup_chain *chain);
 /* What leads on from a revision to another one, or as far as it goes. */
 void backup_chain_on(struct backup_folder *folder, int64_t after, int64_t revision,
                      struct backup_chain *out);
-/* From the oldest snapshot from which changes lead on without a gap to the newest revision: the longest
- * history. ERR_NOT_FOUND: there is no snapshot. */
-FALLIBLE backup_chain_all(struct backup_folder *folder, struct backup_chain *out,
-                          struct errbuf *why);
 
 /* A stretch of history without a gap: each revision from a snapshot on can be restored. */
 struct backup_span {
@@ -81,22 +114,9 @@ struct backup_span {
 
 /* The first one that begins behind this revision; false: there is none. Begin with -1, go on with `last`. */
 bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out);
-/* The revisions that are missing between a span and the next one: the cluster compacted them before they were
- * recorded. None are between the snapshots of each hour and each day that are kept of older times, where all
- * changes have been deleted. */
+/* Returns true if revisions are missing after a span: the cluster compacted them before they were recorded, or a
+ * file was lost. Retention leaves old snapshots without any change files; that is not a gap. */
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out);
-
-/* The revision that was current at a given time. */
-struct backup_moment {
-    struct changefile_point point; /* the last one at or before that time */
-    /* The next one; what was written in between came at an unknown time. 0: the backup ends before. */
-    int64_t next_ms;
-    int64_t next_revision;
-};
-
-/* ERR_NOT_FOUND: the backup begins later, with a sentence; errors of reading. */
-FALLIBLE backup_moment_at(struct backup_folder *folder, int64_t ms, struct backup_moment *out,
-                          struct errbuf *why);
 
 #endif

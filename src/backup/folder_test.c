@@ -1,5 +1,6 @@
 #include "backup/folder.h"
 
+#include "backup/lookup.h"
 #include "env/posix.h"
 #include "unit.h"
 
@@ -29,7 +30,8 @@ static void put_snapshot(int64_t revision)
 static void put_changes(int64_t first, int64_t last)
 {
     struct changefile_point point = {.revision = first - 1, .ms = DAY + (first - 1) * SEC};
-    struct changefile_writer *writer = changefile_writer_new(1, point);
+    struct changefile_writer *writer =
+        changefile_writer_new(&(struct changefile_origin){.cluster_id = 1}, point);
     struct buf bytes = {0};
     for (int64_t i = first; i <= last; i++) {
         changefile_writer_change(writer, (struct revision){.main = i}, false, SLICE("row"));
@@ -72,6 +74,10 @@ TEST(backup_folder, names_tell_revisions_and_time)
         "1235-1200_2025-12-23T104101Z.changes.gz",
         "0-5_2025-12-23T104101Z.changes.gz",
         "-5_2025-12-23T104101Z.db",
+        "5_2025-12-23T104101Z_.db",
+        "5_2025-12-23T104101Z_0.db",
+        "5_2025-12-23T104101Z_20251223104101-12345.db",
+        "5_2025-12-23T104101Z_20251323104101-123456.db",
         "status.json",
         "_.db",
         "",
@@ -106,9 +112,6 @@ TEST(backup_folder, a_chain_leads_from_the_newest_snapshot_to_a_revision)
     assert_int_equal(backup_chain_to(&folder, INT64_MAX, &chain, &why), ERR_OK);
     assert_int_equal(chain.snapshot->last, 20);
     assert_int_equal(chain.last, 30);
-    assert_int_equal(backup_chain_all(&folder, &chain, &why), ERR_OK);
-    assert_int_equal(chain.snapshot->last, 10);
-    assert_int_equal(chain.last, 30);
     assert_int_equal(backup_chain_to(&folder, 9, &chain, &why), ERR_NOT_FOUND);
     assert_non_null(strstr(why.text, "begins with revision 10"));
     assert_int_equal(backup_chain_to(&folder, 31, &chain, &why), ERR_NOT_FOUND);
@@ -130,9 +133,6 @@ TEST(backup_folder, a_gap_is_named)
     assert_int_equal(backup_chain_to(&folder, 15, &chain, &why), ERR_NOT_FOUND);
     assert_non_null(strstr(why.text, "revisions 13 to 14 are missing"));
     assert_int_equal(backup_chain_to(&folder, 17, &chain, &why), ERR_OK);
-    assert_int_equal(backup_chain_all(&folder, &chain, &why), ERR_OK);
-    assert_int_equal(chain.snapshot->last, 16);
-    assert_int_equal(chain.last, 18);
     backup_folder_fini(&folder);
 }
 
@@ -146,14 +146,15 @@ TEST(backup_folder, a_time_is_found_to_the_second)
     put_changes(13, 20);
     open_folder();
     for (int64_t i = 10; i < 20; i++) {
-        assert_int_equal(backup_moment_at(&folder, DAY + i * SEC + 500, &moment, &why), ERR_OK);
+        assert_int_equal(backup_moment_at(&folder, DAY + i * SEC + 500, true, &moment, &why),
+                         ERR_OK);
         assert_int_equal(moment.point.revision, i);
         assert_int_equal(moment.next_ms, DAY + (i + 1) * SEC);
     }
-    assert_int_equal(backup_moment_at(&folder, DAY + 100 * SEC, &moment, &why), ERR_OK);
+    assert_int_equal(backup_moment_at(&folder, DAY + 100 * SEC, true, &moment, &why), ERR_OK);
     assert_int_equal(moment.point.revision, 20);
     assert_int_equal(moment.next_ms, 0);
-    assert_int_equal(backup_moment_at(&folder, DAY + 9 * SEC, &moment, &why), ERR_NOT_FOUND);
+    assert_int_equal(backup_moment_at(&folder, DAY + 9 * SEC, true, &moment, &why), ERR_NOT_FOUND);
     backup_folder_fini(&folder);
 }
 
@@ -195,9 +196,53 @@ TEST(backup_folder, a_time_in_a_gap_lies_before_the_next_snapshot)
     put_changes(11, 12);
     put_snapshot(20);
     open_folder();
-    assert_int_equal(backup_moment_at(&folder, DAY + 15 * SEC, &moment, &why), ERR_OK);
+    assert_int_equal(backup_moment_at(&folder, DAY + 15 * SEC, true, &moment, &why), ERR_OK);
     assert_int_equal(moment.point.revision, 12);
     assert_int_equal(moment.next_revision, 20);
     assert_int_equal(moment.next_ms, DAY + 20 * SEC);
+    backup_folder_fini(&folder);
+}
+
+TEST(backup_folder, timelines_sort_by_age_and_never_share_a_chain)
+{
+    uint64_t first = backup_timeline_new(DAY, 0xffffff, 0);
+    uint64_t second = backup_timeline_new(DAY - 1000 * SEC, 0, first); /* the clock went back */
+    char text[BACKUP_TIMELINE_LEN + 1];
+    struct backup_chain chain;
+    uint64_t parsed = 0;
+    assert_true(second > first);
+    assert_string_equal(backup_timeline_text(first, text), "20261223042640-ffffff");
+    assert_true(backup_timeline_parse(slice_str(text), &parsed) && parsed == first);
+    dir = test_dir();
+    put_snapshot(10);
+    put_changes(11, 20);
+    put(&(struct backup_file){.timeline = first, .after = 20, .last = 30, .ms = DAY}, SLICE("x"));
+    put(&(struct backup_file){.timeline = second, .is_snapshot = true, .last = 12, .ms = DAY},
+        SLICE("db"));
+    open_folder();
+    assert_true(folder.timeline == second);
+    assert_int_equal(backup_chain_to(&folder, INT64_MAX, &chain, NULL), ERR_OK);
+    assert_int_equal(chain.last, 12);
+    assert_true(backup_folder_select_first(&folder));
+    assert_int_equal(backup_chain_to(&folder, INT64_MAX, &chain, NULL), ERR_OK);
+    assert_int_equal(chain.last, 20);
+    assert_true(backup_folder_select_next(&folder));
+    assert_int_equal(backup_chain_to(&folder, INT64_MAX, &chain, NULL), ERR_NOT_FOUND);
+    backup_folder_fini(&folder);
+}
+
+TEST(backup_folder, a_file_that_is_lost_after_the_newest_snapshot_is_a_gap)
+{
+    struct backup_span span;
+    int64_t first = 0;
+    int64_t last = 0;
+    dir = test_dir();
+    put_snapshot(10);
+    put_changes(13, 20);
+    open_folder();
+    assert_true(backup_span_behind(&folder, -1, &span));
+    assert_true(backup_gap_behind(&folder, &span, &first, &last));
+    assert_int_equal(first, 11);
+    assert_int_equal(last, 20);
     backup_folder_fini(&folder);
 }

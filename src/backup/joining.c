@@ -51,7 +51,9 @@ static bool may_follow(const struct run *run, size_t first, size_t next, uint64_
     }
     const struct backup_file *before = run->files[next - 1];
     bool is_behind = file->after > before->after && file->last > before->last;
-    return is_behind && file->after <= before->last && run->periods[next] == run->periods[first];
+    /* The time in a name must be the latest in its file (backup/lookup.c), also after the clock was set back. */
+    return is_behind && file->after <= before->last && file->ms >= before->ms &&
+           run->periods[next] == run->periods[first];
 }
 
 /* The first two or more in [from, to) that may become one. */
@@ -129,6 +131,42 @@ static FALLIBLE append_file(struct disk *disk, const char *from, struct file *to
     return err;
 }
 
+/* Releases without history checksums kept the time of a file's last revision only in its name. An empty change
+ * file preserves that time in the merged one. */
+static FALLIBLE append_time(const struct backup_file *file, const struct changefile_record *end,
+                            struct file *to, uint64_t *offset, struct errbuf *why)
+{
+    const struct changefile_point point = {.revision = file->last, .ms = file->ms};
+    struct buf bytes = {0};
+    if (end->point.ms != 0 || end->checksum != 0) {
+        return ERR_OK;
+    }
+    const struct changefile_origin origin = {.cluster_id = end->origin.cluster_id};
+    struct changefile_writer *writer = changefile_writer_new(&origin, point);
+    changefile_writer_finish(writer, point, &bytes);
+    changefile_writer_free(&writer);
+    enum err err = file_pwrite(to, bytes.data, bytes.len, *offset, why);
+    *offset += bytes.len;
+    buf_fini(&bytes);
+    return err;
+}
+
+/* The file is validated first, because corruption in one part would make the whole merged file unreadable. */
+static FALLIBLE append_checked(struct backup_folder *folder, const struct backup_file *file,
+                               struct file *to, uint64_t *offset, struct errbuf *why)
+{
+    const char *path = backup_folder_path(folder, file);
+    struct changefile_record end;
+    enum err err = changefile_read_end(folder->disk, path, &end, why);
+    if (err == ERR_OK && end.point.revision != file->last) {
+        err = errf(why, ERR_CORRUPT, "%s: the file is truncated", path);
+    }
+    folder->unreadable = err == ERR_CORRUPT ? file : NULL;
+    TRY(err);
+    TRY(append_file(folder->disk, path, to, offset, why));
+    return append_time(file, &end, to, offset, why);
+}
+
 static FALLIBLE write_part(struct backup_folder *folder, const struct joining *joining,
                            const char *part, struct errbuf *why)
 {
@@ -138,8 +176,7 @@ static FALLIBLE write_part(struct backup_folder *folder, const struct joining *j
                   why));
     enum err err = ERR_OK;
     for (size_t i = 0; i < joining->count && err == ERR_OK; i++) {
-        err = append_file(folder->disk, backup_folder_path(folder, joining->files[i]), file,
-                          &offset, why);
+        err = append_checked(folder, joining->files[i], file, &offset, why);
     }
     file_close(&file);
     return err;
@@ -148,8 +185,10 @@ static FALLIBLE write_part(struct backup_folder *folder, const struct joining *j
 FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining, struct errbuf *why)
 {
     const struct backup_file *last = joining->files[joining->count - 1];
-    const struct backup_file joined = {
-        .after = joining->files[0]->after, .last = last->last, .ms = last->ms};
+    const struct backup_file joined = {.timeline = last->timeline,
+                                       .after = joining->files[0]->after,
+                                       .last = last->last,
+                                       .ms = last->ms};
     struct buf name = {0};
     backup_file_name(&joined, &name);
     const char *path = arena_printf(&folder->arena, "%s/%s", folder->path, buf_cstr(&name));

@@ -26,6 +26,7 @@ struct joining {
  * joined before. The file `pinned` (a name, or NULL) is left out. */
 bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pinned,
                     struct joining *out);
+/* Returns ERR_CORRUPT and sets folder->unreadable if one of the files is corrupt; nothing is changed then. */
 FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining,
                     struct errbuf *why);
 

@@ -28,7 +28,8 @@ static void put_snapshot(int64_t revision)
 static void put_changes(int64_t first, int64_t last, size_t len)
 {
     struct changefile_writer *writer =
-        changefile_writer_new(1, (struct changefile_point){.revision = first - 1});
+        changefile_writer_new(&(struct changefile_origin){.cluster_id = 1},
+                              (struct changefile_point){.revision = first - 1});
     struct buf bytes = {0};
     struct buf row = {0};
     uint32_t seed = (uint32_t)first;

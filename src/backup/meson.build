@@ -2,14 +2,19 @@ backup_lib = static_library('backup', files(
   'batch.c',
   'changefile.c',
   'extract.c',
+  'finish.c',
   'folder.c',
   'joining.c',
+  'lookup.c',
+  'names.c',
   'replay.c',
   'retention.c',
+  'rows.c',
   'snapshot.c',
   'split.c',
   'status.c',
   'store.c',
+  'uploads.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 backup_dep = declare_dependency(link_with: backup_lib, dependencies: [storage_dep])
@@ -17,6 +22,7 @@ backup_dep = declare_dependency(link_with: backup_lib, dependencies: [storage_de
 units += [
   ['changefile', files('changefile_test.c'), backup_dep],
   ['backup_folder', files('folder_test.c'), backup_dep],
+  ['backup_lookup', files('lookup_test.c'), backup_dep],
   ['backup_replay', files('replay_test.c'), backup_dep],
   ['joining', files('joining_test.c'), backup_dep],
   ['retention', files('retention_test.c'), backup_dep],

@@ -5,16 +5,23 @@
 
 #include <inttypes.h>
 
+/* The clock of the backup host may be this far ahead of the reader's. */
+#define CLOCK_SKEW_MS 60000
+
 struct replay {
     const struct backup_replay *options;
     struct errbuf *why;
     struct backup_folder *folder; /* that of the options, or the same opened again */
     struct batch batch;
-    const char *name;     /* of the file that is read */
-    struct revision last; /* no change up to this one is missing in the database */
-    uint64_t cluster_id;  /* of the first change file */
-    int64_t told_ms;      /* time of the last point that was told */
-    int64_t written_ms; /* a time at which the wanted revision had been written; 0: not known yet */
+    const char *name;             /* of the file that is read */
+    struct revision last;         /* no change up to this one is missing in the database */
+    uint64_t cluster_id;          /* of the first change file */
+    uint64_t checksum;            /* the history checksum at `last`; 0: not known */
+    struct changefile_point told; /* the last point that the callback got */
+    int64_t first_ms;             /* the time of the first such point */
+    int64_t verified;             /* the checksums of all changes up to this revision were right */
+    bool has_end_time;            /* the last record had a time */
+    struct backup_findings *findings;
 };
 
 static FALLIBLE damaged(const struct replay *r, const char *how)
@@ -47,9 +54,6 @@ static FALLIBLE check_database(struct replay *r)
     bool is_tombstone;
     r->name = chain->snapshot == NULL ? r->options->database : chain->snapshot->name;
     r->last = (struct revision){.main = chain->after, .sub = UINT32_MAX};
-    if (r->options->revision <= chain->after && chain->snapshot != NULL) {
-        r->written_ms = chain->snapshot->ms;
-    }
     TRY(batch_bucket(&r->batch, BUCKET_KEY, &keys));
     bolt_cursor_init(&cursor, keys);
     enum err err = bolt_cursor_last(&cursor, &item);
@@ -83,6 +87,19 @@ static int64_t ttl_in(struct slice row)
     return ttl;
 }
 
+/* The search runs backward, because a TTL is recorded shortly after the first key of its lease. */
+static void forget_guess(struct buf *guesses, int64_t id)
+{
+    for (size_t at = guesses->len; at > 0; at -= sizeof(id)) {
+        uint8_t *guess = guesses->data + at - sizeof(id);
+        if (memcmp(guess, &id, sizeof(id)) == 0) {
+            guesses->len -= sizeof(id);
+            memmove(guess, guesses->data + guesses->len, sizeof(id));
+            return;
+        }
+    }
+}
+
 /* ttl_s 0: not known, so that a lease that exists stays as it is. */
 static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
 {
@@ -96,6 +113,11 @@ static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
     put_be64(key, (uint64_t)id);
     TRY(batch_bucket(&r->batch, BUCKET_LEASE, &leases));
     enum err err = bolt_get(leases, slice_of(key, sizeof(key)), &existing);
+    if (err == ERR_NOT_FOUND && ttl_s == 0) {
+        buf_append(&r->findings->guessed_leases, &id, sizeof(id));
+    } else if (err == ERR_OK && ttl_s != 0 && ttl_in(existing) == BACKUP_LEASE_TTL_S) {
+        forget_guess(&r->findings->guessed_leases, id);
+    }
     if (err == ERR_OK && (ttl_s == 0 || ttl_in(existing) == ttl_s)) {
         return ERR_OK;
     }
@@ -133,6 +155,10 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
         (!record->is_delete && !is_put_of(&row, record->revision.main))) {
         return damaged(r, "a change is no key-value");
     }
+    if (changefile_checksums_conflict(r->checksum, record->checksum_before)) {
+        return damaged(r, "continues a different history than the previous file");
+    }
+    r->checksum = record->checksum;
     r->last = record->revision;
     if (record->revision.main < r->options->revision &&
         !backup_range_has(r->options->range, row.key)) {
@@ -145,28 +171,44 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
 
 static FALLIBLE on_begin(struct replay *r, const struct changefile_record *record)
 {
-    if (r->cluster_id != 0 && record->cluster_id != r->cluster_id) {
+    if (r->cluster_id != 0 && record->origin.cluster_id != r->cluster_id) {
         return damaged(r, "is of another cluster than the files before");
     }
-    r->cluster_id = record->cluster_id;
+    if (record->origin.timeline != r->folder->timeline) {
+        return damaged(r, "belongs to a different timeline than its name");
+    }
+    r->cluster_id = record->origin.cluster_id;
     return ERR_OK;
 }
 
 static void on_point(struct replay *r, const struct changefile_point *point)
 {
-    if (r->written_ms == 0 && point->revision >= r->options->revision) {
-        r->written_ms = point->ms;
+    const struct backup_replay *options = r->options;
+    struct backup_findings *findings = r->findings;
+    if (findings->written_ms == 0 && point->revision >= options->revision) {
+        findings->written_ms = point->ms;
+    }
+    if (point->revision > options->revision) {
+        return;
+    }
+    if (point->compact_revision > findings->compact_revision) {
+        findings->compact_revision = point->compact_revision;
     }
     /* Files may overlap. */
-    if (r->options->point != NULL && point->ms > r->told_ms && point->revision >= r->last.main &&
-        point->revision <= r->options->revision) {
-        r->told_ms = point->ms;
-        r->options->point(r->options->ctx, point);
+    bool is_new = point->revision >= r->last.main &&
+                  (point->revision > r->told.revision || point->ms > r->told.ms);
+    bool is_plausible =
+        point->ms > 0 && point->ms >= r->first_ms && point->ms <= options->now_ms + CLOCK_SKEW_MS;
+    if (options->point != NULL && is_new && is_plausible) {
+        r->first_ms = r->first_ms == 0 ? point->ms : r->first_ms;
+        r->told = *point;
+        options->point(options->ctx, point);
     }
 }
 
 static FALLIBLE on_record(struct replay *r, const struct changefile_record *record)
 {
+    r->has_end_time = record->point.ms != 0;
     switch (record->kind) {
     case CHANGEFILE_BEGIN:
         on_point(r, &record->point);
@@ -183,6 +225,7 @@ static FALLIBLE on_record(struct replay *r, const struct changefile_record *reco
     case CHANGEFILE_HASH:
         return ERR_OK;
     case CHANGEFILE_END:
+        r->verified = r->last.main;
         on_point(r, &record->point);
         return ERR_OK;
     }
@@ -196,24 +239,29 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
     struct changefile_record record;
     r->name = backup_folder_path(r->folder, file);
     TRY(changefile_reader_open(r->folder->disk, r->name, &reader, r->why));
-    enum err err;
-    while ((err = changefile_reader_next(reader, &record, r->why)) == ERR_OK) {
+    enum err err = ERR_OK;
+    while (err == ERR_OK && (err = changefile_reader_next(reader, &record, r->why)) == ERR_OK) {
         err = on_record(r, &record);
-        if (err != ERR_OK) {
-            break;
-        }
     }
     changefile_reader_free(&reader);
-    return err == ERR_EOF ? ERR_OK : err;
+    /* A merged file consists of parts with their own checksums. */
+    if (err == ERR_CORRUPT && r->verified >= r->options->revision) {
+        err = ERR_OK;
+    }
+    if (err == ERR_EOF) {
+        bool is_short = r->last.main < file->last && r->last.main < r->options->revision;
+        err = is_short ? damaged(r, "ends before the revision that its name says") : ERR_OK;
+    }
+    r->folder->unreadable = err == ERR_CORRUPT ? file : NULL;
+    return err;
 }
 
 /* ---- all of it ------------------------------------------------------------------------------- */
 
-/* Tells the time of the newest revision. A change file has a point for it only once a later change follows, so the time
- * in the file's name is taken, which is cut to seconds. */
+/* Reports the time of the newest revision from the file's name, which is truncated to seconds. */
 static void tell_end(struct replay *r, const struct backup_file *file)
 {
-    int64_t ms = file->ms > r->told_ms ? file->ms : r->told_ms + 1;
+    int64_t ms = file->ms > r->told.ms ? file->ms : r->told.ms + 1;
     on_point(r, &(struct changefile_point){.revision = file->last, .ms = ms});
 }
 
@@ -231,12 +279,10 @@ static FALLIBLE read_chain(struct replay *r, const struct backup_chain *chain)
             r->options->progress(r->options->ctx, done, total);
         }
     }
-    if (chain->count > 0) {
+    if (chain->count > 0 && !r->has_end_time) {
         tell_end(r, chain->changes[chain->count - 1]);
     }
-    return r->last.main >= r->options->revision
-               ? ERR_OK
-               : damaged(r, "ends before the revision that its name says");
+    return ERR_OK;
 }
 
 /* A backup that goes on joins small files to larger ones, and deletes them. When that has taken a file away,
@@ -248,6 +294,7 @@ static FALLIBLE read_rest(struct replay *r)
     struct errbuf ignored;
     TRY(backup_folder_open(r->folder->disk, r->folder->path, &folder, &ignored));
     struct backup_folder *before = r->folder;
+    backup_folder_select(&folder, before->timeline);
     backup_chain_on(&folder, r->last.main, r->options->revision, &chain);
     r->folder = &folder;
     enum err err = chain.last >= r->options->revision ? read_chain(r, &chain) : ERR_NOT_FOUND;
@@ -258,18 +305,20 @@ static FALLIBLE read_rest(struct replay *r)
 
 #define TRIES 5
 
-FALLIBLE backup_replay_run(const struct backup_replay *options, int64_t *written_ms_out,
+FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_findings *out,
                            struct errbuf *why)
 {
-    struct replay r = {.options = options, .why = why, .folder = options->folder};
+    struct replay r = {.options = options, .why = why, .folder = options->folder, .findings = out};
+    const struct backup_file *snapshot = options->chain->snapshot;
     ASSERT(options->revision <= options->chain->last);
     enum err err = batch_open(options->folder->disk, options->database, why, &r.batch);
     err = err == ERR_OK ? check_database(&r) : err;
+    if (err == ERR_OK && snapshot != NULL) {
+        on_point(&r, &(struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms});
+    }
     err = err == ERR_OK ? read_chain(&r, options->chain) : err;
     for (int i = 0; i < TRIES && err == ERR_NOT_FOUND; i++) {
         err = read_rest(&r);
     }
-    TRY(batch_close(&r.batch, err));
-    *written_ms_out = r.written_ms;
-    return ERR_OK;
+    return batch_close(&r.batch, err);
 }

@@ -23,6 +23,13 @@ struct backup_range {
 };
 bool backup_range_has(const struct backup_range *range, struct slice key);
 
+/* What the change files record about the restored revision. The caller frees `guessed_leases`. */
+struct backup_findings {
+    int64_t written_ms;        /* a time by which it had been written; 0: not known */
+    int64_t compact_revision;  /* of the cluster at that time; 0: not known */
+    struct buf guessed_leases; /* int64_t IDs of the leases that got BACKUP_LEASE_TTL_S */
+};
+
 struct backup_replay {
     struct backup_folder *folder;
     const struct backup_chain *chain;
@@ -31,18 +38,18 @@ struct backup_replay {
      * brought to chain->after. */
     const char *database;
     const struct backup_range *range; /* NULL: all keys, and leases: see backup/extract.h */
-    /* Gets each time that the files tell with its revision, in the order of time. May be NULL. */
+    /* Gets each recorded time with its revision, in order. Times after `now_ms` or before the first one come from a
+     * wrong clock and are left out. May be NULL. */
     void (*point)(void *ctx, const struct changefile_point *point);
     /* Gets the number of bytes read from change files, now and then. May be NULL. */
     void (*progress)(void *ctx, uint64_t done, uint64_t total);
     void *ctx;
+    int64_t now_ms;
 };
 
-/* *written_ms_out: a time at which that revision had been written; 0: not known.
- *
- * ERR_CORRUPT     a file is damaged, or they do not fit together: the sentence names the file
+/* ERR_CORRUPT     a file is corrupt or does not continue the previous one; folder->unreadable is set
  * ERR_NOT_FOUND   a file is gone, and no other one has its changes */
-FALLIBLE backup_replay_run(const struct backup_replay *options, int64_t *written_ms_out,
+FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_findings *out,
                            struct errbuf *why);
 
 #endif

@@ -1,6 +1,7 @@
 #include "backup/replay.h"
 
 #include "backup/extract.h"
+#include "backup/finish.h"
 #include "backup/snapshot.h"
 #include "backup/split.h"
 #include "base/digest.h"
@@ -93,10 +94,12 @@ static void put_snapshot(int64_t last)
     assert_int_equal(disk_unlink(posix_disk(), path, NULL), ERR_OK);
 }
 
-static void put_changes(int64_t first, int64_t last)
+/* Returns the history checksum at the end. */
+static uint64_t put_linked(int64_t first, int64_t last, uint64_t checksum)
 {
     struct changefile_point point = {.revision = first - 1, .ms = DAY + (first - 1) * SEC};
-    struct changefile_writer *writer = changefile_writer_new(1, point);
+    const struct changefile_origin origin = {.cluster_id = 1, .checksum = checksum};
+    struct changefile_writer *writer = changefile_writer_new(&origin, point);
     struct buf bytes = {0};
     for (int64_t i = first; i <= last; i++) {
         changefile_writer_change(writer, (struct revision){.main = i}, false, row_of(i));
@@ -105,10 +108,17 @@ static void put_changes(int64_t first, int64_t last)
     }
     changefile_writer_lease(writer, LEASE, 60);
     changefile_writer_finish(writer, point, &bytes);
+    checksum = changefile_writer_checksum(writer);
     changefile_writer_free(&writer);
     put_file(&(struct backup_file){.after = first - 1, .last = last, .ms = point.ms},
              buf_slice(&bytes));
     buf_fini(&bytes);
+    return checksum;
+}
+
+static void put_changes(int64_t first, int64_t last)
+{
+    put_linked(first, last, 0);
 }
 
 /* Rows of a bucket, and the first and the last revision of bucket "key". */
@@ -140,7 +150,7 @@ static enum err replay_to(int64_t revision, const struct backup_range *range, st
 {
     struct backup_chain chain;
     struct backup_replay replay = {.folder = &folder, .chain = &chain, .range = range};
-    int64_t written_ms = 0;
+    struct backup_findings findings = {0};
     backup_folder_fini(&folder);
     assert_int_equal(backup_folder_open(posix_disk(), dir, &folder, NULL), ERR_OK);
     TRY(backup_chain_to(&folder, revision, &chain, why));
@@ -148,12 +158,16 @@ static enum err replay_to(int64_t revision, const struct backup_range *range, st
     replay.database = path_of("db");
     (void)!disk_unlink(posix_disk(), replay.database, NULL);
     if (range != NULL) {
-        return backup_extract(&replay, why);
+        return backup_extract(&replay, false, why);
     }
     const char *snapshot = backup_folder_path(&folder, chain.snapshot);
     TRY(backup_snapshot_copy(posix_disk(), snapshot, replay.database, why));
-    TRY(backup_replay_run(&replay, &written_ms, why));
-    assert_int_equal(written_ms, DAY + revision * SEC);
+    enum err err = backup_replay_run(&replay, &findings, why);
+    size_t guesses = findings.guessed_leases.len;
+    buf_fini(&findings.guessed_leases);
+    TRY(err);
+    assert_int_equal(guesses, 0);
+    assert_int_equal(findings.written_ms, DAY + revision * SEC);
     return ERR_OK;
 }
 
@@ -195,6 +209,53 @@ TEST(backup_replay, files_that_do_not_fit_are_named)
     end();
 }
 
+/* A backup directory that is rolled back together with its cluster sends such files to the off-site copy. */
+TEST(backup_replay, files_of_two_histories_in_one_timeline_are_not_spliced)
+{
+    struct errbuf why = {{0}};
+    begin();
+    put_snapshot(10);
+    uint64_t checksum = put_linked(11, 12, changefile_checksum_start(10));
+    put_linked(12, 14, changefile_checksum_start(11)); /* another recording of the same history */
+    put_linked(15, 16, put_linked(13, 14, checksum));
+    assert_int_equal(replay_to(16, NULL, &why), ERR_OK);
+    put_linked(17, 18, checksum);
+    assert_int_equal(replay_to(18, NULL, &why), ERR_CORRUPT);
+    assert_non_null(strstr(why.text, "continues a different history"));
+    assert_int_equal(folder.unreadable->last, 18);
+    end();
+}
+
+TEST(backup_replay, compaction_keeps_the_hash_and_drops_old_rows)
+{
+    struct errbuf why = {{0}};
+    struct backup_chain chain;
+    struct backup_hash streamed;
+    struct backup_hash restored;
+    int64_t first = 0;
+    int64_t last = 0;
+    begin();
+    put_snapshot(10);
+    put_changes(11, 3000);
+    assert_int_equal(replay_to(3000, NULL, &why), ERR_OK);
+    const struct backup_rows database = {.disk = posix_disk(), .database = path_of("db")};
+    assert_int_equal(backup_compact(&database, 2990, &why), ERR_OK);
+    assert_int_equal(count_rows(path_of("db"), "key", &first, &last), 12);
+    assert_int_equal(first, 2989);
+    assert_int_equal(count_rows(path_of("db"), "lease", &first, &last), 1);
+    assert_int_equal(backup_chain_to(&folder, 3000, &chain, &why), ERR_OK);
+    const struct backup_rows files = {.disk = posix_disk(),
+                                      .database = backup_folder_path(&folder, chain.snapshot),
+                                      .folder = &folder,
+                                      .chain = &chain};
+    assert_int_equal(backup_rows_hash(&files, 3000, 2990, &streamed, &why), ERR_OK);
+    assert_int_equal(backup_rows_hash(&database, 3000, 2990, &restored, &why), ERR_OK);
+    assert_int_equal(streamed.own, restored.own);
+    assert_int_equal(backup_rows_hash(&files, 2999, 2990, &streamed, &why), ERR_OK);
+    assert_int_not_equal(streamed.own, restored.own);
+    end();
+}
+
 /* Joins the small files as soon as the first one has been read. */
 static void join_files(void *ctx, uint64_t done, uint64_t total)
 {
@@ -217,7 +278,7 @@ TEST(backup_replay, files_may_be_joined_meanwhile)
     struct backup_chain chain;
     struct errbuf why = {{0}};
     bool has_joined = false;
-    int64_t written_ms = 0;
+    struct backup_findings findings = {0};
     int64_t first = 0;
     int64_t last = 0;
     begin();
@@ -235,7 +296,8 @@ TEST(backup_replay, files_may_be_joined_meanwhile)
                                    .ctx = &has_joined};
     const char *snapshot = backup_folder_path(&folder, chain.snapshot);
     assert_int_equal(backup_snapshot_copy(posix_disk(), snapshot, replay.database, &why), ERR_OK);
-    assert_int_equal(backup_replay_run(&replay, &written_ms, &why), ERR_OK);
+    assert_int_equal(backup_replay_run(&replay, &findings, &why), ERR_OK);
+    buf_fini(&findings.guessed_leases);
     assert_int_equal(count_rows(path_of("db"), "key", &first, &last), 95);
     end();
 }
@@ -291,17 +353,29 @@ TEST(backup_split, gives_back_the_files_of_a_folder)
     put_changes(13, 500);
     put_snapshot(500);
     put_changes(501, 502);
+    struct backup_file labeled = {.is_snapshot = true, .last = 7, .ms = DAY + 7 * SEC};
+    struct buf name = {0};
+    backup_file_name(&labeled, &name);
+    const char *unlabeled = path_of(buf_cstr(&name));
+    put_snapshot(7);
+    labeled.timeline = backup_timeline_new(DAY, 5, 0);
+    assert_int_equal(backup_snapshot_label(posix_disk(), unlabeled, &labeled, NULL), ERR_OK);
+    assert_int_equal(backup_snapshot_copy(posix_disk(), unlabeled, NULL, NULL), ERR_OK);
+    buf_reset(&name);
+    backup_file_name(&labeled, &name);
+    assert_int_equal(disk_rename(posix_disk(), unlabeled, path_of(buf_cstr(&name)), NULL), ERR_OK);
+    buf_fini(&name);
     assert_int_equal(backup_folder_open(posix_disk(), dir, &folder, NULL), ERR_OK);
-    for (size_t i = folder.count; i-- > 0;) {
-        const char *path = backup_folder_path(&folder, &folder.files[i]);
+    for (size_t i = folder.all_count; i-- > 0;) {
+        const char *path = backup_folder_path(&folder, &folder.all[i]);
         assert_int_equal(disk_read_file(posix_disk(), path, SIZE_MAX, &all, NULL), ERR_OK);
     }
     assert_int_equal(split(buf_slice(&all), path_of("again")), ERR_OK);
     assert_int_equal(backup_folder_open(posix_disk(), path_of("again"), &again, NULL), ERR_OK);
-    assert_int_equal(again.count, folder.count);
-    for (size_t i = 0; i < again.count; i++) {
-        assert_string_equal(again.files[i].name, folder.files[i].name);
-        assert_int_equal(again.files[i].size, folder.files[i].size);
+    assert_int_equal(again.all_count, folder.all_count);
+    for (size_t i = 0; i < again.all_count; i++) {
+        assert_string_equal(again.all[i].name, folder.all[i].name);
+        assert_int_equal(again.all[i].size, folder.all[i].size);
     }
     backup_folder_fini(&again);
     assert_int_equal(split(slice_of(all.data, all.len - 1), path_of("cut")), ERR_CORRUPT);

@@ -1,80 +1,79 @@
 #include "backup/retention.h"
 
-#include "base/gotext.h"
-
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
-#define DAYS_MAX INT64_C(36500)
+#define SLACK_MS INT64_C(60000) /* for downloads and retries */
 
-/* Takes "7d" from the front, if it begins so. */
-static bool take_days(struct slice *text, char unit, int64_t days_each, int64_t *ms)
+/* Retention has already thinned out the snapshots that are older than all_ms, so their intervals may be longer. */
+static bool is_plausible(const struct retention *retention, int64_t interval_ms, bool is_thinned)
 {
-    struct slice number;
-    struct slice rest = slice_split(*text, unit, &number);
-    int64_t count = 0;
-    if (number.len == text->len || slice_to_i64(number, &count) != ERR_OK || count < 0 ||
-        count > DAYS_MAX / days_each) {
-        return false;
-    }
-    *ms += count * days_each * DAY_MS;
-    *text = rest;
-    return true;
+    int64_t max = 2 * retention->interval_ms + SLACK_MS + (is_thinned ? 2 * DAY_MS : 0);
+    return interval_ms >= -max && interval_ms <= max;
 }
 
-FALLIBLE retention_parse(struct slice text, int64_t *ms_out, struct errbuf *why)
+/* Computes the age of each snapshot. Negative intervals count too, so a clock that steps forward and back again
+ * cancels out. */
+static void find_ages(const struct retention *retention, const struct backup_file *files,
+                      size_t count, struct retention_clock clock, int64_t *ages)
 {
-    struct slice rest = text;
-    int64_t ms = 0;
-    int64_t ns = 0;
-    bool has_days = take_days(&rest, 'w', 7, &ms);
-    has_days = take_days(&rest, 'd', 1, &ms) || has_days;
-    bool is_good = has_days && rest.len == 0;
-    if (!is_good && go_parse_duration(rest, &ns, NULL) == ERR_OK && ns >= 0) {
-        ms += ns / 1000000;
-        is_good = true;
+    int64_t later_ms = clock.now_ms;
+    int64_t age = 0;
+    bool is_newest = true;
+    bool is_thinned = false;
+    for (size_t i = count; i-- > 0;) {
+        if (!files[i].is_snapshot) {
+            continue;
+        }
+        int64_t interval = later_ms - files[i].ms;
+        if (is_plausible(retention, interval, is_thinned)) {
+            age += interval;
+        } else if (is_newest && interval > 0) {
+            /* Snapshots have been failing. Files must still expire, because the disk may be full. */
+            age += interval < clock.uptime_ms ? interval : clock.uptime_ms;
+        }
+        ages[i] = age;
+        later_ms = files[i].ms;
+        is_newest = false;
+        is_thinned = is_thinned || age >= retention->all_ms;
     }
-    if (!is_good) {
-        return errf(why, ERR_INVALID, "\"%.*s\" is no length of time: use 24h, 7d or 2w",
-                    (int)text.len, (const char *)text.data);
-    }
-    *ms_out = ms;
-    return ERR_OK;
-}
-
-/* The newest snapshot from which the oldest wanted revision can be reached; NULL: all files are wanted. */
-static const struct backup_file *first_needed(const struct backup_file *files, size_t count,
-                                              int64_t since_ms)
-{
-    const struct backup_file *found = NULL;
+    /* A snapshot that was taken while the clock was behind is not older than its predecessors. */
+    int64_t limit = INT64_MAX;
     for (size_t i = 0; i < count; i++) {
-        if (files[i].is_snapshot && files[i].ms <= since_ms) {
-            found = &files[i];
+        if (files[i].is_snapshot) {
+            limit = ages[i] < limit ? ages[i] : limit;
+            ages[i] = limit;
         }
     }
-    return found;
 }
 
 void retention_choose(const struct retention *retention, const struct backup_file *files,
-                      size_t count, int64_t now_ms, bool *drops_out)
+                      size_t count, size_t protected, struct retention_clock clock, bool *drops_out)
 {
-    const struct backup_file *first =
-        retention->all_ms == 0 ? NULL : first_needed(files, count, now_ms - retention->all_ms);
-    int64_t hour = -1; /* of the snapshot before */
+    int64_t *ages = mem_array(count + 1, sizeof(ages[0]));
+    const struct backup_file *first = NULL; /* the snapshot that the oldest wanted revision needs */
+    find_ages(retention, files, count, clock, ages);
+    for (size_t i = 0; i < count && i <= protected && retention->all_ms != 0; i++) {
+        if (files[i].is_snapshot && ages[i] >= retention->all_ms) {
+            first = &files[i];
+        }
+    }
+    int64_t hour = -1; /* of the previous snapshot */
     int64_t day = -1;
     for (size_t i = 0; i < count; i++) {
         const struct backup_file *file = &files[i];
         drops_out[i] = false;
-        if (first == NULL || file == first) {
+        if (first == NULL || file >= first) {
             continue;
         }
         if (!file->is_snapshot) {
-            drops_out[i] = file->last <= first->last;
+            drops_out[i] = file->timeline != first->timeline || file->last <= first->last;
             continue;
         }
-        bool is_of_hour = file->ms / HOUR_MS != hour && file->ms >= now_ms - retention->hourly_ms;
-        bool is_of_day = file->ms / DAY_MS != day && file->ms >= now_ms - retention->daily_ms;
+        bool is_of_hour = file->ms / HOUR_MS != hour && ages[i] <= retention->hourly_ms;
+        bool is_of_day = file->ms / DAY_MS != day && ages[i] <= retention->daily_ms;
         hour = file->ms / HOUR_MS;
         day = file->ms / DAY_MS;
-        drops_out[i] = file < first && !is_of_hour && !is_of_day;
+        drops_out[i] = !is_of_hour && !is_of_day;
     }
+    mem_free(ages);
 }

@@ -1,6 +1,11 @@
 /* Retention: finds the files of a backup that are too old to be kept.
  *
- * For a while every revision can be restored; older than that there is a snapshot an hour, and then one a day.
+ * Every revision of the recent past can be restored. Before that, one snapshot per hour remains, and then one per
+ * day. All timelines age together, as one sequence.
+ *
+ * A wrong clock must not expire the backup. The age of a snapshot is therefore not the clock minus its timestamp,
+ * but the sum of the intervals between all later snapshots, and an interval that is far longer than the schedule
+ * counts as zero. Time during which the service did not run is not counted either.
  *
  * Threads: pure functions. */
 #ifndef BACKUP_RETENTION_H
@@ -9,16 +14,21 @@
 #include "backup/folder.h"
 
 struct retention {
-    int64_t all_ms;    /* so far back every revision; 0: for ever */
-    int64_t hourly_ms; /* so far back the first snapshot of each hour */
-    int64_t daily_ms;  /* so far back the first snapshot of each day (UTC) */
+    int64_t all_ms;      /* every revision is kept this long; 0: forever */
+    int64_t hourly_ms;   /* the first snapshot of each hour is kept this long */
+    int64_t daily_ms;    /* the first snapshot of each day (UTC) is kept this long */
+    int64_t interval_ms; /* the scheduled time between two snapshots */
 };
 
-/* "36h", "7d", "2w", "1d12h". ERR_INVALID with a sentence. */
-FALLIBLE retention_parse(struct slice text, int64_t *ms_out, struct errbuf *why);
+struct retention_clock {
+    int64_t now_ms;    /* the wall clock */
+    int64_t uptime_ms; /* the run time of the service, by the monotonic clock */
+};
 
-/* Sets drops_out[i] where files[i] is too old; `files` are a folder's. */
+/* Sets drops_out[i] where files[i] has expired. `files` are all files of a directory. The files from position
+ * `protected` on are never dropped, nor is what a restore needs to use them. */
 void retention_choose(const struct retention *retention, const struct backup_file *files,
-                      size_t count, int64_t now_ms, bool *drops_out);
+                      size_t count, size_t protected, struct retention_clock clock,
+                      bool *drops_out);
 
 #endif

@@ -7,31 +7,13 @@
 #define NOW (20000 * DAY + 12 * HOUR)
 
 static const struct retention usual = {
-    .all_ms = 24 * HOUR, .hourly_ms = 7 * DAY, .daily_ms = 90 * DAY};
+    .all_ms = 24 * HOUR, .hourly_ms = 7 * DAY, .daily_ms = 90 * DAY, .interval_ms = HOUR / 2};
 
-TEST(retention, lengths_of_time_have_days_and_weeks)
+static void choose(const struct retention *retention, const struct backup_file *files, size_t count,
+                   int64_t now_ms, bool *drops)
 {
-    static const struct {
-        const char *text;
-        int64_t ms;
-    } good[] = {{"24h", DAY},
-                {"7d", 7 * DAY},
-                {"2w", 14 * DAY},
-                {"1w1d", 8 * DAY},
-                {"1d12h", DAY + 12 * HOUR},
-                {"90s", 90000},
-                {"0", 0}};
-    static const char *const bad[] = {
-        "", "d", "7", "7 days", "-1d", "-3h", "1d2w", "99999999999d", "1.5d"};
-    int64_t ms;
-    for (size_t i = 0; i < ARRAY_LEN(good); i++) {
-        assert_int_equal(retention_parse(slice_str(good[i].text), &ms, NULL), ERR_OK);
-        assert_int_equal(ms, good[i].ms);
-    }
-    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        struct errbuf why;
-        assert_int_equal(retention_parse(slice_str(bad[i]), &ms, &why), ERR_INVALID);
-    }
+    retention_choose(retention, files, count, count, (struct retention_clock){.now_ms = now_ms},
+                     drops);
 }
 
 /* A snapshot each half an hour, of a revision a minute, and a change file behind each. */
@@ -59,7 +41,7 @@ static size_t live_through(struct backup_file *files, int64_t age_ms)
         size_t kept = 0;
         files[count++] = all[i];
         files[count++] = all[i + 1];
-        retention_choose(&usual, files, count, all[i].ms, drops);
+        choose(&usual, files, count, all[i].ms, drops);
         for (size_t j = 0; j < count; j++) {
             if (!drops[j]) {
                 files[kept++] = files[j];
@@ -104,7 +86,8 @@ TEST(retention, the_newest_snapshot_and_all_behind_it_stay_however_old_they_are)
         {.after = 20, .last = 30, .ms = NOW - 298 * DAY},
     };
     bool drops[4];
-    retention_choose(&usual, files, 4, NOW, drops);
+    retention_choose(&usual, files, 4, 4,
+                     (struct retention_clock){.now_ms = NOW, .uptime_ms = 299 * DAY}, drops);
     assert_true(drops[0]);
     assert_false(drops[1]); /* its end is behind the snapshot */
     assert_false(drops[2]);
@@ -117,13 +100,87 @@ TEST(retention, nothing_is_dropped_while_no_snapshot_is_old_enough_or_all_is_wan
     static bool drops[20000];
     struct retention forever = {.all_ms = 0};
     size_t count = make_files(files, 20 * HOUR);
-    retention_choose(&usual, files, count, NOW, drops);
+    choose(&usual, files, count, NOW, drops);
     for (size_t i = 0; i < count; i++) {
         assert_false(drops[i]);
     }
     count = make_files(files, 100 * DAY);
-    retention_choose(&forever, files, count, NOW, drops);
+    choose(&forever, files, count, NOW, drops);
     for (size_t i = 0; i < count; i++) {
         assert_false(drops[i]);
     }
+}
+
+static size_t count_drops(const bool *drops, size_t count)
+{
+    size_t dropped = 0;
+    for (size_t i = 0; i < count; i++) {
+        dropped += drops[i];
+    }
+    return dropped;
+}
+
+TEST(retention, a_wrong_clock_expires_nothing_early)
+{
+    static struct backup_file files[20000];
+    static bool drops[20000];
+    static const int64_t steps[] = {365 * DAY, -365 * DAY, DAY, -DAY, 3 * HOUR, -3 * HOUR};
+    size_t count = live_through(files, 200 * DAY);
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        /* The service starts with the wrong clock, takes two snapshots, and then the clock is corrected. */
+        choose(&usual, files, count, NOW + steps[i], drops);
+        assert_int_equal(count_drops(drops, count), 0);
+        for (size_t j = 0; j < 3; j++) {
+            int64_t revision = NOW / 60000 + 30 + (int64_t)j;
+            files[count + j] = (struct backup_file){.is_snapshot = true,
+                                                    .after = revision,
+                                                    .last = revision,
+                                                    .ms = NOW + (j < 2 ? steps[i] : 0)};
+            choose(&usual, files, count + j + 1, files[count + j].ms, drops);
+            assert_int_equal(count_drops(drops, count + j + 1), 0);
+        }
+    }
+}
+
+TEST(retention, files_expire_on_schedule_after_a_permanent_clock_step)
+{
+    static struct backup_file files[200];
+    static bool drops[200];
+    for (int sign = -1; sign <= 1; sign += 2) {
+        size_t count = make_files(files, 30 * HOUR);
+        for (size_t i = 0; i < 40; i++) {
+            files[i].ms += sign * 365 * DAY;
+        }
+        choose(&usual, files, count, NOW, drops);
+        assert_true(drops[21]);  /* these changes are 24.5 hours old */
+        assert_false(drops[23]); /* the interval with the step counts as zero */
+    }
+}
+
+TEST(retention, nothing_expires_that_waits_for_its_upload)
+{
+    static struct backup_file files[400];
+    static bool drops[400];
+    size_t count = make_files(files, 3 * DAY);
+    retention_choose(&usual, files, count, 11, (struct retention_clock){.now_ms = NOW}, drops);
+    assert_true(drops[9]);
+    assert_int_equal(count_drops(drops + 10, count - 10), 0);
+}
+
+TEST(retention, an_older_timeline_keeps_its_changes_until_they_expire)
+{
+    struct backup_file files[] = {
+        {.timeline = 1, .is_snapshot = true, .after = 10, .last = 10, .ms = NOW - 2 * HOUR},
+        {.timeline = 1, .after = 10, .last = 90, .ms = NOW - HOUR},
+        {.timeline = 2, .is_snapshot = true, .after = 15, .last = 15, .ms = NOW - HOUR},
+    };
+    struct retention retention = usual;
+    bool drops[3];
+    retention.all_ms = 2 * HOUR;
+    choose(&retention, files, 3, NOW, drops);
+    assert_int_equal(count_drops(drops, 3), 0);
+    retention.all_ms = HOUR;
+    choose(&retention, files, 3, NOW, drops);
+    assert_true(drops[1]);
+    assert_int_equal(count_drops(drops, 3), 1);
 }

@@ -2,59 +2,193 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
+#include "storage/backend.h"
+#include "storage/bolt.h"
 
 #define STEP ((size_t)1 << 20)
 #define SECTOR 512 /* pages are multiples of it, so a digest behind them shows in the size */
 
-/* `target` may be NULL. */
-static FALLIBLE copy(struct file *source, struct file *target, uint64_t size,
-                     uint8_t digest_out[SHA256_LEN], struct errbuf *why)
+/* A meta page uses its first 80 bytes, and the smallest page has 1,024. */
+#define LABEL_AT 512
+#define LABEL_MAGIC "etcd.c backup 1"
+#define LABEL_LEN (sizeof(LABEL_MAGIC) + 16)
+#define LABEL_MS_MAX ((uint64_t)INT64_MAX / 1000000)
+
+/* ---- digests --------------------------------------------------------------------------------- */
+
+bool backup_snapshot_size_is_valid(uint64_t size)
 {
-    struct sha256 *sha = sha256_new();
+    return size % SECTOR == SHA256_LEN && size > 2 * SECTOR;
+}
+
+/* One pass over a snapshot. */
+struct pass {
+    struct file *source;
+    struct file *target;  /* gets a copy; may be NULL */
+    const uint8_t *label; /* may be NULL */
+    uint64_t size;        /* without the digest */
+    uint8_t digest[SHA256_LEN];
+    uint8_t labeled_digest[SHA256_LEN]; /* of the same bytes with the label */
+};
+
+static FALLIBLE read_all(struct pass *pass, struct errbuf *why)
+{
+    struct sha256 *plain = sha256_new();
+    struct sha256 *labeled = sha256_new();
     uint8_t *data = mem_alloc(STEP);
     enum err err = ERR_OK;
-    for (uint64_t at = 0; at < size && err == ERR_OK; at += STEP) {
-        size_t len = size - at < STEP ? (size_t)(size - at) : STEP;
-        err = file_pread_all(source, data, len, at, why);
-        if (err == ERR_OK && target != NULL) {
-            err = file_pwrite(target, data, len, at, why);
+    for (uint64_t at = 0; at < pass->size && err == ERR_OK; at += STEP) {
+        size_t len = pass->size - at < STEP ? (size_t)(pass->size - at) : STEP;
+        err = file_pread_all(pass->source, data, len, at, why);
+        if (err != ERR_OK) {
+            break;
         }
-        sha256_update(sha, data, err == ERR_OK ? len : 0);
+        sha256_update(plain, data, len);
+        if (pass->label != NULL) {
+            if (at == 0) {
+                memcpy(data + LABEL_AT, pass->label, LABEL_LEN);
+            }
+            sha256_update(labeled, data, len);
+        }
+        err = pass->target == NULL ? ERR_OK : file_pwrite(pass->target, data, len, at, why);
     }
-    sha256_final(sha, digest_out);
-    sha256_free(&sha);
+    sha256_final(plain, pass->digest);
+    sha256_final(labeled, pass->labeled_digest);
+    sha256_free(&plain);
+    sha256_free(&labeled);
     mem_free(data);
     return err;
 }
 
-static FALLIBLE copy_checked(struct file *source, struct file *target, struct errbuf *why)
+static FALLIBLE read_checked(struct pass *pass, struct errbuf *why)
 {
-    uint64_t size = 0;
+    const char *path = pass->source->path;
     uint8_t want[SHA256_LEN];
-    uint8_t got[SHA256_LEN];
-    TRY(file_size(source, &size, why));
-    if (size % SECTOR != SHA256_LEN) {
-        return errf(why, ERR_CORRUPT, "%s: has no digest at its end", source->path);
+    TRY(file_size(pass->source, &pass->size, why));
+    if (!backup_snapshot_size_is_valid(pass->size)) {
+        return errf(why, ERR_CORRUPT, "%s: the snapshot is truncated: it has no SHA-256 digest",
+                    path);
     }
-    size -= SHA256_LEN;
-    TRY(file_pread_all(source, want, SHA256_LEN, size, why));
-    TRY(copy(source, target, size, got, why));
-    return memcmp(want, got, SHA256_LEN) == 0
+    pass->size -= SHA256_LEN;
+    TRY(file_pread_all(pass->source, want, SHA256_LEN, pass->size, why));
+    TRY(read_all(pass, why));
+    return memcmp(want, pass->digest, SHA256_LEN) == 0
                ? ERR_OK
-               : errf(why, ERR_CORRUPT, "%s: does not have the digest at its end", source->path);
+               : errf(why, ERR_CORRUPT,
+                      "%s: the snapshot is corrupt: its SHA-256 digest does not match", path);
 }
 
 FALLIBLE backup_snapshot_copy(struct disk *disk, const char *source, const char *target,
                               struct errbuf *why)
 {
-    struct file *from = NULL;
-    struct file *to = NULL;
-    enum err err = disk_open(disk, source, FILE_READ, &from, why);
+    struct pass pass = {0};
+    enum err err = disk_open(disk, source, FILE_READ, &pass.source, why);
     if (err == ERR_OK && target != NULL) {
-        err = disk_open(disk, target, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &to, why);
+        err = disk_open(disk, target, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &pass.target, why);
     }
-    err = err == ERR_OK ? copy_checked(from, to, why) : err;
-    file_close(&from);
-    file_close(&to);
+    err = err == ERR_OK ? read_checked(&pass, why) : err;
+    file_close(&pass.source);
+    file_close(&pass.target);
+    return err;
+}
+
+/* ---- labels ---------------------------------------------------------------------------------- */
+
+FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
+                               struct errbuf *why)
+{
+    uint8_t label[LABEL_LEN] = LABEL_MAGIC;
+    struct pass pass = {.label = label};
+    put_be64(label + sizeof(LABEL_MAGIC), file->timeline);
+    put_be64(label + sizeof(LABEL_MAGIC) + 8, (uint64_t)file->ms);
+    TRY(disk_open(disk, path, FILE_READ | FILE_WRITE, &pass.source, why));
+    enum err err = read_checked(&pass, why);
+    err = err == ERR_OK ? file_pwrite(pass.source, label, LABEL_LEN, LABEL_AT, why) : err;
+    if (err == ERR_OK) {
+        err = file_pwrite(pass.source, pass.labeled_digest, SHA256_LEN, pass.size, why);
+    }
+    file_close(&pass.source);
+    return err;
+}
+
+void backup_snapshot_read_label(struct slice head, struct backup_file *out)
+{
+    if (head.len < LABEL_AT + LABEL_LEN ||
+        memcmp(head.data + LABEL_AT, LABEL_MAGIC, sizeof(LABEL_MAGIC)) != 0) {
+        return;
+    }
+    const uint8_t *fields = head.data + LABEL_AT + sizeof(LABEL_MAGIC);
+    uint64_t ms = get_be64(fields + 8);
+    out->timeline = get_be64(fields);
+    out->ms = ms <= LABEL_MS_MAX ? (int64_t)ms : 0;
+}
+
+/* ---- contents -------------------------------------------------------------------------------- */
+
+static void raise_to(int64_t *revision, struct slice text)
+{
+    struct revision found;
+    bool is_tombstone;
+    if (revision_decode(text, &found, &is_tombstone) == ERR_OK && found.main > *revision) {
+        *revision = found.main;
+    }
+}
+
+/* *out is empty if the bucket or the key does not exist. A NULL key stands for the last one, whose name is
+ * returned. */
+static FALLIBLE get(struct bolt_tx *tx, enum backend_bucket name, const char *key,
+                    struct slice *out)
+{
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item = {0};
+    enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(name)), &bucket);
+    if (err == ERR_OK && key != NULL) {
+        err = bolt_get(bucket, slice_str(key), &item.key);
+    } else if (err == ERR_OK) {
+        bolt_cursor_init(&cursor, bucket);
+        err = bolt_cursor_last(&cursor, &item);
+    }
+    *out = err == ERR_OK ? item.key : SLICE_EMPTY;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* The revision is that of the last row, or of the last compaction, which may have removed the newest rows. An empty
+ * store has revision 1. */
+static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
+{
+    struct bolt_bucket *keys = NULL;
+    struct slice value;
+    *out = (struct backup_snapshot_info){0};
+    TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys));
+    TRY(get(tx, BUCKET_META, "finishedCompactRev", &value));
+    raise_to(&out->compact_revision, value);
+    TRY(get(tx, BUCKET_META, "scheduledCompactRev", &value));
+    raise_to(&out->compact_revision, value);
+    out->revision = out->compact_revision > 1 ? out->compact_revision : 1;
+    TRY(get(tx, BUCKET_KEY, NULL, &value));
+    raise_to(&out->revision, value);
+    TRY(get(tx, BUCKET_AUTH, "authRevision", &value));
+    out->auth.revision = value.len == 8 ? get_be64(value.data) : 0;
+    TRY(get(tx, BUCKET_AUTH, "authEnabled", &value));
+    out->auth.is_enabled = value.len == 1 && value.data[0] == 1;
+    TRY(get(tx, BUCKET_ALARM, NULL, &value));
+    out->has_alarms = value.len > 0;
+    return ERR_OK;
+}
+
+FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
+                                   struct backup_snapshot_info *out, struct errbuf *why)
+{
+    const struct bolt_options options = {.read_only = true};
+    struct bolt *db = NULL;
+    TRY(bolt_open(disk, path, &options, &db, why));
+    struct bolt_tx *tx = bolt_read_begin(db);
+    enum err err =
+        read_info(tx, out) == ERR_OK
+            ? ERR_OK
+            : errf(why, ERR_CORRUPT, "%s is not an etcd database: %s", path, bolt_tx_why(tx));
+    bolt_read_end(&tx);
+    bolt_close(&db);
     return err;
 }

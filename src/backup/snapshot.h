@@ -1,14 +1,39 @@
-/* Reads a snapshot as `etcdctl snapshot save` writes it: a database, and 32 bytes of SHA-256 behind it.
+/* Snapshots of a backup: a database followed by its SHA-256, as `etcdctl snapshot save` writes them.
  *
  * Threads: any; blocks. */
 #ifndef BACKUP_SNAPSHOT_H
 #define BACKUP_SNAPSHOT_H
 
-#include "env/env.h"
+#include "backup/folder.h"
 
 /* Checks the digest, and copies the database without it, unless `target` is NULL. The copy is not synced.
- * ERR_CORRUPT: the digest is wrong or missing; other errors are the disk's. Sentences name the file. */
+ * ERR_CORRUPT: the digest is wrong or missing; other errors are the disk's. Messages name the file. */
 FALLIBLE backup_snapshot_copy(struct disk *disk, const char *source, const char *target,
                               struct errbuf *why);
+/* Returns false if a file of this size cannot be a database with a digest. */
+bool backup_snapshot_size_is_valid(uint64_t size);
+
+struct backup_auth {
+    uint64_t revision; /* rises with each change of users and roles */
+    bool is_enabled;
+};
+
+struct backup_snapshot_info {
+    int64_t revision;         /* that a server has after it starts from the file */
+    int64_t compact_revision; /* 0: the store was never compacted */
+    struct backup_auth auth;
+    bool has_alarms;
+};
+
+/* Reads a database with or without a digest, which is not checked. ERR_CORRUPT: it is not an etcd database. */
+FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
+                                   struct backup_snapshot_info *out, struct errbuf *why);
+
+/* Writes file->timeline and file->ms into unused bytes of the first page, and updates the digest. A restore from
+ * standard input has no file names, and needs this label to keep timelines apart. */
+FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
+                               struct errbuf *why);
+/* Sets out->timeline and out->ms from the first bytes of a snapshot, if it has a label. */
+void backup_snapshot_read_label(struct slice head, struct backup_file *out);
 
 #endif

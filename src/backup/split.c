@@ -1,7 +1,7 @@
 #include "backup/split.h"
 
 #include "backup/folder.h"
-#include "backup/store.h"
+#include "backup/snapshot.h"
 #include "base/digest.h"
 #include "storage/bolt.h"
 
@@ -24,7 +24,7 @@ struct split {
     struct backup_file *files;
     size_t count;
     size_t cap;
-    struct changefile_point *points; /* with known times, in no order */
+    struct backup_file *points; /* known times of revisions, in no order */
     size_t point_count;
     size_t point_cap;
 };
@@ -89,7 +89,7 @@ static void end_file(struct split *s, const struct backup_file *file)
     s->files[s->count++] = *file;
 }
 
-static void add_point(struct split *s, struct changefile_point point)
+static void add_point(struct split *s, uint64_t timeline, struct changefile_point point)
 {
     if (point.ms <= 0) {
         return;
@@ -98,7 +98,8 @@ static void add_point(struct split *s, struct changefile_point point)
         s->point_cap = s->point_cap == 0 ? 64 : 2 * s->point_cap;
         s->points = mem_realloc(s->points, s->point_cap * sizeof(s->points[0]));
     }
-    s->points[s->point_count++] = point;
+    s->points[s->point_count++] =
+        (struct backup_file){.timeline = timeline, .last = point.revision, .ms = point.ms};
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
@@ -123,16 +124,18 @@ static FALLIBLE take_snapshot(struct split *s)
     uint64_t len = 0;
     struct buf path = {0};
     struct backup_file file = {.is_snapshot = true};
+    struct backup_snapshot_info info;
     TRY(fill(s, BOLT_HEAD_LEN));
     if (!bolt_copy_len(buf_slice(&s->in), &len)) {
         return damaged(s, "has something else than *.db and *.changes.gz of a backup");
     }
+    backup_snapshot_read_label(buf_slice(&s->in), &file);
     TRY(begin_file(s));
     TRY(copy_snapshot(s, len + SHA256_LEN));
-    enum err err =
-        backup_snapshot_revision(s->disk, path_of(s, s->part, &path), &file.last, s->why);
+    enum err err = backup_snapshot_read_info(s->disk, path_of(s, s->part, &path), &info, s->why);
     buf_fini(&path);
     TRY(err);
+    file.last = info.revision;
     end_file(s, &file);
     return ERR_OK;
 }
@@ -177,8 +180,9 @@ static FALLIBLE read_changes(struct split *s, struct changefile_reader *reader,
         }
         if (record.kind == CHANGEFILE_BEGIN) {
             out->after = record.point.revision;
+            out->timeline = record.origin.timeline;
         }
-        add_point(s, record.point);
+        add_point(s, out->timeline, record.point);
     } while (record.kind != CHANGEFILE_END);
     out->last = record.point.revision;
     out->ms = record.point.ms;
@@ -202,27 +206,31 @@ static FALLIBLE take_changes(struct split *s)
 
 static int compare(const void *left, const void *right)
 {
-    const struct changefile_point *a = left;
-    const struct changefile_point *b = right;
-    if (a->revision != b->revision) {
-        return a->revision < b->revision ? -1 : 1;
+    const struct backup_file *a = left;
+    const struct backup_file *b = right;
+    if (a->timeline != b->timeline) {
+        return a->timeline < b->timeline ? -1 : 1;
+    }
+    if (a->last != b->last) {
+        return a->last < b->last ? -1 : 1;
     }
     return (a->ms > b->ms) - (a->ms < b->ms);
 }
 
-static int64_t time_of(const struct split *s, int64_t revision, int64_t now_ms)
+static int64_t time_of(const struct split *s, const struct backup_file *file, int64_t now_ms)
 {
     size_t low = 0;
     size_t high = s->point_count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (s->points[middle].revision < revision) {
+        if (compare(&s->points[middle], file) < 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    return low < s->point_count ? s->points[low].ms : now_ms;
+    bool is_known = low < s->point_count && s->points[low].timeline == file->timeline;
+    return is_known ? s->points[low].ms : now_ms;
 }
 
 static FALLIBLE name_files(struct split *s, int64_t now_ms)
@@ -235,12 +243,16 @@ static FALLIBLE name_files(struct split *s, int64_t now_ms)
     }
     for (size_t i = 0; i < s->count && err == ERR_OK; i++) {
         struct backup_file *file = &s->files[i];
-        file->ms = file->ms > 0 ? file->ms : time_of(s, file->last, now_ms);
+        struct backup_file parsed;
+        file->ms = file->ms > 0 ? file->ms : time_of(s, file, now_ms);
         buf_reset(&to);
         buf_printf(&to, "%s/", s->dir);
         backup_file_name(file, &to);
         part_name(i, s->part);
-        err = disk_rename(s->disk, path_of(s, s->part, &from), buf_cstr(&to), s->why);
+        /* A file with an invalid name would be ignored, and the restore would silently be older. */
+        err = backup_file_parse(strrchr(buf_cstr(&to), '/') + 1, &parsed)
+                  ? disk_rename(s->disk, path_of(s, s->part, &from), buf_cstr(&to), s->why)
+                  : damaged(s, "a file has an invalid timeline or timestamp");
     }
     buf_fini(&from);
     buf_fini(&to);

@@ -4,8 +4,8 @@
  *   a snapshot     two meta pages of the database, which say how long it is; 32 bytes of digest follow
  *   a change file  gzip, up to the record CHANGEFILE_END
  *
- * Only names tell when a snapshot was taken. Here it gets the first time at which a change file knows its
- * revision, or a later one; so does a change file without a time.
+ * Timelines and times come from the contents. A snapshot without a label, or a change file without a time, gets the
+ * first time that a change file records for its revision or a later one.
  *
  * Threads: one at a time; blocks until the source has ended. */
 #ifndef BACKUP_SPLIT_H

@@ -1,12 +1,13 @@
 #include "backup/status.h"
 
+#include "backup/snapshot.h"
 #include "base/gotime.h"
 #include "codec/json.h"
 
 #include <inttypes.h>
 
 #define NS_PER_MS_I INT64_C(1000000)
-#define STATUS_LEN_MAX ((size_t)1 << 20)
+#define STATUS_LEN_MAX ((size_t)16 << 20)
 #define HEX_DIGITS 16
 
 static void write_point(const char *name, struct changefile_point point, struct buf *out)
@@ -16,12 +17,39 @@ static void write_point(const char *name, struct changefile_point point, struct 
     buf_append_str(out, "\"}");
 }
 
+void backup_status_fini(struct backup_status *status)
+{
+    uploads_fini(&status->uploads);
+}
+
+/* An item of the set is written as the name that a file with its revisions would have. */
+static void write_uploads(const struct backup_status *status, struct buf *out)
+{
+    buf_printf(out, ",\"uploads\":{\"command_checksum\":%" PRIu64 ",\"deleted\":%s,\"files\":[",
+               status->hook_checksum, status->deletes_sent ? "true" : "false");
+    for (size_t i = 0; i < status->uploads.count; i++) {
+        buf_append_str(out, i == 0 ? "\"" : ",\"");
+        backup_file_name(&status->uploads.items[i], out);
+        buf_append_byte(out, '"');
+    }
+    buf_append_str(out, "]}");
+}
+
 void backup_status_write(const struct backup_status *status, struct buf *out)
 {
-    buf_printf(out, "{\"cluster_id\":\"%" PRIx64 "\"", status->cluster_id);
+    char id[BACKUP_TIMELINE_LEN + 1];
+    buf_printf(out, "{\"cluster_id\":\"%" PRIx64 "\",\"timeline\":\"%s\"", status->cluster_id,
+               backup_timeline_text(status->timeline, id));
     write_point("covered", status->covered, out);
     write_point("snapshot", status->snapshot, out);
     write_point("sent", status->sent, out);
+    if (status->has_hook) {
+        write_point("uploaded", status->uploaded, out);
+    }
+    if (status->hook_checksum != 0) {
+        write_uploads(status, out);
+    }
+    buf_append_str(out, status->has_v2_keys ? ",\"has_v2_keys\":true" : "");
     buf_printf(out, ",\"unsent\":%" PRIu64 ",\"troubles\":[", status->unsent);
     for (size_t i = 0; i < status->trouble_count; i++) {
         buf_append_str(out, i == 0 ? "" : ",");
@@ -71,6 +99,24 @@ static void read_troubles(const struct json *list, struct backup_status *out)
     }
 }
 
+/* An invalid item is skipped: its file is then uploaded again. */
+static void read_uploads(const struct json *json, struct backup_status *out)
+{
+    const struct json *list = json_get(json, "files");
+    if (list == NULL || list->kind != JSON_ARRAY ||
+        json_to_u64(json_get(json, "command_checksum"), &out->hook_checksum) != ERR_OK) {
+        return;
+    }
+    out->deletes_sent = json_bool_or(json_get(json, "deleted"), false);
+    for (const struct json *item = list->children.first; item != NULL; item = item->next) {
+        struct slice name = json_string_or(item, SLICE_EMPTY);
+        struct backup_file file;
+        if (name.len > 0 && backup_file_parse((const char *)name.data, &file)) {
+            uploads_add(&out->uploads, &file);
+        }
+    }
+}
+
 FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena *arena,
                             struct backup_status *out, struct errbuf *why)
 {
@@ -87,13 +133,67 @@ FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena 
     buf_fini(&text);
     if (err != ERR_OK ||
         !read_id(json_string_or(json_get(json, "cluster_id"), SLICE_EMPTY), &status.cluster_id) ||
+        !backup_timeline_parse(json_string_or(json_get(json, "timeline"), SLICE("0")),
+                               &status.timeline) ||
         !read_point(json, "covered", &status.covered) ||
         !read_point(json, "snapshot", &status.snapshot) ||
         !read_point(json, "sent", &status.sent) ||
         json_to_u64(json_get(json, "unsent"), &status.unsent) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "%s is no status of a backup", path);
+        return errf(why, ERR_CORRUPT, "%s is not a valid backup status file", path);
     }
+    status.has_hook = read_point(json, "uploaded", &status.uploaded);
+    status.has_v2_keys = json_bool_or(json_get(json, "has_v2_keys"), false);
+    read_uploads(json_get(json, "uploads"), &status);
     read_troubles(json_get(json, "troubles"), &status);
     *out = status;
+    return ERR_OK;
+}
+
+/* Returns the revision up to which the change files lead without a gap. */
+static int64_t follow_files(struct backup_folder *folder, int64_t revision,
+                            const struct uploads *uploads)
+{
+    for (;;) {
+        struct backup_chain chain;
+        backup_chain_on(folder, revision, INT64_MAX, &chain);
+        for (size_t i = 0; i < chain.count && chain.changes[i]->size > 0; i++) {
+            revision = chain.changes[i]->last;
+        }
+        const struct backup_file *range =
+            uploads == NULL ? NULL : uploads_after(uploads, folder->timeline, revision);
+        if (range == NULL) {
+            return revision;
+        }
+        revision = range->last;
+    }
+}
+
+FALLIBLE backup_check_newest(struct backup_folder *folder, int64_t revision,
+                             struct changefile_point snapshot, const struct uploads *uploads,
+                             struct errbuf *why)
+{
+    const struct backup_file *newest = backup_folder_newest_snapshot(folder);
+    int64_t last = backup_folder_last(folder);
+    last = revision > last ? revision : last;
+    if (newest == NULL) {
+        return errf(why, ERR_NOT_FOUND, "%s: the current timeline has no snapshot", folder->path);
+    }
+    if (newest->last < snapshot.revision ||
+        (newest->last == snapshot.revision && newest->ms / 1000 < snapshot.ms / 1000)) {
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: the newest snapshot, of revision %" PRId64 ", is missing", folder->path,
+                    snapshot.revision);
+    }
+    if (!backup_snapshot_size_is_valid(newest->size)) {
+        return errf(why, ERR_CORRUPT, "%s: the snapshot is truncated",
+                    backup_folder_path(folder, newest));
+    }
+    int64_t reached = follow_files(folder, newest->last, uploads);
+    if (reached < last) {
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: a change file is missing: revisions %" PRId64 " to %" PRId64
+                    " cannot be restored",
+                    folder->path, reached + 1, last);
+    }
     return ERR_OK;
 }

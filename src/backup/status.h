@@ -1,30 +1,47 @@
-/* What `etcdctl backup run` says of a backup, in status.json of its folder. It also is the service's memory of what
- * the hook has got.
+/* status.json of a backup directory: the report of `etcdctl backup run`, and its record of uploaded files.
  *
  * Threads: one at a time. */
 #ifndef BACKUP_STATUS_H
 #define BACKUP_STATUS_H
 
-#include "backup/folder.h"
+#include "backup/uploads.h"
 
 #define BACKUP_STATUS_NAME "status.json"
-#define BACKUP_TROUBLES_MAX 8
+#define BACKUP_TROUBLES_MAX 12
+#define BACKUP_V2_WARNING                                                                          \
+    "the cluster has keys of the v2 API, which this backup does not include; use `etcdutl backup`"
 
 struct backup_status {
     uint64_t cluster_id;              /* 0: not known yet */
-    struct changefile_point covered;  /* the backup has all that was written up to this time */
+    uint64_t timeline;                /* the one that is being recorded */
+    struct changefile_point covered;  /* the directory has all writes up to this time */
     struct changefile_point snapshot; /* the newest one */
-    /* The hook has got the change files up to this revision, and the snapshots up to this time. */
+    /* The revision of the last uploaded change file, and the time of the last uploaded snapshot. Releases without
+     * `uploads` had only this record. */
     struct changefile_point sent;
-    uint64_t unsent;                           /* files that it has to get */
-    const char *troubles[BACKUP_TROUBLES_MAX]; /* sentences */
+    uint64_t unsent;                  /* the number of files that wait for their upload */
+    bool has_hook;                    /* the service runs with --exec */
+    bool deletes_sent;                /* the service runs with --delete-sent */
+    uint64_t hook_checksum;           /* of the command that `uploads` belongs to; 0: no record */
+    struct changefile_point uploaded; /* the off-site copy has all writes up to this time */
+    struct uploads uploads;           /* owned */
+    bool has_v2_keys;
+    const char *troubles[BACKUP_TROUBLES_MAX]; /* error messages */
     size_t trouble_count;
 };
 
+void backup_status_fini(struct backup_status *status);
 /* Appends JSON. */
 void backup_status_write(const struct backup_status *status, struct buf *out);
-/* ERR_NOT_FOUND: no service has written here. ERR_CORRUPT: it is no status. */
+/* Returns ERR_NOT_FOUND if no service has written to the directory, and ERR_CORRUPT for an invalid file. Read the
+ * status before listing the directory: a running service writes files first and reports them afterwards. */
 FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena *arena,
                             struct backup_status *out, struct errbuf *why);
+
+/* Checks by names and sizes that the newest revision of the selected timeline can be restored, that it is at least
+ * `revision`, and that the newest snapshot is not older than `snapshot`. Files in `uploads` (may be NULL) count as present. Returns ERR_NOT_FOUND or ERR_CORRUPT. */
+FALLIBLE backup_check_newest(struct backup_folder *folder, int64_t revision,
+                             struct changefile_point snapshot, const struct uploads *uploads,
+                             struct errbuf *why);
 
 #endif

@@ -1,8 +1,6 @@
 #include "backup/store.h"
 
-#include "base/mem.h"
-#include "storage/bolt.h"
-#include "storage/revision.h"
+#include "backup/status.h"
 
 static FALLIBLE sync_folder_of(struct disk *disk, const char *path, struct errbuf *why)
 {
@@ -53,12 +51,26 @@ struct cleaning {
     enum err err;
 };
 
+/* The directory may also hold unfinished files of other programs. */
+static bool is_our_part(const char *name)
+{
+    struct backup_file file;
+    size_t len = strlen(name);
+    size_t end = strlen(BACKUP_PART);
+    if (len <= end || strcmp(name + len - end, BACKUP_PART) != 0) {
+        return false;
+    }
+    char *whole = mem_printf("%.*s", (int)(len - end), name);
+    bool is_ours = strcmp(name, BACKUP_SNAPSHOT_PART) == 0 ||
+                   strcmp(whole, BACKUP_STATUS_NAME) == 0 || backup_file_parse(whole, &file);
+    mem_free(whole);
+    return is_ours;
+}
+
 static void delete_part(const char *name, void *ctx)
 {
     struct cleaning *cleaning = ctx;
-    size_t len = strlen(name);
-    size_t end = strlen(BACKUP_PART);
-    if (cleaning->err == ERR_OK && len > end && strcmp(name + len - end, BACKUP_PART) == 0) {
+    if (cleaning->err == ERR_OK && is_our_part(name)) {
         char *path = mem_printf("%s/%s", cleaning->folder, name);
         cleaning->err = disk_unlink(cleaning->disk, path, cleaning->why);
         mem_free(path);
@@ -70,60 +82,4 @@ FALLIBLE backup_delete_parts(struct disk *disk, const char *folder, struct errbu
     struct cleaning cleaning = {.disk = disk, .folder = folder, .why = why};
     TRY(disk_list(disk, folder, delete_part, &cleaning, why));
     return cleaning.err;
-}
-
-/* ---- the revision of a snapshot -------------------------------------------------------------- */
-
-static void raise_to(int64_t *revision, struct slice text)
-{
-    struct revision found;
-    bool is_tombstone;
-    if (revision_decode(text, &found, &is_tombstone) == ERR_OK && found.main > *revision) {
-        *revision = found.main;
-    }
-}
-
-/* The revision of the last row, or of the last compaction, which may have removed the newest rows. An empty
- * store has revision 1. */
-static FALLIBLE newest_revision(struct bolt_tx *tx, int64_t *out)
-{
-    static const char *const markers[] = {"finishedCompactRev", "scheduledCompactRev"};
-    struct bolt_bucket *bucket = NULL;
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    struct slice value;
-    *out = 1;
-    TRY(bolt_bucket(bolt_root(tx), SLICE("key"), &bucket));
-    bolt_cursor_init(&cursor, bucket);
-    enum err err = bolt_cursor_last(&cursor, &item);
-    if (err == ERR_OK) {
-        raise_to(out, item.key);
-    } else if (err != ERR_NOT_FOUND) {
-        return err;
-    }
-    TRY(bolt_bucket(bolt_root(tx), SLICE("meta"), &bucket));
-    for (size_t i = 0; i < ARRAY_LEN(markers); i++) {
-        if (bolt_get(bucket, slice_str(markers[i]), &value) == ERR_OK) {
-            raise_to(out, value);
-        }
-    }
-    return ERR_OK;
-}
-
-FALLIBLE backup_snapshot_revision(struct disk *disk, const char *path, int64_t *out,
-                                  struct errbuf *why)
-{
-    const struct bolt_options options = {.read_only = true};
-    struct bolt *db = NULL;
-    TRY(bolt_open(disk, path, &options, &db, why));
-    struct bolt_tx *tx = bolt_read_begin(db);
-    if (newest_revision(tx, out) != ERR_OK) {
-        errf(why, ERR_CORRUPT, "%s is no database of etcd: %s", path, bolt_tx_why(tx));
-        bolt_read_end(&tx);
-        bolt_close(&db);
-        return ERR_CORRUPT;
-    }
-    bolt_read_end(&tx);
-    bolt_close(&db);
-    return ERR_OK;
 }

@@ -8,6 +8,7 @@
 #include "env/env.h"
 
 #define BACKUP_PART ".part"
+#define BACKUP_SNAPSHOT_PART "snapshot" BACKUP_PART
 
 /* `path` is the whole path that the file gets; one that is there is replaced. ERR_NOSPACE and other errors
  * of the disk: it is as it was before. */
@@ -17,10 +18,5 @@ FALLIBLE backup_store_part(struct disk *disk, const char *part, const char *path
                            struct errbuf *why);
 /* Deletes what an earlier run has left unfinished. */
 FALLIBLE backup_delete_parts(struct disk *disk, const char *folder, struct errbuf *why);
-
-/* The newest revision of the database in a snapshot, as a server that starts with it has. ERR_CORRUPT: it
- * is none. */
-FALLIBLE backup_snapshot_revision(struct disk *disk, const char *path, int64_t *out,
-                                  struct errbuf *why);
 
 #endif

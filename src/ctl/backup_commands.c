@@ -5,34 +5,37 @@
 
 static const struct pflag_spec backup_run_flags[] = {
     {"delete-sent", 0, PFLAG_BOOL, "false",
-     "delete what --exec has got, but the newest snapshot and the newest change file", NULL},
-    {"exec", 0, PFLAG_STRING, "",
-     "a shell command for each complete file: {} is its path, {name} its name", NULL},
-    {"flush-interval", 0, PFLAG_DURATION, "1s",
-     "a change is in a complete file this long after it came", NULL},
-    {"keep", 0, PFLAG_STRING, "24h", "so far back every revision can be restored (0: for ever)",
-     NULL},
-    {"keep-daily", 0, PFLAG_STRING, "90d", "so far back a snapshot of each day is kept", NULL},
-    {"keep-hourly", 0, PFLAG_STRING, "7d", "so far back a snapshot of each hour is kept", NULL},
+     "delete uploaded files, except the newest snapshot and the newest change file", NULL},
+    {"exec", 0, PFLAG_NONEMPTY, "",
+     "shell command that uploads each complete file: {} is its path, {name} its name", NULL},
+    {"exec-timeout", 0, PFLAG_INTERVAL, "5m",
+     "kill and retry the --exec command after this time, plus 4 s per MB of the file", NULL},
+    {"flush-interval", 0, PFLAG_STRING, "1s",
+     "maximum time until a change is written to a complete file", NULL},
+    {"keep", 0, PFLAG_STRING, "24h", "how long every revision stays restorable (0: forever)", NULL},
+    {"keep-daily", 0, PFLAG_STRING, "90d", "how long one snapshot per day is kept", NULL},
+    {"keep-hourly", 0, PFLAG_STRING, "7d", "how long one snapshot per hour is kept", NULL},
     {"listen-metrics", 0, PFLAG_STRING, "",
      "address that serves metrics for Prometheus, such as 127.0.0.1:2390", NULL},
-    {"snapshot-interval", 0, PFLAG_DURATION, "1h", "time between two snapshots", NULL},
-    {"to", 0, PFLAG_STRING, "", "the folder of the backup, which is made if it is not there", NULL},
+    {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "time between two snapshots", NULL},
+    {"to", 0, PFLAG_STRING, "", "backup directory; it is created if necessary", NULL},
 };
 static const char backup_run_long[] =
-    "Takes a snapshot now and then, and records every change in "
-    "between, until it is stopped. Goes on\n"
-    "where it was stopped. If the cluster has compacted changes "
-    "in between, it takes a new snapshot,\n"
-    "and `backup list` shows the gap. Where there are users, it needs one with the role root.\n"
+    "Takes periodic snapshots and records every change in between, until it is stopped. After a\n"
+    "restart or a reconnect it verifies that the cluster continues the recorded history. If the\n"
+    "cluster was restored or rebuilt, it starts a new timeline. If the cluster has compacted "
+    "changes\n"
+    "that are not recorded, it takes a new snapshot, and `backup list` shows the gap. With\n"
+    "authentication enabled, it needs a user with the root role. Keys of the v2 API are not "
+    "included.\n"
     "\n"
-    "The command of --exec gets one file at a time, in the order "
-    "in which a restore needs them. It is\n"
-    "tried again until it succeeds. Files that wait are joined. "
-    "A larger --flush-interval makes fewer\n"
-    "files.";
+    "The --exec command gets one file at a time, in the order in which a restore needs them. It "
+    "is\n"
+    "retried until it succeeds, and no file is deleted before that. A larger --flush-interval\n"
+    "produces fewer files.";
 static const struct pflag_spec backup_status_flags[] = {
-    {"older-than", 0, PFLAG_DURATION, "5m", "exit with 1 if the backup lacks more than that", NULL},
+    {"older-than", 0, PFLAG_INTERVAL, "5m",
+     "exit with 1 if the backup, or its off-site copy, is older than this", NULL},
 };
 static const struct pflag_spec backup_verify_flags[] = {
     {"cluster", 0, PFLAG_BOOL, "false",
@@ -49,9 +52,9 @@ const struct command ctl__backup_commands[CTL_BACKUP_COMMANDS] = {
      .summary = "Prints from when to when a backup can be restored",
      .example = "etcdctl backup list /var/backups/etcd",
      .long_text =
-         "Each line is a stretch of time in which every revision can be restored, or a single "
-         "snapshot.\n"
-         "\"missing\" names revisions that the cluster had compacted before they were recorded.",
+         "Each line is a period in which every revision can be restored, or a single snapshot.\n"
+         "\"missing\" names revisions that were compacted before they were recorded, or whose file "
+         "is lost.",
      .run = ctl__backup_list_run},
     {.name = "run",
      .use = "run --to=<folder> [options]",

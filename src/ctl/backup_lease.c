@@ -5,7 +5,7 @@
 #include "client/client_rpc.h"
 #include "codec/pb.h"
 
-#define ASKED_MAX 16 /* at once */
+#define ASKED_MAX 256 /* requests in flight */
 #define ANSWER_NS (5 * NS_PER_SEC)
 /* Most leases whose TTL is remembered. Beyond that all are forgotten, and asked for when a key has them again. */
 #define KNOWN_MAX 100000

@@ -13,7 +13,8 @@
 struct found {
     struct backup_folder folder;
     struct backup_status status;
-    bool has_status;
+    enum err status_err;
+    struct errbuf status_why;
 };
 
 static int look(struct ctl *ctl, const struct command_call *call, struct found *out)
@@ -30,13 +31,35 @@ static int look(struct ctl *ctl, const struct command_call *call, struct found *
     }
     const char *path = pflag_arg(call->flags, 0);
     struct disk *disk = ctl->env->disk;
-    if (code == CTL_OK && backup_folder_open(disk, path, &out->folder, &why) != ERR_OK) {
+    if (code != CTL_OK) {
+        return code;
+    }
+    out->status_err = backup_status_read(disk, path, &ctl->arena, &out->status, &out->status_why);
+    if (backup_folder_open(disk, path, &out->folder, &why) != ERR_OK) {
+        backup_status_fini(&out->status);
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
-    if (code == CTL_OK) {
-        out->has_status = backup_status_read(disk, path, &ctl->arena, &out->status, &why) == ERR_OK;
+    return CTL_OK;
+}
+
+static void found_fini(struct found *found)
+{
+    backup_folder_fini(&found->folder);
+    backup_status_fini(&found->status);
+}
+
+/* Only status.json can show that the newest files are lost. */
+static bool find_gap(struct found *found, const struct backup_span *span, int64_t *first_out,
+                     int64_t *last_out)
+{
+    const struct backup_status *status = &found->status;
+    if (backup_gap_behind(&found->folder, span, first_out, last_out)) {
+        return true;
     }
-    return code;
+    *first_out = span->last + 1;
+    *last_out = status->covered.revision;
+    return status->timeline == found->folder.timeline && *first_out <= *last_out &&
+           span->last == backup_folder_last(&found->folder);
 }
 
 /* ---- list ------------------------------------------------------------------------------------ */
@@ -53,7 +76,8 @@ static void json_span(struct found *found, const struct backup_span *span, struc
     int64_t first = 0;
     int64_t last = 0;
     const char *separator = "";
-    buf_append_byte(out, '{');
+    char id[BACKUP_TIMELINE_LEN + 1];
+    buf_printf(out, "{\"timeline\":\"%s\",", backup_timeline_text(found->folder.timeline, id));
     json_point("from", span->first->last, span->first->ms, out);
     buf_append_byte(out, ',');
     json_point("to", span->last, span->last_ms, out);
@@ -66,7 +90,7 @@ static void json_span(struct found *found, const struct backup_span *span, struc
         }
     }
     buf_append_byte(out, ']');
-    if (backup_gap_behind(&found->folder, span, &first, &last)) {
+    if (find_gap(found, span, &first, &last)) {
         buf_printf(out, ",\"missing_behind\":{\"first\":%" PRId64 ",\"last\":%" PRId64 "}", first,
                    last);
     }
@@ -77,6 +101,7 @@ static void show_line(struct found *found, const struct backup_span *span, struc
 {
     struct buf revisions = {0};
     struct buf size = {0};
+    char id[BACKUP_TIMELINE_LEN + 1];
     int64_t first = 0;
     int64_t last = 0;
     buf_printf(&revisions, "%" PRId64, span->first->last);
@@ -87,8 +112,9 @@ static void show_line(struct found *found, const struct backup_span *span, struc
     when_print(span->first->ms, out);
     buf_append_str(out, "  ");
     when_print(span->last_ms, out);
-    buf_printf(out, "  %-25s  %9zu  %8s\n", buf_cstr(&revisions), span->snapshots, buf_cstr(&size));
-    if (backup_gap_behind(&found->folder, span, &first, &last)) {
+    buf_printf(out, "  %-25s  %9zu  %8s  %s\n", buf_cstr(&revisions), span->snapshots,
+               buf_cstr(&size), backup_timeline_text(found->folder.timeline, id));
+    if (find_gap(found, span, &first, &last)) {
         buf_printf(out, "missing: revisions %" PRId64 " to %" PRId64 "\n", first, last);
     }
     buf_fini(&revisions);
@@ -99,8 +125,30 @@ static void show_line(struct found *found, const struct backup_span *span, struc
 static void add_quiet_time(const struct found *found, struct backup_span *span)
 {
     const struct changefile_point *covered = &found->status.covered;
-    if (found->has_status && covered->revision == span->last && covered->ms > span->last_ms) {
+    if (found->status.timeline == found->folder.timeline && covered->revision == span->last &&
+        covered->ms > span->last_ms) {
         span->last_ms = covered->ms;
+    }
+}
+
+static void list_timeline(struct ctl *ctl, struct found *found, const char **separator)
+{
+    struct backup_span span = {.last = -1};
+    char id[BACKUP_TIMELINE_LEN + 1];
+    while (backup_span_behind(&found->folder, span.last, &span)) {
+        add_quiet_time(found, &span);
+        if (ctl->printer.format == PRINT_JSON) {
+            buf_append_str(&ctl->out, *separator);
+            json_span(found, &span, &ctl->out);
+            *separator = ",";
+        } else {
+            show_line(found, &span, &ctl->out);
+        }
+    }
+    if (span.last < 0) {
+        buf_printf(&ctl->err,
+                   "Timeline %s has no snapshot, so its change files cannot be restored.\n",
+                   backup_timeline_text(found->folder.timeline, id));
     }
 }
 
@@ -108,28 +156,24 @@ int ctl__backup_list_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     struct found found = {0};
-    struct backup_span span = {.last = -1};
     int code = look(ctl, call, &found);
     if (code != CTL_OK) {
         return code;
     }
     bool is_json = ctl->printer.format == PRINT_JSON;
     const char *separator = "";
-    buf_append_str(&ctl->out, is_json ? "{\"spans\":["
-                                      : "FROM                 TO                   REVISIONS"
-                                        "                  SNAPSHOTS      SIZE\n");
-    while (backup_span_behind(&found.folder, span.last, &span)) {
-        add_quiet_time(&found, &span);
-        if (is_json) {
-            buf_append_str(&ctl->out, separator);
-            json_span(&found, &span, &ctl->out);
-            separator = ",";
-        } else {
-            show_line(&found, &span, &ctl->out);
-        }
+    if (is_json) {
+        buf_append_str(&ctl->out, "{\"spans\":[");
+    } else {
+        buf_printf(&ctl->out, "%-*s  %-*s  %-25s  SNAPSHOTS      SIZE  TIMELINE\n", WHEN_COLUMNS,
+                   "FROM", WHEN_COLUMNS, "TO", "REVISIONS");
+    }
+    for (bool has = backup_folder_select_first(&found.folder); has;
+         has = backup_folder_select_next(&found.folder)) {
+        list_timeline(ctl, &found, &separator);
     }
     buf_append_str(&ctl->out, is_json ? "]}\n" : "");
-    backup_folder_fini(&found.folder);
+    found_fini(&found);
     return CTL_OK;
 }
 
@@ -146,13 +190,13 @@ static void show_point(const char *what, struct changefile_point point, struct b
     buf_printf(out, ", revision %" PRId64 "\n", point.revision);
 }
 
-static void show_gaps(struct backup_folder *folder, struct buf *out)
+static void show_gaps(struct found *found, struct buf *out)
 {
     struct backup_span span = {.last = -1};
     int64_t first = 0;
     int64_t last = 0;
-    while (backup_span_behind(folder, span.last, &span)) {
-        if (backup_gap_behind(folder, &span, &first, &last)) {
+    while (!found->status.deletes_sent && backup_span_behind(&found->folder, span.last, &span)) {
+        if (find_gap(found, &span, &first, &last)) {
             buf_printf(out, "missing:    revisions %" PRId64 " to %" PRId64 "\n", first, last);
         }
     }
@@ -161,43 +205,86 @@ static void show_gaps(struct backup_folder *folder, struct buf *out)
 static void show_status(struct found *found, struct buf *out)
 {
     const struct backup_status *status = &found->status;
+    char id[BACKUP_TIMELINE_LEN + 1];
     show_point("current to: ", status->covered, out);
     show_point("snapshot:   ", status->snapshot, out);
-    show_gaps(&found->folder, out);
+    if (status->has_hook) {
+        show_point("uploaded:   ", status->uploaded, out);
+    }
+    buf_printf(out, "timeline:   %s\n", backup_timeline_text(status->timeline, id));
+    show_gaps(found, out);
     if (status->unsent > 0) {
         buf_printf(out, "unsent:     %" PRIu64 " files\n", status->unsent);
+    }
+    if (status->has_v2_keys) {
+        buf_append_str(out, "warning:    " BACKUP_V2_WARNING "\n");
     }
     for (size_t i = 0; i < status->trouble_count; i++) {
         buf_printf(out, "trouble:    %s\n", status->troubles[i]);
     }
 }
 
+/* A time in the future would hide a service that has stopped. */
+static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t limit_ms,
+                          struct errbuf *why)
+{
+    if (ms == 0) {
+        return errf(why, ERR_AGAIN, "%s is not complete yet", what);
+    }
+    if (now_ms - ms > limit_ms) {
+        return errf(why, ERR_TIMEOUT, "%s is %" PRId64 " seconds old", what,
+                    (now_ms - ms) / MS_PER_SEC);
+    }
+    if (ms - now_ms > limit_ms + MS_PER_SEC) {
+        return errf(why, ERR_TIMEOUT,
+                    "%s has a timestamp %" PRId64 " seconds in the future: check the clock", what,
+                    (ms - now_ms) / MS_PER_SEC);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, struct errbuf *why)
+{
+    const struct backup_status *status = &found->status;
+    struct backup_folder *folder = &found->folder;
+    TRY(check_age("the backup", status->covered.ms, now_ms, limit_ms, why));
+    if (folder->timeline > status->timeline) {
+        return errf(why, ERR_AGAIN, "the newest timeline is not complete yet");
+    }
+    backup_folder_select(folder, status->timeline);
+    TRY(backup_check_newest(folder, status->covered.revision, status->snapshot,
+                            status->deletes_sent ? &status->uploads : NULL, why));
+    return status->has_hook
+               ? check_age("the off-site copy", status->uploaded.ms, now_ms, limit_ms, why)
+               : ERR_OK;
+}
+
 int ctl__backup_status_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     struct found found = {0};
+    struct errbuf why = {{0}};
     int code = look(ctl, call, &found);
     if (code != CTL_OK) {
         return code;
     }
-    if (!found.has_status) {
+    if (found.status_err == ERR_NOT_FOUND) {
         code = ctl__fail(ctl, CTL_ERROR, "%s: no `etcdctl backup run` has written here",
                          found.folder.path);
+    } else if (found.status_err != ERR_OK) {
+        code = ctl__fail(ctl, CTL_ERROR, "%s", found.status_why.text);
     } else {
-        int64_t now = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-        int64_t age = now - found.status.covered.ms;
+        int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+        int64_t limit_ms = pflag_i64(call->flags, "older-than") / (int64_t)NS_PER_MS;
         if (ctl->printer.format == PRINT_JSON) {
             backup_status_write(&found.status, &ctl->out);
         } else {
             show_status(&found, &ctl->out);
         }
-        if (found.status.covered.ms == 0) {
-            code = ctl__fail(ctl, CTL_ERROR, "the backup is not complete yet");
-        } else if (age > pflag_i64(call->flags, "older-than") / (int64_t)NS_PER_MS) {
-            code = ctl__fail(ctl, CTL_ERROR, "the backup is %" PRId64 " seconds old",
-                             age / MS_PER_SEC);
+        if (judge(&found, now_ms, limit_ms, &why) != ERR_OK) {
+            code = ctl__fail(ctl, CTL_ERROR, "%s", why.text);
         }
     }
-    backup_folder_fini(&found.folder);
+    found_fini(&found);
     return code;
 }

@@ -6,6 +6,8 @@
 #include "ctl/scratch.h"
 #include "offline/restore.h"
 
+#include <inttypes.h>
+
 /* While a command reads a backup. */
 struct backup_reading {
     struct backup_read wanted;
@@ -18,7 +20,7 @@ struct backup_reading {
 void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
 {
     ASSERT(ctl->reading == NULL);
-    if (wanted->folder[0] != '\0') {
+    if (pflag_changed(wanted->flags, "backup") || pflag_changed(wanted->flags, "timeline")) {
         ctl->reading = arena_zalloc(&ctl->arena, sizeof(*ctl->reading));
         ctl->reading->wanted = *wanted;
     }
@@ -42,26 +44,28 @@ static void add_point(void *ctx, const struct changefile_point *point)
                  (struct timeline_point){.ms = point->ms, .revision = point->revision});
 }
 
-static FALLIBLE extract(struct ctl *ctl, struct moment *moment, const char *database,
-                        struct errbuf *why)
+static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
+                              const struct backup_chain *chain, int64_t revision,
+                              const char *database, struct errbuf *why)
+{
+    const struct backup_replay replay = {
+        .folder = folder,
+        .chain = chain,
+        .revision = revision,
+        .database = database,
+        .range = &ctl->reading->wanted.range,
+        .point = add_point,
+        .ctx = ctl->reading,
+        .now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS,
+    };
+    return backup_extract(&replay, disk_exists(folder->disk, database), why);
+}
+
+static FALLIBLE extract_state(struct ctl *ctl, struct moment *moment, const char *database,
+                              struct errbuf *why)
 {
     struct backup_reading *reading = ctl->reading;
-    if (reading->wanted.with_history) {
-        TRY(backup_chain_all(&moment->folder, &moment->chain, why));
-        moment->revision = moment->chain.last;
-    }
-    const struct backup_file *snapshot = moment->chain.snapshot;
-    const struct backup_replay replay = {
-        .folder = &moment->folder,
-        .chain = &moment->chain,
-        .revision = moment->revision,
-        .database = database,
-        .range = &reading->wanted.range,
-        .point = add_point,
-        .ctx = reading,
-    };
-    add_point(reading, &(struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms});
-    TRY(backup_extract(&replay, why));
+    TRY(extract_chain(ctl, &moment->folder, &moment->chain, moment->revision, database, why));
     if (moment->ms != 0) {
         /* The command asks for that time again. */
         timeline_fini(&reading->times);
@@ -71,13 +75,63 @@ static FALLIBLE extract(struct ctl *ctl, struct moment *moment, const char *data
     return ERR_OK;
 }
 
+/* Extracts every span of the timeline into one database. The hourly and daily snapshots before the first change file
+ * are left out: each would have to be read completely, for no history. */
+static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, const char *database,
+                                struct errbuf *why)
+{
+    struct backup_span span;
+    struct backup_span next;
+    struct backup_chain chain;
+    bool has_begun = false;
+    bool has_more = backup_span_behind(folder, -1, &next);
+    if (!has_more) {
+        return backup_chain_to(folder, INT64_MAX, &chain, why);
+    }
+    while (has_more) {
+        int64_t first = 0;
+        int64_t last = 0;
+        span = next;
+        has_more = backup_span_behind(folder, span.last, &next);
+        has_begun = has_begun || span.changes > 0 || !has_more;
+        if (!has_begun) {
+            continue;
+        }
+        backup_chain_on(folder, span.first->last, INT64_MAX, &chain);
+        chain.snapshot = span.first;
+        TRY(extract_chain(ctl, folder, &chain, chain.last, database, why));
+        if (backup_gap_behind(folder, &span, &first, &last)) {
+            buf_printf(&ctl->err,
+                       "Warning: the backup lacks revisions %" PRId64 " to %" PRId64
+                       ", so changes from that period may be missing.\n",
+                       first, last);
+        }
+    }
+    return ERR_OK;
+}
+
 static FALLIBLE make_database(struct ctl *ctl, const char *database, struct errbuf *why)
 {
     const struct backup_read *wanted = &ctl->reading->wanted;
+    const struct moment_wish wish = {.directory = pflag_str(wanted->flags, "backup"),
+                                     .timeline = pflag_str(wanted->flags, "timeline"),
+                                     .revision = wanted->revision,
+                                     .time = wanted->time == NULL ? "" : wanted->time};
     struct moment moment;
-    TRY(moment_open(ctl, wanted->folder, wanted->revision, wanted->time == NULL ? "" : wanted->time,
-                    &moment, why));
-    enum err err = extract(ctl, &moment, database, why);
+    enum err err;
+    TRY(wanted->with_history ? moment_open_timeline(ctl, &wish, &moment, why)
+                             : moment_open(ctl, &wish, &moment, why));
+    if (wanted->with_history && wish.timeline[0] == '\0' &&
+        moment.folder.count < moment.folder.all_count) {
+        buf_append_str(&ctl->err, "This is the newest timeline. `etcdctl backup list` shows older "
+                                  "ones for --timeline.\n");
+    }
+    do {
+        (void)!disk_unlink(ctl->env->disk, database, NULL); /* left by the previous attempt */
+        timeline_fini(&ctl->reading->times);
+        err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
+                                   : extract_state(ctl, &moment, database, why);
+    } while (err != ERR_OK && moment_avoid_unreadable(ctl, &moment, why));
     moment_fini(&moment);
     return err;
 }
@@ -134,6 +188,9 @@ int backup_read_begin(struct ctl *ctl)
 {
     struct backup_reading *reading = ctl->reading;
     struct errbuf why = {{0}};
+    if (!pflag_changed(reading->wanted.flags, "backup")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --backup");
+    }
     if (ctl->terminal->serve == NULL) {
         return ctl__fail(ctl, CTL_BAD_FEATURE, "this program cannot read backups");
     }

@@ -13,7 +13,8 @@
 
 /* What a command wants to see. */
 struct backup_read {
-    const char *folder; /* --backup; "": the cluster */
+    const struct pflag_set
+        *flags; /* with --backup and --timeline; without --backup the cluster is read */
     struct backup_range range;
     int64_t revision;  /* of the store; 0: the newest */
     const char *time;  /* instead of a revision, as people write it; "" or NULL: none */

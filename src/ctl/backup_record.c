@@ -3,6 +3,8 @@
  * What has come and is not in a file yet is in one of three places: a revision that is not whole, the writer of the next
  * file, and files that wait for the disk. When these are too many, the watch is paused, and the server keeps the history.
  *
+ * Whenever a server creates the watch, it is paused until backup_prove.c has shown that the cluster continues the timeline.
+ *
  * A write that changes something makes one revision, so a watch over all keys is told of each revision.
  * Servers before 3.4.31 and 3.5.13 can leave some out when a watch is resumed (etcd's pull request 15237): then
  * it is begun again behind the last revision that has come. */
@@ -25,6 +27,12 @@ struct waiting_file {
     struct buf bytes;
 };
 
+enum proof {
+    PROOF_AWAITED, /* no server has created the watch yet */
+    PROOF_RUNNING,
+    PROOF_DONE,
+};
+
 struct recorder {
     struct backup *backup;
     struct client_watcher *watcher;
@@ -34,7 +42,15 @@ struct recorder {
     int64_t last;       /* has come, whole */
     int64_t stored;     /* is in a file */
     int64_t skipped_at; /* the watch was begun again behind this one: revisions were left out */
-    struct changefile_point known; /* the newest one of which the time is known */
+    enum proof proof;
+    bool needs_proof; /* false for the first watch after a gap or in a new timeline */
+    struct changefile_origin origin; /* of the next file */
+    struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
+    struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
+    bool has_compared;               /* a poll has shown since the proof whether the watch lags */
+    uint64_t clock_steps;            /* that the times in the files already reflect */
+    bool is_after_step;              /* for the next time that is written */
+    int64_t latest_ms;               /* of the times in the writer */
     /* The cluster was here, the watch was not yet; revision 0: none. */
     struct changefile_point ahead;
     struct changefile_writer *writer; /* NULL: no changes since the last file */
@@ -64,6 +80,12 @@ static void waiting_free(struct waiting_file *waiting)
     list_del(&waiting->link);
     buf_fini(&waiting->bytes);
     mem_free(waiting);
+}
+
+static void update_pause(struct recorder *recorder)
+{
+    client_watcher_pause(recorder->watcher, recorder->proof == PROOF_RUNNING ||
+                                                recorder->waiting_bytes > WAITING_BYTES_MAX);
 }
 
 static void run_store(struct job *job)
@@ -104,30 +126,49 @@ static void on_stored(struct job *job)
     }
     backup__trouble(backup, TROUBLE_CHANGES, NULL);
     struct backup_file file = waiting->file;
-    /* Behind a gap the recorder may have begun anew while this file waited. */
-    recorder->stored = file.last > recorder->stored ? file.last : recorder->stored;
+    /* The recorder may have restarted, after a gap or in a new timeline, while this file waited. */
+    if (file.timeline == recorder->origin.timeline && file.last > recorder->stored) {
+        recorder->stored = file.last;
+    }
     recorder->waiting_bytes -= waiting->bytes.len;
     waiting_free(waiting);
-    if (recorder->watcher != NULL && recorder->waiting_bytes <= WAITING_BYTES_MAX) {
-        client_watcher_pause(recorder->watcher, false);
-    }
+    update_pause(recorder);
     store_next(recorder);
     backup__stored(backup, &file);
 }
 
 /* ---- making files ---------------------------------------------------------------------------- */
 
+/* Returns the latest time at which the last revision is known to have been current. */
 static struct changefile_point at_last(const struct recorder *recorder)
 {
-    bool is_known = recorder->known.revision == recorder->last;
-    return (struct changefile_point){.revision = recorder->last,
-                                     .ms = is_known ? recorder->known.ms : 0};
+    if (recorder->known.revision == recorder->last) {
+        return recorder->known;
+    }
+    return recorder->arrived.revision == recorder->last
+               ? recorder->arrived
+               : (struct changefile_point){.revision = recorder->last};
+}
+
+/* Completes a point that is about to be written. */
+static struct changefile_point stamp(struct recorder *recorder, struct changefile_point point)
+{
+    int64_t compacted = recorder->backup->compact_revision;
+    point.compact_revision = compacted < point.revision ? compacted : point.revision;
+    if (point.ms != 0) {
+        point.is_after_step = recorder->is_after_step;
+        recorder->is_after_step = false;
+        recorder->latest_ms = point.ms > recorder->latest_ms ? point.ms : recorder->latest_ms;
+    }
+    return point;
 }
 
 static void begin_file(struct recorder *recorder)
 {
     struct backup *backup = recorder->backup;
-    recorder->writer = changefile_writer_new(backup->status.cluster_id, at_last(recorder));
+    recorder->latest_ms = 0;
+    recorder->writer = changefile_writer_new(&recorder->origin, stamp(recorder, at_last(recorder)));
+    recorder->arrived.revision = 0;
     recorder->begin = recorder->last;
     recorder->is_late = false;
     timer_start(backup->ctl->loop, &recorder->flush,
@@ -139,25 +180,29 @@ static void end_file(struct recorder *recorder)
 {
     struct waiting_file *waiting = NEW(struct waiting_file);
     timer_stop(recorder->backup->ctl->loop, &recorder->flush);
+    struct changefile_point end = stamp(recorder, at_last(recorder));
+    /* While the watch catches up, its changes were made by the time that it is catching up to. */
+    int64_t ms = end.ms != 0                     ? end.ms
+                 : recorder->ahead.revision != 0 ? recorder->ahead.ms
+                                                 : backup__now(recorder->backup);
     waiting->file = (struct backup_file){
+        .timeline = recorder->origin.timeline,
         .after = recorder->begin,
         .last = recorder->last,
-        /* While the watch catches up, its changes were made by the time that it is catching up to. */
-        .ms = recorder->ahead.revision != 0 ? recorder->ahead.ms : backup__now(recorder->backup),
+        .ms = ms > recorder->latest_ms ? ms : recorder->latest_ms,
     };
+    recorder->origin.checksum = changefile_writer_checksum(recorder->writer);
     leases_write(recorder->backup->leases, recorder->writer);
     if (recorder->hash.revision != 0) {
         changefile_writer_hash(recorder->writer, &recorder->hash);
         recorder->hash.revision = 0;
     }
-    changefile_writer_finish(recorder->writer, at_last(recorder), &waiting->bytes);
+    changefile_writer_finish(recorder->writer, end, &waiting->bytes);
     changefile_writer_free(&recorder->writer);
     waiting->file.size = waiting->bytes.len;
     list_add_tail(&recorder->waiting, &waiting->link);
     recorder->waiting_bytes += waiting->bytes.len;
-    if (recorder->watcher != NULL && recorder->waiting_bytes > WAITING_BYTES_MAX) {
-        client_watcher_pause(recorder->watcher, true);
-    }
+    update_pause(recorder);
     store_next(recorder);
 }
 
@@ -174,21 +219,43 @@ static void on_flush(struct timer *timer)
     }
 }
 
+/* A clock step ends the file, so that the times within a file are in order. */
+static int64_t read_clock(struct recorder *recorder)
+{
+    int64_t now_ms = backup__now(recorder->backup);
+    if (recorder->clock_steps != recorder->backup->clock_steps) {
+        recorder->clock_steps = recorder->backup->clock_steps;
+        if (recorder->writer != NULL) {
+            end_file(recorder);
+        }
+        recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
+        recorder->has_compared = false;
+        recorder->is_after_step = true;
+    }
+    return now_ms;
+}
+
 static void reach(struct recorder *recorder, struct changefile_point point)
 {
-    recorder->known = point;
     if (recorder->writer != NULL) {
-        changefile_writer_point(recorder->writer, point);
+        if (recorder->arrived.revision == point.revision) {
+            changefile_writer_point(recorder->writer, stamp(recorder, recorder->arrived));
+        }
+        changefile_writer_point(recorder->writer, stamp(recorder, point));
     }
+    recorder->arrived.revision = 0;
+    recorder->known = point;
     backup__reached(recorder->backup, point);
 }
 
-void recorder_compare(struct recorder *recorder, struct changefile_point point)
+void recorder_compare(struct recorder *recorder, int64_t revision)
 {
-    if (point.revision <= recorder->last) {
-        reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = point.ms});
+    int64_t now_ms = read_clock(recorder);
+    recorder->has_compared = true;
+    if (revision <= recorder->last) {
+        reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms});
     } else if (recorder->ahead.revision == 0) {
-        recorder->ahead = point;
+        recorder->ahead = (struct changefile_point){.revision = revision, .ms = now_ms};
     }
 }
 
@@ -259,16 +326,19 @@ static void end_watch(struct recorder *recorder)
 {
     client_watch_free(&recorder->watch);
     timer_stop(recorder->backup->ctl->loop, &recorder->again);
-    recorder->ahead.revision = 0;
+    if (recorder->proof == PROOF_RUNNING) {
+        prover_cancel(recorder->backup->prover);
+    }
+    recorder->proof = PROOF_AWAITED;
+    update_pause(recorder);
 }
 
-static void lose(struct recorder *recorder)
+static void retry_watch(struct recorder *recorder, const char *why)
 {
+    struct backup *backup = recorder->backup;
+    backup__trouble(backup, TROUBLE_WATCH, why);
     end_watch(recorder);
-    if (recorder->writer != NULL) {
-        end_file(recorder);
-    }
-    backup__lost(recorder->backup, recorder->last);
+    timer_start(backup->ctl->loop, &recorder->again, loop_now(backup->ctl->loop) + backup->poll_ns);
 }
 
 static void on_update(struct client_watch *watch, const struct client_watch_update *update,
@@ -292,16 +362,49 @@ static void on_again(struct timer *timer)
 
 static void on_ended(struct recorder *recorder, const struct client_watch_update *update)
 {
-    struct ctl *ctl = recorder->backup->ctl;
     struct errbuf why;
     if (update->response->compact_revision != 0) {
-        lose(recorder);
+        backup__lost(recorder->backup, recorder->last);
         return;
     }
     errf(&why, ERR_IO, "the cluster has ended the watch: %s", update->error);
-    backup__trouble(recorder->backup, TROUBLE_WATCH, why.text);
-    end_watch(recorder);
-    timer_start(ctl->loop, &recorder->again, loop_now(ctl->loop) + AGAIN_NS);
+    retry_watch(recorder, why.text);
+}
+
+static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHeader *header)
+{
+    struct backup *backup = recorder->backup;
+    if (header != NULL && header->cluster_id != 0 &&
+        header->cluster_id != recorder->origin.cluster_id) {
+        retry_watch(recorder, "the watch has reached another cluster");
+        return;
+    }
+    backup__trouble(backup, TROUBLE_WATCH, NULL);
+    backup->connects++;
+    discard_revision(recorder); /* it comes again */
+    if (recorder->writer != NULL) {
+        end_file(recorder);
+    }
+    recorder->ahead.revision = 0;
+    recorder->has_compared = false;
+    if (recorder->needs_proof) {
+        recorder->proof = PROOF_RUNNING;
+        update_pause(recorder);
+        prover_begin(backup->prover);
+    } else {
+        recorder->needs_proof = true;
+        recorder_confirm(recorder);
+    }
+}
+
+/* If the watch does not lag, a revision was current when it arrived. That is more precise than the next poll. */
+static void note_arrival(struct recorder *recorder, const Etcdserverpb__ResponseHeader *header,
+                         int64_t now_ms)
+{
+    if (recorder->has_compared && recorder->ahead.revision == 0 && header != NULL &&
+        header->revision <= recorder->last && recorder->known.revision != recorder->last) {
+        recorder->arrived = (struct changefile_point){.revision = recorder->last, .ms = now_ms};
+    }
 }
 
 /* Revisions between the last one and this one were not told of. */
@@ -311,7 +414,7 @@ static void on_skipped(struct recorder *recorder, int64_t revision)
     LOG_WARN(&ctl->log, "the server has left out revisions", log_i64("after", recorder->last),
              log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
-        lose(recorder); /* it does not have them */
+        backup__lost(recorder->backup, recorder->last); /* it does not have them */
         return;
     }
     recorder->skipped_at = recorder->last;
@@ -330,9 +433,13 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
         return;
     }
     if (response->created) {
-        backup__trouble(recorder->backup, TROUBLE_WATCH, NULL);
-        discard_revision(recorder); /* it comes again */
+        on_created(recorder, response->header);
+        return;
     }
+    if (recorder->proof != PROOF_DONE) {
+        return; /* the server sends changes before it has created the watch */
+    }
+    int64_t now_ms = read_clock(recorder);
     for (size_t i = 0; i < response->n_events; i++) {
         int64_t revision = response->events[i]->kv->mod_revision;
         if (revision != recorder->incoming_revision) {
@@ -350,6 +457,7 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
     }
     if (response->n_events > 0 && !response->fragment) {
         end_revision(recorder);
+        note_arrival(recorder, response->header, now_ms);
     }
 }
 
@@ -368,10 +476,20 @@ struct recorder *recorder_new(struct backup *backup)
     return recorder;
 }
 
-void recorder_start(struct recorder *recorder, int64_t revision)
+void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checksum,
+                    bool needs_proof)
 {
+    const struct backup_status *status = &recorder->backup->status;
     ASSERT(!recorder_is_running(recorder));
     ASSERT(recorder->writer == NULL);
+    recorder->origin = (struct changefile_origin){
+        .cluster_id = status->cluster_id,
+        .timeline = status->timeline,
+        .checksum = checksum != 0 ? checksum : changefile_checksum_start(revision)};
+    recorder->needs_proof = needs_proof;
+    recorder->is_after_step = true;
+    recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
+    recorder->hash.revision = 0;
     recorder->last = revision;
     recorder->stored = revision;
     recorder->skipped_at = 0;
@@ -383,10 +501,29 @@ bool recorder_is_running(const struct recorder *recorder)
     return recorder->watch != NULL || timer_running(&recorder->again);
 }
 
+bool recorder_is_proven(const struct recorder *recorder)
+{
+    return recorder->proof == PROOF_DONE && client_watch_is_active(recorder->watch);
+}
+
+void recorder_confirm(struct recorder *recorder)
+{
+    recorder->proof = PROOF_DONE;
+    update_pause(recorder);
+    backup__proven(recorder->backup);
+}
+
+void recorder_doubt(struct recorder *recorder)
+{
+    if (recorder_is_proven(recorder)) {
+        end_watch(recorder);
+        start_watch(recorder);
+    }
+}
+
 void recorder_stop(struct recorder *recorder)
 {
     end_watch(recorder);
-    client_watcher_free(&recorder->watcher);
     if (recorder->writer != NULL) {
         end_file(recorder);
     }

@@ -6,15 +6,13 @@
 #include "base/url.h"
 #include "net/http.h"
 
-/* While nothing changes but the time that the backup covers. */
-#define WRITE_NS (5 * NS_PER_SEC)
-
 struct reporter {
     struct backup *backup;
     struct timer write;
     struct job job;
     struct buf text;    /* the job's */
     struct buf written; /* as it stands in the file */
+    struct errbuf why;  /* of the job; "": it succeeded */
     bool is_writing;
     bool is_wanted; /* once more, with what has changed since it began */
     struct metrics *metrics;
@@ -23,6 +21,8 @@ struct reporter {
     struct metric *snapshot;
     struct metric *unsent;
     struct metric *hook_failures;
+    struct metric *timelines;
+    struct metric *uploaded;    /* NULL without --exec */
     struct http_server *server; /* for --listen-metrics; else NULL */
 };
 
@@ -33,6 +33,9 @@ void backup__trouble(struct backup *backup, enum backup_trouble kind, const char
     static const char *const over[] = {
         [TROUBLE_CLUSTER] = "the cluster answers again",
         [TROUBLE_WATCH] = "changes come again",
+        [TROUBLE_PROOF] = "recording has resumed",
+        [TROUBLE_AUTH] = "changes of users and roles are checked again",
+        [TROUBLE_STATUS] = "the status file is written again",
         [TROUBLE_CHANGES] = "changes are written again",
         [TROUBLE_SNAPSHOT] = "snapshots are taken again",
         [TROUBLE_FOLDER] = "the folder is looked after again",
@@ -56,9 +59,9 @@ static void run_write(struct job *job)
     struct reporter *reporter = CONTAINER_OF(job, struct reporter, job);
     struct buf path = {0};
     buf_printf(&path, "%s/" BACKUP_STATUS_NAME, reporter->backup->path);
-    /* A disk that fails is told of by those who write the backup. */
+    reporter->why.text[0] = '\0';
     if (backup_store(reporter->backup->ctl->env->disk, buf_cstr(&path), buf_slice(&reporter->text),
-                     NULL) != ERR_OK) {
+                     &reporter->why) != ERR_OK) {
         buf_reset(&reporter->text);
     }
     buf_fini(&path);
@@ -68,6 +71,8 @@ static void on_written(struct job *job)
 {
     struct reporter *reporter = CONTAINER_OF(job, struct reporter, job);
     reporter->is_writing = false;
+    backup__trouble(reporter->backup, TROUBLE_STATUS,
+                    reporter->text.len > 0 ? NULL : reporter->why.text);
     buf_reset(&reporter->written);
     buf_append_slice(&reporter->written, buf_slice(&reporter->text));
     if (reporter->is_wanted) {
@@ -75,9 +80,27 @@ static void on_written(struct job *job)
     }
 }
 
+/* The off-site copy is as current as the directory if it has the same files, and else as its newest file. */
+static void update_uploaded(struct backup_status *status)
+{
+    const struct backup_file snapshot = {.timeline = status->timeline,
+                                         .is_snapshot = true,
+                                         .after = status->snapshot.revision,
+                                         .last = status->snapshot.revision,
+                                         .ms = status->snapshot.ms};
+    struct changefile_point reach = uploads_reach(&status->uploads, status->timeline);
+    if (status->covered.ms != 0 && reach.revision >= status->covered.revision &&
+        uploads_has(&status->uploads, &snapshot)) {
+        status->uploaded = status->covered;
+    } else if (reach.revision > status->uploaded.revision) {
+        status->uploaded = reach;
+    }
+}
+
 static void make_text(struct backup *backup, struct buf *out)
 {
     struct backup_status *status = &backup->status;
+    update_uploaded(status);
     status->trouble_count = 0;
     for (size_t i = 0; i < TROUBLE_COUNT; i++) {
         if (backup->troubles[i] != NULL) {
@@ -115,7 +138,7 @@ static void on_write(struct timer *timer)
     struct reporter *reporter = CONTAINER_OF(timer, struct reporter, write);
     struct loop *loop = reporter->backup->ctl->loop;
     reporter_write(reporter);
-    timer_start(loop, timer, loop_now(loop) + WRITE_NS);
+    timer_start(loop, timer, loop_now(loop) + BACKUP_SLOW_POLLS * reporter->backup->poll_ns);
 }
 
 /* ---- metrics --------------------------------------------------------------------------------- */
@@ -123,7 +146,12 @@ static void on_write(struct timer *timer)
 static void collect(void *ctx)
 {
     struct reporter *reporter = ctx;
-    const struct backup_status *status = &reporter->backup->status;
+    struct backup_status *status = &reporter->backup->status;
+    if (reporter->uploaded != NULL) {
+        update_uploaded(status);
+        metric_set(reporter->uploaded, (double)status->uploaded.ms / 1000);
+    }
+    metric_set(reporter->timelines, (double)reporter->backup->timelines_started);
     metric_set(reporter->covered, (double)status->covered.ms / 1000);
     metric_set(reporter->revision, (double)status->covered.revision);
     metric_set(reporter->snapshot, (double)status->snapshot.ms / 1000);
@@ -147,6 +175,15 @@ static void make_metrics(struct reporter *reporter)
                                      "Files that the command of --exec has yet to get.", "");
     reporter->hook_failures = metrics_counter(metrics, "etcdc_backup_exec_failures_total",
                                               "How often the command of --exec has failed.", "");
+    reporter->timelines = metrics_counter(metrics, "etcdc_backup_timelines_started_total",
+                                          "New timelines, started because the cluster did not "
+                                          "provably continue the recorded history.",
+                                          "");
+    if (reporter->backup->status.has_hook) {
+        reporter->uploaded = metrics_gauge(
+            metrics, "etcdc_backup_uploaded_time_seconds",
+            "The off-site copy has all writes up to this time, in seconds since 1970.", "");
+    }
     metrics_on_collect(metrics, collect, reporter);
 }
 

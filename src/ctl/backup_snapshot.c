@@ -6,9 +6,15 @@
 #include "ctl/download.h"
 
 /* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
-#define AGAIN_MIN_NS (10 * NS_PER_SEC)
+#define AGAIN_MIN_POLLS 2
 #define AGAIN_MAX_NS (600 * NS_PER_SEC)
-#define PART "snapshot" BACKUP_PART
+
+enum snapshot_state {
+    SNAPSHOT_IDLE,
+    SNAPSHOT_DOWNLOADING,
+    SNAPSHOT_HELD, /* until the cluster is proven to continue the timeline */
+    SNAPSHOT_STORING,
+};
 
 struct snapshots {
     struct backup *backup;
@@ -16,14 +22,21 @@ struct snapshots {
     uint64_t again_ns; /* after the next failure */
     struct download download;
     const char *part; /* path of what is downloaded */
-    int64_t ms;       /* when it began */
-    int64_t hashed;   /* the revision whose hash was asked for */
+    enum snapshot_state state;
+    int64_t limit;          /* a snapshot of a higher revision may be of an abandoned history */
+    bool is_overdue;        /* the next download waits for the proof */
+    int64_t hashed;         /* the revision whose hash was asked for */
+    uint64_t hash_connects; /* backup->connects at that time */
+    /* The job owns the following in SNAPSHOT_STORING. */
     struct job store;
+    int64_t lowest; /* the range of acceptable revisions */
+    int64_t highest;
+    struct changefile_point previous; /* the newest snapshot so far */
+    struct backup_auth previous_auth;
+    struct backup_snapshot_info info;
     struct backup_file file;
     enum err err;
     struct errbuf why;
-    bool is_busy;
-    bool is_storing;
 };
 
 /* ---- HashKV ---------------------------------------------------------------------------------- */
@@ -38,6 +51,9 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
                  log_error(result->error));
         return;
     }
+    if (snapshots->hash_connects != backup->connects || !recorder_is_proven(backup->recorder)) {
+        return; /* the hash may be of another history */
+    }
     recorder_add_hash(backup->recorder,
                       &(struct changefile_hash){.revision = snapshots->hashed,
                                                 .compact_revision = hash->compact_revision,
@@ -50,6 +66,7 @@ static void ask_hash(struct snapshots *snapshots)
     struct backup *backup = snapshots->backup;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     snapshots->hashed = recorder_last(backup->recorder);
+    snapshots->hash_connects = backup->connects;
     request.revision = snapshots->hashed;
     client_rpc_start(backup->ctl->client, CLIENT_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
 }
@@ -59,61 +76,128 @@ static void ask_hash(struct snapshots *snapshots)
 static void plan(struct snapshots *snapshots, uint64_t wait_ns)
 {
     struct loop *loop = snapshots->backup->ctl->loop;
+    snapshots->is_overdue = false;
     timer_start(loop, &snapshots->due, loop_now(loop) + wait_ns);
+}
+
+static void discard(struct snapshots *snapshots)
+{
+    (void)!disk_unlink(snapshots->backup->ctl->env->disk, snapshots->part, NULL);
+    snapshots->state = SNAPSHOT_IDLE;
 }
 
 static void failed(struct snapshots *snapshots, const char *why)
 {
-    struct ctl *ctl = snapshots->backup->ctl;
     backup__trouble(snapshots->backup, TROUBLE_SNAPSHOT, why);
-    (void)!disk_unlink(ctl->env->disk, snapshots->part, NULL);
-    snapshots->is_busy = false;
+    discard(snapshots);
     plan(snapshots, snapshots->again_ns);
     snapshots->again_ns *= 2;
     snapshots->again_ns = snapshots->again_ns > AGAIN_MAX_NS ? AGAIN_MAX_NS : snapshots->again_ns;
 }
 
+static bool is_same_auth(const struct backup_auth *a, const struct backup_auth *b)
+{
+    return a->revision == b->revision && a->is_enabled == b->is_enabled;
+}
+
+/* Returns ERR_AGAIN if the snapshot's revision is not acceptable. */
+static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
+{
+    struct disk *disk = snapshots->backup->ctl->env->disk;
+    struct backup_file *file = &snapshots->file;
+    struct buf path = {0};
+    TRY(backup_snapshot_read_info(disk, snapshots->part, &snapshots->info, why));
+    file->after = file->last = snapshots->info.revision;
+    if (file->last < snapshots->lowest || file->last > snapshots->highest) {
+        return ERR_AGAIN;
+    }
+    /* Snapshots of one revision are ordered by the second in their names, and the last one is restored. */
+    int64_t next_second = (snapshots->previous.ms / 1000 + 1) * 1000;
+    if (file->last == snapshots->previous.revision && file->ms < next_second &&
+        !is_same_auth(&snapshots->info.auth, &snapshots->previous_auth)) {
+        file->ms = next_second;
+    }
+    TRY(backup_snapshot_label(disk, snapshots->part, file, why));
+    buf_printf(&path, "%s/", snapshots->backup->path);
+    backup_file_name(file, &path);
+    enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
+    buf_fini(&path);
+    return err;
+}
+
 static void run_store(struct job *job)
 {
     struct snapshots *snapshots = CONTAINER_OF(job, struct snapshots, store);
-    struct disk *disk = snapshots->backup->ctl->env->disk;
-    int64_t revision = 0;
-    snapshots->err = backup_snapshot_revision(disk, snapshots->part, &revision, &snapshots->why);
-    if (snapshots->err == ERR_OK) {
-        struct buf path = {0};
-        snapshots->file = (struct backup_file){.is_snapshot = true,
-                                               .after = revision,
-                                               .last = revision,
-                                               .ms = snapshots->ms,
-                                               .size = snapshots->download.digest.size};
-        buf_printf(&path, "%s/", snapshots->backup->path);
-        backup_file_name(&snapshots->file, &path);
-        snapshots->err = backup_store_part(disk, snapshots->part, buf_cstr(&path), &snapshots->why);
-        buf_fini(&path);
+    snapshots->err = store(snapshots, &snapshots->why);
+}
+
+static void adopt(struct snapshots *snapshots)
+{
+    struct backup *backup = snapshots->backup;
+    const struct backup_file *file = &snapshots->file;
+    struct changefile_point *newest = &backup->status.snapshot;
+    if (file->last > newest->revision || file->ms > newest->ms) {
+        *newest = (struct changefile_point){.revision = file->last, .ms = file->ms};
     }
+    backup->auth = snapshots->info.auth;
+    backup->is_auth_stale = false;
+    backup->needed = file->last >= backup->needed ? 0 : backup->needed;
 }
 
 static void on_stored(struct job *job)
 {
     struct snapshots *snapshots = CONTAINER_OF(job, struct snapshots, store);
     struct backup *backup = snapshots->backup;
-    snapshots->is_storing = false;
+    if (snapshots->err == ERR_AGAIN) {
+        LOG_INFO(&backup->ctl->log,
+                 "discarding a snapshot from a lagging member or from before a reconnect",
+                 log_i64("revision", snapshots->file.last));
+        discard(snapshots);
+        plan(snapshots, backup->poll_ns);
+        return;
+    }
     if (snapshots->err != ERR_OK) {
         failed(snapshots, snapshots->why.text);
         return;
     }
-    snapshots->is_busy = false;
-    snapshots->again_ns = AGAIN_MIN_NS;
+    snapshots->state = SNAPSHOT_IDLE;
+    snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
     backup__trouble(backup, TROUBLE_SNAPSHOT, NULL);
     LOG_INFO(&backup->ctl->log, "took a snapshot", log_i64("revision", snapshots->file.last),
              log_u64("size", snapshots->file.size));
+    if (snapshots->file.timeline == backup->status.timeline) {
+        adopt(snapshots);
+    }
     backup__stored(backup, &snapshots->file);
-    if (backup->needed != 0) {
-        plan(snapshots, NS_PER_SEC); /* it came from a member that lagged behind */
-    } else {
-        plan(snapshots, backup->snapshot_ns);
+    plan(snapshots, backup->needed != 0 ? 0 : backup->snapshot_ns);
+    if (backup->needed == 0 && !backup->is_stopping) {
         ask_hash(snapshots);
     }
+}
+
+void snapshots_resume(struct snapshots *snapshots)
+{
+    struct backup *backup = snapshots->backup;
+    const struct backup_status *status = &backup->status;
+    if (snapshots->is_overdue) {
+        plan(snapshots, 0);
+    }
+    if (snapshots->state != SNAPSHOT_HELD || !recorder_is_proven(backup->recorder)) {
+        return;
+    }
+    uint64_t age_ns = env_now_mono(backup->ctl->env) - snapshots->download.first_byte;
+    snapshots->file =
+        (struct backup_file){.timeline = status->timeline,
+                             .is_snapshot = true,
+                             .ms = backup__now(backup) - (int64_t)(age_ns / NS_PER_MS),
+                             .size = snapshots->download.digest.size};
+    snapshots->previous = status->snapshot;
+    snapshots->previous_auth = backup->auth;
+    snapshots->lowest =
+        backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
+    snapshots->highest = snapshots->limit;
+    snapshots->state = SNAPSHOT_STORING;
+    executor_submit(backup->receiver, &snapshots->store);
 }
 
 static void on_downloaded(struct download *download)
@@ -124,11 +208,8 @@ static void on_downloaded(struct download *download)
         failed(snapshots, download->why.text);
         return;
     }
-    if (snapshots->backup->receiver == NULL) {
-        return; /* the end has come */
-    }
-    snapshots->is_storing = true;
-    executor_submit(snapshots->backup->receiver, &snapshots->store);
+    snapshots->state = SNAPSHOT_HELD;
+    snapshots_resume(snapshots);
 }
 
 static void on_due(struct timer *timer)
@@ -136,8 +217,15 @@ static void on_due(struct timer *timer)
     struct snapshots *snapshots = CONTAINER_OF(timer, struct snapshots, due);
     struct ctl *ctl = snapshots->backup->ctl;
     struct errbuf why = {{0}};
-    snapshots->is_busy = true;
-    snapshots->ms = backup__now(snapshots->backup);
+    if (snapshots->backup->is_stopping) {
+        return;
+    }
+    if (!recorder_is_proven(snapshots->backup->recorder)) {
+        snapshots->is_overdue = true;
+        return;
+    }
+    snapshots->state = SNAPSHOT_DOWNLOADING;
+    snapshots->limit = INT64_MAX;
     snapshots->download = (struct download){.loop = ctl->loop,
                                             .client = ctl->client,
                                             .log = &ctl->log,
@@ -159,8 +247,8 @@ struct snapshots *snapshots_new(struct backup *backup)
 {
     struct snapshots *snapshots = NEW(struct snapshots);
     snapshots->backup = backup;
-    snapshots->again_ns = AGAIN_MIN_NS;
-    snapshots->part = arena_printf(&backup->ctl->arena, "%s/" PART, backup->path);
+    snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
+    snapshots->part = arena_printf(&backup->ctl->arena, "%s/" BACKUP_SNAPSHOT_PART, backup->path);
     snapshots->store = (struct job){.run = run_store, .done = on_stored};
     timer_init(&snapshots->due, on_due);
     return snapshots;
@@ -168,25 +256,44 @@ struct snapshots *snapshots_new(struct backup *backup)
 
 void snapshots_plan(struct snapshots *snapshots, uint64_t wait_ns)
 {
-    if (!snapshots->is_busy) {
+    if (snapshots->state == SNAPSHOT_IDLE) {
         plan(snapshots, wait_ns);
     }
 }
 
-/* No job of it may be running. */
-void snapshots_free(struct snapshots **out)
+void snapshots_limit(struct snapshots *snapshots, int64_t revision)
 {
-    struct snapshots *snapshots = *out;
-    if (snapshots == NULL) {
-        return;
-    }
-    ASSERT(!snapshots->is_storing);
+    snapshots->limit = revision < snapshots->limit ? revision : snapshots->limit;
+}
+
+void snapshots_cancel(struct snapshots *snapshots)
+{
     timer_stop(snapshots->backup->ctl->loop, &snapshots->due);
-    if (snapshots->is_busy) {
+    snapshots->is_overdue = false;
+    if (snapshots->state == SNAPSHOT_DOWNLOADING || snapshots->state == SNAPSHOT_HELD) {
         download_cancel(&snapshots->download);
         file_close(&snapshots->download.file);
-        (void)!disk_unlink(snapshots->backup->ctl->env->disk, snapshots->part, NULL);
+        discard(snapshots);
     }
-    mem_free(snapshots);
-    *out = NULL;
+}
+
+bool snapshots_is_busy(const struct snapshots *snapshots)
+{
+    return snapshots->state != SNAPSHOT_IDLE;
+}
+
+bool snapshots_is_storing(const struct snapshots *snapshots)
+{
+    return snapshots->state == SNAPSHOT_STORING;
+}
+
+/* No job of it may be running. */
+void snapshots_free(struct snapshots **snapshots)
+{
+    if (*snapshots != NULL) {
+        ASSERT(!snapshots_is_storing(*snapshots));
+        snapshots_cancel(*snapshots);
+        mem_free(*snapshots);
+        *snapshots = NULL;
+    }
 }

@@ -1,166 +1,288 @@
-/* Deletes what is too old, joins small files, and finds the next file for the hook. Whenever a file has come. */
+/* Maintains the directory after each new file, and periodically: deletes expired files, merges small ones, finds the
+ * next file to upload, and notices lost files. */
 #include "ctl/backup_priv.h"
 
 #include "backup/joining.h"
 
+#define CORRUPT_END ".corrupt"
+/* A merge that fails on a full disk takes the remaining space from new change files for a moment. */
+#define MERGE_PAUSE_NS (60 * NS_PER_SEC)
+/* After a clock step nothing expires for this long, or for --keep if that is shorter. */
+#define STEP_PAUSE_MS INT64_C(3600000)
+
 struct upkeep {
     struct backup *backup;
+    struct timer timer;
     struct job job;
     bool is_running;
-    bool is_wanted; /* once more: files have come since it began */
-    /* What the job gets. */
-    bool is_sending;
-    struct backup_file sending; /* the hook reads it: it has to stay */
-    struct changefile_point sent;
-    int64_t now_ms;
-    int64_t joined; /* the newest change files were joined up to this revision */
-    /* What it finds. */
-    struct backup_file next; /* for the hook, if unsent is not 0 */
-    size_t unsent;
+    bool is_wanted;    /* files have changed since the job began */
+    mono_ns merge_due; /* no merge starts before this time */
+    /* The job owns the following while is_running. */
+    bool has_hook;
+    bool deletes_sent;
+    bool may_expire;
+    bool may_merge;
+    struct backup_file attempted; /* by the hook, which may still be reading it */
+    struct uploads uploads;
+    struct retention_clock clock;
+    uint64_t timeline;
+    int64_t stored; /* the files of that timeline must lead at least here; 0: no check */
+    struct changefile_point snapshot; /* its newest one */
+    int64_t joined;                   /* its newest change files were merged up to this revision */
+    struct backup_folder folder;
+    bool is_listed;
+    bool has_merge_failed;
+    struct errbuf quarantined; /* the error of a corrupt file that was set aside; "": none */
     enum err err;
     struct errbuf why;
 };
 
-static bool is_same(const struct backup_file *a, const struct backup_file *b)
+/* Returns the position in folder->all of the first file that waits for its upload, or all_count. */
+static size_t first_unsent(const struct backup_folder *folder, const struct uploads *uploads)
 {
-    return a->is_snapshot == b->is_snapshot && a->after == b->after && a->last == b->last &&
-           a->ms == b->ms;
-}
-
-static bool is_pinned(const struct upkeep *upkeep, const struct backup_file *file)
-{
-    return upkeep->is_sending && is_same(file, &upkeep->sending);
-}
-
-static bool is_sent(const struct upkeep *upkeep, const struct backup_file *file)
-{
-    return file->is_snapshot ? file->ms <= upkeep->sent.ms : file->last <= upkeep->sent.revision;
-}
-
-/* Is no other file of its kind newer? */
-static bool is_newest(const struct backup_folder *folder, const struct backup_file *file)
-{
-    for (size_t i = 0; i < folder->count; i++) {
-        const struct backup_file *other = &folder->files[i];
-        if (other->is_snapshot == file->is_snapshot &&
-            (other->last > file->last || (other->last == file->last && other->ms > file->ms))) {
-            return false;
-        }
+    size_t i = 0;
+    while (i < folder->all_count && uploads_has(uploads, &folder->all[i])) {
+        i++;
     }
-    return true;
+    return i;
 }
 
-/* Deletes files, and takes them out of the folder's list. */
+/* ---- deleting -------------------------------------------------------------------------------- */
+
+static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folder *folder,
+                          bool *drops)
+{
+    bool has_snapshot = false;
+    bool has_changes = false;
+    for (size_t i = folder->all_count; i-- > 0;) {
+        const struct backup_file *file = &folder->all[i];
+        bool *has_newer = file->is_snapshot ? &has_snapshot : &has_changes;
+        bool is_superseded =
+            *has_newer || (!file->is_snapshot && file->timeline != upkeep->timeline);
+        *has_newer = *has_newer || !drops[i];
+        drops[i] = drops[i] || (is_superseded && uploads_has(&upkeep->uploads, file));
+    }
+}
+
 static FALLIBLE delete_some(const struct upkeep *upkeep, struct backup_folder *folder,
                             struct errbuf *why)
 {
-    const struct backup *backup = upkeep->backup;
-    bool *drops = arena_zalloc(&folder->arena, folder->count * sizeof(drops[0]));
-    size_t kept = 0;
-    retention_choose(&backup->retention, folder->files, folder->count, upkeep->now_ms, drops);
-    for (size_t i = 0; i < folder->count; i++) {
-        const struct backup_file *file = &folder->files[i];
-        drops[i] = drops[i] || joining_has_twice(folder, file) ||
-                   (backup->deletes_sent && is_sent(upkeep, file) && !is_newest(folder, file));
-        drops[i] = drops[i] && !is_pinned(upkeep, file);
+    bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
+    size_t protected =
+        upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
+    enum err result = ERR_OK;
+    if (upkeep->may_expire) {
+        retention_choose(&upkeep->backup->retention, folder->all, folder->all_count, protected,
+                         upkeep->clock, drops);
     }
-    for (size_t i = 0; i < folder->count; i++) {
-        if (drops[i]) {
-            TRY(disk_unlink(folder->disk, backup_folder_path(folder, &folder->files[i]), why));
-        } else {
-            folder->files[kept++] = folder->files[i];
+    for (bool has = backup_folder_select_first(folder); has;
+         has = backup_folder_select_next(folder)) {
+        for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
+             file++) {
+            drops[file - folder->all] =
+                drops[file - folder->all] || joining_has_twice(folder, file);
         }
     }
-    folder->count = kept;
-    return ERR_OK;
+    if (upkeep->deletes_sent) {
+        drop_uploaded(upkeep, folder, drops);
+    }
+    /* Older files go first, so that a crash in between leaves no gap. */
+    for (size_t i = 0; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        bool is_in_use =
+            backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file);
+        enum err err = drops[i] && !is_in_use
+                           ? disk_unlink(folder->disk, backup_folder_path(folder, file), why)
+                           : ERR_OK;
+        drops[i] = drops[i] && !is_in_use && (err == ERR_OK || err == ERR_NOT_FOUND);
+        result = err == ERR_OK || err == ERR_NOT_FOUND ? result : err;
+    }
+    backup_folder_forget(folder, drops);
+    return result;
 }
 
+/* ---- merging --------------------------------------------------------------------------------- */
+
+/* An upload that failed may have left a partial copy. The file keeps its name until a retry has replaced that. */
 static const char *pinned_name(const struct upkeep *upkeep, const struct backup_folder *folder)
 {
-    for (size_t i = 0; i < folder->count; i++) {
-        if (is_pinned(upkeep, &folder->files[i])) {
-            return folder->files[i].name;
+    size_t first = upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
+    for (size_t i = first; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        if (backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file)) {
+            return file->name;
         }
     }
-    return NULL;
+    return first < folder->all_count ? folder->all[first].name : NULL;
 }
 
-/* In the order in which a restore needs them. */
-static void find_next(struct upkeep *upkeep, const struct backup_folder *folder)
+/* Once it has another name, the file counts as lost, and a new snapshot repairs the chain. */
+static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
 {
-    upkeep->unsent = 0;
-    for (size_t i = 0; i < folder->count && upkeep->backup->hook[0] != '\0'; i++) {
-        const struct backup_file *file = &folder->files[i];
-        if (!is_sent(upkeep, file)) {
-            if (upkeep->unsent++ == 0) {
-                upkeep->next = *file;
-                upkeep->next.name = NULL; /* the folder's */
-            }
-        }
-    }
+    struct backup_folder *folder = &upkeep->folder;
+    const char *path = backup_folder_path(folder, folder->unreadable);
+    upkeep->quarantined = *why;
+    return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
+                       why);
 }
 
-static FALLIBLE look_after(struct upkeep *upkeep, struct errbuf *why)
+/* Returns ERR_AGAIN if it has changed the directory. */
+static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
 {
-    const struct backup *backup = upkeep->backup;
-    struct disk *disk = backup->ctl->env->disk;
-    struct backup_folder folder;
+    struct backup_folder *folder = &upkeep->folder;
     struct joining joining;
-    bool has_joined;
-    do {
-        TRY(backup_folder_open(disk, backup->path, &folder, why));
-        enum err err = delete_some(upkeep, &folder, why);
-        has_joined = err == ERR_OK && joining_choose(&folder, upkeep->joined,
-                                                     pinned_name(upkeep, &folder), &joining);
-        if (has_joined) {
-            int64_t last = joining.files[joining.count - 1]->last;
-            upkeep->joined = last > upkeep->joined ? last : upkeep->joined;
-            err = joining_do(&folder, &joining, why);
-        }
-        if (err == ERR_OK && !has_joined) {
-            find_next(upkeep, &folder);
-        }
-        backup_folder_fini(&folder);
-        TRY(err);
-    } while (has_joined);
-    return ERR_OK;
+    backup_folder_select(folder, upkeep->timeline);
+    if (!upkeep->may_merge || upkeep->has_merge_failed ||
+        !joining_choose(folder, upkeep->joined, pinned_name(upkeep, folder), &joining)) {
+        return ERR_OK;
+    }
+    int64_t last = joining.files[joining.count - 1]->last;
+    enum err err = joining_do(folder, &joining, why);
+    if (err == ERR_OK) {
+        upkeep->joined = last > upkeep->joined ? last : upkeep->joined;
+    } else if (folder->unreadable != NULL) {
+        err = quarantine(upkeep, why);
+    }
+    upkeep->has_merge_failed = err != ERR_OK;
+    return err == ERR_OK ? ERR_AGAIN : err;
 }
 
 static void run_job(struct job *job)
 {
     struct upkeep *upkeep = CONTAINER_OF(job, struct upkeep, job);
-    upkeep->err = look_after(upkeep, &upkeep->why);
+    const struct backup *backup = upkeep->backup;
+    do {
+        backup_folder_fini(&upkeep->folder);
+        upkeep->err =
+            backup_folder_open(backup->ctl->env->disk, backup->path, &upkeep->folder, &upkeep->why);
+        upkeep->is_listed = upkeep->err == ERR_OK;
+        upkeep->err =
+            upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
+        upkeep->err = upkeep->err == ERR_OK ? merge_some(upkeep, &upkeep->why) : upkeep->err;
+    } while (upkeep->err == ERR_AGAIN);
+}
+
+/* ---- the result ------------------------------------------------------------------------------ */
+
+static void check_chain(struct upkeep *upkeep)
+{
+    struct backup *backup = upkeep->backup;
+    const struct backup_status *status = &backup->status;
+    struct errbuf why = {{0}};
+    if (upkeep->stored == 0 || upkeep->timeline != status->timeline || backup->needed != 0 ||
+        upkeep->snapshot.ms != status->snapshot.ms || backup->is_stopping) {
+        return;
+    }
+    backup_folder_select(&upkeep->folder, upkeep->timeline);
+    if (backup_check_newest(&upkeep->folder, upkeep->stored, upkeep->snapshot,
+                            status->deletes_sent ? &status->uploads : NULL, &why) != ERR_OK) {
+        int64_t last = backup_folder_last(&upkeep->folder);
+        LOG_ERROR(&backup->ctl->log, "the backup is incomplete; taking a snapshot to repair it",
+                  log_error(why.text));
+        backup->needed = last > upkeep->stored ? last : upkeep->stored;
+        snapshots_plan(backup->snapshots, 0);
+    }
+}
+
+/* Files are uploaded in the order in which a restore needs them. */
+static void offer_next(struct upkeep *upkeep)
+{
+    struct backup *backup = upkeep->backup;
+    struct backup_status *status = &backup->status;
+    const struct backup_folder *folder = &upkeep->folder;
+    size_t first = first_unsent(folder, &status->uploads);
+    status->unsent = 0;
+    for (size_t i = first; i < folder->all_count; i++) {
+        status->unsent += !uploads_has(&status->uploads, &folder->all[i]);
+    }
+    if (first < folder->all_count) {
+        hook_offer(backup->hook_runner, &folder->all[first]);
+    } else {
+        backup__trouble(backup, TROUBLE_HOOK, NULL);
+    }
 }
 
 static void on_done(struct job *job)
 {
     struct upkeep *upkeep = CONTAINER_OF(job, struct upkeep, job);
     struct backup *backup = upkeep->backup;
+    struct loop *loop = backup->ctl->loop;
     upkeep->is_running = false;
-    backup__trouble(backup, TROUBLE_FOLDER, upkeep->err == ERR_OK ? NULL : upkeep->why.text);
-    if (upkeep->err == ERR_OK) {
-        backup->status.unsent = upkeep->unsent;
-        if (upkeep->unsent > 0) {
-            hook_offer(backup->hook_runner, &upkeep->next);
+    if (upkeep->err != ERR_OK || upkeep->may_merge) {
+        backup__trouble(backup, TROUBLE_FOLDER, upkeep->err == ERR_OK ? NULL : upkeep->why.text);
+    }
+    if (upkeep->has_merge_failed) {
+        upkeep->merge_due = loop_now(loop) + MERGE_PAUSE_NS;
+    }
+    if (upkeep->quarantined.text[0] != '\0') {
+        LOG_ERROR(&backup->ctl->log, "renamed a corrupt change file to *" CORRUPT_END,
+                  log_error(upkeep->quarantined.text));
+    }
+    if (upkeep->is_listed && backup->keeper != NULL) {
+        check_chain(upkeep);
+        uploads_prune(&backup->status.uploads, &upkeep->folder);
+        if (backup->status.has_hook) {
+            offer_next(upkeep);
         }
     }
+    backup_folder_fini(&upkeep->folder);
     if (upkeep->is_wanted) {
         upkeep_begin(upkeep);
     }
 }
 
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static bool is_clock_settled(const struct backup *backup, mono_ns now)
+{
+    int64_t keep_ms = backup->retention.all_ms;
+    int64_t pause_ms = keep_ms < STEP_PAUSE_MS ? keep_ms : STEP_PAUSE_MS;
+    return backup->clock_steps == 0 || now >= backup->stepped + (uint64_t)pause_ms * NS_PER_MS;
+}
+
 void upkeep_begin(struct upkeep *upkeep)
 {
     struct backup *backup = upkeep->backup;
+    const struct backup_status *status = &backup->status;
     upkeep->is_wanted = upkeep->is_running;
     if (upkeep->is_running || backup->keeper == NULL) {
         return;
     }
+    upkeep->clock.now_ms = backup__now(backup);
+    mono_ns now = env_now_mono(backup->ctl->env);
+    upkeep->clock.uptime_ms = (int64_t)((now - backup->started) / NS_PER_MS);
+    upkeep->may_expire = is_clock_settled(backup, now);
+    upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
+    upkeep->has_merge_failed = false;
+    upkeep->quarantined.text[0] = '\0';
+    upkeep->has_hook = status->has_hook;
+    upkeep->deletes_sent = status->deletes_sent;
+    hook_is_running(backup->hook_runner, &upkeep->attempted);
+    uploads_copy(&status->uploads, &upkeep->uploads);
+    upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;
+    upkeep->timeline = status->timeline;
+    upkeep->snapshot = status->snapshot;
+    upkeep->stored = recorder_is_proven(backup->recorder) && backup->needed == 0
+                         ? recorder_stored(backup->recorder)
+                         : 0;
     upkeep->is_running = true;
-    upkeep->is_sending = hook_is_running(backup->hook_runner, &upkeep->sending);
-    upkeep->sent = backup->status.sent;
-    upkeep->now_ms = backup__now(backup);
     executor_submit(backup->keeper, &upkeep->job);
+}
+
+bool upkeep_is_idle(const struct upkeep *upkeep)
+{
+    return !upkeep->is_running;
+}
+
+/* On a full disk no new file arrives, and only expiry can free space. */
+static void on_timer(struct timer *timer)
+{
+    struct upkeep *upkeep = CONTAINER_OF(timer, struct upkeep, timer);
+    struct loop *loop = upkeep->backup->ctl->loop;
+    if (!upkeep->backup->is_stopping) {
+        upkeep_begin(upkeep);
+        timer_start(loop, timer, loop_now(loop) + BACKUP_SLOW_POLLS * upkeep->backup->poll_ns);
+    }
 }
 
 struct upkeep *upkeep_new(struct backup *backup)
@@ -168,6 +290,8 @@ struct upkeep *upkeep_new(struct backup *backup)
     struct upkeep *upkeep = NEW(struct upkeep);
     upkeep->backup = backup;
     upkeep->job = (struct job){.run = run_job, .done = on_done};
+    timer_init(&upkeep->timer, on_timer);
+    timer_start(backup->ctl->loop, &upkeep->timer, loop_now(backup->ctl->loop));
     return upkeep;
 }
 
@@ -175,6 +299,8 @@ void upkeep_free(struct upkeep **upkeep)
 {
     if (*upkeep != NULL) {
         ASSERT(!(*upkeep)->is_running);
+        timer_stop((*upkeep)->backup->ctl->loop, &(*upkeep)->timer);
+        uploads_fini(&(*upkeep)->uploads);
         mem_free(*upkeep);
         *upkeep = NULL;
     }

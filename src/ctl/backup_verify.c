@@ -1,14 +1,17 @@
-/* `etcdctl backup verify`: can everything in a backup's folder be restored, and is it what the cluster had?
+/* `etcdctl backup verify`: checks that every timeline can be restored, and that it holds what the cluster had.
  *
- *   1. every file is read: digests of snapshots, gzip's checksums, revisions as the names say
- *   2. no revisions are missing between the snapshots
- *   3. a snapshot is copied, and the changes behind it are written there; whenever the backup knows what the
- *      cluster answered to HashKV, the copy has to give the same answer */
+ *   1. Every file is read: digests of snapshots, gzip checksums, revisions that match the names.
+ *   2. No revisions are missing, between snapshots or after the last one.
+ *   3. The first snapshot is copied, and the changes after it are replayed. Wherever the backup has a HashKV of the
+ *      cluster, the copy must have the same.
+ *   4. The newest snapshot, which a restore really uses, leads to the same state as that copy. */
 #include "ctl/ctl_priv.h"
 
 #include "backup/folder.h"
 #include "backup/replay.h"
+#include "backup/rows.h"
 #include "backup/snapshot.h"
+#include "backup/status.h"
 #include "ctl/progress.h"
 #include "ctl/scratch.h"
 #include "ctl/utl_priv.h"
@@ -19,14 +22,17 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define LIST_TRIES 5
+
 struct verification {
     struct ctl *ctl;
     struct backup_folder folder;
+    struct backup_status status; /* zero if there is no status.json */
     struct progress progress;
     uint64_t done; /* bytes of files that have been read */
     uint64_t total;
     unsigned findings;
-    struct changefile_hash *hashes; /* by revision */
+    struct changefile_hash *hashes; /* of the selected timeline, by revision */
     size_t hash_count;
     size_t hash_cap;
     size_t hash_checked;
@@ -38,11 +44,15 @@ __attribute__((format(printf, 2, 3))) static void found(struct verification *v, 
                                                         ...)
 {
     struct errbuf text = {{0}};
+    char id[BACKUP_TIMELINE_LEN + 1];
     va_list args;
     va_start(args, format);
     vsnprintf(text.text, sizeof(text.text), format, args);
     va_end(args);
     progress_end(&v->progress);
+    if (v->folder.count < v->folder.all_count) {
+        buf_printf(&v->ctl->out, "timeline %s: ", backup_timeline_text(v->folder.timeline, id));
+    }
     buf_printf(&v->ctl->out, "%s\n", text.text);
     ctl__flush(v->ctl);
     v->findings++;
@@ -126,11 +136,13 @@ static int compare(const void *left, const void *right)
 static FALLIBLE advance(struct verification *v, int64_t from, int64_t to, struct errbuf *why)
 {
     struct backup_chain chain;
-    int64_t written_ms = 0;
+    struct backup_findings findings = {0};
     backup_chain_on(&v->folder, from, to, &chain);
     const struct backup_replay replay = {
         .folder = &v->folder, .chain = &chain, .revision = to, .database = v->database};
-    return from == to ? ERR_OK : backup_replay_run(&replay, &written_ms, why);
+    enum err err = from == to ? ERR_OK : backup_replay_run(&replay, &findings, why);
+    buf_fini(&findings.guessed_leases);
+    return err;
 }
 
 static FALLIBLE check_hash(struct verification *v, const struct changefile_hash *want,
@@ -170,6 +182,42 @@ static FALLIBLE check_start(struct verification *v, struct errbuf *why)
     return err == ERR_OK ? err : err_wrap(why, err, "no server starts with the newest state");
 }
 
+/* Hashing both as if compacted at the last revision compares the live keys. */
+static FALLIBLE check_newest_snapshot(struct verification *v, const struct backup_span *span,
+                                      struct errbuf *why)
+{
+    const struct backup_rows copy = {
+        .disk = v->folder.disk, .database = v->database, .seed = env_random_u64(v->ctl->env)};
+    struct backup_rows restored = copy;
+    struct backup_folder folder;
+    struct backup_chain chain;
+    struct backup_hash want;
+    struct backup_hash got;
+    if (span->snapshots < 2) {
+        return ERR_OK;
+    }
+    TRY(backup_rows_hash(&copy, span->last, span->last, &want, why));
+    /* A running service merges files, so they are listed again, and again if one vanishes. */
+    enum err err = ERR_NOT_FOUND;
+    for (int i = 0; i < LIST_TRIES && err == ERR_NOT_FOUND; i++) {
+        TRY(backup_folder_open(v->folder.disk, v->folder.path, &folder, why));
+        backup_folder_select(&folder, v->folder.timeline);
+        err = backup_chain_to(&folder, span->last, &chain, why);
+        if (err == ERR_OK) {
+            restored.database = backup_folder_path(&folder, chain.snapshot);
+            restored.folder = &folder;
+            restored.chain = &chain;
+            err = backup_rows_hash(&restored, span->last, span->last, &got, why);
+        }
+        if (err == ERR_OK && got.upstream != want.upstream) {
+            err = errf(why, ERR_CORRUPT, "%s: the snapshot does not match the changes before it",
+                       restored.database);
+        }
+        backup_folder_fini(&folder);
+    }
+    return err;
+}
+
 static FALLIBLE check_span(struct verification *v, const struct backup_span *span,
                            struct errbuf *why)
 {
@@ -191,10 +239,11 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
         show_progress(v, (uint64_t)(at - first), (uint64_t)(span->last - first));
     }
     TRY(advance(v, at, span->last, why));
-    return check_start(v, why);
+    TRY(check_start(v, why));
+    return check_newest_snapshot(v, span, why);
 }
 
-static void check_spans(struct verification *v)
+static void check_spans(struct verification *v, bool is_newest)
 {
     struct backup_span span = {0};
     struct backup_span next = {0};
@@ -203,7 +252,8 @@ static void check_spans(struct verification *v)
     int64_t last = 0;
     bool has_more = backup_span_behind(&v->folder, -1, &span);
     v->progress.unit = "revisions";
-    if (!has_more) {
+    /* An older timeline has no snapshot if it was abandoned at its start, or if it has expired. */
+    if (!has_more && is_newest) {
         found(v, "%s: there is no snapshot of a backup", v->folder.path);
     }
     for (; has_more; span = next) {
@@ -221,14 +271,11 @@ static void check_spans(struct verification *v)
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
 /* What the cluster has at the newest revision of the backup becomes one more hash to compare with. */
-static int ask_cluster(struct verification *v)
+static int ask_cluster(struct verification *v, struct changefile_hash *out)
 {
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct ctl *ctl = v->ctl;
-    for (size_t i = 0; i < v->folder.count; i++) {
-        const struct backup_file *file = &v->folder.files[i];
-        request.revision = file->last > request.revision ? file->last : request.revision;
-    }
+    request.revision = backup_folder_last(&v->folder);
     struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/HashKV",
                           .request = &request,
                           .reply_type = &etcdserverpb__hash_kvresponse__descriptor,
@@ -243,35 +290,71 @@ static int ask_cluster(struct verification *v)
                          (long long)request.revision, rpc.error);
     }
     const Etcdserverpb__HashKVResponse *reply = rpc.reply;
-    add_hash(v, &(struct changefile_hash){.revision = request.revision,
-                                          .compact_revision = reply->compact_revision,
-                                          .hash = reply->hash});
+    *out = (struct changefile_hash){.revision = request.revision,
+                                    .compact_revision = reply->compact_revision,
+                                    .hash = reply->hash};
     return CTL_OK;
 }
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static int verify(struct verification *v, bool with_cluster)
+/* Only status.json can show that the newest files are lost. */
+static void check_status(struct verification *v)
 {
+    const struct backup_status *status = &v->status;
     struct errbuf why = {{0}};
-    int code = with_cluster ? ask_cluster(v) : CTL_OK;
-    if (code != CTL_OK) {
-        return code;
+    if (status->timeline > v->folder.timeline) {
+        found(v, "%s: the service has started a newer timeline, which has no files",
+              v->folder.path);
+    } else if (status->timeline == v->folder.timeline &&
+               backup_check_newest(&v->folder, status->covered.revision, status->snapshot, NULL,
+                                   &why) != ERR_OK) {
+        found(v, "%s", why.text);
+    }
+}
+
+/* `cluster` is the cluster's hash of the newest revision; revision 0: none. */
+static void check_timeline(struct verification *v, bool is_newest,
+                           const struct changefile_hash *cluster)
+{
+    unsigned before = v->findings;
+    v->hash_count = 0;
+    v->progress.unit = NULL;
+    if (is_newest && cluster->revision != 0) {
+        add_hash(v, cluster);
     }
     check_files(v);
     progress_end(&v->progress);
     if (v->hash_count > 0) {
         qsort(v->hashes, v->hash_count, sizeof(v->hashes[0]), compare);
     }
-    if (v->findings > 0) {
-        return CTL_ERROR; /* what is damaged cannot be restored, and has been told */
+    /* A corrupt file has been reported, and would fail every later step too. */
+    if (v->findings == before) {
+        check_spans(v, is_newest);
+        progress_end(&v->progress);
+    }
+    if (v->findings == before && is_newest) {
+        check_status(v);
+    }
+}
+
+static int verify(struct verification *v, bool with_cluster)
+{
+    struct errbuf why = {{0}};
+    struct changefile_hash cluster = {0};
+    uint64_t newest = v->folder.timeline;
+    int code = with_cluster ? ask_cluster(v, &cluster) : CTL_OK;
+    if (code != CTL_OK) {
+        return code;
     }
     if (scratch_make(v->ctl, &v->scratch, &why) != ERR_OK) {
         return ctl__fail(v->ctl, CTL_ERROR, "%s", why.text);
     }
     v->database = arena_printf(&v->ctl->arena, "%s/db", v->scratch);
-    check_spans(v);
-    progress_end(&v->progress);
+    backup_folder_select_first(&v->folder);
+    do {
+        check_timeline(v, v->folder.timeline == newest, &cluster);
+    } while (backup_folder_select_next(&v->folder));
     scratch_remove(v->ctl, v->scratch);
     return v->findings == 0 ? CTL_OK : CTL_ERROR;
 }
@@ -288,20 +371,24 @@ int ctl__backup_verify_run(const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    if (backup_folder_open(ctl->env->disk, pflag_arg(call->flags, 0), &v.folder, &why) != ERR_OK) {
+    const char *path = pflag_arg(call->flags, 0);
+    (void)!backup_status_read(ctl->env->disk, path, &ctl->arena, &v.status,
+                              NULL); /* a copy has none */
+    backup_status_fini(&v.status);   /* only its revisions are used */
+    if (backup_folder_open(ctl->env->disk, path, &v.folder, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
-    for (size_t i = 0; i < v.folder.count; i++) {
-        v.total += v.folder.files[i].size;
+    for (size_t i = 0; i < v.folder.all_count; i++) {
+        v.total += v.folder.all[i].size;
     }
     code = verify(&v, pflag_bool(call->flags, "cluster"));
     if (code == CTL_OK && v.hash_checked == 0) {
         buf_printf(&ctl->out,
                    "%zu files are whole. There is no hash of the cluster to compare with.\n",
-                   v.folder.count);
+                   v.folder.all_count);
     } else if (code == CTL_OK) {
         buf_printf(&ctl->out, "files that are whole: %zu; hashes equal to the cluster's: %zu\n",
-                   v.folder.count, v.hash_checked);
+                   v.folder.all_count, v.hash_checked);
     }
     backup_folder_fini(&v.folder);
     mem_free(v.hashes);

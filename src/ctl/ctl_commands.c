@@ -459,7 +459,7 @@ static const struct pflag_spec mirror_flags[] = {
 
 #define BACKUP_FLAG                                                                                \
     {                                                                                              \
-        "backup", 0, PFLAG_STRING, "",                                                             \
+        "backup", 0, PFLAG_NONEMPTY, "",                                                           \
             "read this folder of `etcdctl backup run`, not the cluster", NULL                      \
     }
 
@@ -473,6 +473,7 @@ static const struct pflag_spec history_flags[] = {
     {"prefix", 0, PFLAG_BOOL, "false", "of all keys that begin with the given one", NULL},
     {"since", 0, PFLAG_TIME, "",
      "only changes from this revision on, or after a time, as in `get --at` (etcd.c)", NULL},
+    KV_TIMELINE_FLAG,
 };
 
 static const char history_long[] =
@@ -481,10 +482,11 @@ static const char history_long[] =
     "it. Deleted keys have a history too. With -w json each change is an object on a line.";
 
 static const struct pflag_spec revert_flags[] = {
-    {"backup", 0, PFLAG_STRING, "",
+    {"backup", 0, PFLAG_NONEMPTY, "",
      "take the value from this folder of `etcdctl backup run`, not from the cluster's history",
      NULL},
     {"rev", 0, PFLAG_INT64, "0", "the revision whose value comes back", NULL},
+    KV_TIMELINE_FLAG,
 };
 
 static const char revert_long[] =
@@ -538,6 +540,7 @@ static const struct pflag_spec export_flags[] = {
     BACKUP_FLAG,
     {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
     {"rev", 0, PFLAG_INT64, "0", "the store as of this revision (0: now)", NULL},
+    KV_TIMELINE_FLAG,
     {"values-as-json", 0, PFLAG_BOOL, "false", "print values that are JSON as JSON, not as strings",
      NULL},
     {"yaml", 0, PFLAG_BOOL, "false", "print YAML: values of several lines stay readable", NULL},

@@ -129,7 +129,7 @@ static int show_got(struct ctl *ctl, const struct command_call *call, bool is_co
 static int open_at(struct ctl *ctl, const struct command_call *call,
                    Etcdserverpb__RangeRequest *range)
 {
-    backup_read_want(ctl, &(struct backup_read){.folder = pflag_str(call->flags, "backup"),
+    backup_read_want(ctl, &(struct backup_read){.flags = call->flags,
                                                 .range = {.key = pb_bytes(range->key),
                                                           .end = pb_bytes(range->range_end)},
                                                 .revision = range->revision,

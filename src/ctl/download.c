@@ -31,6 +31,9 @@ static void finish(struct download *download)
 static void take_bytes(struct download *download, struct slice bytes)
 {
     struct errbuf why = {{0}};
+    if (download->digest.size == 0) {
+        download->first_byte = loop_now(download->loop);
+    }
     if (file_pwrite(download->file, bytes.data, bytes.len, download->digest.size, &why) != ERR_OK) {
         fail(download, why.text);
         finish(download);

@@ -20,6 +20,7 @@ struct download {
     /* Set when done() is called. */
     struct snapshot_digest digest; /* has the size, too */
     char version[32];              /* of the server; "" if it does not say */
+    mono_ns first_byte; /* when the first part arrived: the snapshot is the state of that moment */
     bool has_failed;
     struct errbuf why;
     /* Private. */

@@ -206,7 +206,7 @@ int ctl__export_run(const struct command_call *call)
     }
     struct slice prefix =
         pflag_narg(call->flags) == 0 ? SLICE_EMPTY : slice_str(pflag_arg(call->flags, 0));
-    backup_read_want(ctl, &(struct backup_read){.folder = pflag_str(call->flags, "backup"),
+    backup_read_want(ctl, &(struct backup_read){.flags = call->flags,
                                                 .range = backup_read_range(ctl, prefix, true),
                                                 .revision = revision,
                                                 .time = time});

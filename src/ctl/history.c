@@ -288,7 +288,7 @@ int ctl__history_run(const struct command_call *call)
     if (code == CTL_OK) {
         struct slice key = slice_str(pflag_arg(call->flags, 0));
         backup_read_want(
-            ctl, &(struct backup_read){.folder = pflag_str(call->flags, "backup"),
+            ctl, &(struct backup_read){.flags = call->flags,
                                        .range = backup_read_range(ctl, key, history.is_prefix),
                                        .with_history = true});
         code = pager_open(ctl, call);

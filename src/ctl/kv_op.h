@@ -32,15 +32,21 @@ struct kv_input {
 };
 
 /* By name, as help lists them. */
+#define KV_TIMELINE_FLAG                                                                           \
+    {                                                                                              \
+        "timeline", 0, PFLAG_NONEMPTY, "",                                                         \
+            "with --backup: the timeline to read (default: the newest that matches)", NULL         \
+    }
+
 #define KV_PUT_FLAGS 4
-#define KV_GET_FLAGS 18
+#define KV_GET_FLAGS 19
 #define KV_DEL_FLAGS 4
 extern const struct pflag_spec kv_put_flags[KV_PUT_FLAGS];
 extern const struct pflag_spec kv_get_flags[KV_GET_FLAGS];
-/* A transaction reads the newest state or a revision: --at and --backup, the first of the flags, are for
+/* A transaction reads the newest state or a revision: --at, --backup and --timeline, the first of the flags, are for
  * the command alone. */
-#define KV_TXN_GET_FLAGS (KV_GET_FLAGS - 2)
-#define kv_txn_get_flags (kv_get_flags + 2)
+#define KV_TXN_GET_FLAGS (KV_GET_FLAGS - 3)
+#define kv_txn_get_flags (kv_get_flags + 3)
 extern const struct pflag_spec kv_del_flags[KV_DEL_FLAGS];
 
 /* CTL_OK, or the exit code with a sentence appended to *why. */

@@ -1,14 +1,103 @@
 #include "ctl/moment.h"
 
+#include "backup/lookup.h"
 #include "ctl/when.h"
 
 #include <inttypes.h>
 
-/* A running backup notes the revision every second. Points that are farther apart show that it was stopped, or
- * could not reach the cluster. */
-#define DISTANCE_MAX_MS 5000
-/* Names of files tell times to a second. */
+/* File names have a precision of one second. */
 #define PRECISION_MS 1000
+
+/* ---- the timeline ---------------------------------------------------------------------------- */
+
+FALLIBLE moment_open_timeline(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
+                              struct errbuf *why)
+{
+    struct disk *disk = ctl->env->disk;
+    uint64_t timeline = 0;
+    *out = (struct moment){0};
+    /* A restore needs no status file, and an off-site copy has none. */
+    (void)!backup_status_read(disk, wish->directory, &ctl->arena, &out->status, NULL);
+    enum err err = backup_folder_open(disk, wish->directory, &out->folder, why);
+    if (err == ERR_OK && wish->timeline[0] != '\0' &&
+        (!backup_timeline_parse(slice_str(wish->timeline), &timeline) ||
+         !backup_folder_select(&out->folder, timeline))) {
+        err = errf(why, ERR_INVALID, "%s has no timeline \"%s\"; `etcdctl backup list` shows them",
+                   wish->directory, wish->timeline);
+    }
+    if (err != ERR_OK) {
+        moment_fini(out);
+    }
+    return err;
+}
+
+static bool has_revision(struct backup_folder *folder, int64_t revision)
+{
+    struct backup_span first;
+    return backup_span_behind(folder, -1, &first) && first.first->last <= revision &&
+           revision <= backup_folder_last(folder);
+}
+
+/* Selects the newest timeline whose range includes the revision. */
+static void select_by_revision(struct ctl *ctl, struct backup_folder *folder, int64_t revision)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    uint64_t newest = folder->timeline;
+    uint64_t chosen = newest;
+    size_t count = 0;
+    for (bool has = backup_folder_select_first(folder); has;
+         has = backup_folder_select_next(folder)) {
+        if (has_revision(folder, revision)) {
+            chosen = folder->timeline;
+            count++;
+        }
+    }
+    backup_folder_select(folder, chosen);
+    if (count > 1) {
+        buf_printf(&ctl->err,
+                   "Warning: %zu timelines have a revision %" PRId64
+                   ". Using the newest of them, %s; choose another with --timeline.\n",
+                   count, revision, backup_timeline_text(chosen, id));
+    } else if (chosen != newest) {
+        buf_printf(&ctl->err, "Revision %" PRId64 " is in the older timeline %s.\n", revision,
+                   backup_timeline_text(chosen, id));
+    }
+}
+
+/* Timelines of different directories are ordered by the clocks of their services, which may be wrong. */
+static void warn_if_not_latest(struct ctl *ctl, const struct backup_folder *folder)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    char other[BACKUP_TIMELINE_LEN + 1];
+    const struct backup_file *own = &folder->files[folder->count - 1];
+    for (const struct backup_file *file = folder->all; file < folder->files; file++) {
+        bool is_last = file[1].timeline != file->timeline;
+        if (is_last && file->ms > own->ms + PRECISION_MS) {
+            buf_printf(&ctl->err,
+                       "Warning: using timeline %s, which started last, but timeline %s has later "
+                       "timestamps. Check `etcdctl backup list`, and choose with --timeline.\n",
+                       backup_timeline_text(folder->timeline, id),
+                       backup_timeline_text(file->timeline, other));
+            return;
+        }
+    }
+}
+
+static void warn_if_files_are_lost(struct ctl *ctl, const struct moment *moment)
+{
+    const struct backup_status *status = &moment->status;
+    if (status->timeline == moment->folder.timeline &&
+        status->covered.revision > moment->revision) {
+        buf_printf(&ctl->err,
+                   "Warning: the files of revisions %" PRId64 " to %" PRId64 " are missing.\n",
+                   moment->revision + 1, status->covered.revision);
+    } else if (status->timeline > moment->folder.timeline) {
+        buf_append_str(&ctl->err,
+                       "Warning: the service has started a newer timeline, which has no files.\n");
+    }
+}
+
+/* ---- the revision ---------------------------------------------------------------------------- */
 
 static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int64_t ms)
 {
@@ -18,8 +107,7 @@ static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int6
         when_print(found->point.ms, err);
         buf_append_str(err, ".\n");
     }
-    if (found->next_ms - found->point.ms > DISTANCE_MAX_MS &&
-        found->next_revision != found->point.revision) {
+    if (found->is_uncertain) {
         buf_printf(err, "The backup does not know what was current then: revision %" PRId64 " at ",
                    found->point.revision);
         when_print(found->point.ms, err);
@@ -29,27 +117,59 @@ static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int6
     }
 }
 
-static FALLIBLE find(struct ctl *ctl, const char *time, struct moment *out, struct errbuf *why)
+static FALLIBLE find_time(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
+                          struct errbuf *why)
 {
+    char id[BACKUP_TIMELINE_LEN + 1];
     struct backup_moment found = {0};
-    if (time[0] != '\0') {
-        int64_t now = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-        TRY(when_parse(slice_str(time), now, &out->ms, why));
-        TRY(backup_moment_at(&out->folder, out->ms, &found, why));
-        say_unknown(ctl, &found, out->ms);
-        out->revision = found.point.revision;
+    uint64_t expected = out->folder.timeline;
+    int64_t now = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+    TRY(when_parse(slice_str(wish->time), now, &out->ms, why));
+    TRY(backup_moment_at(&out->folder, out->ms, wish->timeline[0] == '\0', &found, why));
+    say_unknown(ctl, &found, out->ms);
+    if (found.timeline != expected) {
+        buf_printf(&ctl->err, "That time is in the older timeline %s.\n",
+                   backup_timeline_text(found.timeline, id));
     }
-    TRY(backup_chain_to(&out->folder, out->revision, &out->chain, why));
-    out->revision = out->revision == INT64_MAX ? out->chain.last : out->revision;
+    out->revision = found.point.revision;
     return ERR_OK;
 }
 
-FALLIBLE moment_open(struct ctl *ctl, const char *dir, int64_t revision, const char *time,
-                     struct moment *out, struct errbuf *why)
+static FALLIBLE find_chain(struct moment *moment, struct errbuf *why)
 {
-    *out = (struct moment){.revision = revision == 0 ? INT64_MAX : revision};
-    TRY(backup_folder_open(ctl->env->disk, dir, &out->folder, why));
-    enum err err = find(ctl, time, out, why);
+    TRY(backup_chain_to(&moment->folder, moment->revision, &moment->chain, why));
+    if (moment->ms != 0) {
+        backup_chain_prefer_before(&moment->folder, moment->revision, moment->ms, &moment->chain);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE find(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
+                     struct errbuf *why)
+{
+    bool is_any_timeline = wish->timeline[0] == '\0';
+    out->revision = wish->revision == 0 ? INT64_MAX : wish->revision;
+    if (wish->time[0] != '\0') {
+        TRY(find_time(ctl, wish, out, why));
+    } else if (wish->revision != 0 && is_any_timeline) {
+        select_by_revision(ctl, &out->folder, wish->revision);
+    }
+    TRY(find_chain(out, why));
+    if (out->revision == INT64_MAX) {
+        out->revision = out->chain.last;
+        if (is_any_timeline) {
+            warn_if_not_latest(ctl, &out->folder);
+            warn_if_files_are_lost(ctl, out);
+        }
+    }
+    return ERR_OK;
+}
+
+FALLIBLE moment_open(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
+                     struct errbuf *why)
+{
+    TRY(moment_open_timeline(ctl, wish, out, why));
+    enum err err = find(ctl, wish, out, why);
     if (err != ERR_OK) {
         moment_fini(out);
     }
@@ -59,4 +179,30 @@ FALLIBLE moment_open(struct ctl *ctl, const char *dir, int64_t revision, const c
 void moment_fini(struct moment *moment)
 {
     backup_folder_fini(&moment->folder);
+    backup_status_fini(&moment->status);
+}
+
+/* ---- corrupt files --------------------------------------------------------------------------- */
+
+bool moment_avoid_unreadable(struct ctl *ctl, struct moment *moment, struct errbuf *why)
+{
+    struct backup_folder *folder = &moment->folder;
+    if (folder->unreadable == NULL) {
+        return false;
+    }
+    const struct backup_file bad = *folder->unreadable;
+    bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
+    drops[folder->unreadable - folder->all] = true;
+    backup_folder_forget(folder, drops);
+    if (moment->chain.snapshot != NULL && find_chain(moment, NULL) != ERR_OK) {
+        if (!bad.is_snapshot) {
+            buf_printf(&ctl->err, "Revisions up to %" PRId64 " do not need the file below.\n",
+                       bad.after);
+        }
+        return false;
+    }
+    buf_printf(&ctl->err, "Warning: %s\nContinuing without that file.%s\n", why->text,
+               bad.is_snapshot ? " Users and roles are those of an older snapshot." : "");
+    ctl__flush(ctl);
+    return true;
 }

@@ -1,24 +1,40 @@
-/* The state of a backup that a command line asks for: by revision, by time, or the newest.
+/* The state of a backup that a command line selects: by timeline, and by revision, by time or the newest.
  *
  * Threads: the loop's. */
 #ifndef CTL_MOMENT_H
 #define CTL_MOMENT_H
 
-#include "backup/folder.h"
+#include "backup/status.h"
 #include "ctl/ctl_priv.h"
 
+struct moment_wish {
+    const char *directory;
+    const char *timeline; /* "": the newest one that has the revision or the time */
+    int64_t revision;     /* 0: the newest */
+    const char *time;     /* instead of a revision, as people write it; "": none */
+};
+
 struct moment {
-    struct backup_folder folder;
-    struct backup_chain chain; /* leads to `revision` */
+    struct backup_folder folder; /* with the timeline selected */
+    struct backup_status status; /* zero if the directory has no status.json */
+    struct backup_chain chain;   /* leads to `revision` */
     int64_t revision;
     int64_t ms; /* the time that was asked for; 0: none was */
 };
 
-/* Opens the folder and finds the way. `revision` 0 and `time` "": the newest. Where the backup does not
- * know what was current at that time, a line on standard error says so, and the last known revision is
- * taken. The errors are those of the folder, and ERR_INVALID for what is no time. */
-FALLIBLE moment_open(struct ctl *ctl, const char *dir, int64_t revision, const char *time,
-                     struct moment *out, struct errbuf *why);
+/* Opens the directory and finds the chain. Warnings go to standard error, for example where the backup does not
+ * know what was current at the time; the last known revision is then taken. The errors are those of the directory,
+ * and ERR_INVALID for an invalid or ambiguous time or timeline. */
+FALLIBLE moment_open(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
+                     struct errbuf *why);
+/* Only opens the directory and selects the timeline. */
+FALLIBLE moment_open_timeline(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
+                              struct errbuf *why);
 void moment_fini(struct moment *moment);
+
+/* Call this after reading has failed with `why`. If one corrupt file was the cause, it prints a warning, forgets the
+ * file and returns true, and the caller tries again. If the moment has a chain, other files must lead to the same
+ * revision; the chain is replaced. */
+bool moment_avoid_unreadable(struct ctl *ctl, struct moment *moment, struct errbuf *why);
 
 #endif

@@ -88,7 +88,7 @@ int ctl__revert_run(const struct command_call *call)
     }
     if (pflag_narg(call->flags) == 1) {
         backup_read_want(
-            ctl, &(struct backup_read){.folder = pflag_str(call->flags, "backup"),
+            ctl, &(struct backup_read){.flags = call->flags,
                                        .range = {.key = slice_str(pflag_arg(call->flags, 0))},
                                        .revision = revision});
     }

@@ -10,11 +10,16 @@
 
 #include <inttypes.h>
 
-const char utl__restore_long[] = "With --from the newest snapshot before the wanted revision or "
-                                 "time is restored, and the changes behind\n"
-                                 "it. Users, roles and alarms are those of that snapshot. Keys "
-                                 "keep their leases; one whose time to live\n"
-                                 "the backup does not know gets an hour.";
+/* A warning lists at most this many leases. */
+#define LEASES_SHOWN 10
+
+const char utl__restore_long[] = "With --from, the newest snapshot before the wanted revision or "
+                                 "time is restored, followed by the\n"
+                                 "changes after it. Users and roles are those of that snapshot, "
+                                 "and alarms are cleared. Keys keep\n"
+                                 "their leases; a lease whose TTL was not recorded gets one hour, "
+                                 "with a warning. Keys of the v2 API\n"
+                                 "are not restored.";
 
 const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"data-dir", 0, PFLAG_STRING, "", "the directory to make (<name>.etcd when not given)", NULL},
@@ -34,11 +39,13 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
      NULL},
     {"mark-compacted", 0, PFLAG_BOOL, "false",
      "compact up to the new revision (needed with --bump-revision)", NULL},
-    {"from", 0, PFLAG_STRING, "",
+    {"from", 0, PFLAG_NONEMPTY, "",
      "a folder of etcdctl backup run, instead of a file (-: its files from standard input)", NULL},
+    {"timeline", 0, PFLAG_NONEMPTY, "",
+     "with --from: the timeline to restore (default: the newest that matches)", NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},
-    {"to-time", 0, PFLAG_STRING, "",
+    {"to-time", 0, PFLAG_TIME, "",
      "with --from: restore what was current then, such as '2026-12-23 10:41' or 2h", NULL},
 };
 
@@ -68,20 +75,68 @@ static void show_restored(struct ctl *ctl, const struct moment *moment, int64_t 
     buf_append_str(&ctl->out, ".\n");
 }
 
-static FALLIBLE restore_moment(struct moment *moment, const struct restore_options *common,
-                               int64_t *written_ms_out, struct errbuf *why)
+static void warn_of_leases(struct ctl *ctl, const struct buf *leases)
 {
-    const struct backup_file *snapshot = moment->chain.snapshot;
+    size_t count = leases->len / sizeof(int64_t);
+    if (count == 0) {
+        return;
+    }
+    buf_printf(
+        &ctl->err,
+        "Warning: the TTL of %zu leases was not recorded. Their keys expire after one hour, unless "
+        "you run `etcdctl lease revoke`:",
+        count);
+    for (size_t i = 0; i < count && i < LEASES_SHOWN; i++) {
+        uint64_t id;
+        memcpy(&id, leases->data + i * sizeof(id), sizeof(id));
+        buf_printf(&ctl->err, " %016" PRIx64, id);
+    }
+    buf_append_str(&ctl->err, count > LEASES_SHOWN ? " ...\n" : "\n");
+}
+
+/* Clients may have seen any revision of the backup. A bump counts from the highest of them if an earlier restore has
+ * raised it, or if the bump would not get above it otherwise. */
+static int64_t bump_base(const struct moment *moment, uint64_t bump)
+{
+    const struct backup_folder *folder = &moment->folder;
+    struct backup_file highest = {.timeline = moment->status.timeline,
+                                  .last = moment->status.covered.revision};
+    for (size_t i = 0; i < folder->all_count; i++) {
+        highest = folder->all[i].last > highest.last ? folder->all[i] : highest;
+    }
+    bool is_far =
+        highest.last > moment->revision && (highest.timeline != folder->timeline ||
+                                            (uint64_t)(highest.last - moment->revision) >= bump);
+    return is_far ? highest.last : moment->revision;
+}
+
+static FALLIBLE restore_moment(struct ctl *ctl, struct moment *moment,
+                               const struct restore_options *common, struct errbuf *why)
+{
     struct restore_options options = *common;
+    struct backup_findings findings = {0};
     struct timeline times = {0};
-    timeline_add(&times, (struct timeline_point){.ms = snapshot->ms, .revision = snapshot->last});
+    bool had_alarms = false;
     options.folder = &moment->folder;
     options.chain = &moment->chain;
     options.revision = moment->revision;
-    options.written_ms = written_ms_out;
-    options.snapshot_path = backup_folder_path(&moment->folder, snapshot);
+    options.bump_base = bump_base(moment, options.revision_bump);
+    options.findings = &findings;
+    options.had_alarms = &had_alarms;
+    options.snapshot_path = backup_folder_path(&moment->folder, moment->chain.snapshot);
     options.times = &times;
     enum err err = restore_run(&options, why);
+    progress_end(options.ctx);
+    if (err == ERR_OK) {
+        warn_of_leases(ctl, &findings.guessed_leases);
+        buf_append_str(&ctl->err,
+                       had_alarms ? "Warning: the snapshot had active alarms, which were cleared.\n"
+                                  : "");
+        buf_append_str(&ctl->err,
+                       moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
+        show_restored(ctl, moment, findings.written_ms);
+    }
+    buf_fini(&findings.guessed_leases);
     timeline_fini(&times);
     return err;
 }
@@ -89,20 +144,21 @@ static FALLIBLE restore_moment(struct moment *moment, const struct restore_optio
 static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
                           const struct restore_options *options)
 {
+    const struct moment_wish wish = {.directory = dir,
+                                     .timeline = pflag_str(call->flags, "timeline"),
+                                     .revision = pflag_i64(call->flags, "to-revision"),
+                                     .time = pflag_str(call->flags, "to-time")};
     struct errbuf why = {{0}};
     struct moment moment;
-    int64_t written_ms = 0;
-    enum err err = moment_open(ctl, dir, pflag_i64(call->flags, "to-revision"),
-                               pflag_str(call->flags, "to-time"), &moment, &why);
+    enum err err = moment_open(ctl, &wish, &moment, &why);
     if (err == ERR_OK) {
-        err = restore_moment(&moment, options, &written_ms, &why);
+        ctl__flush(ctl);
+        do {
+            err = restore_moment(ctl, &moment, options, &why);
+        } while (err != ERR_OK && moment_avoid_unreadable(ctl, &moment, &why));
         moment_fini(&moment);
     }
-    if (err != ERR_OK) {
-        return fail(options, ctl, &why);
-    }
-    show_restored(ctl, &moment, written_ms);
-    return CTL_OK;
+    return err == ERR_OK ? CTL_OK : fail(options, ctl, &why);
 }
 
 static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
@@ -157,6 +213,9 @@ static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
     }
     if (!has_folder && (has_revision || has_time)) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--to-revision and --to-time need --from");
+    }
+    if (!has_folder && pflag_changed(flags, "timeline")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --from");
     }
     if ((has_revision && has_time) || pflag_i64(flags, "to-revision") < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "give one revision or one time");

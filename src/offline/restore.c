@@ -3,7 +3,7 @@
  *   1. the log: one entry a member, the hard state
  *   2. the .snap file, then its record in the log
  *   3. the database is copied to "db.tmp.restore", its digest checked
- *   4. with a backup's folder: the changes behind the snapshot are written there
+ *   4. with a backup's folder: the changes after the snapshot are written there, and it is compacted as the cluster was
  *   5. one transaction there: members replaced, consistent index and term set to the log's end, and, if asked
  *      for, the revision bumped
  *   6. the database gets its name
@@ -12,7 +12,8 @@
  * what a restore has left that was cut short. */
 #include "offline/restore.h"
 
-#include "backup/replay.h"
+#include "backup/finish.h"
+#include "backup/snapshot.h"
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/url.h"
@@ -204,7 +205,8 @@ static FALLIBLE copy_database(struct restore *r)
     TRY(err);
     err = copy_file(r, source);
     file_close(&source);
-    if (err == ERR_CORRUPT && r->options->chain != NULL) {
+    if ((err == ERR_CORRUPT || err == ERR_INVALID) && r->options->chain != NULL) {
+        r->options->folder->unreadable = r->options->chain->snapshot;
         err_wrap(r->why, err, "%s", r->options->snapshot_path);
     }
     return err;
@@ -253,11 +255,23 @@ static FALLIBLE add_changes(struct restore *r)
         .point = options->times == NULL ? NULL : add_time,
         .progress = show_progress,
         .ctx = r,
+        .now_ms = env_now_wall(options->env) / (int64_t)NS_PER_MS,
     };
+    const struct backup_rows rows = {
+        .disk = r->disk, .database = r->temporary, .seed = env_random_u64(options->env)};
+    struct backup_snapshot_info info;
     if (options->chain == NULL) {
         return ERR_OK;
     }
-    return backup_replay_run(&replay, options->written_ms, r->why);
+    TRY(backup_snapshot_read_info(r->disk, r->temporary, &info, r->why));
+    if (options->had_alarms != NULL) {
+        *options->had_alarms = info.has_alarms;
+    }
+    TRY(backup_replay_run(&replay, options->findings, r->why));
+    int64_t compact_revision =
+        options->mark_compacted ? options->revision : options->findings->compact_revision;
+    TRY(backup_compact(&rows, compact_revision, r->why));
+    return backup_keep_attached(&rows, &options->findings->guessed_leases, r->why);
 }
 
 static FALLIBLE fresh_bucket(struct bolt_tx *tx, const char *name, struct bolt_bucket **out)
@@ -318,6 +332,7 @@ static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt
         TRY(err);
         TRY(revision_decode(item.key, &last, &is_tombstone));
     }
+    last.main = r->options->bump_base > last.main ? r->options->bump_base : last.main;
     if (last.main > REVISION_MAIN_MAX ||
         r->options->revision_bump > (uint64_t)(REVISION_MAIN_MAX - last.main)) {
         return errf(r->why, ERR_INVALID, "--bump-revision %" PRIu64 " is too large",
@@ -339,6 +354,10 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
 {
     struct bolt_bucket *meta = NULL;
     TRY(bolt_bucket_ensure(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_META)), &meta));
+    if (r->options->chain != NULL) {
+        struct bolt_bucket *alarms = NULL;
+        TRY(fresh_bucket(tx, backend_bucket_name(BUCKET_ALARM), &alarms));
+    }
     TRY(put_members(r, tx));
     TRY(put_meta(r, meta));
     return r->options->revision_bump > 0 ? bump_revision(r, tx, meta) : ERR_OK;

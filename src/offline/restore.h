@@ -13,7 +13,7 @@
 #ifndef OFFLINE_RESTORE_H
 #define OFFLINE_RESTORE_H
 
-#include "backup/folder.h"
+#include "backup/replay.h"
 #include "base/log.h"
 #include "env/env.h"
 #include "state/timeline.h"
@@ -25,8 +25,12 @@ struct restore_options {
     /* The snapshot is this chain's, and its changes up to `revision` are added. NULL: none. */
     struct backup_folder *folder;
     const struct backup_chain *chain;
-    int64_t revision;     /* at most chain->last */
-    int64_t *written_ms;  /* gets a time at which that revision had been written; 0: not known */
+    int64_t revision; /* at most chain->last */
+    /* With a chain: gets what the replay found, with only those guessed leases that have keys. */
+    struct backup_findings *findings;
+    /* Set if the snapshot had alarms. With a chain they are cleared: they belong to members that no longer exist,
+     * and NOSPACE would block all writes. May be NULL. */
+    bool *had_alarms;
     const char *data_dir; /* must be missing or empty */
     const char *wal_dir;  /* NULL: in data_dir; else must be missing */
     const char *name;
@@ -35,6 +39,7 @@ struct restore_options {
     const char *initial_cluster_token;
     bool skip_hash_check;   /* the file has no digest behind it: copied, not saved */
     uint64_t revision_bump; /* added to the store's revision, so that no client sees it go back */
+    int64_t bump_base;      /* used instead of the store's revision if it is higher */
     bool is_temporary;      /* to be thrown away soon: with a short log, and not synced */
     bool mark_compacted;    /* what is below the new revision is gone: watchers must start over */
     /* For the file member/times; those of the changes are added. NULL: it is not made. */

@@ -1,0 +1,242 @@
+#include "backup/rows.h"
+
+#include "base/digest.h"
+#include "codec/pbwire.h"
+#include "storage/backend.h"
+#include "storage/bolt.h"
+
+#include <inttypes.h>
+
+/* ---- streaming ------------------------------------------------------------------------------- */
+
+struct scan {
+    const struct backup_rows *rows;
+    int64_t last;
+    backup_row_fn *fn;
+    void *ctx;
+    struct errbuf *why;
+    const char *path;     /* of the file that is being read */
+    struct revision done; /* the callback has seen every row up to this one */
+};
+
+static FALLIBLE deliver(struct scan *scan, struct backup_row *row)
+{
+    struct kv_row decoded;
+    if (kv_row_decode(row->bytes, &decoded) != ERR_OK) {
+        return errf(scan->why, ERR_CORRUPT, "%s: the row of revision %" PRId64 " is corrupt",
+                    scan->path, row->revision.main);
+    }
+    row->key = decoded.key;
+    row->lease = decoded.lease;
+    scan->done = row->revision;
+    return scan->fn(scan->ctx, row);
+}
+
+static FALLIBLE scan_bucket(struct scan *scan, struct bolt_tx *tx)
+{
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    if (bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket) != ERR_OK) {
+        return errf(scan->why, ERR_CORRUPT, "%s is not an etcd database", scan->path);
+    }
+    bolt_cursor_init(&cursor, bucket);
+    enum err err = bolt_cursor_first(&cursor, &item);
+    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
+        struct backup_row row = {.bytes = item.value};
+        if (revision_decode(item.key, &row.revision, &row.is_delete) != ERR_OK) {
+            return errf(scan->why, ERR_CORRUPT, "%s: a row has an invalid revision", scan->path);
+        }
+        if (row.revision.main > scan->last) {
+            return ERR_OK;
+        }
+        TRY(deliver(scan, &row));
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK
+                                : errf(scan->why, err, "%s: %s", scan->path, bolt_tx_why(tx));
+}
+
+static FALLIBLE scan_database(struct scan *scan)
+{
+    const struct bolt_options options = {.read_only = true};
+    struct bolt *db = NULL;
+    scan->path = scan->rows->database;
+    TRY(bolt_open(scan->rows->disk, scan->path, &options, &db, scan->why));
+    struct bolt_tx *tx = bolt_read_begin(db);
+    bolt_tx_set_scanning(tx, true);
+    enum err err = scan_bucket(scan, tx);
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    return err;
+}
+
+static FALLIBLE missing(const struct scan *scan)
+{
+    return errf(scan->why, ERR_CORRUPT, "%s: revision %" PRId64 " is missing", scan->path,
+                scan->done.main + 1);
+}
+
+static FALLIBLE scan_changes(struct scan *scan, const struct backup_file *file)
+{
+    struct changefile_reader *reader = NULL;
+    struct changefile_record record;
+    scan->path = backup_folder_path(scan->rows->folder, file);
+    TRY(changefile_reader_open(scan->rows->disk, scan->path, &reader, scan->why));
+    enum err err = ERR_OK;
+    while (err == ERR_OK && (err = changefile_reader_next(reader, &record, scan->why)) == ERR_OK) {
+        struct backup_row row = {
+            .revision = record.revision, .is_delete = record.is_delete, .bytes = record.row};
+        if (record.kind == CHANGEFILE_CHANGE && row.revision.main <= scan->last &&
+            revision_cmp(row.revision, scan->done) > 0) {
+            err = row.revision.main > scan->done.main + 1 ? missing(scan) : deliver(scan, &row);
+        }
+    }
+    changefile_reader_free(&reader);
+    return err == ERR_EOF ? ERR_OK : err;
+}
+
+FALLIBLE backup_rows_each(const struct backup_rows *rows, int64_t last, backup_row_fn *fn,
+                          void *ctx, struct errbuf *why)
+{
+    struct scan scan = {.rows = rows, .last = last, .fn = fn, .ctx = ctx, .why = why};
+    TRY(scan_database(&scan));
+    if (rows->folder == NULL) {
+        return ERR_OK;
+    }
+    scan.done = (struct revision){.main = rows->chain->after, .sub = UINT32_MAX};
+    for (size_t i = 0; i < rows->chain->count && scan.done.main < last; i++) {
+        TRY(scan_changes(&scan, rows->chain->changes[i]));
+    }
+    return scan.done.main < last ? missing(&scan) : ERR_OK;
+}
+
+/* ---- the newest row of each key -------------------------------------------------------------- */
+
+/* A slot identifies its key by 128 bits of hash: a collision would drop a live key from a restore. */
+struct newest_slot {
+    uint64_t hash[2];
+    int64_t main;
+    uint32_t sub;
+    bool is_used;
+    bool is_delete;
+};
+
+#define SLOTS_MIN 1024
+
+static struct newest_slot *find_slot(const struct backup_newest *newest, const uint64_t hash[2])
+{
+    for (size_t i = hash[0] & (newest->cap - 1);; i = (i + 1) & (newest->cap - 1)) {
+        struct newest_slot *slot = &newest->slots[i];
+        if (!slot->is_used || (slot->hash[0] == hash[0] && slot->hash[1] == hash[1])) {
+            return slot;
+        }
+    }
+}
+
+static struct newest_slot slot_of(const struct backup_newest *newest, const struct backup_row *row)
+{
+    return (struct newest_slot){
+        .hash = {hash64(newest->seed, row->key), hash64(~newest->seed, row->key)},
+        .main = row->revision.main,
+        .sub = row->revision.sub,
+        .is_used = true,
+        .is_delete = row->is_delete,
+    };
+}
+
+static void grow(struct backup_newest *newest)
+{
+    struct backup_newest old = *newest;
+    newest->cap = old.cap == 0 ? SLOTS_MIN : 2 * old.cap;
+    newest->slots = mem_array(newest->cap, sizeof(newest->slots[0]));
+    for (size_t i = 0; i < old.cap; i++) {
+        if (old.slots[i].is_used) {
+            *find_slot(newest, old.slots[i].hash) = old.slots[i];
+        }
+    }
+    mem_free(old.slots);
+}
+
+static enum err note_newest(void *ctx, const struct backup_row *row)
+{
+    struct backup_newest *newest = ctx;
+    if (newest->count >= newest->cap / 4 * 3) {
+        grow(newest);
+    }
+    struct newest_slot wanted = slot_of(newest, row);
+    struct newest_slot *slot = find_slot(newest, wanted.hash);
+    newest->count += !slot->is_used;
+    newest->live -= slot->is_used && !slot->is_delete;
+    newest->live += !row->is_delete;
+    *slot = wanted;
+    return ERR_OK;
+}
+
+FALLIBLE backup_newest_init(struct backup_newest *newest, const struct backup_rows *rows,
+                            int64_t revision, struct errbuf *why)
+{
+    *newest = (struct backup_newest){.seed = rows->seed};
+    grow(newest);
+    return backup_rows_each(rows, revision, note_newest, newest, why);
+}
+
+void backup_newest_fini(struct backup_newest *newest)
+{
+    mem_free(newest->slots);
+    *newest = (struct backup_newest){0};
+}
+
+bool backup_newest_is(const struct backup_newest *newest, const struct backup_row *row)
+{
+    struct newest_slot wanted = slot_of(newest, row);
+    const struct newest_slot *slot = find_slot(newest, wanted.hash);
+    return slot->is_used && slot->main == wanted.main && slot->sub == wanted.sub;
+}
+
+/* ---- HashKV ---------------------------------------------------------------------------------- */
+
+struct hashing {
+    int64_t compact_revision;
+    struct backup_newest newest;
+    struct backup_hash hash;
+};
+
+static uint32_t add_row(uint32_t crc, const struct backup_row *row)
+{
+    uint8_t bytes[TOMBSTONE_LEN];
+    struct slice name = revision_encode(row->revision, row->is_delete, bytes);
+    return crc32c(crc32c(crc, name.data, name.len), row->bytes.data, row->bytes.len);
+}
+
+static enum err hash_row(void *ctx, const struct backup_row *row)
+{
+    struct hashing *hashing = ctx;
+    bool is_kept = row->revision.main > hashing->compact_revision ||
+                   (!row->is_delete && backup_newest_is(&hashing->newest, row));
+    if (is_kept) {
+        hashing->hash.upstream = add_row(hashing->hash.upstream, row);
+    }
+    if (is_kept || row->bytes.len == 0) {
+        hashing->hash.own = add_row(hashing->hash.own, row);
+    }
+    return ERR_OK;
+}
+
+FALLIBLE backup_rows_hash(const struct backup_rows *rows, int64_t revision,
+                          int64_t compact_revision, struct backup_hash *out, struct errbuf *why)
+{
+    uint32_t start = crc32c(0, "key", 3);
+    struct hashing hashing = {.compact_revision = compact_revision,
+                              .hash = {.upstream = start, .own = start}};
+    enum err err =
+        backup_newest_init(&hashing.newest, rows, compact_revision > 0 ? revision : 0, why);
+    /* If no key is live, etcd hashes whatever the compaction has left. */
+    if (err == ERR_OK && compact_revision > 0 && hashing.newest.live == 0) {
+        backup_newest_fini(&hashing.newest);
+        err = backup_newest_init(&hashing.newest, rows, compact_revision, why);
+    }
+    err = err == ERR_OK ? backup_rows_each(rows, revision, hash_row, &hashing, why) : err;
+    backup_newest_fini(&hashing.newest);
+    *out = hashing.hash;
+    return err;
+}

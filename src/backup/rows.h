@@ -1,0 +1,61 @@
+/* Streams the rows of bucket `key` from a database file and the change files that follow it, without restoring
+ * them. Memory grows with the number of keys, not with their size.
+ *
+ * Threads: any; blocks. */
+#ifndef BACKUP_ROWS_H
+#define BACKUP_ROWS_H
+
+#include "backup/folder.h"
+
+struct backup_rows {
+    struct disk *disk;
+    const char *database;
+    struct backup_folder *folder;     /* NULL: there are no change files */
+    const struct backup_chain *chain; /* leads on from the database */
+    uint64_t seed;                    /* random, for the hashes of keys */
+};
+
+/* The slices are valid during the callback. */
+struct backup_row {
+    struct revision revision;
+    bool is_delete;
+    struct slice bytes; /* empty in the row that --bump-revision adds */
+    struct slice key;
+    int64_t lease;
+};
+
+typedef enum err backup_row_fn(void *ctx, const struct backup_row *row);
+
+/* Calls `fn` for each row up to revision `last`, in order, until it returns an error. Returns ERR_CORRUPT if a
+ * row is invalid or a revision is missing. */
+FALLIBLE backup_rows_each(const struct backup_rows *rows, int64_t last, backup_row_fn *fn,
+                          void *ctx, struct errbuf *why);
+
+/* The newest row of each key at one revision. */
+struct backup_newest {
+    struct newest_slot *slots;
+    size_t cap; /* a power of two */
+    size_t count;
+    size_t live; /* keys whose newest row is not a tombstone */
+    uint64_t seed;
+};
+
+/* The caller must call backup_newest_fini(), even after an error. */
+FALLIBLE backup_newest_init(struct backup_newest *newest, const struct backup_rows *rows,
+                            int64_t revision, struct errbuf *why);
+void backup_newest_fini(struct backup_newest *newest);
+bool backup_newest_is(const struct backup_newest *newest, const struct backup_row *row);
+
+/* The result of HashKV. It has two forms, which differ only after a second --bump-revision: upstream etcd
+ * compacts the row of the first bump, and etcd.c keeps it. */
+struct backup_hash {
+    uint32_t upstream;
+    uint32_t own;
+};
+
+/* Computes HashKV at `revision` for a store that is compacted at `compact_revision` (state/mvcc_hash.c has the
+ * definition). The database must not be compacted further than that. */
+FALLIBLE backup_rows_hash(const struct backup_rows *rows, int64_t revision,
+                          int64_t compact_revision, struct backup_hash *out, struct errbuf *why);
+
+#endif

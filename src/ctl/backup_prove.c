@@ -1,0 +1,292 @@
+/* Proves that the cluster continues the recorded history.
+ *
+ * The cluster returns HashKV of the newest recorded revision, and the same hash is computed from the newest snapshot
+ * and the change files after it. The hash covers every live key, so equal hashes mean equal states, however the
+ * cluster got there. Revision numbers, the cluster ID and the Raft term all survive some restores and prove nothing.
+ *
+ * The proof starts after the watch was created and while it is paused, so it applies to that watch's cluster. */
+#include "ctl/backup_priv.h"
+
+#include "backup/rows.h"
+#include "client/client_rpc.h"
+#include "codec/pb.h"
+
+#include <inttypes.h>
+
+/* HashKV reads the whole database. */
+#define HASH_NS (600 * NS_PER_SEC)
+#define WAIT_NS (20 * NS_PER_MS)
+/* A member that lags may not have applied a compaction that the snapshot has. */
+#define LAGGING_TRIES 5
+
+enum task_kind { TASK_NONE, TASK_PROVE, TASK_EXPLAIN };
+
+struct prover {
+    struct backup *backup;
+    enum task_kind task;
+    struct timer step;
+    struct client_rpc *call;
+    int64_t revision;
+    unsigned lagging;
+    /* The job owns the following while is_hashing. */
+    struct job job;
+    bool is_hashing;
+    bool is_obsolete; /* the job's result belongs to a canceled proof */
+    uint64_t timeline;
+    uint64_t seed;
+    struct changefile_hash want;
+    struct backup_hash got;
+    enum err err;
+    struct errbuf why;
+};
+
+static void step_after(struct prover *prover, uint64_t ns)
+{
+    struct loop *loop = prover->backup->ctl->loop;
+    timer_start(loop, &prover->step, loop_now(loop) + ns);
+}
+
+static void retry(struct prover *prover, const char *cause)
+{
+    struct errbuf why;
+    errf(&why, ERR_IO, "cannot verify that the cluster continues the recorded history: %s", cause);
+    backup__trouble(prover->backup, TROUBLE_PROOF, why.text);
+    step_after(prover, prover->backup->poll_ns);
+}
+
+/* Returns false, and schedules a retry, if the call failed or another cluster responded. */
+static bool is_usable(struct prover *prover, const struct client_result *result,
+                      const Etcdserverpb__ResponseHeader *header)
+{
+    if (result->status != GRPC_OK) {
+        retry(prover, result->error);
+        return false;
+    }
+    if (header == NULL || header->cluster_id != prover->backup->status.cluster_id) {
+        retry(prover, "the response comes from another cluster");
+        return false;
+    }
+    return true;
+}
+
+/* ---- the hash of the files ------------------------------------------------------------------- */
+
+static FALLIBLE hash_files(struct prover *prover, struct backup_folder *folder)
+{
+    const struct changefile_hash *want = &prover->want;
+    struct backup_snapshot_info info;
+    struct backup_chain chain;
+    backup_folder_select(folder, prover->timeline);
+    TRY(backup_chain_to(folder, want->revision, &chain, &prover->why));
+    const struct backup_rows rows = {.disk = folder->disk,
+                                     .database = backup_folder_path(folder, chain.snapshot),
+                                     .folder = folder,
+                                     .chain = &chain,
+                                     .seed = prover->seed};
+    TRY(backup_snapshot_read_info(rows.disk, rows.database, &info, &prover->why));
+    if (info.compact_revision > 0 && info.compact_revision > want->compact_revision) {
+        return errf(&prover->why, ERR_COMPACTED, "the cluster's compact revision went back");
+    }
+    return backup_rows_hash(&rows, want->revision, want->compact_revision, &prover->got,
+                            &prover->why);
+}
+
+static void run_hash(struct job *job)
+{
+    struct prover *prover = CONTAINER_OF(job, struct prover, job);
+    struct backup_folder folder;
+    prover->err = backup_folder_open(prover->backup->ctl->env->disk, prover->backup->path, &folder,
+                                     &prover->why);
+    if (prover->err == ERR_OK) {
+        prover->err = hash_files(prover, &folder);
+        backup_folder_fini(&folder);
+    }
+}
+
+static void on_hashed(struct job *job)
+{
+    struct prover *prover = CONTAINER_OF(job, struct prover, job);
+    struct backup *backup = prover->backup;
+    struct errbuf why;
+    prover->is_hashing = false;
+    if (prover->is_obsolete) {
+        return;
+    }
+    if (prover->err == ERR_COMPACTED && ++prover->lagging < LAGGING_TRIES) {
+        step_after(prover, backup->poll_ns);
+    } else if (prover->err != ERR_OK) {
+        errf(&why, ERR_IO, "cannot verify the cluster's history: %s", prover->why.text);
+        backup__diverged(backup, why.text);
+    } else if (prover->got.own != prover->want.hash && prover->got.upstream != prover->want.hash) {
+        errf(&why, ERR_INVALID,
+             "the cluster was restored or rebuilt: its revision %" PRId64
+             " differs from the recorded one",
+             prover->revision);
+        backup__diverged(backup, why.text);
+    } else {
+        LOG_INFO(&backup->ctl->log, "the cluster continues the recorded history",
+                 log_i64("revision", prover->revision));
+        prover->task = TASK_NONE;
+        recorder_confirm(backup->recorder);
+    }
+}
+
+/* ---- the hash of the cluster ----------------------------------------------------------------- */
+
+static void on_hash(void *ctx, const struct client_result *result, void *reply)
+{
+    struct prover *prover = ctx;
+    struct backup *backup = prover->backup;
+    const Etcdserverpb__HashKVResponse *response = reply;
+    prover->call = NULL;
+    if (result->status == GRPC_UNIMPLEMENTED) {
+        backup__diverged(backup, "cannot verify the cluster's history: the server has no HashKV");
+    } else if (result->status != GRPC_OK && strstr(result->error, "has been compacted") != NULL) {
+        backup__lost(backup, prover->revision);
+    } else if (!is_usable(prover, result, response == NULL ? NULL : response->header)) {
+        return;
+    } else if (prover->want.revision == 0 && response->header->revision != prover->revision) {
+        step_after(prover, WAIT_NS); /* the member lags, or a write came in between */
+    } else {
+        prover->want = (struct changefile_hash){.revision = prover->revision,
+                                                .compact_revision = response->compact_revision,
+                                                .hash = response->hash};
+        prover->timeline = backup->status.timeline;
+        prover->seed = env_random_u64(backup->ctl->env);
+        prover->is_hashing = true;
+        prover->is_obsolete = false;
+        executor_submit(backup->keeper, &prover->job);
+    }
+}
+
+static void on_revision(void *ctx, const struct client_result *result, void *reply)
+{
+    struct prover *prover = ctx;
+    struct ctl *ctl = prover->backup->ctl;
+    const Etcdserverpb__RangeResponse *range = reply;
+    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    prover->call = NULL;
+    if (!is_usable(prover, result, range == NULL ? NULL : range->header)) {
+        return;
+    }
+    if (range->header->revision < prover->revision) {
+        backup__diverged(prover->backup, "the cluster was restored: its revision went back");
+        return;
+    }
+    /* An idle cluster is often compacted at its current revision, which etcd 3.5 hashes only as revision 0. */
+    request.revision = range->header->revision == prover->revision ? 0 : prover->revision;
+    prover->want.revision = request.revision;
+    prover->call = client_rpc_start(ctl->client, CLIENT_HASH_KV, &request,
+                                    loop_now(ctl->loop) + HASH_NS, on_hash, prover);
+}
+
+static void prove(struct prover *prover)
+{
+    struct backup *backup = prover->backup;
+    struct ctl *ctl = backup->ctl;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    if (prover->is_hashing || !recorder_is_idle(backup->recorder) ||
+        snapshots_is_storing(backup->snapshots)) {
+        step_after(prover, WAIT_NS);
+        return;
+    }
+    int64_t last = recorder_last(backup->recorder);
+    int64_t snapshot = backup->status.snapshot.revision;
+    prover->revision = last > snapshot ? last : snapshot;
+    snapshots_limit(backup->snapshots, prover->revision);
+    if (prover->revision == 1) {
+        prover->task = TASK_NONE; /* every history begins with the empty store */
+        recorder_confirm(backup->recorder);
+        return;
+    }
+    request.key = pb_binary(SLICE("\0"));
+    request.count_only = true;
+    prover->call = client_rpc_start(ctl->client, CLIENT_RANGE, &request,
+                                    loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_revision, prover);
+}
+
+/* ---- lost changes ---------------------------------------------------------------------------- */
+
+/* Each revision takes a Raft entry. If the revision grew by more than the whole Raft log, no writes were missed: the
+ * cluster was restored with --bump-revision. */
+static void on_status(void *ctx, const struct client_result *result, void *reply)
+{
+    struct prover *prover = ctx;
+    const Etcdserverpb__StatusResponse *status = reply;
+    prover->call = NULL;
+    if (result->status != GRPC_UNIMPLEMENTED &&
+        !is_usable(prover, result, status == NULL ? NULL : status->header)) {
+        return;
+    }
+    prover->task = TASK_NONE;
+    if (status != NULL && status->header->revision > prover->revision &&
+        (uint64_t)(status->header->revision - prover->revision) > status->raftindex) {
+        backup__diverged(prover->backup, "the cluster was restored with --bump-revision");
+    } else {
+        backup__gap(prover->backup, prover->revision);
+    }
+}
+
+static void on_step(struct timer *timer)
+{
+    struct prover *prover = CONTAINER_OF(timer, struct prover, step);
+    struct ctl *ctl = prover->backup->ctl;
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    if (prover->task == TASK_PROVE) {
+        prove(prover);
+    } else {
+        prover->call =
+            client_rpc_start(ctl->client, CLIENT_STATUS, &request,
+                             loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, prover);
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+void prover_cancel(struct prover *prover)
+{
+    timer_stop(prover->backup->ctl->loop, &prover->step);
+    client_rpc_abort(&prover->call);
+    prover->task = TASK_NONE;
+    prover->is_obsolete = true;
+    prover->lagging = 0;
+}
+
+void prover_begin(struct prover *prover)
+{
+    prover_cancel(prover);
+    prover->task = TASK_PROVE;
+    step_after(prover, 0);
+}
+
+void prover_explain(struct prover *prover, int64_t revision)
+{
+    prover_cancel(prover);
+    prover->task = TASK_EXPLAIN;
+    prover->revision = revision;
+    step_after(prover, 0);
+}
+
+bool prover_is_busy(const struct prover *prover)
+{
+    return prover->task != TASK_NONE;
+}
+
+struct prover *prover_new(struct backup *backup)
+{
+    struct prover *prover = NEW(struct prover);
+    prover->backup = backup;
+    prover->job = (struct job){.run = run_hash, .done = on_hashed};
+    timer_init(&prover->step, on_step);
+    return prover;
+}
+
+void prover_free(struct prover **prover)
+{
+    if (*prover != NULL) {
+        ASSERT(!(*prover)->is_hashing);
+        prover_cancel(*prover);
+        mem_free(*prover);
+        *prover = NULL;
+    }
+}
