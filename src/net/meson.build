@@ -20,11 +20,14 @@ net_lib = static_library('net', files(
   'http_web.c',
   'rpc_metrics.c',
   'stream.c',
+  'tls_chain.c',
   'tls_context.c',
   'tls_crl.c',
   'tls_known.c',
   'tls_mixed.c',
   'tls_names.c',
+  'tls_pem.c',
+  'tls_rules.c',
   'tls_self_signed.c',
   'tls_probe.c',
   'tls_sock.c',
@@ -50,6 +53,7 @@ fuzzers += [
   ['h2', files('h2_fuzz.c', 'net_fixture.c'), net_dep],
   ['http_query', files('http_query_fuzz.c'), net_dep],
   ['tls_names', files('tls_names_fuzz.c'), [net_dep, ssl_dep]],
+  ['tls_pem', files('tls_pem_fuzz.c'), [net_dep, ssl_dep]],
 ]
 
 benches += [['http', files('http_bench.c', 'net_fixture.c'), net_dep]]

@@ -6,12 +6,7 @@
 #include "net/tls_priv.h"
 
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
-
-#define FILE_MAX ((size_t)4 * 1024 * 1024) /* a system's bundle of authorities has 0.2 MiB */
-/* OpenSSL's level with Go's rules: RSA from 1,024 bits on, no MD5, no SHA-1 in signatures. */
-#define SECURITY_LEVEL 1
 
 static bool has(const char *text)
 {
@@ -20,19 +15,36 @@ static bool has(const char *text)
 
 /* ---- what is in the files -------------------------------------------------------------------- */
 
-static BIO *reader_of(const struct buf *text)
+static void warn_of_caveat(const struct tls *tls, X509 *cert, const char *path, bool is_own)
 {
-    return BIO_new_mem_buf(text->data == NULL ? (const void *)"" : text->data, (int)text->len);
+    const char *caveat = tls__find_caveat(cert, is_own);
+    char subject[256];
+    if (caveat != NULL && tls->options.log != NULL) {
+        X509_NAME_oneline(X509_get_subject_name(cert), subject, sizeof(subject));
+        LOG_WARN(tls->options.log,
+                 "a certificate may be rejected although upstream etcd accepts it",
+                 log_str("path", path), log_str("subject", subject), log_str("reason", caveat));
+    }
 }
 
-/* Keys with a passphrase are refused: there is no terminal to ask for it. */
-static int no_passphrase(char *out, int size, int is_writing, void *ctx)
+/* Returns the next certificate, or NULL. A CA file may use any label, as in upstream etcd. */
+static X509 *next_certificate(const struct tls *tls, enum tls_file file, struct slice *rest)
 {
-    UNUSED(out);
-    UNUSED(size);
-    UNUSED(is_writing);
-    UNUSED(ctx);
-    return -1;
+    struct buf der = {0};
+    struct slice label;
+    X509 *cert = NULL;
+    while (cert == NULL && tls__pem_next(rest, &label, &der)) {
+        bool is_labeled =
+            slice_eq_str(label, "CERTIFICATE") || slice_eq_str(label, "X509 CERTIFICATE");
+        cert = is_labeled || file == TLS_FILE_CA ? tls__parse_certificate(buf_slice(&der)) : NULL;
+        if (cert == NULL && is_labeled && tls->options.log != NULL) {
+            LOG_WARN(tls->options.log, "skipping a malformed certificate",
+                     log_str("path",
+                             file == TLS_FILE_CA ? tls->options.ca_file : tls->options.cert_file));
+        }
+    }
+    buf_fini(&der);
+    return cert;
 }
 
 /* ERR_INVALID when it has one. */
@@ -54,10 +66,9 @@ static FALLIBLE check_nameless(X509 *cert, const char *path, struct errbuf *why)
 static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
 {
     const struct tls_options *options = &tls->options;
-    BIO *certs = reader_of(&tls->files[TLS_FILE_CERT]);
-    BIO *keys = reader_of(&tls->files[TLS_FILE_KEY]);
-    X509 *cert = PEM_read_bio_X509(certs, NULL, no_passphrase, NULL);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(keys, NULL, no_passphrase, NULL);
+    struct slice certs = buf_slice(&tls->files[TLS_FILE_CERT]);
+    X509 *cert = next_certificate(tls, TLS_FILE_CERT, &certs);
+    EVP_PKEY *key = tls__pem_key(buf_slice(&tls->files[TLS_FILE_KEY]));
     enum err err = ERR_OK;
     if (cert == NULL) {
         err = errf(why, ERR_INVALID, "%s: tls: failed to find any PEM data in certificate input",
@@ -75,17 +86,17 @@ static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct 
                SSL_CTX_use_PrivateKey(context, key) != 1) {
         err = errf(why, ERR_INVALID, "%s: the certificate cannot be used: %s", options->cert_file,
                    ERR_reason_error_string(ERR_peek_last_error()));
+    } else {
+        warn_of_caveat(tls, cert, options->cert_file, true);
     }
     X509_free(cert);
     /* What follows leads from it to an authority. */
-    for (cert = PEM_read_bio_X509(certs, NULL, no_passphrase, NULL); cert != NULL && err == ERR_OK;
-         cert = PEM_read_bio_X509(certs, NULL, no_passphrase, NULL)) {
+    while (err == ERR_OK && (cert = next_certificate(tls, TLS_FILE_CERT, &certs)) != NULL) {
+        warn_of_caveat(tls, cert, options->cert_file, false);
         SSL_CTX_add1_chain_cert(context, cert);
         X509_free(cert);
     }
     EVP_PKEY_free(key);
-    BIO_free(certs);
-    BIO_free(keys);
     return err;
 }
 
@@ -95,19 +106,17 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
 {
     size_t count = 0;
     X509_STORE *store = SSL_CTX_get_cert_store(context);
-    BIO *certs = reader_of(&tls->files[TLS_FILE_CA]);
-    for (X509 *cert = PEM_read_bio_X509(certs, NULL, no_passphrase, NULL); cert != NULL;
-         cert = PEM_read_bio_X509(certs, NULL, no_passphrase, NULL)) {
+    struct slice certs = buf_slice(&tls->files[TLS_FILE_CA]);
+    X509 *cert = NULL;
+    while ((cert = next_certificate(tls, TLS_FILE_CA, &certs)) != NULL) {
         count++;
+        warn_of_caveat(tls, cert, tls->options.ca_file, false);
         X509_STORE_add_cert(store, cert);
         if (tls->options.is_server) {
             SSL_CTX_add_client_CA(context, cert); /* clients with several pick by these */
         }
         X509_free(cert);
     }
-    BIO_free(certs);
-    /* Go takes whatever stands in the file as an authority, one that another has signed, too. */
-    X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
     return count > 0 || tls->context == NULL
                ? ERR_OK
                : errf(why, ERR_INVALID, "%s: there is no certificate in it", tls->options.ca_file);
@@ -157,13 +166,13 @@ static bool fits_origin(X509 *cert, const struct tls_peer *peer)
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     char host[160];
     size_t asked = 0;
-    bool fits = false;
     host_of(peer->address, host, sizeof(host));
+    /* IP addresses come first, so that a cluster that is configured with them does not depend on DNS. */
+    bool fits = tls__is_address(host) && tls__is_for(cert, host);
     for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
         const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
         if (name->type == GEN_IPADD) {
             asked++;
-            fits = tls__is_for(cert, host);
         } else if (name->type == GEN_DNS) {
             const char *text = (const char *)ASN1_STRING_get0_data(name->d.dNSName);
             asked++;
@@ -263,6 +272,8 @@ static const char *reason_of_chain(long result)
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
         return "x509: certificate is not valid for the address that was asked for";
+    case TLS_ERR_NEGATIVE_SERIAL:
+        return "x509: negative serial number";
     case X509_V_ERR_INVALID_PURPOSE:
         return "x509: certificate specifies an incompatible key usage";
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
@@ -382,7 +393,7 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
 {
     const struct tls_options *options = &tls->options;
     bool verifies = options->is_server ? options->wants_cert : true;
-    SSL_CTX_set_security_level(context, SECURITY_LEVEL);
+    SSL_CTX_set_security_level(context, TLS_SECURITY_LEVEL);
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
                                      SSL_OP_NO_TICKET | SSL_OP_CIPHER_SERVER_PREFERENCE |
                                      SSL_OP_CLEANSE_PLAINTEXT);
@@ -403,8 +414,8 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     }
     if (has(options->ca_file)) {
         TRY(use_authorities(context, tls, why));
-    } else if (verifies) {
-        SSL_CTX_set_default_verify_paths(context);
+    } else if (verifies && !options->trusts_any) {
+        tls__add_system_cas(tls->env->disk, SSL_CTX_get_cert_store(context));
     }
     if (has(options->crl_file)) {
         TRY(tls__add_crls(SSL_CTX_get_cert_store(context), buf_slice(&tls->files[TLS_FILE_CRL]),
@@ -433,7 +444,7 @@ static FALLIBLE read_files(const struct tls *tls, struct buf files[TLS_FILE_COUN
                                                options->ca_file, options->crl_file};
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
         if (has(paths[i])) {
-            TRY(disk_read_file(tls->env->disk, paths[i], FILE_MAX, &files[i], why));
+            TRY(disk_read_file(tls->env->disk, paths[i], TLS_FILE_MAX, &files[i], why));
         }
     }
     return ERR_OK;

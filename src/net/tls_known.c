@@ -60,7 +60,7 @@ static bool is_valid(const struct tls_validity *validity)
     return now > validity->begins && now < validity->ends;
 }
 
-static struct tls_validity validity_of(const STACK_OF(X509) * chain)
+struct tls_validity tls__validity_of(const STACK_OF(X509) * chain)
 {
     struct tls_validity all = {.begins = INT64_MIN, .ends = INT64_MAX};
     for (int i = 0; i < sk_X509_num(chain); i++) {
@@ -107,10 +107,9 @@ bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer)
         X509_STORE_CTX_set_error(store, X509_V_OK);
         return true;
     }
-    if (X509_verify_cert(store) != 1) {
+    if (!tls__find_chain(store, peer->tls->options.is_server, &peer->validity)) {
         return false;
     }
-    peer->validity = validity_of(X509_STORE_CTX_get0_chain(store));
     memcpy(found.digest, digest, SHA256_LEN);
     found.validity = peer->validity;
     CRYPTO_THREAD_write_lock(known->lock);

@@ -15,6 +15,9 @@ enum tls_file {
     TLS_FILE_COUNT,
 };
 
+#define TLS_FILE_MAX ((size_t)4 * 1024 * 1024) /* a system's CA bundle has 0.2 MiB */
+/* OpenSSL's level with Go's rules: RSA from 1,024 bits on, no MD5, no SHA-1 in signatures. */
+#define TLS_SECURITY_LEVEL 1
 #define TLS_SCRATCH_LEN ((size_t)64 * 1024)
 
 struct tls {
@@ -73,10 +76,29 @@ struct tls_peer {
 /* tls_known.c: what need not be done again for a peer that comes back. */
 struct tls_known *tls__known_new(void);
 void tls__known_free(struct tls_known **known); /* NULLs; safe on NULL */
-/* X509_verify_cert(), or the memory of it. Any thread. */
+/* Returns the result of tls__find_chain(), cached if possible. Any thread. */
 bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer);
+struct tls_validity tls__validity_of(const STACK_OF(X509) * chain);
 /* Lets the clients of a server resume their sessions. */
 void tls__keep_sessions(SSL_CTX *context);
+
+/* tls_chain.c: returns true if a valid chain leads from the peer's certificate to a trusted one, and sets the error of
+ * `handshake`. `is_server` is our own role. */
+bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_validity *out);
+
+/* tls_rules.c: returns X509_V_OK, or the reason why Go rejects a chain that OpenSSL has verified. */
+int tls__check_rules(const STACK_OF(X509) * chain, bool is_client);
+#define TLS_ERR_NEGATIVE_SERIAL X509_V_ERR_APPLICATION_VERIFICATION
+/* Returns why our own certificate, or a CA's, may fail where it works with upstream etcd; NULL: there is no reason. */
+const char *tls__find_caveat(X509 *cert, bool is_own);
+
+/* tls_pem.c: consumes *rest up to the end of its next well-formed block. Returns false if there is none. The label
+ * points into the text. */
+bool tls__pem_next(struct slice *rest, struct slice *label_out, struct buf *der_out);
+/* These return NULL for invalid input, and for an encrypted key. */
+X509 *tls__parse_certificate(struct slice der);
+EVP_PKEY *tls__pem_key(struct slice text);
+void tls__add_system_cas(struct disk *disk, X509_STORE *store);
 
 /* tls_crl.c: adds every CRL in `text`, the content of the file at `path`, to the store, which only
  * holds them for tls__is_revoked(). ERR_INVALID: the file has no CRL, or a malformed one. */
