@@ -20,6 +20,12 @@ static void write_stream(void *ctx, enum terminal_stream stream, struct slice da
     fflush(file);
 }
 
+static bool has_output_failed(void *ctx)
+{
+    (void)ctx;
+    return ferror(stdout) != 0;
+}
+
 static size_t read_stdin(void *ctx, void *data, size_t len)
 {
     (void)ctx;
@@ -80,6 +86,11 @@ int main(int argc, char **argv, char **environment)
         .ctx = &member,
         .write = write_stream,
         .read = read_stdin,
+        .open_input = posix_tty_open_input,
+        .read_input = posix_tty_read_input,
+        .close_input = posix_tty_close_input,
+        .ask = posix_tty_ask,
+        .has_output_failed = has_output_failed,
         .read_password = read_password,
         .await_input = await_input,
         .run = run,

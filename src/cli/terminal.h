@@ -33,6 +33,15 @@ struct terminal {
     void (*write)(void *ctx, enum terminal_stream stream, struct slice data);
     /* Up to `len` bytes of standard input; 0 at its end. May block. */
     size_t (*read)(void *ctx, void *data, size_t len);
+    /* Input that may be a pipe and whose read errors matter; env/posix_tty.h describes the four
+     * functions. Only `import` needs them. */
+    enum err (*open_input)(const char *path, int *handle_out, struct errbuf *why);
+    enum err (*read_input)(int handle, void *data, size_t len, size_t *count_out,
+                           struct errbuf *why);
+    void (*close_input)(int handle);
+    bool (*ask)(const char *question, struct buf *answer);
+    /* Returns true if a write to standard output has failed. NULL: writes cannot fail. */
+    bool (*has_output_failed)(void *ctx);
     /* A line typed without echo, without its newline. ERR_IO with a sentence; NULL: there is no
      * terminal. */
     enum err (*read_password)(void *ctx, struct buf *out, struct errbuf *why);

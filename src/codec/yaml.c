@@ -28,6 +28,7 @@ struct loader {
     size_t stack_len;
     size_t stack_cap;
     uint32_t nodes; /* made so far, aliases written out */
+    bool is_list;   /* the loader belongs to a yaml_list, which reports lines separately */
 };
 
 /* ---- events
@@ -53,6 +54,11 @@ static enum err parser_error(struct loader *loader)
     const yaml_parser_t *parser = &loader->parser;
     const char *problem =
         parser->problem != NULL ? parser->problem : "unknown problem parsing YAML content";
+    if (loader->is_list) {
+        return errf(loader->why, ERR_INVALID, "invalid YAML: %s%s%s", problem,
+                    parser->context != NULL ? " " : "",
+                    parser->context != NULL ? parser->context : "");
+    }
     size_t line = 0;
     if (parser->problem_mark.line != 0) {
         line = parser->problem_mark.line + (parser->error == YAML_SCANNER_ERROR ? 1 : 0);
@@ -264,6 +270,7 @@ static enum err load_scalar(struct loader *loader, struct yaml_node *node)
     bool is_plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
     node->text = slice_of(arena_strndup(loader->arena, text, len), len);
     node->kind = YAML_KIND_STRING;
+    node->tag = tag == NULL ? NULL : arena_strndup(loader->arena, tag, strlen(tag));
     bool forced = tag != NULL && strcmp(tag, YAML_STR_TAG) == 0;
     if ((is_plain || tag != NULL) && !forced) {
         if (!resolve_word(node)) {
@@ -425,4 +432,118 @@ const struct yaml_node *yaml_find(const struct yaml_node *map, const char *key)
         }
     }
     return NULL;
+}
+
+/* ---- lists of any length ------------------------------------------------------------------------- */
+
+struct yaml_list {
+    struct loader loader;
+    yaml_read_fn *read;
+    void *ctx;
+    size_t item_len;
+    size_t item_len_max;
+    enum err read_err; /* libyaml only learns that a read failed, so the cause is kept here */
+    struct errbuf read_why;
+    bool is_inside; /* the current event is within a top-level list */
+    bool was_found;
+    bool is_done;
+};
+
+static int read_list_text(void *ctx, unsigned char *data, size_t len, size_t *count_out)
+{
+    struct yaml_list *list = ctx;
+    if (list->item_len > list->item_len_max) {
+        list->read_err = errf(&list->read_why, ERR_TOO_LARGE,
+                              "the YAML item is longer than %zu bytes", list->item_len_max);
+        return 0;
+    }
+    *count_out = 0;
+    list->read_err = list->read(list->ctx, data, len, count_out, &list->read_why);
+    list->item_len += *count_out;
+    return list->read_err == ERR_OK;
+}
+
+struct yaml_list *yaml_list_new(yaml_read_fn *read, void *ctx, size_t item_len_max)
+{
+    struct yaml_list *list = NEW(struct yaml_list);
+    list->loader.is_list = true;
+    list->read = read;
+    list->ctx = ctx;
+    list->item_len_max = item_len_max;
+    if (yaml_parser_initialize(&list->loader.parser) == 0) {
+        fatal("out of memory");
+    }
+    yaml_parser_set_input(&list->loader.parser, read_list_text, list);
+    return list;
+}
+
+void yaml_list_free(struct yaml_list **list)
+{
+    if (*list == NULL) {
+        return;
+    }
+    struct loader *loader = &(*list)->loader;
+    if (loader->has_event) {
+        yaml_event_delete(&loader->event);
+    }
+    yaml_parser_delete(&loader->parser);
+    mem_free(loader->stack);
+    mem_free(*list);
+    *list = NULL;
+}
+
+static enum err load_item(struct yaml_list *list, const struct yaml_node **out)
+{
+    struct loader *loader = &list->loader;
+    const yaml_event_t *event = &loader->event;
+    while (!list->is_done) {
+        TRY(next_event(loader));
+        if (list->is_inside && event->type != YAML_SEQUENCE_END_EVENT) {
+            return load_node(loader, 2, out);
+        }
+        if (event->type == YAML_MAPPING_START_EVENT || event->type == YAML_ALIAS_EVENT ||
+            (event->type == YAML_SCALAR_EVENT && event->data.scalar.length > 0)) {
+            return errf(loader->why, ERR_INVALID,
+                        "expected a YAML list, in which each item starts with \"- \"");
+        }
+        list->is_inside = event->type == YAML_SEQUENCE_START_EVENT;
+        list->was_found = list->was_found || list->is_inside;
+        list->is_done = event->type == YAML_STREAM_END_EVENT;
+    }
+    return ERR_EOF;
+}
+
+FALLIBLE yaml_list_next(struct yaml_list *list, struct arena *arena, const struct yaml_node **out,
+                        struct errbuf *why)
+{
+    struct loader *loader = &list->loader;
+    loader->arena = arena;
+    loader->why = why;
+    loader->anchors = NULL;
+    loader->anchor_count = 0;
+    loader->nodes = 0;
+    list->item_len = 0;
+    enum err err = load_item(list, out);
+    return list->read_err == ERR_OK ? err : errf(why, list->read_err, "%s", list->read_why.text);
+}
+
+size_t yaml_list_line(const struct yaml_list *list)
+{
+    const yaml_parser_t *parser = &list->loader.parser;
+    if (parser->error == YAML_NO_ERROR) {
+        return event_line(&list->loader);
+    }
+    if (parser->error == YAML_READER_ERROR) {
+        return parser->mark.line + 1;
+    }
+    /* The scanner notices an unclosed quote or a missing colon only on a later line. */
+    bool is_noticed_late =
+        parser->context != NULL && (strstr(parser->context, "quoted") != NULL ||
+                                    strstr(parser->context, "simple key") != NULL);
+    return (is_noticed_late ? parser->context_mark.line : parser->problem_mark.line) + 1;
+}
+
+bool yaml_list_was_found(const struct yaml_list *list)
+{
+    return list->was_found;
 }

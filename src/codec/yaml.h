@@ -44,6 +44,7 @@ struct yaml_node {
     uint32_t line;     /* from 1 */
     uint32_t size;     /* nodes in it, written out */
     struct slice text; /* scalars: as written, with a 0 behind it */
+    const char *tag;   /* scalars: the explicit tag, "tag:yaml.org,2002:binary"; NULL: none */
     bool boolean;
     int64_t i64;
     uint64_t u64;
@@ -59,5 +60,25 @@ FALLIBLE yaml_parse(struct arena *arena, struct slice text, const struct yaml_no
 
 /* The value of the last pair whose key reads `key`, or NULL; also when `map` is no map. */
 const struct yaml_node *yaml_find(const struct yaml_node *map, const char *key);
+
+/* Reads the items of a top-level list one at a time, so that the text may have any length. Each
+ * document of the stream must be a list or empty. The limits on nodes and anchors apply to each
+ * item, and an alias can only refer to an anchor in its own item. */
+struct yaml_list;
+
+/* Reads up to `len` bytes of UTF-8. *count_out is 0 only at the end of the text. */
+typedef enum err yaml_read_fn(void *ctx, void *data, size_t len, size_t *count_out,
+                              struct errbuf *why);
+
+/* `item_len_max` limits the bytes read for one item, which include the parser's read-ahead. */
+struct yaml_list *yaml_list_new(yaml_read_fn *read, void *ctx, size_t item_len_max);
+void yaml_list_free(struct yaml_list **list);
+/* Loads the next item into the arena, or returns ERR_EOF. Other errors, including those of the read
+ * function, end the reading; yaml_list_line() then returns their line. */
+FALLIBLE yaml_list_next(struct yaml_list *list, struct arena *arena, const struct yaml_node **out,
+                        struct errbuf *why);
+size_t yaml_list_line(const struct yaml_list *list);
+/* Returns true once a list has started, even an empty one. */
+bool yaml_list_was_found(const struct yaml_list *list);
 
 #endif

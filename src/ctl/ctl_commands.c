@@ -547,23 +547,24 @@ static const struct pflag_spec export_flags[] = {
 };
 
 static const char export_long[] =
-    "One object for each key, in the order of the keys. What is no text is in base64, in fields "
-    "named\n"
-    "key_base64 and value_base64.";
+    "Prints one record per key, in key order. Binary keys and values are base64, in the fields\n"
+    "key_base64 and value_base64. import detects a truncated export, in JSON and in YAML.";
 
 static const struct pflag_spec import_flags[] = {
     {"dry-run", 0, PFLAG_BOOL, "false", "write nothing, show what would change", NULL},
+    {"max-deletes", 0, PFLAG_INT64, "0",
+     "change nothing if --prune would delete more keys than this (default: no limit)", NULL},
     {"prune", 0, PFLAG_STRING, "", "delete keys with this prefix that the input lacks", NULL},
 };
 
 static const char import_long[] =
-    "Reads a file, or standard input, in any form that export writes. Writes in transactions of up "
-    "to 128 "
-    "keys, "
-    "which\n"
-    "fail if somebody else changes one of them at the same time: then import has stopped there and "
-    "can\n"
-    "be run again. Keys keep the leases that they have; new ones have none.";
+    "Reads JSON or YAML as export writes it, or Consul's export format, from a file or from "
+    "standard\n"
+    "input (no file, or -). Records may be in any order. Invalid or truncated input changes "
+    "nothing.\n"
+    "Keys are written first and deleted last, in transactions of up to 128 keys. If one fails, "
+    "import\n"
+    "reports what it applied and can be run again. Existing keys keep their leases.";
 
 /* Titles of etcdctl 3.7. */
 #define GROUP_KEYS "Key-value commands"

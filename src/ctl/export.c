@@ -5,14 +5,12 @@
 #include "codec/gojson.h"
 #include "codec/pb.h"
 #include "codec/pbjson.h"
-#include "codec/yaml.h"
 #include "ctl/backup_read.h"
 #include "ctl/pager.h"
 #include "ctl/progress.h"
 #include "ctl/readable.h"
+#include "ctl/records.h"
 #include "ctl/times.h"
-
-#define KEY_COLUMNS 60
 
 struct export
 {
@@ -31,8 +29,17 @@ static bool is_json(struct slice value)
     struct slice rest = value;
     struct slice found = SLICE_EMPTY;
     struct errbuf why;
-    return readable_is_text(value) && gojson_next(&rest, &found, &why) == ERR_OK &&
-           found.len == value.len;
+    if (!readable_is_text(value) || gojson_next(&rest, &found, &why) != ERR_OK ||
+        found.len != value.len) {
+        return false;
+    }
+    /* The record around the value adds a level, which counts against import's depth limit. */
+    struct buf nested = {0};
+    buf_printf(&nested, "[%.*s]", (int)value.len, (const char *)value.data);
+    rest = buf_slice(&nested);
+    bool fits = gojson_next(&rest, &found, &why) == ERR_OK;
+    buf_fini(&nested);
+    return fits;
 }
 
 static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, struct buf *out)
@@ -120,6 +127,7 @@ static void write_yaml_field(const char *start, const char *name, struct slice b
 
 static void write_yaml(const struct export *export, const Mvccpb__KeyValue *kv, struct buf *out)
 {
+    buf_append_str(out, export->count == 0 ? RECORDS_YAML_HEADER "\n" : "");
     write_yaml_field("- ", "key", pb_bytes(kv->key), out);
     write_yaml_field("  ", "value", pb_bytes(kv->value), out);
     if (export->has_details) {
@@ -134,26 +142,15 @@ static void write_yaml(const struct export *export, const Mvccpb__KeyValue *kv, 
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static int write_key(struct export *export, const Mvccpb__KeyValue *kv)
+/* Writes the output so far. After a failed write nothing more may follow, because the end of the
+ * export would make a text with a gap look complete. */
+static int flush_output(struct ctl *ctl)
 {
-    struct buf *out = &export->ctl->out;
-    size_t before = out->len;
-    if (!export->is_yaml) {
-        write_json(export, kv, out);
-    } else {
-        write_yaml(export, kv, out);
-        if (out->len - before > YAML_LEN_MAX) {
-            struct buf why = {0};
-            out->len = before;
-            readable_line(pb_bytes(kv->key), KEY_COLUMNS, &why);
-            buf_append_str(&why, " is too long for YAML, which import reads up to 1 MiB a key: "
-                                 "leave out --yaml");
-            int code = ctl__fail_text(export->ctl, CTL_ERROR, buf_slice(&why));
-            buf_fini(&why);
-            return code;
-        }
+    const struct terminal *terminal = ctl->terminal;
+    ctl__flush(ctl);
+    if (terminal->has_output_failed != NULL && terminal->has_output_failed(terminal->ctx)) {
+        return ctl__fail(ctl, CTL_ERROR, "cannot write standard output: the export is incomplete");
     }
-    export->count++;
     return CTL_OK;
 }
 
@@ -165,24 +162,22 @@ static int write_all(struct export *export, struct slice prefix, int64_t revisio
     struct pager pager;
     int code = CTL_OK;
     pager_init(&pager, ctl, prefix, revision);
-    while ((code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
-        for (size_t i = 0; i < page->n_kvs && code == CTL_OK; i++) {
-            code = write_key(export, page->kvs[i]);
+    while (code == CTL_OK && (code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
+        for (size_t i = 0; i < page->n_kvs; i++) {
+            (export->is_yaml ? write_yaml : write_json)(export, page->kvs[i], &ctl->out);
+            export->count++;
         }
-        if (code != CTL_OK) {
-            break;
-        }
-        ctl__flush(ctl);
+        code = flush_output(ctl);
         progress_show(&progress, export->count, export->count + pager.left);
     }
     progress_end(&progress);
     pager_fini(&pager);
-    if (code == CTL_OK && !export->is_yaml) {
-        buf_append_str(&ctl->out, export->count == 0 ? "[]\n" : "\n]\n");
-    } else if (code == CTL_OK && export->count == 0) {
-        buf_append_str(&ctl->out, "[]\n");
+    if (code != CTL_OK) {
+        return code;
     }
-    return code;
+    const char *end = export->is_yaml ? RECORDS_YAML_TRAILER "\n" : "\n]\n";
+    buf_append_str(&ctl->out, export->count == 0 ? "[]\n" : end);
+    return flush_output(ctl);
 }
 
 int ctl__export_run(const struct command_call *call)

@@ -3,8 +3,6 @@
 #include "codec/pb.h"
 #include "ctl/readable.h"
 
-/* A server takes requests of 1.5 MiB unless told otherwise. */
-#define BYTES_MAX ((size_t)1024 * 1024)
 #define KEY_COLUMNS 60
 
 void guarded_init(struct guarded *guarded, struct ctl *ctl)
@@ -16,12 +14,6 @@ void guarded_init(struct guarded *guarded, struct ctl *ctl)
 void guarded_fini(struct guarded *guarded)
 {
     arena_fini(&guarded->arena);
-}
-
-bool guarded_is_full(const struct guarded *guarded, size_t bytes)
-{
-    return guarded->count == GUARDED_KEYS_MAX ||
-           (guarded->count > 0 && guarded->bytes + bytes > BYTES_MAX);
 }
 
 /* The operation for a key that has to be as it was seen; `key` is in the arena. */
@@ -43,7 +35,6 @@ static Etcdserverpb__RequestOp *add(struct guarded *guarded, ProtobufCBinaryData
 
 static ProtobufCBinaryData copy(struct guarded *guarded, struct slice bytes)
 {
-    guarded->bytes += bytes.len;
     return pb_binary(slice_of(arena_dup(&guarded->arena, bytes.data, bytes.len), bytes.len));
 }
 
@@ -81,29 +72,39 @@ static int refuse(struct guarded *guarded)
     return code;
 }
 
+bool guarded_send(struct guarded *guarded, struct ctl_rpc *rpc)
+{
+    Etcdserverpb__TxnRequest *txn = pb_new(&guarded->arena, &etcdserverpb__txn_request__descriptor);
+    txn->n_compare = guarded->count;
+    txn->compare = guarded->compares;
+    txn->n_success = guarded->count;
+    txn->success = guarded->ops;
+    *rpc = (struct ctl_rpc){.path = "/etcdserverpb.KV/Txn",
+                            .request = txn,
+                            .reply_type = &etcdserverpb__txn_response__descriptor,
+                            .deadline = ctl__deadline(guarded->ctl),
+                            .arena = &guarded->arena};
+    return ctl__call(guarded->ctl, guarded->ctl->client, rpc);
+}
+
+void guarded_reset(struct guarded *guarded)
+{
+    arena_reset(&guarded->arena);
+    guarded->count = 0;
+}
+
 int guarded_commit(struct guarded *guarded)
 {
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Txn",
-                          .request = &txn,
-                          .reply_type = &etcdserverpb__txn_response__descriptor,
-                          .deadline = ctl__deadline(guarded->ctl),
-                          .arena = &guarded->arena};
+    struct ctl_rpc rpc;
     int code = CTL_OK;
     if (guarded->count == 0) {
         return CTL_OK;
     }
-    txn.n_compare = guarded->count;
-    txn.compare = guarded->compares;
-    txn.n_success = guarded->count;
-    txn.success = guarded->ops;
-    if (!ctl__call(guarded->ctl, guarded->ctl->client, &rpc)) {
+    if (!guarded_send(guarded, &rpc)) {
         code = ctl__fail_text(guarded->ctl, CTL_ERROR, slice_str(rpc.error));
     } else if (!((const Etcdserverpb__TxnResponse *)rpc.reply)->succeeded) {
         code = refuse(guarded);
     }
-    arena_reset(&guarded->arena);
-    guarded->count = 0;
-    guarded->bytes = 0;
+    guarded_reset(guarded);
     return code;
 }

@@ -16,14 +16,11 @@ struct guarded {
     Etcdserverpb__Compare *compares[GUARDED_KEYS_MAX];
     Etcdserverpb__RequestOp *ops[GUARDED_KEYS_MAX];
     size_t count;
-    size_t bytes;
 };
 
 void guarded_init(struct guarded *guarded, struct ctl *ctl);
 void guarded_fini(struct guarded *guarded);
 
-/* Whether a write of so many bytes has to wait for the next transaction. */
-bool guarded_is_full(const struct guarded *guarded, size_t bytes);
 /* `seen`: the key's mod_revision when it was read; 0: it was not there. A key that is there keeps its
  * lease, a new one has none. */
 void guarded_put(struct guarded *guarded, struct slice key, struct slice value, int64_t seen);
@@ -31,5 +28,9 @@ void guarded_delete(struct guarded *guarded, struct slice key, int64_t seen);
 /* Sends what was added, if anything. CTL_OK, or the code of a printed error: also when somebody was
  * faster, and then nothing of it is written. */
 int guarded_commit(struct guarded *guarded);
+/* The two halves of guarded_commit(), for callers that handle failures themselves. guarded_send()
+ * returns what ctl__call() does, and *rpc stays valid until guarded_reset() drops the writes. */
+bool guarded_send(struct guarded *guarded, struct ctl_rpc *rpc);
+void guarded_reset(struct guarded *guarded);
 
 #endif

@@ -1,48 +1,46 @@
-/* Reads keys and values from a text of any length, one after the other, in JSON or YAML.
+/* Reads the input of `etcdctl import`, one record at a time, from a text of any length.
  *
- * JSON is an array of objects, or objects one after the other. YAML is a list of maps, with "- " at
- * the beginning of a line and an item of at most YAML_LEN_MAX bytes. Each has
- *   key or key_base64, and value, value_base64 or (in JSON) value_json, any JSON, taken as it stands
- * and whatever else, which is skipped.
+ * The text is a JSON array of objects, a sequence of JSON objects, or YAML lists of maps, in any
+ * encoding of ctl/text_input.h. A record has one of the fields key and key_base64, and one of value,
+ * value_base64 and (in JSON) value_json, whose text is the value. Other fields are ignored, except
+ * that a numeric "flags" in JSON marks Consul's format, where "value" is base64.
  *
- * Ownership: a record is valid until the next one is asked for.
- * Threads:   the loop's. */
+ * Truncation: a JSON array needs its closing bracket. A YAML list has no such end, so export encloses
+ * it in two comment lines, and the first requires the second. Comments keep the text a plain list for
+ * other tools, and hand-written files need neither.
+ *
+ * Ownership: a record is valid until the next call of records_next().
+ * Threads:   one at a time. */
 #ifndef CTL_RECORDS_H
 #define CTL_RECORDS_H
 
-#include "base/mem.h"
-#include "codec/gojson.h"
+#include "ctl/text_input.h"
 
+/* A record with a longer text is rejected. Servers accept 1.5 MiB by default. */
 #define RECORD_LEN_MAX ((size_t)64 * 1024 * 1024)
 
+#define RECORDS_YAML_HEADER "# etcdctl export: incomplete unless the end marker follows"
+#define RECORDS_YAML_TRAILER "# end of etcdctl export"
+
 struct record {
-    struct slice key;
+    struct slice key; /* never empty */
     struct slice value;
+    uint64_t line;         /* where the record starts, from 1 */
+    bool has_consul_flags; /* Consul's flags are not 0, and etcd cannot store them */
 };
 
-struct records {
-    /* Up to `len` bytes; 0 at the end. */
-    size_t (*read)(void *ctx, void *data, size_t len);
-    void *ctx;
-    /* Private. */
-    struct buf text;
-    size_t at;    /* what is behind us in `text` */
-    bool is_last; /* nothing follows what is in `text` */
-    enum { RECORDS_UNKNOWN, RECORDS_YAML, RECORDS_OBJECTS, RECORDS_ARRAY, RECORDS_OVER } format;
-    struct gojson scan;
-    struct arena arena; /* of a YAML item */
-    struct buf key;
-    struct buf value;
-    uint64_t count;
-};
+struct records;
 
-void records_init(struct records *records, size_t (*read)(void *ctx, void *data, size_t len),
-                  void *ctx);
-void records_fini(struct records *records);
+/* `name` starts error messages and is borrowed until records_free(). */
+struct records *records_new(const char *name, text_input_read_fn *read, void *ctx);
+void records_free(struct records **records);
 
-/* ERR_EOF         the text has ended, where it may
- * ERR_INVALID     with a sentence: it is no such text, or ends too early
- * ERR_TOO_LARGE   with a sentence */
+/* Failures other than ERR_EOF set the message "name:line: problem", and end the reading.
+ *
+ * ERR_EOF        the text is complete and has no further record
+ * ERR_INVALID    the text is malformed, truncated or empty
+ * ERR_TOO_LARGE  a record exceeds a limit
+ * other          the read function's error */
 FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why);
 
 #endif

@@ -8,8 +8,9 @@ struct source {
     size_t step;
 };
 
-static size_t read_step(void *ctx, void *data, size_t len)
+static enum err read_step(void *ctx, void *data, size_t len, size_t *count_out, struct errbuf *why)
 {
+    (void)why;
     struct source *source = ctx;
     size_t take = source->step < len ? source->step : len;
     take = take < source->text.len ? take : source->text.len;
@@ -17,27 +18,28 @@ static size_t read_step(void *ctx, void *data, size_t len)
         memcpy(data, source->text.data, take);
     }
     source->text = slice_skip(source->text, take);
-    return take;
+    *count_out = take;
+    return ERR_OK;
 }
 
 /* All records, each behind its lengths, then the end. */
 static void read_all(struct slice text, size_t step, struct buf *out)
 {
     struct source source = {.text = text, .step = step};
-    struct records records;
+    struct records *records = records_new("input", read_step, &source);
     struct record record;
     struct errbuf why = {{0}};
     enum err err;
-    records_init(&records, read_step, &source);
-    while ((err = records_next(&records, &record, &why)) == ERR_OK) {
+    while ((err = records_next(records, &record, &why)) == ERR_OK) {
         ASSERT(record.key.len > 0);
         buf_printf(out, "%zu %zu ", record.key.len, record.value.len);
         buf_append_slice(out, record.key);
         buf_append_slice(out, record.value);
     }
-    ASSERT(err == ERR_EOF || why.text[0] != 0);
+    /* Every failure names a line. */
+    ASSERT(err == ERR_EOF || (strncmp(why.text, "input:", 6) == 0 && why.text[6] >= '1'));
     buf_printf(out, "%d %s", (int)err, why.text);
-    records_fini(&records);
+    records_free(&records);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -3,7 +3,10 @@
 #include "env/posix_tty.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/ioctl.h>
 #include <termios.h>
 #include <unistd.h>
@@ -15,6 +18,70 @@ size_t posix_tty_read(void *data, size_t len)
         got = read(STDIN_FILENO, data, len);
     } while (got < 0 && errno == EINTR);
     return got < 0 ? 0 : (size_t)got;
+}
+
+FALLIBLE posix_tty_open_input(const char *path, int *handle_out, struct errbuf *why)
+{
+    int fd = path == NULL ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    if (fd < 0) {
+        return err_from_errno(why, errno, "open", path);
+    }
+    *handle_out = fd;
+    return ERR_OK;
+}
+
+FALLIBLE posix_tty_read_input(int handle, void *data, size_t len, size_t *count_out,
+                              struct errbuf *why)
+{
+    for (;;) {
+        ssize_t got = read(handle, data, len);
+        if (got >= 0) {
+            *count_out = (size_t)got;
+            return ERR_OK;
+        }
+        /* Some parent processes pass a non-blocking pipe. */
+        struct pollfd readable = {.fd = handle, .events = POLLIN};
+        if (errno == EAGAIN && poll(&readable, 1, -1) >= 0) {
+            continue;
+        }
+        if (errno != EINTR) {
+            return err_from_errno(why, errno, "read", "input");
+        }
+    }
+}
+
+void posix_tty_close_input(int handle)
+{
+    if (handle != STDIN_FILENO) {
+        close(handle);
+    }
+}
+
+#define ANSWER_MAX 256 /* The rest of a longer line is dropped. */
+
+bool posix_tty_ask(const char *question, struct buf *answer)
+{
+    int fd = STDIN_FILENO;
+    if (isatty(fd) != 1) {
+        fd = isatty(STDERR_FILENO) == 1 ? open("/dev/tty", O_RDONLY | O_CLOEXEC) : -1;
+    }
+    if (fd < 0) {
+        return false;
+    }
+    /* A background job would be stopped by the read, with nobody there to answer. */
+    pid_t foreground = tcgetpgrp(fd);
+    bool can_ask = foreground <= 0 || foreground == getpgrp();
+    if (can_ask) {
+        uint8_t byte = 0;
+        size_t count = 0;
+        fputs(question, stderr);
+        while (posix_tty_read_input(fd, &byte, 1, &count, NULL) == ERR_OK && count == 1 &&
+               byte != '\n') {
+            buf_append(answer, &byte, answer->len < ANSWER_MAX ? 1 : 0);
+        }
+    }
+    posix_tty_close_input(fd);
+    return can_ask;
 }
 
 /* No password is longer. */

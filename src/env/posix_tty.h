@@ -7,6 +7,18 @@
 /* Up to `len` bytes of standard input, as many as there are; 0 at its end. Blocks. */
 size_t posix_tty_read(void *data, size_t len);
 
+/* Opens a file or a pipe for sequential reading. A NULL path means standard input. */
+FALLIBLE posix_tty_open_input(const char *path, int *handle_out, struct errbuf *why);
+/* Blocks until it has read up to `len` bytes. *count_out is 0 only at the end of the input. */
+FALLIBLE posix_tty_read_input(int handle, void *data, size_t len, size_t *count_out,
+                              struct errbuf *why);
+void posix_tty_close_input(int handle);
+
+/* Prints a question on standard error and appends the line that the user types, which is empty if
+ * it cannot be read. The answer comes from the controlling terminal if only standard input is
+ * redirected. Returns false, without printing, if there is no terminal to ask on. */
+bool posix_tty_ask(const char *question, struct buf *answer);
+
 /* One line of standard input, without its newline, typed without echo where that is a terminal.
  * ERR_IO when standard input cannot be read. */
 FALLIBLE posix_tty_read_password(struct buf *out, struct errbuf *why);

@@ -4,16 +4,14 @@ import base64
 import http.client
 import json
 import os
-import socket
 import subprocess
-import threading
 import time
-import types
 from collections.abc import Callable
 from typing import Any
 
 from certificates import Authority, SecureServer
 from cluster import Cluster
+from faster import Faster
 from harness import ETCDCTL, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test
 
 
@@ -59,42 +57,6 @@ def put(server: Server, *pairs: tuple[str, str]) -> None:
     for at in range(0, len(pairs), 100):
         lines = "".join(f"put {json.dumps(k)} {json.dumps(v)}\n" for k, v in pairs[at:at + 100])
         ctl(server, "txn", stdin=f"\n{lines}\n\n")
-
-
-class Faster:
-    """A way to the server on which somebody else does something just before a write of `marker` arrives."""
-
-    def __init__(self, server: Server, marker: str, act: Callable[[], object]) -> None:
-        self.server, self.marker, self.act = server, marker.encode(), act
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        while True:
-            try:
-                client = self.listener.accept()[0]
-            except OSError:
-                return
-            there = socket.create_connection(("127.0.0.1", int(self.server.url.rsplit(":", 1)[1])))
-            threading.Thread(target=self.carry, args=(client, there, True), daemon=True).start()
-            threading.Thread(target=self.carry, args=(there, client, False), daemon=True).start()
-
-    def carry(self, source: socket.socket, target: socket.socket, is_request: bool) -> None:
-        try:
-            while data := source.recv(65536):
-                if is_request and self.marker in data:
-                    self.act()
-                target.sendall(data)
-            target.shutdown(socket.SHUT_WR)
-        except OSError:
-            pass  # one side has gone
-
-    def __enter__(self) -> types.SimpleNamespace:
-        return types.SimpleNamespace(url=self.url)
-
-    def __exit__(self, *_: object) -> None:
-        self.listener.close()
 
 
 # ---- history ---------------------------------------------------------------------------------------------------------
@@ -316,7 +278,7 @@ def import_shows_and_makes_what_differs(server: Server) -> None:
     ctl(server, "put", "c/9", "new")
     before = everything(server)
     dry = out(server, "import", "--dry-run", "--prune=c/", stdin=text)
-    equal(dry, "+ c/0100\n- c/0200a\n~ c/0200\n- changed\n+ x\n- c/9\n1 created, 1 updated, 2 deleted, 698 unchanged "
+    equal(dry, "+ c/0100\n~ c/0200\n- changed\n+ x\n- c/0200a\n- c/9\n1 created, 1 updated, 2 deleted, 698 unchanged "
                "(dry run: nothing is written)\n")
     equal(everything(server), before)
     equal(out(server, "import", "--prune=c/", stdin=text), "1 created, 1 updated, 2 deleted, 698 unchanged\n")
@@ -332,18 +294,19 @@ def import_refuses_what_is_no_export_and_then_prunes_nothing() -> None:
     server = Server().start()
     put(server, ("a", "1"), ("b", "2"), ("c", "3"))
     before = everything(server)
-    for text, why in (("", "no keys"), ("[]", "no keys"), ('[{"key":"a","value":"1"}', "ends without a ]"),
-                      ('[{"key":"a","value":"1"},', "EOF"), ('[{"key":"a","val', "EOF"),
-                      ('[{"key":"a","value":"1"}] x', "follows the list"), ('{"value":"1"}', 'no "key"'),
+    for text, why in (("", "is empty"), ("[]", "no keys"), ('[{"key":"a","value":"1"}', "truncated"),
+                      ('[{"key":"a","value":"1"},', "truncated"), ('[{"key":"a","val', "truncated"),
+                      ('[{"key":"a","value":"1"}] x', "after the end"), ('{"value":"1"}', 'no "key"'),
                       ('{"key":"a"}', 'no "value"'), ('{"key":"a","value_base64":"!"}', "base64"),
-                      ('{"key":"a","value":1}', "JSON"), ("- key: a\n  value: [1]\n", "no text"), ("key: a\n", "no list"),
-                      ("- key: 'a\n", "yaml"), ('{"key":"b","value":"2"}{"key":"a","value":"1"}', "order")):
+                      ('{"key":"a","value":1}', "must be a string"), ("- key: a\n  value: [1]\n", "must be a string"),
+                      ("key: a\n", "expected a YAML list"), ("- key: 'a\n", "invalid YAML")):
         status, _, error = ctl(server, "import", "--prune=b", stdin=text, check=False)
         equal(status, 3, text)
         contains(error, why, text)
         equal(everything(server), before, text)
-    equal(out(server, "import", stdin='{"key":"a","value":"5"} {"key":"a","value":"6"}'),
-          "0 created, 2 updated, 0 deleted, 0 unchanged\n")
+    equal(ctl(server, "import", stdin='{"key":"a","value":"5"}\n{"key":"a","value":"6"}')[1:],
+          ("0 created, 1 updated, 0 deleted, 0 unchanged\n",
+           "Warning: stdin:2: key a is also on line 1; the later value is used\n"))
     equal(out(server, "get", "a"), "a\n6\n")
     # The second flag is no prefix.
     contains(ctl(server, "import", "--prune", "--dry-run", stdin='{"key":"a","value":"7"}', check=False)[2], "needs a prefix")
