@@ -167,6 +167,9 @@ static FALLIBLE detect_format(struct records *records, struct errbuf *why)
             int byte = first < text.len ? text.data[first] : 0;
             records->format = byte == '{' ? RECORDS_OBJECTS : RECORDS_YAML;
             records->format = byte == '[' ? RECORDS_ARRAY : records->format;
+            if (byte == '/' && first == 0) {
+                return records__fail(records, 1, why, "invalid JSON: comments are not allowed");
+            }
             return ERR_OK;
         }
         TRY(records__read_more(records, why));

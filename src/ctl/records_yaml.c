@@ -130,7 +130,8 @@ FALLIBLE records__yaml_next(struct records *records, struct record *out, struct 
     out->line = map->line;
     if (map->kind != YAML_KIND_MAP) {
         return records__fail(records, out->line, why,
-                             "expected a map with the fields \"key\" and \"value\"");
+                             "expected a map with the fields \"key\" and \"value\", each followed "
+                             "by a colon and an ASCII space");
     }
     for (size_t i = 0; i < map->count; i++) {
         const struct yaml_pair *pair = &map->pairs[i];
