@@ -3,6 +3,7 @@
  *   - our allocator (h2_mem.h);
  *   - DATA by reference: pull() promises a length, write() moves the bytes behind the frame header;
  *   - limits on header blocks;
+ *   - receive windows that grow during a bulk transfer;
  *   - budgets, and what a peer may not say on a stream that is over (h2_guard.h);
  *   - the server's refusal of a very long field, which ends only its stream (h2_long.h);
  *   - the server's check of header blocks (h2_fields.h) and of content-length against DATA;
@@ -27,6 +28,7 @@ struct h2_stream *h2__stream_new(struct h2 *h2, void *owner)
 {
     struct h2_stream *stream = h2_mem_zalloc(h2->options.memory, sizeof(*stream));
     stream->owner = owner;
+    stream->window.size = h2->options.stream_window;
     stream->length_left = H2_LENGTH_NONE;
     stream->opened_at = h2->now_ns;
     list_add_tail(&h2->streams, &stream->link);
@@ -280,6 +282,23 @@ static bool length_take(struct h2_stream *stream, size_t len)
     return true;
 }
 
+/* Counts `len` received bytes for the window of stream `id`, or of the connection if `id` is 0.
+ * grpc-go measures the bandwidth-delay product with pings instead. That is not needed here: TCP
+ * limits what is in flight, and a large window costs memory only when a reader stops. */
+static void window_grow(struct h2 *h2, int32_t id, struct h2_window *window, size_t len)
+{
+    uint32_t max = h2->options.window_max;
+    window->received += len;
+    if (window->size >= max || window->received < window->size) {
+        return;
+    }
+    window->size = window->size < max / 2 ? 2 * window->size : max;
+    window->received = 0;
+    int rv = nghttp2_session_set_local_window_size(h2->session, NGHTTP2_FLAG_NONE, id,
+                                                   (int32_t)window->size);
+    ASSERT(rv == 0);
+}
+
 static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
                          size_t len, void *user)
 {
@@ -289,10 +308,16 @@ static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, co
     if (stream != NULL && !stream->is_malformed && !length_take(stream, len)) {
         malformed(h2, id);
     }
-    if (stream == NULL || stream->is_malformed ||
-        h2->handler.data(stream->owner, slice_of(data, len))) {
+    window_grow(h2, 0, &h2->window, len);
+    if (stream == NULL || stream->is_malformed) {
         nghttp2_session_consume(session, id, len);
+    } else if (h2->handler.data(stream->owner, slice_of(data, len))) {
+        nghttp2_session_consume(session, id, len);
+        window_grow(h2, id, &stream->window, len);
     } else {
+        stream->kept += len;
+        bool is_behind = stream->kept > stream->window.size / 4;
+        stream->window.received = is_behind ? 0 : stream->window.received + len;
         /* What one stream keeps must not stop the others. */
         nghttp2_session_consume_connection(session, len);
     }
@@ -543,6 +568,7 @@ struct h2 *h2_new(const struct h2_options *options, const struct h2_handler *han
     h2->handler = *handler;
     h2->ctx = ctx;
     h2->options = *options;
+    h2->window.size = options->connection_window;
     list_init(&h2->streams);
     h2_guard_init(&h2->guard, !options->is_client);
     h2_long_init(&h2->long_blocks, H2_LONG_STRING);

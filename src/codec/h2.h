@@ -97,12 +97,20 @@ struct h2_usual {
 #define H2_LONG_HEAD ((uint32_t)16 * 1024)
 #define H2_LONG_HEADS_MAX ((uint64_t)4 * 1024 * 1024)
 
+/* A value for h2_options.window_max. It allows at least 16 MiB per round trip, which is the largest
+ * window of grpc-go and fills 1 Gbit/s at a round trip of 100 ms. */
+#define H2_WINDOW_MAX ((uint32_t)32 * 1024 * 1024)
+
 struct h2_options {
     bool is_client;
     uint32_t streams_max;       /* 2^32-1: not announced */
     uint32_t stream_window;     /* bytes the peer may send ahead on one stream */
     uint32_t connection_window; /* on all together; at least 65535 */
-    uint32_t header_bytes_max;  /* names, values and 32 a field (RFC 9113 section 6.5.2); beyond
+    /* Each of these windows doubles, up to this size, whenever it has been used once in full.
+     * The window of a stream whose owner falls behind does not grow. 0: the windows are fixed.
+     * nghttp2 reopens a window when half is consumed, so a round trip carries at least that half. */
+    uint32_t window_max;
+    uint32_t header_bytes_max; /* names, values and 32 a field (RFC 9113 section 6.5.2); beyond
                                    H2_LONG_HEAD only as long as all streams have H2_LONG_HEADS_MAX */
     uint32_t header_count_max;
     /* Memory of sessions and streams, shared by all sessions of an owner; outlives them. NULL: the

@@ -82,6 +82,10 @@ void h2_reset(struct h2 *h2, int32_t id, enum h2_code code)
 
 void h2_consume(struct h2 *h2, int32_t id, size_t len)
 {
+    struct h2_stream *stream = h2__stream_of(h2, id);
+    if (stream != NULL) {
+        stream->kept -= len < stream->kept ? len : stream->kept;
+    }
     nghttp2_session_consume_stream(h2->session, id, len);
 }
 

@@ -10,10 +10,18 @@
 #include "codec/h2_mem.h"
 #include "codec/hpack_cache.h"
 
+/* A receive window that grows: see h2_options.window_max. */
+struct h2_window {
+    uint32_t size;
+    uint64_t received; /* Bytes since the window last grew, or since its reader fell behind. */
+};
+
 /* What nghttp2 hands back for a stream, from open() or h2_request() until closed(). */
 struct h2_stream {
     struct list link; /* h2->streams */
     void *owner;
+    struct h2_window window;
+    uint64_t kept;        /* Bytes that data() has kept and h2_consume() has not released. */
     uint64_t length_left; /* of the content-length; H2_LENGTH_NONE: none was given */
     uint32_t long_head;   /* bytes of its header block, if that is a long one */
     uint64_t opened_at;   /* server: h2->now_ns when its request came */
@@ -28,7 +36,8 @@ struct h2 {
     struct h2_handler handler;
     void *ctx;
     struct h2_options options;
-    struct outq *out; /* while h2_send() runs */
+    struct h2_window window; /* The window of the connection. */
+    struct outq *out;        /* while h2_send() runs */
     size_t out_limit;
     uint64_t now_ns;
     size_t resets_due; /* provoked by the peer, and not sent yet */

@@ -117,6 +117,7 @@ struct grpc_call *grpc_call__new(struct http_server *server)
     list_init(&call->notify_link);
     list_init(&call->wait_link);
     list_init(&call->run_link);
+    list_init(&call->held_link);
     list_init(&call->source_link);
     list_init(&call->link);
     server->calls_live++;
@@ -155,11 +156,48 @@ void grpc_call__source_close(struct grpc_call *call)
 
 void grpc_call__hold(struct grpc_call *call, uint64_t held)
 {
-    if (call->conn != NULL) {
-        ASSERT(call->conn->held >= call->held);
-        call->conn->held += held - call->held;
-        call->held = held;
+    struct http_conn *conn = call->conn;
+    if (conn == NULL || held == call->held) {
+        return;
     }
+    ASSERT(conn->held >= call->held);
+    if (list_empty(&call->held_link)) {
+        ASSERT(conn->stalled >= call->held);
+        conn->stalled -= call->held;
+    }
+    list_del(&call->held_link);
+    conn->held += held - call->held;
+    call->held = held;
+    call->held_at = conn->stream.bytes_in;
+    if (held > 0) {
+        list_add_tail(&conn->receiving, &call->held_link);
+    }
+}
+
+bool grpc_call__holds_too_much(struct http_conn *conn)
+{
+    if (conn->held <= CONN_HELD_FREE) {
+        return false;
+    }
+    LIST_FOR_EACH (&conn->receiving, node) {
+        struct grpc_call *call = CONTAINER_OF(node, struct grpc_call, held_link);
+        if (conn->stream.bytes_in - call->held_at < CONN_STALL_BYTES) {
+            break;
+        }
+        list_del(node);
+        conn->stalled += call->held;
+    }
+    return conn->held > CONN_HELD_MAX || conn->stalled > CONN_STALLED_MAX;
+}
+
+/* Returns what the call's output counts for in conn->queued. A bidirectional stream does not count:
+ * it has its own backpressure, and holding back other calls would not shorten its queue. */
+static uint64_t queued_share(const struct grpc_call *call)
+{
+    if (call->method != NULL && call->method->kind == GRPC_BIDI) {
+        return 0;
+    }
+    return call->body.len < CALL_QUEUED_MAX ? call->body.len : CALL_QUEUED_MAX;
 }
 
 /* Call it after the body has grown or shrunk. */
@@ -167,8 +205,9 @@ void grpc_call__queued_update(struct grpc_call *call)
 {
     if (call->conn != NULL) {
         ASSERT(call->conn->queued >= call->queued);
-        call->conn->queued += call->body.len - call->queued;
-        call->queued = call->body.len;
+        uint64_t share = queued_share(call);
+        call->conn->queued += share - call->queued;
+        call->queued = share;
         grpc_call__wake(call->conn);
     }
 }

@@ -465,6 +465,14 @@ static void on_dispose(struct stream *stream)
 static const struct stream_handler stream_events = {
     .input = on_input, .fill = on_fill, .lost = on_lost, .dispose = on_dispose};
 
+/* Returns the time of the server's latest sign of life. On a slow link a ping waits after the
+ * queued requests, so the progress of an upload counts, too. A server that hangs stops that progress
+ * as soon as its kernel's buffer is full. */
+static mono_ns alive_at(const struct grpc_conn *conn)
+{
+    return conn->heard_at > conn->stream.drained_at ? conn->heard_at : conn->stream.drained_at;
+}
+
 /* Tests a connection that may hang, or may just have nothing to say yet. */
 void grpc__conn_suspect(struct grpc_conn *conn)
 {
@@ -475,7 +483,13 @@ void grpc__conn_suspect(struct grpc_conn *conn)
 
 static void on_silence(struct timer *timer)
 {
-    conn_lost(CONTAINER_OF(timer, struct grpc_conn, silence), "the server does not answer");
+    struct grpc_conn *conn = CONTAINER_OF(timer, struct grpc_conn, silence);
+    mono_ns lost_at = alive_at(conn) + SILENCE_MAX_NS;
+    if (lost_at > loop_now(conn->loop)) {
+        timer_start(conn->loop, timer, lost_at);
+    } else {
+        conn_lost(conn, "the server does not answer");
+    }
 }
 
 /* ---- life of a connection --------------------------------------------------------------- */
@@ -483,7 +497,7 @@ static void on_silence(struct timer *timer)
 /* Source: grpc-go's keepalive, without PermitWithoutStream. */
 static void keepalive(struct grpc_conn *conn, mono_ns now)
 {
-    mono_ns next = conn->heard_at + conn->options.keepalive_ns;
+    mono_ns next = alive_at(conn) + conn->options.keepalive_ns;
     if (next > now) {
         conn->ping_out = false;
     } else if (conn->ping_out && conn->ping_at + conn->options.keepalive_timeout_ns <= now) {
@@ -530,6 +544,7 @@ static void conn_up(struct grpc_conn *conn, struct sock *sock)
         .streams_max = UINT32_MAX,
         .stream_window = STREAM_WINDOW,
         .connection_window = CONNECTION_WINDOW,
+        .window_max = H2_WINDOW_MAX,
         .header_bytes_max = HEADER_BYTES_MAX,
         .header_count_max = HEADER_COUNT_MAX,
         .first_id = conn->options.first_stream_id,
@@ -537,6 +552,9 @@ static void conn_up(struct grpc_conn *conn, struct sock *sock)
     };
     conn->state = CONN_UP;
     stream_init(&conn->stream, &conn->group, sock, &stream_events);
+    /* Responses must not wait for an upload. Their only output is acknowledgements, which the
+     * session bounds. */
+    conn->stream.reads_always = true;
     conn->has_stream = true;
     conn->h2 = h2_new(&options, &h2_events, conn);
     stream_touch(&conn->stream);

@@ -224,9 +224,16 @@ void grpc_stream_pause(struct grpc_stream *stream, bool paused)
         return;
     }
     struct buf input = stream->paused;
+    struct slice rest = slice_skip(buf_slice(&input), stream->paused_at);
     stream->paused = (struct buf){0};
-    buf_append_slice(&stream->paused, grpc__stream_deliver(stream, buf_slice(&input)));
-    buf_fini(&input);
+    stream->paused_at = 0;
+    rest = grpc__stream_deliver(stream, rest);
+    if (rest.len > 0) { /* Copying the rest after each message would take quadratic time. */
+        stream->paused = input;
+        stream->paused_at = input.len - rest.len;
+    } else {
+        buf_fini(&input);
+    }
     if (stream->id != 0 && !stream->is_paused && stream->unconsumed > 0) {
         h2_consume(stream->conn->h2, stream->id, stream->unconsumed);
         stream->unconsumed = 0;

@@ -84,6 +84,7 @@ struct grpc_stream {
     struct buf reply; /* unary */
     struct buf inflated;
     struct buf paused;
+    size_t paused_at; /* The bytes of `paused` before this offset have been delivered. */
     size_t unconsumed;
     bool is_paused;
     bool has_reply;

@@ -562,7 +562,9 @@ static void held_update(struct grpc_call *call)
     size_t partial = call->deframer.delivered ? 0 : call->deframer.partial.len;
     uint64_t held = takes_input(call) ? partial + call->paused.len : 0;
     grpc_call__hold(call, held);
-    if ((call->conn == NULL ? held : call->conn->held) > CONN_HELD_MAX && takes_input(call)) {
+    bool is_too_much =
+        call->conn == NULL ? held > CONN_HELD_FREE : grpc_call__holds_too_much(call->conn);
+    if (is_too_much && takes_input(call)) {
         refuse(call, 0, GRPC_RESOURCE_EXHAUSTED,
                "grpc: too many unfinished messages on this connection");
         grpc_call__hold(call, 0);
@@ -610,10 +612,19 @@ static void on_end(void *stream)
 static void resume_input(struct grpc_call *call)
 {
     struct buf paused = call->paused;
+    struct slice rest = slice_skip(buf_slice(&paused), call->paused_at);
     call->paused = (struct buf){0};
-    struct slice rest = deliver(call, buf_slice(&paused));
-    buf_append_slice(&call->paused, rest);
-    buf_fini(&paused);
+    call->paused_at = 0;
+    rest = deliver(call, rest);
+    if (rest.len > 0 && call->paused.len == 0) {
+        /* Copying the rest after each message would take quadratic time. */
+        buf_fini(&call->paused);
+        call->paused = paused;
+        call->paused_at = paused.len - rest.len;
+    } else {
+        buf_append_slice(&call->paused, rest);
+        buf_fini(&paused);
+    }
     held_update(call);
     if (call->is_paused) {
         return;

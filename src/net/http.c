@@ -181,6 +181,7 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     list_init(&conn->calls);
     list_init(&conn->notify);
     list_init(&conn->waiting);
+    list_init(&conn->receiving);
     list_init(&conn->running);
     task_init(&conn->wait_task, grpc_call__on_wait_task);
     timer_init(&conn->wait_timer, grpc_call__on_wait_timer);
@@ -455,6 +456,7 @@ void http_server_check(const struct http_server *server)
     for (struct list *node = server->conns.next; node != &server->conns; node = node->next) {
         const struct http_conn *conn = CONTAINER_OF(node, struct http_conn, link);
         size_t count = 0;
+        ASSERT(conn->stalled <= conn->held);
         for (struct list *call = conn->calls.next; call != &conn->calls; call = call->next) {
             count++;
         }

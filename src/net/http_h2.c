@@ -1,8 +1,8 @@
 /* An HTTP/2 connection: session, keepalive, graceful stop. Calls are in grpc_*.c. */
 #include "net/http_priv.h"
 
-/* What a client may send ahead: enough for 1.5 MiB requests without a round trip in between. */
-#define STREAM_WINDOW (1024 * 1024)
+/* A client may send a request of 1.5 MiB without waiting for a round trip. */
+#define STREAM_WINDOW (2 * 1024 * 1024)
 #define CONNECTION_WINDOW (4 * 1024 * 1024)
 /* nghttp2's limit for one value; it closes the connection over a longer one. */
 #define HEADER_BYTES_MAX (64 * 1024)
@@ -36,6 +36,7 @@ void http__h2_start(struct http_conn *conn)
         .streams_max = conn->server->options.streams_max,
         .stream_window = STREAM_WINDOW,
         .connection_window = CONNECTION_WINDOW,
+        .window_max = H2_WINDOW_MAX,
         .header_bytes_max = HEADER_BYTES_MAX,
         .header_count_max = HEADER_COUNT_MAX,
         .memory = &conn->server->group.slabs,
@@ -43,6 +44,7 @@ void http__h2_start(struct http_conn *conn)
         .holds_pongs = true,
     };
     conn->h2 = h2_new(&options, &http__h2_handler, conn);
+    conn->stream.is_multiplexed = true;
     conn->read_at = loop_now(conn->server->loop);
     timer_rearm(conn, later(conn->read_at, conn->server->options.head_timeout_ns));
     stream_touch(&conn->stream);

@@ -21,13 +21,23 @@
  * Fewer are how an operator and renewals come in. */
 #define CONNS_FREE 1000
 #define CALLS_PER_CONN_FREE 100
-/* Incomplete messages gathered on one connection: a stream that would go beyond is refused with
- * RESOURCE_EXHAUSTED. */
-#define CONN_HELD_MAX ((uint64_t)64 * 1024 * 1024)
+/* Limits for the incomplete messages of one connection; a stream that exceeds them is rejected with
+ * RESOURCE_EXHAUSTED. Flow control cannot replace them: clients interleave the frames of concurrent
+ * requests, so none would complete while the connection's window is closed.
+ *
+ * A connection may always hold CONN_HELD_FREE. It may hold up to CONN_HELD_MAX while at most
+ * CONN_STALLED_MAX of that is stalled. A message is stalled when the connection has received
+ * CONN_STALL_BYTES since its last frame, which allows 2,000 requests to take turns with 16 KiB. */
+#define CONN_HELD_FREE ((uint64_t)64 * 1024 * 1024)
+#define CONN_HELD_MAX ((uint64_t)1024 * 1024 * 1024)
+#define CONN_STALLED_MAX ((uint64_t)32 * 1024 * 1024)
+#define CONN_STALL_BYTES ((uint64_t)32 * 1024 * 1024)
 /* A request beyond http_options.running_max, or while so many bytes of replies wait for the
  * connection's window, waits undecoded: a client that does not read holds these and its requests,
  * not the answers. (Go's server would make them all. One that reads is far from both.) */
 #define CONN_QUEUED_MAX ((uint64_t)16 * 1024 * 1024)
+/* One response counts for at most this much of that limit, so other calls can pass a large one. */
+#define CALL_QUEUED_MAX (CONN_QUEUED_MAX / 4)
 /* A call that runs for longer waits for something else (a lock, an election), perhaps for one of
  * those that wait for it: it is not counted any more. */
 #define CALL_PATIENCE_NS (100 * NS_PER_MS)
@@ -63,10 +73,13 @@ struct http_conn {
     struct timer wait_timer; /* the first of `running` is due to be forgiven */
     struct list running;     /* unary calls that count, in the order in which they began */
     size_t running_count;
-    uint64_t held;   /* bytes: see CONN_HELD_MAX */
-    uint64_t queued; /* bytes: see CONN_QUEUED_MAX */
-    mono_ns read_at; /* when input last came */
-    mono_ns ping_at; /* when the client last pinged; 0: never */
+    uint64_t held; /* bytes: see CONN_HELD_MAX */
+    struct list
+        receiving;    /* Calls that hold bytes and are not stalled, least recent frame first. */
+    uint64_t stalled; /* The bytes of `held` that belong to the other calls. */
+    uint64_t queued;  /* bytes: see CONN_QUEUED_MAX */
+    mono_ns read_at;  /* when input last came */
+    mono_ns ping_at;  /* when the client last pinged; 0: never */
     unsigned ping_strikes;
     bool has_sent;      /* headers or data since the client's last ping */
     bool keepalive_out; /* our ping is not answered yet */
@@ -161,6 +174,7 @@ extern const struct h2_usual grpc_call__usual;
 void grpc_call__gone_all(struct http_conn *conn, enum grpc_status why);
 void grpc_call__free_spare(struct http_server *server);
 void grpc_call__serve_sources(struct task *task);
+bool grpc_call__holds_too_much(struct http_conn *conn); /* See CONN_HELD_MAX. */
 void grpc_call__notify(struct http_conn *conn);
 void grpc_call__wake(struct http_conn *conn); /* something has been done: may others run? */
 void grpc_call__on_wait_task(struct task *task);

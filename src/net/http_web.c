@@ -270,7 +270,7 @@ static void gather(struct grpc_call *call, struct slice bytes)
     }
     buf_append_slice(&request->held, bytes);
     grpc_call__hold(call, request->held.len);
-    if (call->conn->held > CONN_HELD_MAX) {
+    if (grpc_call__holds_too_much(call->conn)) {
         refuse_busy(call, "too many unfinished requests on this connection");
         return;
     }

@@ -54,8 +54,8 @@ void stream_group_fini(struct stream_group *group)
 
 static void update_reading(struct stream *stream)
 {
-    bool is_throttled =
-        !stream->reads_always && stream->is_blocked && stream->out.len >= THROTTLE_LEN;
+    bool is_exempt = stream->reads_always || (stream->is_multiplexed && stream->has_written);
+    bool is_throttled = !is_exempt && stream->is_blocked && stream->out.len >= THROTTLE_LEN;
     bool wanted = !stream->at_eof && (stream->is_shut || (!stream->is_paused && !is_throttled));
     if (wanted != stream->is_reading) {
         stream->is_reading = wanted;
@@ -91,13 +91,12 @@ static void hand_over(struct stream *stream, size_t len)
     }
 }
 
-static void on_readable(struct sock *sock, void *ctx)
+static void read_some(struct stream *stream)
 {
-    struct stream *stream = ctx;
     struct stream_group *group = stream->group;
     for (unsigned i = 0; i < READS_MAX && !stream->is_dead && stream->is_reading; i++) {
         size_t len = 0;
-        enum err err = sock_read(sock, group->read_buf, STREAM_READ_LEN, &len);
+        enum err err = sock_read(stream->sock, group->read_buf, STREAM_READ_LEN, &len);
         if (err == ERR_AGAIN) {
             return;
         }
@@ -112,6 +111,17 @@ static void on_readable(struct sock *sock, void *ctx)
         if (len < STREAM_READ_LEN) {
             return;
         }
+    }
+}
+
+static void on_readable(struct sock *sock, void *ctx)
+{
+    struct stream *stream = ctx;
+    UNUSED(sock);
+    read_some(stream);
+    if (!stream->is_dead) {
+        stream->has_written = false;
+        update_reading(stream);
     }
 }
 
@@ -168,6 +178,10 @@ static bool write_some(struct stream *stream)
     stream->group->bytes_out += len;
     stream->bytes_out += len;
     stream->sent_at = loop_now(stream->group->loop);
+    stream->has_written = true;
+    if (timer_running(&stream->timer)) { /* The stall timer runs only after the socket was full. */
+        stream->drained_at = stream->sent_at;
+    }
     outq_consume(&stream->out, len);
     timer_stop(stream->group->loop, &stream->timer);
     set_blocked(stream, len < total);

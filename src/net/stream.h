@@ -3,7 +3,8 @@
  * Input is read into one buffer of the group and handed over at once. Output is made in the output
  * phase: fill() appends what there is, and it leaves in one write. A socket that takes no more is
  * waited for; meanwhile at most STREAM_OUT_MAX bytes are queued, and nothing is read from a peer
- * that does not read, unless its input can cause no output.
+ * that does not read, unless its input can cause no output. A multiplexed connection is read once
+ * after each write, so a long response on a slow link does not hold back other requests.
  *
  * TLS would stand between the socket and both directions here, as a filter of bytes.
  *
@@ -60,14 +61,17 @@ struct stream {
     struct list dirty_link; /* group->dirty, or group->dead */
     struct timer timer;     /* stall, then linger */
     mono_ns sent_at;        /* when a byte last left; 0: never */
+    mono_ns drained_at;     /* The latest time at which a full socket accepted bytes again, or 0. */
     uint64_t bytes_in;
     uint64_t bytes_out;
     bool is_blocked; /* the socket takes no more */
     bool is_reading;
     bool is_paused;    /* by the owner */
     bool reads_always; /* by the owner: input causes no output, so it is read while blocked, too */
-    bool is_finishing; /* close when the output has left */
-    bool is_shut;      /* FIN sent, lingering */
+    bool is_multiplexed; /* Set by an owner that bounds the output which its input can cause. */
+    bool has_written;    /* Bytes have been written since the last read. */
+    bool is_finishing;   /* close when the output has left */
+    bool is_shut;        /* FIN sent, lingering */
     bool is_dead;
     bool at_eof; /* the peer's end has been reported */
 };
