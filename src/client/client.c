@@ -7,9 +7,9 @@
  *
  * Every call is on the client's list; a waiting one is found there when an endpoint comes up. An
  * endpoint whose connection is lost or drains dials again at once, but never twice within a pause
- * that grows from 50 ms to 3 s and has a random part, so that the clients of a cluster do not
- * return in step. (grpc-go begins at 1 s: for a command line tool, which lives for one call, that
- * is long.)
+ * that grows from 50 ms to 1 s and has a random part, so that the clients of a cluster do not
+ * return in step. grpc-go's backoff begins at 1 s, so this client is never the slower one to notice
+ * that a server is back.
  *
  * Source: clientv3 3.6, unaryClientInterceptor: at most 100 attempts, 25 ms with 10 % jitter
  * between rounds over a quorum of the endpoints. */
@@ -24,7 +24,7 @@
 #define BACKOFF_NS (25 * NS_PER_MS)
 #define BACKOFF_JITTER 10 /* one part in so many, up or down */
 #define REDIAL_MIN_NS (50 * NS_PER_MS)
-#define REDIAL_MAX_NS (3 * NS_PER_SEC)
+#define REDIAL_MAX_NS NS_PER_SEC
 #define CONNECT_TIMEOUT_NS (20 * NS_PER_SEC)
 /* etcd ends a connection that is pinged more often (--grpc-keepalive-min-time). */
 #define KEEPALIVE_MIN_NS (5 * NS_PER_SEC)

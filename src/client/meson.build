@@ -79,6 +79,7 @@ units += [
   ['client', files('client_test.c'), client_dep],
   ['client_stream', files('client_stream_test.c'), client_dep],
   ['keeper', files('keeper_test.c'), client_dep],
+  ['outage', files('outage_test.c', '../net/link_fixture.c'), client_dep],
   ['snapshot_digest', files('snapshot_digest_test.c'), client_dep],
   ['watcher', files('watcher_test.c'), client_dep],
 ]
