@@ -54,6 +54,7 @@ struct api {
     struct rpc_metrics *rpc_metrics;
     struct rpc_tables *tables;   /* rpc.c's */
     size_t snapshot_streams;     /* rpc_snapshot.c's, open now */
+    size_t renewal_bytes;        /* The memory of pending renewals on all streams (rpc_lease.c). */
     struct passwords *passwords; /* rpc_auth.c's */
     struct password_turns *password_turns;
     struct list held_calls; /* rpc_token.c's */

@@ -47,6 +47,7 @@ units += [
   ['activity', files('activity_test.c'), api_dep],
   ['check', files('check_test.c'), api_dep],
   ['password_turn', files('password_turn_test.c'), api_dep],
+  ['rpc_lease', files('rpc_lease_test.c', 'member_fixture.c'), api_dep],
   ['rpc_watch', files('rpc_watch_test.c', 'member_fixture.c'), api_dep],
   ['watch_reply', files('watch_reply_test.c', '../state/watch_fixture.c', '../storage/manual_env.c'), api_dep],
 ]

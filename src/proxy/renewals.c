@@ -12,8 +12,10 @@
 #include "rpc.pb-c.h"
 
 #define SILENCE_NS (2 * NS_PER_SEC)
-/* Requests of one client without an answer, before it is not read any more. */
-#define WAITING_MAX 1000
+/* A client is not read while its pending renewals use this much memory. The limit allows about
+ * 16,000, or 160,000 per second at a round trip of 100 ms. */
+#define WAITING_BYTES_MAX ((size_t)2 * 1024 * 1024)
+#define WAITER_BYTES (sizeof(struct waiter) + sizeof(struct renewal))
 #define URGENCY 1 /* RFC 9218: small and urgent, as at a member */
 
 struct renewals {
@@ -175,7 +177,8 @@ static void client_forget(struct renewal_client *client)
  * client: last. */
 static void update_pause(struct renewal_client *client)
 {
-    bool is_full = client->waiting_count >= WAITING_MAX || !grpc_call_writable(client->call);
+    bool is_full = client->waiting_count * WAITER_BYTES >= WAITING_BYTES_MAX ||
+                   !grpc_call_writable(client->call);
     if (is_full != client->is_paused) {
         client->is_paused = is_full;
         grpc_call_pause(client->call, is_full);
