@@ -412,6 +412,19 @@ static void end_stream(struct grpc_call *call)
     stream_touch(&call->conn->stream);
 }
 
+/* Adapts the limit on running calls to the size of a response: see RUNNING_FACTOR_MAX. */
+static void adapt_running_limit(struct http_conn *conn, uint64_t response_bytes)
+{
+    size_t extra_max = (RUNNING_FACTOR_MAX - 1) * conn->server->options.running_max;
+    if (response_bytes > RESPONSE_SMALL) {
+        uint64_t weight = response_bytes / RESPONSE_SMALL;
+        conn->running_extra -= weight < conn->running_extra ? (size_t)weight : conn->running_extra;
+    } else if (conn->running_extra < extra_max && !list_empty(&conn->waiting)) {
+        conn->running_extra++;
+        grpc_call__wake(conn);
+    }
+}
+
 void grpc_call_finish(struct grpc_call *call, enum grpc_status status, const char *message)
 {
     ASSERT(call->has_handler);
@@ -425,6 +438,9 @@ void grpc_call_finish(struct grpc_call *call, enum grpc_status status, const cha
         message_set(call, status, message);
         call->is_finished = true;
         end_stream(call);
+        if (status == GRPC_OK && call->method != NULL && call->method->kind == GRPC_UNARY) {
+            adapt_running_limit(call->conn, grpc_call_queued(call));
+        }
     }
     outq_owner_unref(&call->owner);
 }

@@ -399,7 +399,7 @@ static bool lies_in(struct slice part, const struct buf *buf)
 
 static bool may_run(const struct http_conn *conn)
 {
-    return conn->running_count < conn->server->options.running_max &&
+    return conn->running_count < conn->server->options.running_max + conn->running_extra &&
            conn->queued < CONN_QUEUED_MAX;
 }
 

@@ -37,7 +37,7 @@ typedef bool http_secret_fn(struct http_request *request, void *ctx);
 struct http_options {
     uint32_t grpc_message_max;     /* 2 MiB: 1.5 MiB of request and 512 KiB of overhead */
     uint32_t streams_max;          /* per connection: 2^32-1, as etcd: not announced */
-    size_t running_max;            /* 1000: unary calls at once on one connection; others wait */
+    size_t running_max;            /* 1000: the initial limit on a connection's unary calls */
     size_t http_body_max;          /* 4 MiB; of a body in pieces, of one piece */
     uint64_t early_body_max;       /* http_body_max: what a body in pieces may announce at once */
     const char *body_refusal;      /* JSON that answers a larger body, with 429; NULL: 413 */

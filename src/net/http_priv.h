@@ -38,6 +38,12 @@
 #define CONN_QUEUED_MAX ((uint64_t)16 * 1024 * 1024)
 /* One response counts for at most this much of that limit, so other calls can pass a large one. */
 #define CALL_QUEUED_MAX (CONN_QUEUED_MAX / 4)
+/* The limit on running calls bounds the responses that a client can leave unread: each may have up
+ * to 64 KiB in memory. While calls wait and responses are at most RESPONSE_SMALL, the limit grows up
+ * to this factor, for the same number of bytes. With CALL_PATIENCE_NS, one connection can then make
+ * 40,000 calls per second at any commit latency. */
+#define RUNNING_FACTOR_MAX 4
+#define RESPONSE_SMALL ((uint64_t)16 * 1024)
 /* A call that runs for longer waits for something else (a lock, an election), perhaps for one of
  * those that wait for it: it is not counted any more. */
 #define CALL_PATIENCE_NS (100 * NS_PER_MS)
@@ -73,7 +79,8 @@ struct http_conn {
     struct timer wait_timer; /* the first of `running` is due to be forgiven */
     struct list running;     /* unary calls that count, in the order in which they began */
     size_t running_count;
-    uint64_t held; /* bytes: see CONN_HELD_MAX */
+    size_t running_extra; /* The number of calls that may run beyond options.running_max. */
+    uint64_t held;        /* bytes: see CONN_HELD_MAX */
     struct list
         receiving;    /* Calls that hold bytes and are not stalled, least recent frame first. */
     uint64_t stalled; /* The bytes of `held` that belong to the other calls. */

@@ -257,7 +257,7 @@ TEST(http, calls_beyond_the_limit_wait_for_their_turn)
     struct grpc_call *first = world->held;
     turn_some(world, 20);
     assert_ptr_equal(world->held, first);
-    grpc_call_reply(first, SLICE("1"));
+    grpc_call_reply(first, slice_of(pattern, PATTERN_LEN)); /* A small one would raise the limit. */
     turn_until(world, &answers[0].done);
     while (world->held == first) {
         loop_turn(world->loop, false);

@@ -11,6 +11,7 @@
 #define MIB (1024 * KIB)
 #define RTT_NS (100 * NS_PER_MS)
 #define MBIT ((uint64_t)1000 * 1000 / 8)
+#define RUNNING_MAX 10
 #define LIMIT_NS (600 * NS_PER_SEC)
 
 /* The TCP buffers of this link are tuned for it, so only HTTP/2 windows limit the throughput. */
@@ -30,6 +31,9 @@ struct world {
     bool has_request;       /* The server has received a request of Sink. */
     struct grpc_call *held; /* The latest call of Hold. */
     bool is_holding;
+    size_t commit_response_len;
+    unsigned committing; /* The calls of Commit that are running. */
+    unsigned committing_max;
     uint64_t flooded; /* Bytes that the server has sent on Flood streams. */
 };
 
@@ -50,6 +54,34 @@ static void hold_message(struct grpc_call *call, struct slice message)
     world->is_holding = true;
 }
 
+struct commit {
+    struct timer timer;
+    struct grpc_call *call;
+};
+
+static void on_committed(struct timer *timer)
+{
+    struct grpc_call *call = CONTAINER_OF(timer, struct commit, timer)->call;
+    struct world *world = grpc_call_server_ctx(call);
+    world->committing--;
+    grpc_call_reply(call, slice_of(zeros, world->commit_response_len));
+}
+
+/* Responds after half a round trip, like a write in a distant cluster. */
+static void commit_message(struct grpc_call *call, struct slice message)
+{
+    struct world *world = grpc_call_server_ctx(call);
+    struct loop *loop = world->link.server.loop;
+    struct commit *commit = ARENA_NEW(grpc_call_arena(call), struct commit);
+    UNUSED(message);
+    commit->call = call;
+    timer_init(&commit->timer, on_committed);
+    timer_start(loop, &commit->timer, loop_now(loop) + RTT_NS / 2);
+    if (++world->committing > world->committing_max) {
+        world->committing_max = world->committing;
+    }
+}
+
 static void flood_writable(struct grpc_call *call)
 {
     struct world *world = grpc_call_server_ctx(call);
@@ -65,6 +97,7 @@ static void finish_canceled(struct grpc_call *call, enum grpc_status why)
     grpc_call_finish(call, why, NULL);
 }
 
+static const struct grpc_handler commit_handler = {.message = commit_message};
 static const struct grpc_handler sink_handler = {.message = sink_message};
 static const struct grpc_handler hold_handler = {.message = hold_message,
                                                  .cancel = finish_canceled};
@@ -73,6 +106,7 @@ static const struct grpc_handler flood_handler = {
 static const struct grpc_method methods[] = {
     {.name = "Sink", .kind = GRPC_UNARY, .handler = &sink_handler},
     {.name = "Hold", .kind = GRPC_UNARY, .handler = &hold_handler},
+    {.name = "Commit", .kind = GRPC_UNARY, .handler = &commit_handler},
     {.name = "Flood", .kind = GRPC_BIDI, .handler = &flood_handler},
 };
 static const struct grpc_service service = {"test.T", methods, ARRAY_LEN(methods)};
@@ -90,7 +124,8 @@ static void on_state(struct grpc_conn *conn, const char *why, void *ctx)
 static void world_init(struct world *world, struct sim_link link, struct grpc_conn_options options)
 {
     struct errbuf why;
-    const struct http_options server = {.grpc_ctx = world, .grpc_message_max = sizeof(zeros)};
+    const struct http_options server = {
+        .grpc_ctx = world, .running_max = RUNNING_MAX, .grpc_message_max = sizeof(zeros)};
     *world = (struct world){0};
     link_world_init(&world->link, link);
     world->server = http_server_new(world->link.server.env, world->link.server.loop, &server);
@@ -235,6 +270,28 @@ TEST(slow_link, a_hundred_large_requests_on_one_connection_all_succeed)
     struct world world;
     world_init(&world, long_fat_link, (struct grpc_conn_options){0});
     upload(&world, 100, MIB);
+    world_fini(&world);
+}
+
+/* Returns the largest number of calls that run concurrently. */
+static unsigned commit_many(struct world *world, size_t response_len)
+{
+    struct calls calls;
+    world->commit_response_len = response_len;
+    world->committing_max = 0;
+    start_calls(world, &calls, "/test.T/Commit", 20 * RUNNING_MAX, 10);
+    assert_true(link_world_run(&world->link, &calls.is_done, LIMIT_NS));
+    assert_int_equal(calls.failed, 0);
+    return world->committing_max;
+}
+
+TEST(slow_link, more_calls_run_concurrently_while_responses_are_small)
+{
+    struct world world;
+    world_init(&world, long_fat_link, (struct grpc_conn_options){0});
+    assert_int_equal(commit_many(&world, 100), 4 * RUNNING_MAX);
+    commit_many(&world, 60 * KIB);
+    assert_int_equal(commit_many(&world, 60 * KIB), RUNNING_MAX);
     world_fini(&world);
 }
 
