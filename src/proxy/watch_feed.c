@@ -20,6 +20,12 @@
 /* What waits for a client that reads slowly, before it is taken off its feed. The events themselves are shared. Each
  * return costs the cluster a new watch. */
 #define RECEIVER_QUEUE_MAX ((uint64_t)1024 * 1024)
+/* The maximum number of dedicated streams. Each may buffer an HTTP/2 window, usually 4 MiB. Further
+ * slow receivers catch up on the shared stream, which cannot pause: they are taken off again
+ * whenever their queue is full, and what the cluster has already sent is discarded. */
+#define DEDICATED_MAX 16
+/* A feed returns to the shared stream when its dedicated stream has not paused for this long. */
+#define DEDICATED_IDLE_NS NS_PER_SEC
 
 /* A stream of watches in the cluster, with one token. */
 struct upstream {
@@ -27,6 +33,10 @@ struct upstream {
     struct buf token;
     struct client_watcher *watcher;
     size_t feed_count;
+    mono_ns resumed_at; /* The time at which a dedicated stream was made or last resumed. */
+    bool is_dedicated;  /* The stream has one feed, which was made for a slow receiver. */
+    bool is_paused;     /* The feed's only receiver is not writable. */
+    bool is_resuming;   /* hub->resume is due to resume the watcher. */
 };
 
 struct feed_range {
@@ -58,6 +68,8 @@ struct feed_hub {
     uint64_t seed;
     struct list upstreams;
     struct task sweep;  /* closes those without a feed: not from inside their callbacks */
+    struct task resume; /* Resumes streams, because that delivers events to receivers. */
+    size_t dedicated_count;
     struct task answer; /* progress, when all feeds have been told */
     size_t feed_count;
     size_t receiver_count; /* on feeds */
@@ -118,14 +130,8 @@ static void range_unref(struct feed_hub *hub, struct feed_range *range)
 
 /* ---- the cluster's streams ------------------------------------------------------------------- */
 
-static struct upstream *upstream_get(struct feed_hub *hub, struct slice token)
+static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
 {
-    LIST_FOR_EACH (&hub->upstreams, node) {
-        struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
-        if (slice_eq(buf_slice(&upstream->token), token)) {
-            return upstream;
-        }
-    }
     struct upstream *upstream = NEW(struct upstream);
     buf_append_slice(&upstream->token, token);
     /* With several members the watches leave one that has lost its leader. */
@@ -135,12 +141,53 @@ static struct upstream *upstream_get(struct feed_hub *hub, struct slice token)
     return upstream;
 }
 
+static struct upstream *upstream_get(struct feed_hub *hub, struct slice token, bool is_for_slow)
+{
+    if (is_for_slow && hub->dedicated_count < DEDICATED_MAX) {
+        struct upstream *upstream = upstream_new(hub, token);
+        upstream->is_dedicated = true;
+        upstream->resumed_at = loop_now(hub->proxy->loop);
+        hub->dedicated_count++;
+        return upstream;
+    }
+    LIST_FOR_EACH (&hub->upstreams, node) {
+        struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
+        if (!upstream->is_dedicated && slice_eq(buf_slice(&upstream->token), token)) {
+            return upstream;
+        }
+    }
+    return upstream_new(hub, token);
+}
+
+static void upstream_resume(struct feed_hub *hub, struct upstream *upstream)
+{
+    if (upstream->is_paused) {
+        upstream->is_paused = false;
+        upstream->is_resuming = true;
+        upstream->resumed_at = loop_now(hub->proxy->loop);
+        loop_task_add(hub->proxy->loop, LOOP_STEP, &hub->resume);
+    }
+}
+
+static void resume_upstreams(struct task *task)
+{
+    struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, resume);
+    LIST_FOR_EACH (&hub->upstreams, node) {
+        struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
+        if (upstream->is_resuming) {
+            upstream->is_resuming = false;
+            client_watcher_pause(upstream->watcher, false);
+        }
+    }
+}
+
 static void sweep(struct task *task)
 {
     struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, sweep);
     LIST_FOR_EACH (&hub->upstreams, node) {
         struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
         if (upstream->feed_count == 0) {
+            hub->dedicated_count -= upstream->is_dedicated;
             list_del(node);
             client_watcher_free(&upstream->watcher);
             buf_fini(&upstream->token);
@@ -153,27 +200,41 @@ static void sweep(struct task *task)
 
 static client_watch_fn on_update;
 
-static struct watch_feed *feed_new(struct feed_hub *hub, struct feed_range *range,
-                                   struct slice token, int64_t next, int64_t newest)
+/* Starts the feed's watch in the cluster after the last revision that the feed has delivered. */
+static void feed_attach(struct watch_feed *feed, struct upstream *upstream)
 {
-    struct watch_feed *feed = NEW(struct watch_feed);
     const struct client_watch_options options = {
-        .key = buf_slice(&range->key),
-        .range_end = buf_slice(&range->range_end),
-        .start_revision = next,
+        .key = buf_slice(&feed->range->key),
+        .range_end = buf_slice(&feed->range->range_end),
+        .start_revision = feed->told + 1,
         .prev_kv = true, /* some receiver may want it */
         .progress_notify = true,
         .fragment = true,
     };
+    feed->upstream = upstream;
+    upstream->feed_count++;
+    feed->watch = client_watch_start(upstream->watcher, &options, on_update, feed);
+}
+
+static void feed_detach(struct watch_feed *feed)
+{
+    client_watch_free(&feed->watch);
+    if (--feed->upstream->feed_count == 0) {
+        loop_task_add(feed->hub->proxy->loop, LOOP_CLOSE, &feed->hub->sweep);
+    }
+}
+
+static struct watch_feed *feed_new(struct feed_hub *hub, struct feed_range *range,
+                                   struct upstream *upstream, int64_t next, int64_t newest)
+{
+    struct watch_feed *feed = NEW(struct watch_feed);
     feed->hub = hub;
     feed->range = range;
     feed->next = next;
     feed->told = next - 1;
     feed->target = newest;
     list_init(&feed->receivers);
-    feed->upstream = upstream_get(hub, token);
-    feed->upstream->feed_count++;
-    feed->watch = client_watch_start(feed->upstream->watcher, &options, on_update, feed);
+    feed_attach(feed, upstream);
     range->refs++;
     list_add_tail(&range->feeds, &feed->link);
     hub->feed_count++;
@@ -184,19 +245,17 @@ static void feed_free(struct watch_feed *feed)
 {
     struct feed_hub *hub = feed->hub;
     ASSERT(feed->receiver_count == 0);
-    client_watch_free(&feed->watch);
-    if (--feed->upstream->feed_count == 0) {
-        loop_task_add(hub->proxy->loop, LOOP_CLOSE, &hub->sweep);
-    }
+    feed_detach(feed);
     hub->feed_count--;
     list_del(&feed->link);
     range_unref(hub, feed->range);
     mem_free(feed);
 }
 
+/* A feed on a dedicated stream may lag by any amount, because it follows a slow client. */
 static bool is_near(const struct watch_feed *feed)
 {
-    return feed->target - feed->told <= NEAR_REVISIONS;
+    return !feed->upstream->is_dedicated && feed->target - feed->told <= NEAR_REVISIONS;
 }
 
 static void put_on(struct watch_feed *feed, struct receiver *receiver)
@@ -207,6 +266,7 @@ static void put_on(struct watch_feed *feed, struct receiver *receiver)
     list_add_tail(&feed->receivers, &receiver->feed_link);
     feed->receiver_count++;
     feed->hub->receiver_count++;
+    upstream_resume(feed->hub, feed->upstream); /* No receiver may wait for another. */
 }
 
 static void take_off(struct receiver *receiver)
@@ -218,7 +278,7 @@ static void take_off(struct receiver *receiver)
     feed->hub->receiver_count--;
 }
 
-static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t newest)
+static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t newest, bool is_slow)
 {
     LIST_FOR_EACH (&receiver->range->feeds, node) {
         struct watch_feed *feed = CONTAINER_OF(node, struct watch_feed, link);
@@ -227,7 +287,8 @@ static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t n
             return;
         }
     }
-    put_on(feed_new(hub, receiver->range, receiver->token, receiver->next, newest), receiver);
+    struct upstream *upstream = upstream_get(hub, receiver->token, is_slow);
+    put_on(feed_new(hub, receiver->range, upstream, receiver->next, newest), receiver);
 }
 
 /* Merges two feeds that have told the same events. */
@@ -274,6 +335,24 @@ static void strip_keys(struct slice prefix, const Etcdserverpb__WatchResponse *r
     }
 }
 
+/* Pauses a dedicated stream for its only receiver, or gives it up when it is no longer needed. */
+static void pace_dedicated(struct watch_feed *feed)
+{
+    struct feed_hub *hub = feed->hub;
+    struct upstream *upstream = feed->upstream;
+    if (!upstream->is_dedicated || feed->receiver_count == 0) {
+        return;
+    }
+    const struct receiver *first = CONTAINER_OF(feed->receivers.next, struct receiver, feed_link);
+    if (feed->receiver_count == 1 && !grpc_call_writable(first->call)) {
+        upstream->is_paused = true;
+        client_watcher_pause(upstream->watcher, true);
+    } else if (loop_now(hub->proxy->loop) - upstream->resumed_at >= DEDICATED_IDLE_NS) {
+        feed_detach(feed);
+        feed_attach(feed, upstream_get(hub, buf_slice(&upstream->token), false));
+    }
+}
+
 static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
     struct watch_news news;
@@ -296,6 +375,7 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
     feed->next = max(feed->next, news.last + 1);
     feed->told = max(feed->told, news.last);
     watch_news_fini(&news);
+    pace_dedicated(feed);
     settle(feed);
 }
 
@@ -319,6 +399,7 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
             watch_send(receiver->call, &note);
         }
     }
+    pace_dedicated(feed);
     settle(feed);
 }
 
@@ -349,7 +430,7 @@ static void on_end(struct watch_feed *feed, const struct client_watch_update *up
     list_del(&feed->link); /* none of them is to find it */
     for (struct list *node = list_pop(&left); node != NULL; node = list_pop(&left)) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
-        find_feed(hub, receiver, feed->target);
+        find_feed(hub, receiver, feed->target, false);
     }
     feed_free(feed);
 }
@@ -386,19 +467,20 @@ void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice
     receiver->next = next;
     receiver->feed = NULL;
     list_init(&receiver->feed_link);
-    find_feed(hub, receiver, newest);
+    find_feed(hub, receiver, newest, false);
 }
 
 void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
 {
     int64_t newest = receiver->next;
     if (receiver->feed != NULL) {
+        upstream_resume(hub, receiver->feed->upstream);
         return;
     }
     LIST_FOR_EACH (&receiver->range->feeds, node) {
         newest = max(newest, CONTAINER_OF(node, struct watch_feed, link)->told);
     }
-    find_feed(hub, receiver, newest);
+    find_feed(hub, receiver, newest, true);
 }
 
 void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver)
@@ -446,6 +528,7 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy)
     map_init(&hub->ranges);
     list_init(&hub->upstreams);
     task_init(&hub->sweep, sweep);
+    task_init(&hub->resume, resume_upstreams);
     task_init(&hub->answer, answer);
     hub->coalescing = metrics_gauge(proxy->metrics, "etcd_grpc_proxy_watchers_coalescing_total",
                                     "Total number of current watchers coalescing", "");

@@ -5,7 +5,8 @@
  * running feed has not passed is served by it; one that asks for older events gets a feed that
  * begins there, and moves to the running one as soon as nothing between the two can be missed. A
  * receiver whose client does not read is taken off, so that it holds up nobody and no memory, and
- * goes on where it stopped when there is room again.
+ * goes on where it stopped when there is room again. The feed that it then gets has a stream of its
+ * own, which pauses for it, so the cluster sends the history once and at the client's pace.
  *
  * No event is lost, told twice or out of order, because of these invariants:
  *  1. A feed tells every event of its range from its start on, in order; `next` is behind the last one.
@@ -56,7 +57,8 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy);
  * what the store had lately, to tell history from news. */
 void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice key,
                    struct slice range_end, int64_t next, int64_t newest);
-/* Puts one that was taken off back. */
+/* Call it when the receiver's client is writable again. Puts the receiver back on a feed if it was
+ * taken off, or resumes the feed that has paused for it. */
 void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver);
 /* Safe when it never joined. */
 void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver);
