@@ -8,8 +8,7 @@
  * Every call is on the client's list; a waiting one is found there when an endpoint comes up. An
  * endpoint whose connection is lost or drains dials again at once, but never twice within a pause
  * that grows from 50 ms to 1 s and has a random part, so that the clients of a cluster do not
- * return in step. grpc-go's backoff begins at 1 s, so this client is never the slower one to notice
- * that a server is back.
+ * return in step. The longest pause is grpc-go's shortest.
  *
  * Source: clientv3 3.6, unaryClientInterceptor: at most 100 attempts, 25 ms with 10 % jitter
  * between rounds over a quorum of the endpoints. */

@@ -81,8 +81,8 @@ struct http_conn {
     size_t running_count;
     size_t running_extra; /* The number of calls that may run beyond options.running_max. */
     uint64_t held;        /* bytes: see CONN_HELD_MAX */
-    struct list
-        receiving;    /* Calls that hold bytes and are not stalled, least recent frame first. */
+    /* The calls that hold bytes and are not stalled, ordered by their latest frame. */
+    struct list receiving;
     uint64_t stalled; /* The bytes of `held` that belong to the other calls. */
     uint64_t queued;  /* bytes: see CONN_QUEUED_MAX */
     mono_ns read_at;  /* when input last came */
