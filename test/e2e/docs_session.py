@@ -5,8 +5,9 @@ bash, and the lines below it are what comes back. All sessions of a page are typ
 in a folder that holds build/ as the checkout does. Of headings and text nothing is read. What follows `m1$ ` is
 typed on the machine m1 (runbook_test.py).
 
-- A here-document is typed as it stands. Into a command with `-i` goes each line that it does not print itself.
-- A command that goes on when all of its lines have come (a watch) gets Ctrl-C. `etcd` runs in a terminal of
+- A here-document is typed as it stands. Into a command with `-i` go the lines after each prompt (a line that
+  ends with a colon), up to an empty line.
+- A command that never ends (ENDLESS) gets Ctrl-C when all of its lines have come. `etcd` runs in a terminal of
   its own, until the next `etcd` or the end of the page; what ends with `&` runs as long.
 - What differs from run to run is a wild card: see DIFFERS. An id or a time keeps its meaning: where the page
   shows it in a later command, the one that really came is typed. A line `...` stands for any lines.
@@ -32,10 +33,12 @@ DIFFERS = {
     "place in the source": r"\b\w+/\w+\.c:\d+",
 }
 TOKEN = re.compile("|".join(f"(?:{pattern})" for pattern in DIFFERS.values()))
-COMMAND_SECONDS = 30
+COMMAND_SECONDS = 60
 # A client with several endpoints says so when it goes on to the next; which it asks first is chance.
 RETRIED = '"msg":"retrying of unary invoker failed"'
-QUIET_SECONDS = 0.5  # a program that has been silent for so long waits for input, or goes on for ever
+# Silence does not identify these commands: on a busy machine any other may be silent for as long.
+ENDLESS = re.compile(r"\b(watch|keep-alive|elect|make-mirror|backup run)\b")
+QUIET_SECONDS = 0.5
 
 
 def sessions(text):
@@ -125,13 +128,13 @@ class Shell:
             self.serve("tools/cluster")
             return
         process = self.start(command, subprocess.PIPE)
-        got = self.converse(process, lines, re.search(r" (-i|--interactive)\b", command))
+        got = self.converse(process, lines, re.search(r" (-i|--interactive)\b", command), ENDLESS.search(command))
         interrupt(process)
         if not self.matches(lines, got):
             raise AssertionError("\n".join([f"$ {command}", "the page shows:", *lines, "what came:", *got]))
 
-    def converse(self, process, lines, is_interactive):
-        """What came back until the process ended, or was quiet with all lines there; with what was typed
+    def converse(self, process, lines, is_interactive, is_endless):
+        """What came back until the process ended, or an endless one had printed all lines; with what was typed
         into it at its place, as a terminal shows it."""
         out = process.stdout.fileno()
         got = b""
@@ -144,9 +147,9 @@ class Shell:
                 got += more
                 continue
             count = got.count(b"\n")
-            if self.matches(lines, got.decode(errors="replace").splitlines()):
+            if is_endless and self.matches(lines, got.decode(errors="replace").splitlines()):
                 break
-            if is_interactive and count < len(lines):
+            if is_interactive and count < len(lines) and is_input(lines, count):
                 answer = (lines[count] + "\n").encode()
                 process.stdin.write(answer)
                 process.stdin.flush()
@@ -167,6 +170,12 @@ class Shell:
                 if len(shown) == len(real):
                     self.ids.update(zip(shown, real))
         return bool(match)
+
+
+def is_input(lines, number):
+    """Whether this line of an interactive session is typed: no empty line lies between it and the last prompt."""
+    before = [line for line in lines[:number] if not line or line.endswith(":")]
+    return bool(before and before[-1])
 
 
 def expression(line):

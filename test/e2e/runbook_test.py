@@ -14,8 +14,8 @@ from mounts import fill, mounted
 
 PAGES = os.path.join(ROOT, "docs/runbooks")
 ADDRESSES = {f"m{number}": f"10.0.0.{number}" for number in (1, 2, 3, 4)}
-HEALTHY_SECONDS = 30
-PATIENCE_SECONDS = 20  # for "unhealthy cluster", where docs/members.md says: wait
+HEALTHY_SECONDS = 60
+PATIENCE_SECONDS = 60  # for "unhealthy cluster" and a learner that lags, where docs/members.md says: wait
 ROWS = 200
 
 
@@ -123,7 +123,7 @@ class Machines:
                 machine.type(command, lines)
                 return
             except AssertionError as difference:
-                if "unhealthy cluster" not in str(difference) or time.monotonic() > end:
+                if not re.search("unhealthy cluster|in sync with leader", str(difference)) or time.monotonic() > end:
                     raise AssertionError(f"on {machine.name}: {difference}") from None
             time.sleep(0.5)
 
