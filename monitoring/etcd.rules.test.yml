@@ -98,4 +98,54 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical, job: backup, instance: a}
-            exp_annotations: {summary: "a: what was written in the last 20m 0s is in no backup"}
+            exp_annotations: {summary: "a: the backup is not current: its timestamp differs from the present by 20m 0s"}
+
+  # The service reports a time one hour ahead, and dies. The alert also fires when that time has come.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_backup_covered_time_seconds{job="backup", instance="a"}', values: '0+60x9 3600 _x60'}
+    alert_rule_test:
+      - alertname: EtcdBackupOld
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: backup, instance: a}
+            exp_annotations: {summary: "a: the backup is not current: its timestamp differs from the present by 40m 0s"}
+      - alertname: EtcdBackupOld
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: backup, instance: a}
+            exp_annotations: {summary: "a: the backup is not current: its timestamp differs from the present by 2m 0s"}
+
+  # The uploads of a stop, those of b continue, c has no --exec, and the clock of d is an hour ahead.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_backup_uploaded_time_seconds{job="backup", instance="a"}', values: '0+60x10 600x30'}
+      - {series: 'etcdc_backup_uploaded_time_seconds{job="backup", instance="b"}', values: '0+60x40'}
+      - {series: 'etcdc_backup_covered_time_seconds{job="backup", instance="c"}', values: '0+60x40'}
+      - {series: 'etcdc_backup_uploaded_time_seconds{job="backup", instance="d"}', values: '0+60x14 4500+60x25'}
+    alert_rule_test:
+      - {alertname: EtcdBackupUploadOld, eval_time: 20m}
+      - alertname: EtcdBackupUploadOld
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: backup, instance: a}
+            exp_annotations: {summary: "a: the off-site copy is not current: its timestamp differs from the present by 20m 0s"}
+          - exp_labels: {severity: critical, job: backup, instance: d}
+            exp_annotations: {summary: "d: the off-site copy is not current: its timestamp differs from the present by 1h 0m 0s"}
+
+  # Service a starts a timeline while it runs, b before its first scrape, and c never.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_backup_timelines_started_total{job="backup", instance="a"}', values: '0x10 1x90'}
+      - {series: 'etcdc_backup_timelines_started_total{job="backup", instance="b"}', values: '_x10 1x90'}
+      - {series: 'etcdc_backup_timelines_started_total{job="backup", instance="c"}', values: '0x100'}
+    alert_rule_test:
+      - {alertname: EtcdBackupNewTimeline, eval_time: 5m}
+      - alertname: EtcdBackupNewTimeline
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: backup, instance: a}
+            exp_annotations: {summary: "a: the backup started a new timeline; the cluster may have been restored or rebuilt"}
+          - exp_labels: {severity: warning, job: backup, instance: b}
+            exp_annotations: {summary: "b: the backup started a new timeline; the cluster may have been restored or rebuilt"}
+      - {alertname: EtcdBackupNewTimeline, eval_time: 90m}

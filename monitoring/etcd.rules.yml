@@ -104,9 +104,30 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the descriptors are taken; beyond them clients wait"
 
       # ---- backup, of the job that scrapes `etcdctl backup run --listen-metrics`
+      # abs() catches a timestamp in the future. The second clause keeps the alert firing while the
+      # clock catches up with such a timestamp after the service has stopped.
       - alert: EtcdBackupOld
-        expr: time() - last_over_time(etcdc_backup_covered_time_seconds[1d]) > 300
+        expr: |
+          abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d])) > 300
+          or (abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d]))
+              unless changes(etcdc_backup_covered_time_seconds[5m]) > 0)
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: what was written in the last {{ $value | humanizeDuration }} is in no backup"
+          summary: "{{ $labels.instance }}: the backup is not current: its timestamp differs from the present by {{ $value | humanizeDuration }}"
+      # The series exists only with --exec. EtcdBackupOld covers a service that is down.
+      - alert: EtcdBackupUploadOld
+        expr: abs(time() - last_over_time(etcdc_backup_uploaded_time_seconds[5m])) > 300
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the off-site copy is not current: its timestamp differs from the present by {{ $value | humanizeDuration }}"
+      # The second clause catches a timeline that started before the first scrape.
+      - alert: EtcdBackupNewTimeline
+        expr: |
+          increase(etcdc_backup_timelines_started_total[1h]) > 0
+          or (etcdc_backup_timelines_started_total > 0
+              unless last_over_time(etcdc_backup_timelines_started_total[1d] offset 1h))
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the backup started a new timeline; the cluster may have been restored or rebuilt"
