@@ -23,6 +23,7 @@ import urllib.request
 
 # Each matches what a page shows and what may come instead of it.
 DIFFERS = {
+    "timeline": r"\b\d{14}-[0-9a-f]{6}\b",
     "id": r"\b[0-9a-f]{13,20}\b",  # without leading zeros; some are decimal
     "time": r"\b\d{4}-\d\d-\d\d[T ]\d\d:[\d:.]+(?:Z|[+-]\d\d:\d\d)?",
     "hash": r"\b[0-9a-f]{7,8}(?= \|)|\b\d{8,10}\b",
@@ -80,7 +81,9 @@ class Shell:
             pass
 
     def start(self, command, stdout):
-        script = f'. "{self.state}"; set -a\n{command}\n{{ export -p; echo "cd \'$PWD\'"; }} >"{self.state}"'
+        # The state is replaced atomically, because a background command may still be reading it.
+        script = (f'. "{self.state}"; set -a\n{command}\n{{ export -p; echo "cd \'$PWD\'"; }} >"{self.state}.$$"\n'
+                  f'mv "{self.state}.$$" "{self.state}"')
         return subprocess.Popen(["bash", "-c", script], cwd=self.folder, stdin=subprocess.PIPE, stdout=stdout,
                                 stderr=subprocess.STDOUT, start_new_session=True)
 
@@ -119,7 +122,8 @@ class Shell:
             command = "\n".join([command] + lines[:end])
             lines = lines[end:]
         if command.endswith(" &"):
-            self.background.append(self.start(command[:-2], subprocess.DEVNULL))
+            # It exits without saving its state, which is outdated by then.
+            self.background.append(self.start(command[:-2] + "; exit", subprocess.DEVNULL))
             return
         if re.match(r"(\S*/)?etcd( |$)|make run$", command):
             self.serve(command)

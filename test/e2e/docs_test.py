@@ -103,6 +103,7 @@ def typed(page):
 def test_pages():
     """One test for every page with a session on one machine."""
     pages = ["README.md"] + sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
+    pages.remove("docs/backup-off-site.md")  # offsite_test.py runs it
     for page in pages:
         if any(machine == "" for machine, _, _ in sessions(read(os.path.join(ROOT, page)))):
             def types(page=page):

@@ -1,4 +1,5 @@
 """Types the runbooks of docs/runbooks as they stand, on machines that have lost what the page speaks of."""
+import glob
 import os
 import re
 import shutil
@@ -83,11 +84,30 @@ class Machine(Shell):
         raise AssertionError(f"{self.name} is not healthy after {HEALTHY_SECONDS} s:\n{self.logged()[-3000:]}")
 
 
+class BackupHost(Shell):
+    """The host of `etcdctl backup run`. It always has our programs."""
+    name = "backup"
+
+    def __init__(self, folder: str, ids: dict[str, str]) -> None:
+        os.makedirs(folder)
+        super().__init__(folder)
+        self.ids = ids
+        with open(self.state, "w", encoding="utf-8") as file:
+            file.write(f"{settings('m1')}export PATH='{BUILD}':$PATH\n")
+
+    def type(self, command: str, lines: list[str]) -> None:
+        if command.endswith(" &"):
+            self.stop()  # the page restarts the service
+        super().type(command, lines)
+
+
 class Machines:
     """Those of the runbooks: m1 to m3 are a cluster with data, m4 is new."""
 
-    def __init__(self, programs: str = BUILD, disks: dict[str, str] | None = None, is_single: bool = False) -> None:
-        """`disks`: the folders of machines that have a file system of their own. `is_single`: m1 is alone at first."""
+    def __init__(self, programs: str = BUILD, disks: dict[str, str] | None = None, is_single: bool = False,
+                 has_backup: bool = False) -> None:
+        """`disks`: the folders of machines that have a file system of their own. `is_single`: m1 is alone at first.
+        `has_backup`: a continuous backup runs and has all the data."""
         need_to_be_alone()
         folder = scratch("machines")
         ids: dict[str, str] = {}
@@ -101,8 +121,13 @@ class Machines:
             machine.serve("etcd")
         for machine in self.founders:
             machine.wait_healthy()
+        self.backup = BackupHost(os.path.join(folder, "backup"), ids)
+        if has_backup:
+            self.backup.type("etcdctl backup run --to backup &", [])
         for number in range(ROWS):
             ctl(self.founders[number % len(self.founders)], "put", f"row/{number}", "x" * number)
+        if has_backup:
+            self.type("README.md")
 
     def running(self) -> list[Machine]:
         return [machine for machine in self.all.values() if machine.server is not None]
@@ -111,12 +136,12 @@ class Machines:
         """Every command of the page where its prompt says; with `each$ ` on m1, m2 and m3."""
         for name, command, lines in sessions(read(page)):
             is_server = re.match(r"(\S*/)?etcd( |$)", command)
-            for machine in self.founders if name == "each" else [self.all[name]]:
+            for machine in self.founders if name == "each" else [self.backup if name == "backup" else self.all[name]]:
                 for other in [] if is_server else self.running():
                     other.wait_healthy()
                 self.type_patiently(machine, command, lines)
 
-    def type_patiently(self, machine: Machine, command: str, lines: list[str]) -> None:
+    def type_patiently(self, machine: Machine | BackupHost, command: str, lines: list[str]) -> None:
         end = time.monotonic() + PATIENCE_SECONDS
         while True:
             try:
@@ -142,6 +167,7 @@ class Machines:
         return self
 
     def __exit__(self, *_error: object) -> None:
+        self.backup.stop()
         for machine in self.running():
             machine.stop()
 
@@ -161,7 +187,7 @@ def go_programs(version: str) -> str:
 
 @test
 def a_lost_machine() -> None:
-    with Machines() as machines:
+    with Machines(has_backup=True) as machines:
         machines.all["m3"].kill()
         machines.type("lost-machine.md")
         machines.check(["m1", "m2", "m4"])
@@ -169,7 +195,7 @@ def a_lost_machine() -> None:
 
 @test
 def a_lost_disk() -> None:
-    with Machines() as machines:
+    with Machines(has_backup=True) as machines:
         machines.all["m3"].lose_all()
         machines.type("lost-disk.md")
         machines.check(["m1", "m2", "m3"])
@@ -190,15 +216,16 @@ def a_full_disk() -> None:
 
 def a_lost_majority(programs: str) -> None:
     """The directory that is left was written by that etcd."""
-    with Machines(programs) as machines:
-        left, *others = machines.founders
-        for machine in others:
-            machine.lose_all()
+    with Machines(programs, has_backup=True) as machines:
+        left, lost_disk, kept_disk = machines.founders
+        lost_disk.lose_all()
+        kept_disk.kill()
         left.stop()
         for machine in machines.founders:
             machine.type(f"export PATH={BUILD}:$PATH", [])
         machines.type("lost-majority.md")
         machines.check(["m1", "m2", "m3"])
+        equal(len(glob.glob(f"{kept_disk.folder}/m3.etcd.old-*/member/snap/db")), 1, "databases moved aside")
 
 
 @test
@@ -223,14 +250,19 @@ def a_lost_majority_of_3_6() -> None:
 
 @test
 def a_lost_cluster() -> None:
-    with Machines() as machines:
-        backup = os.path.join(scratch("backup"), "backup.db")
-        ctl(machines.founders[0], "snapshot", "save", backup)
-        for machine in machines.founders:
+    with Machines(has_backup=True) as machines:
+        backup = os.path.join(machines.backup.folder, "backup")
+        machines.backup.stop()
+        kept_disk, *others = machines.founders
+        kept_disk.kill()
+        for machine in others:
             machine.lose_all()
-            shutil.copy(backup, machine.folder)
+        for machine in machines.founders:
+            shutil.copytree(backup, os.path.join(machine.folder, "backup"))
         machines.type("lost-cluster.md")
         machines.check(["m1", "m2", "m3"])
+        equal(len(glob.glob(f"{kept_disk.folder}/m1.etcd.old-*/member/snap/db")), 1, "databases moved aside")
+        equal(len({path.rpartition("_")[2] for path in glob.glob(f"{backup}/*.db")}), 2, "timelines")
 
 
 def from_go_and_back(version: str) -> None:
