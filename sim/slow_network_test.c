@@ -311,14 +311,54 @@ TEST(slow_network, a_long_snapshot_transfer_under_writes_is_not_followed_by_anot
     cluster_close(&c);
 }
 
+/* What the leader proposes in addition to puts. A snapshot's document contains both kinds. */
+enum document_change { CHANGE_NONE, CHANGE_V2_STORE, CHANGE_MEMBERSHIP, CHANGE_COUNT };
+
+static void change_document(struct cluster *c, enum document_change kind)
+{
+    struct server *leader = cluster_server(c, c->leader);
+    struct raft *raft = node_raft(leader->node);
+    sim_enter(c->members[c->leader].host);
+    if (kind == CHANGE_V2_STORE) {
+        struct raft_payload *attributes = server__encode_publish(leader, true);
+        node_propose(leader->node, attributes, false);
+        raft_payload_unref(&attributes);
+    } else if (kind == CHANGE_MEMBERSHIP && raft_takes_conf_change(raft)) {
+        const struct member *self = member_set_at(leader->machine->members, 0);
+        struct buf row = {0};
+        member_encode_row(self, &row);
+        const struct raft_conf_change update = {
+            .is_v1 = true,
+            .change_count = 1,
+            .changes = {{.type = RAFT_CONF_UPDATE_NODE, .node_id = self->id}},
+            .context = buf_slice(&row),
+        };
+        assert_int_equal(raft_propose_conf_change(raft, &update), ERR_OK);
+        buf_fini(&row);
+    }
+    sim_leave(c->members[c->leader].host);
+}
+
+#define NO_CRASH 0
+#define CRASH_AFTERWARDS UINT64_MAX
+
+static bool lacks_snapshot(struct cluster *c, unsigned at)
+{
+    return sim_is_up(c->members[at].host) && cluster_server(c, at)->machine->applied < 50;
+}
+
 /* Writes until a follower, which restarts after `boot_ms`, has installed a snapshot. The leader's
  * disk is slow, and a far follower's acknowledgements commit entries one by one meanwhile, so it
- * applies further entries before it has pinned its database. */
-static void install_under_writes(struct cluster *c, unsigned boot_ms, bool changes_v2_store)
+ * applies further entries before it has pinned its database.
+ *
+ * The follower loses power in disk operation number `crash_at` from the start of the transfer, or
+ * after the installation. Returns true if the installation was completed. */
+static bool install_under_writes(struct cluster *c, unsigned boot_ms, enum document_change change,
+                                 uint64_t crash_at)
 {
+    bool is_sending = false;
     unsigned late = c->followers[0];
     struct tally puts = {0};
-    struct server *leader = cluster_server(c, c->leader);
     sim_kill(c->members[late].host, SIM_DEATH_KILL);
     for (unsigned i = 0; i < 50; i++) {
         cluster_put(c, c->leader, "k", 10, 0, &puts);
@@ -327,41 +367,109 @@ static void install_under_writes(struct cluster *c, unsigned boot_ms, bool chang
     sim_host_delay(c->members[c->leader].host, 90 * NS_PER_MS);
     cluster_link(c, c->followers[1], c->leader)->delay_ns = 200 * NS_PER_MS;
     cluster_run(c, NS_PER_SEC);
-    for (unsigned ms = 0; ms <= boot_ms || cluster_server(c, late)->machine->applied < 50; ms++) {
+    for (unsigned ms = 0; ms <= boot_ms || lacks_snapshot(c, late); ms++) {
         assert_true(ms < 5000);
         if (ms == boot_ms) {
             cluster_boot(c, late);
         }
         if (ms % 20 == 0) {
             cluster_put(c, c->leader, "k", 10, 0, &puts);
+            change_document(c, change);
         }
-        if (ms % 20 == 0 && changes_v2_store) {
-            sim_enter(c->members[c->leader].host);
-            struct raft_payload *attributes = server__encode_publish(leader, true);
-            node_propose(leader->node, attributes, false);
-            raft_payload_unref(&attributes);
-            sim_leave(c->members[c->leader].host);
-        }
-        if (c->snapshots > 0) { /* entries after the snapshot are still on their way */
+        if (c->snapshots > 0 && !is_sending) {
+            is_sending = true;
+            /* Entries after the snapshot are still in flight when it is installed. */
             cluster_link(c, c->leader, late)->delay_ns = 300 * NS_PER_MS;
+            if (crash_at != NO_CRASH && crash_at != CRASH_AFTERWARDS) {
+                sim_kill_at(c->members[late].host, crash_at, SIM_DEATH_POWER);
+            }
         }
         cluster_run(c, NS_PER_MS);
     }
-    if (!changes_v2_store) {
+    bool is_installed = sim_is_up(c->members[late].host);
+    if (is_installed && crash_at != NO_CRASH) {
         sim_kill(c->members[late].host, SIM_DEATH_POWER);
     }
     cluster_wait_ok(c, &puts);
+    return is_installed;
+}
+
+static bool is_database_ahead_of_log(struct cluster *c, unsigned at)
+{
+    return backend_consistent_index(cluster_server(c, at)->machine->backend) >
+           cluster_raft(c, at).last_index;
+}
+
+static void expect_same_state(struct cluster *c, unsigned at)
+{
+    struct tally calls = {0};
+    cluster_link(c, c->leader, at)->delay_ns = NS_PER_MS;
+    cluster_put(c, c->leader, "k", 10, 0, &calls);
+    cluster_wait_ok(c, &calls);
+    raft_index applied = cluster_server(c, c->leader)->machine->applied;
+    /* The leader notices a transfer that a power failure has broken only when it times out. */
+    for (unsigned i = 0; i < 200 && cluster_server(c, at)->machine->applied < applied; i++) {
+        cluster_run(c, 100 * NS_PER_MS);
+    }
+    cluster_run(c, 2 * NS_PER_SEC); /* the members compare their digests */
+    assert_int_equal(mvcc_revision(cluster_server(c, at)->machine->mvcc),
+                     mvcc_revision(cluster_server(c, c->leader)->machine->mvcc));
+    assert_int_equal(c->fences, 0);
 }
 
 TEST(slow_network, a_member_that_crashes_right_after_a_snapshot_under_writes_starts_again)
 {
-    for (unsigned boot_ms = 100; boot_ms <= 400; boot_ms += 100) {
+    for (enum document_change change = 0; change < CHANGE_COUNT; change++) {
+        unsigned ahead = 0;
+        for (unsigned boot_ms = 100; boot_ms <= 400; boot_ms += 100) {
+            struct cluster c;
+            cluster_open(&c, 12, 3, short_log_flags);
+            unsigned late = c.followers[0];
+            install_under_writes(&c, boot_ms, change, CRASH_AFTERWARDS);
+            cluster_boot(&c, late);
+            ahead += is_database_ahead_of_log(&c, late);
+            sim_kill(c.members[late].host, SIM_DEATH_POWER);
+            cluster_boot(&c, late);
+            expect_same_state(&c, late);
+            cluster_close(&c);
+        }
+        assert_int_equal(ahead > 0, change != CHANGE_NONE);
+    }
+}
+
+TEST(slow_network, a_member_that_crashes_at_any_step_of_installing_a_snapshot_starts_again)
+{
+    unsigned ahead = 0;
+    bool is_installed = false;
+    for (uint64_t crash_at = 1; !is_installed; crash_at++) {
         struct cluster c;
         cluster_open(&c, 12, 3, short_log_flags);
-        install_under_writes(&c, boot_ms, false);
-        cluster_boot(&c, c.followers[0]);
+        unsigned late = c.followers[0];
+        is_installed = install_under_writes(&c, 200, CHANGE_V2_STORE, crash_at);
+        cluster_boot(&c, late);
+        ahead += is_database_ahead_of_log(&c, late);
+        expect_same_state(&c, late);
         cluster_close(&c);
     }
+    assert_true(ahead > 1);
+}
+
+/* The new cluster's first entries would get indexes that the database takes for applied. */
+TEST(slow_network, a_database_that_is_ahead_of_the_log_is_not_forced_into_a_new_cluster)
+{
+    struct cluster c;
+    cluster_open(&c, 12, 3, short_log_flags);
+    unsigned late = c.followers[0];
+    install_under_writes(&c, 200, CHANGE_V2_STORE, CRASH_AFTERWARDS);
+    struct sim_member before = c.members[late];
+    sim_member_flag(&c.members[late], "--force-new-cluster");
+    assert_false(sim_member_boot(&c.members[late]));
+    assert_non_null(strstr(c.members[late].why.text, "ends too early"));
+    c.members[late] = before;
+    cluster_boot(&c, late);
+    assert_true(is_database_ahead_of_log(&c, late));
+    expect_same_state(&c, late);
+    cluster_close(&c);
 }
 
 /* At one of these times the leader compares digests at the very index of the snapshot. */
@@ -370,7 +478,7 @@ TEST(slow_network, a_database_that_is_ahead_of_its_snapshot_is_not_taken_for_inc
     for (unsigned boot_ms = 100; boot_ms <= 400; boot_ms += 100) {
         struct cluster c;
         cluster_open(&c, 12, 3, short_log_flags);
-        install_under_writes(&c, boot_ms, true);
+        install_under_writes(&c, boot_ms, CHANGE_V2_STORE, NO_CRASH);
         cluster_run(&c, 3 * NS_PER_SEC);
         assert_int_equal(c.fences, 0);
         assert_int_equal(c.snapshots, 1);

@@ -197,6 +197,7 @@ FALLIBLE new_cluster_force(const struct new_cluster_options *options, const stru
     struct wal_config config = {
         .env = options->env,
         .dir = config_wal_dir(options->config),
+        .least_index = options->least_index,
         .unsafe_no_fsync = options->config->unsafe_no_fsync,
         .segment_bytes = options->wal_segment_bytes,
     };

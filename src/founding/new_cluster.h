@@ -16,6 +16,7 @@ struct new_cluster_options {
     const struct config *config;
     const struct log *log;
     uint64_t wal_segment_bytes; /* 0: etcd's */
+    uint64_t least_index;       /* a WAL that ends before this entry is left as it is: ERR_EOF */
 };
 
 /* Removes every other member by entries at the end of the log, before it is opened to run. `snap` is

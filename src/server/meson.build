@@ -1,6 +1,7 @@
 server_lib = static_library('server', files(
   'node.c',
   'observer.c',
+  'received_index.c',
   'request.c',
   'server.c',
   'server_applied.c',

@@ -18,6 +18,7 @@
 #include "founding/founding.h"
 #include "founding/joining.h"
 #include "founding/new_cluster.h"
+#include "server/received_index.h"
 #include "storage/bolt_sync.h"
 
 #include <inttypes.h>
@@ -30,6 +31,7 @@ struct boot {
     bool has_log;
     bool has_snap;
     struct snap snap;
+    bool is_received; /* the database is as another member sent it, and may be ahead of the WAL */
     struct wal *wal;
     struct wal_contents contents;
     struct raft_snapshot *snapshot;
@@ -245,11 +247,32 @@ static FALLIBLE open_backend(struct boot *boot)
     return ERR_OK;
 }
 
+static FALLIBLE find_received(struct boot *boot)
+{
+    raft_index received = 0;
+    enum err err =
+        received_index_load(boot->disk, config_member_dir(boot->config), &received, boot->why);
+    if (err == ERR_CORRUPT) {
+        LOG_WARN(&boot->server->log, "ignoring the index of the last received database",
+                 log_error(boot->why->text));
+        return ERR_OK;
+    }
+    boot->is_received =
+        received > 0 && backend_consistent_index(boot->server->machine->backend) <= received;
+    return err;
+}
+
+/* Returns the last entry that the database shows to have been in this member's WAL; 0: none. */
+static raft_index logged_index(const struct boot *boot)
+{
+    return boot->is_received ? 0 : backend_consistent_index(boot->server->machine->backend);
+}
+
 /* Entries up to the database's index are taken as applied: with a log that ends before it, or none,
  * new entries would be skipped. */
 static FALLIBLE check_log_reaches_database(struct boot *boot, raft_index last)
 {
-    uint64_t consistent = backend_consistent_index(boot->server->machine->backend);
+    uint64_t consistent = logged_index(boot);
     if (consistent <= last) {
         return ERR_OK;
     }
@@ -267,7 +290,7 @@ static FALLIBLE open_log(struct boot *boot)
         .env = boot->server->options.env,
         .loop = boot->server->loop,
         .dir = config_wal_dir(boot->config),
-        .least_index = backend_consistent_index(boot->server->machine->backend),
+        .least_index = logged_index(boot),
         .unsafe_no_fsync = boot->config->unsafe_no_fsync,
         .synced = server_metrics_wal_synced,
         .space_changed = server_space_wal,
@@ -368,7 +391,7 @@ static void trace(void *priv, enum raft_trace_level level, const char *line)
 static raft_index known_commit(const struct boot *boot)
 {
     raft_index last = boot->snap.index + boot->contents.entry_count;
-    raft_index in_database = backend_consistent_index(boot->server->machine->backend);
+    raft_index in_database = logged_index(boot);
     raft_index in_log = boot->contents.hard_state.commit;
     return in_database > in_log && in_database <= last ? in_database : in_log;
 }
@@ -450,6 +473,22 @@ static void log_recovered(const struct boot *boot, const struct startup_log_memb
 
 /* ---- the two ways --------------------------------------------------------------------------- */
 
+/* No leader will send the entries between the WAL and a received database, so the WAL must have them. */
+static FALLIBLE force_new_cluster(struct boot *boot)
+{
+    raft_index consistent = backend_consistent_index(boot->server->machine->backend);
+    const struct new_cluster_options options = {
+        .env = boot->server->options.env,
+        .config = boot->config,
+        .log = &boot->server->log,
+        .wal_segment_bytes = boot->server->options.wal_segment_bytes,
+        .least_index = boot->is_received ? consistent : 0,
+    };
+    boot->is_received = false;
+    enum err err = new_cluster_force(&options, &boot->snap, boot->why);
+    return err == ERR_EOF ? check_log_reaches_database(boot, 0) : err;
+}
+
 static FALLIBLE boot_member(struct boot *boot)
 {
     struct raft *raft = NULL;
@@ -457,18 +496,15 @@ static FALLIBLE boot_member(struct boot *boot)
         TRY(load_snapshot(boot));
     }
     TRY(open_backend(boot));
+    if (boot->has_log) {
+        TRY(find_received(boot));
+    }
     if (!boot->has_log) {
         TRY(check_log_reaches_database(boot, 0));
         TRY(identity_from_flags(boot));
         TRY(create_log(boot));
     } else if (boot->config->force_new_cluster) {
-        const struct new_cluster_options options = {
-            .env = boot->server->options.env,
-            .config = boot->config,
-            .log = &boot->server->log,
-            .wal_segment_bytes = boot->server->options.wal_segment_bytes,
-        };
-        TRY(new_cluster_force(&options, &boot->snap, boot->why));
+        TRY(force_new_cluster(boot));
     }
     TRY(open_log(boot));
     TRY(identity_from_log(boot));

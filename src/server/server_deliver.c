@@ -3,8 +3,8 @@
  * Raft asks with a MsgSnap. What leaves is newer: the state as it is when the database is pinned. The
  * log after it is kept until the member has caught up, else it would need another snapshot.
  *
- * The database should not be ahead of its message: a member that got such a one, and restarts before
- * it has the entries in between, would find that its log ends too early.
+ * The database should not be ahead of its message: until the receiver has the entries in between, its
+ * WAL ends before its database, which it has to record (received_index.h).
  *
  *  - Entries that are applied before the pin's commit begins are in the database, so the message
  *    moves forward to its index. If they have changed the v2 store, the document is of the older

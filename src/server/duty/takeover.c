@@ -15,6 +15,8 @@
 #include "server/duty/duties.h"
 
 #include "base/failpoint.h"
+#include "server/received_index.h"
+#include "storage/bolt.h"
 
 /* What raft wants. */
 struct installer {
@@ -49,6 +51,20 @@ void takeover_begin(struct takeover *takeover, struct server *server,
     };
 }
 
+/* Lets the member start with a database that is ahead of its snapshot, and so of the WAL. */
+static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const struct server *server,
+                                struct errbuf *why)
+{
+    struct bolt_tx *tx = bolt_read_begin(state->file);
+    raft_index index = backend_snapshot_index(tx);
+    bolt_read_end(&tx);
+    if (index <= state->index) {
+        return ERR_OK;
+    }
+    return received_index_raise(server->options.env->disk, config_member_dir(server->config), index,
+                                why);
+}
+
 void takeover_read(struct takeover *takeover, const struct server *server)
 {
     ASSERT(takeover->snapshot != NULL);
@@ -63,6 +79,9 @@ void takeover_read(struct takeover *takeover, const struct server *server)
         takeover->err = machine_snapshot_read(server->machine->cluster_id, takeover->hash_seed,
                                               raft_payload_slice(takeover->snapshot->data), state,
                                               &takeover->why);
+    }
+    if (takeover->err == ERR_OK) {
+        takeover->err = record_if_ahead(state, server, &takeover->why);
     }
 }
 
