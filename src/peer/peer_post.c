@@ -20,6 +20,7 @@ struct post {
 static void post_free(struct post *post)
 {
     list_del(&post->link);
+    post->peer->posts.bytes -= post->body.len;
     buf_fini(&post->body);
     buf_fini(&post->answer);
     mem_free(post);
@@ -146,7 +147,7 @@ static void start_next(struct peer *peer)
 bool peer_posts__send(struct peer *peer, const struct raft_message *message)
 {
     struct peer_posts *posts = &peer->posts;
-    if (posts->waiting_count == PEER_POSTS_QUEUED) {
+    if (posts->waiting_count == PEER_POSTS_QUEUED || posts->bytes > PEER_QUEUE_BYTES_MAX) {
         return false;
     }
     struct post *post = NEW(struct post);
@@ -154,6 +155,7 @@ bool peer_posts__send(struct peer *peer, const struct raft_message *message)
     peer_encode_bare(message, &post->body);
     list_add_tail(&posts->waiting, &post->link);
     posts->waiting_count++;
+    posts->bytes += post->body.len;
     start_next(peer);
     return true;
 }

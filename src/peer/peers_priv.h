@@ -19,8 +19,8 @@
 
 /* Between two attempts to open one stream. */
 #define PEER_REDIAL_NS (100 * NS_PER_MS)
-/* Bytes of messages that wait for one stream, beyond the first; further ones are dropped. This is a
- * last resort: raft's window and peers_has_room() stop the senders long before. */
+/* Bytes of messages that one stream or the pipeline holds, plus one message; further ones are dropped.
+ * This is a last resort: raft's window and peers_has_room() stop the senders long before. */
 #define PEER_QUEUE_BYTES_MAX KNOB(peer_queue_bytes, (size_t)64 * 1024 * 1024)
 #define PEER_POSTS_MAX 4 /* at once */
 #define PEER_POSTS_QUEUED 64
@@ -84,6 +84,7 @@ struct peer_posts {
     size_t waiting_count;
     struct list running;
     size_t running_count;
+    size_t bytes; /* of the bodies in both lists */
 };
 
 struct peer_probe {

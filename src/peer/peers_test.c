@@ -118,6 +118,31 @@ TEST(peers, beyond_its_queue_a_pipeline_drops_and_says_so)
     peer_world_free(&w);
 }
 
+TEST(peers, a_pipeline_is_bounded_in_bytes)
+{
+    struct peer_world *w = peer_world_new();
+    struct raft_entry entry = {.index = 2, .term = 1, .payload = raft_payload_new(10000000)};
+    const struct raft_message message = {.type = RAFT_MSG_APP,
+                                         .to = peer_world_id(1),
+                                         .from = peer_world_id(0),
+                                         .term = 1,
+                                         .entries = &entry,
+                                         .entry_count = 1};
+    memset(entry.payload->bytes, 'x', entry.payload->len);
+    peer_world_add(w, 0, 1);
+    for (unsigned i = 0; i < 9; i++) {
+        peers_send(w->hosts[0].peers, &message, 1);
+    }
+    peer_world_run(w, 500 * NS_PER_MS);
+    assert_int_equal(w->hosts[1].message_count, 7); /* the last one passes 64 MiB */
+    assert_int_equal(w->hosts[0].unreachable, 1);
+    peers_send(w->hosts[0].peers, &message, 1);
+    peer_world_run(w, 500 * NS_PER_MS);
+    assert_int_equal(w->hosts[1].message_count, 8);
+    raft_payload_unref(&entry.payload);
+    peer_world_free(&w);
+}
+
 TEST(peers, a_member_that_dies_is_noticed_and_found_again)
 {
     struct peer_world *w = peer_world_new();
