@@ -98,7 +98,6 @@ static void restart_follower(struct slow *slow)
 {
     struct world_member *member = &slow->world->members[slow->restarted];
     SAY(slow->world, "event", "m%u is killed", slow->restarted + 1);
-    mono_ns killed_at = now_of(slow);
     sim_kill(member->member.host, SIM_DEATH_KILL);
     /* After a short absence, a few duplicates are a large part of what is sent. */
     bool is_short = slow->plan.event == EVENT_RESTART && slow_below(slow, 2) == 0;
@@ -106,7 +105,7 @@ static void restart_follower(struct slow *slow)
             (is_short ? 100 + slow_below(slow, 300) : 2000 + slow_below(slow, 3000)) * NS_PER_MS);
     world_boot(slow->world, member);
     if (!slow->world->verdict->is_bad) {
-        slow_catch_up_begin(slow, killed_at);
+        slow_catch_up_begin(slow);
     }
 }
 

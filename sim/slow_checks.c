@@ -7,8 +7,6 @@
 #define CONTROL_BYTES_PER_SECOND (5 * KIB)
 /* Duplicates may still be queued when a follower has caught up. */
 #define DRAIN_NS (300 * NS_PER_MS)
-/* After a crash, appends that were posted without a stream may be rejected out of order this long. */
-#define REORDERING_NS (2 * NS_PER_SEC)
 /* What does not scale: an idle member's 3 MiB, and the buffers of connections and of file copies. */
 #define HEAP_BASE_BYTES (12 * KIB * KIB)
 
@@ -102,11 +100,10 @@ static uint64_t sent_to_restarted(const struct slow *slow)
     return sim_net_sent_bytes(sim_network(slow->world->sim), slow->leader, slow->restarted);
 }
 
-void slow_catch_up_begin(struct slow *slow, mono_ns killed_at)
+void slow_catch_up_begin(struct slow *slow)
 {
     slow->catch_up = (struct slow_catch_up){
         .began = sim_now(slow->world->sim),
-        .reorders_until = killed_at + REORDERING_NS,
         .sent_before = sent_to_restarted(slow),
         .after = peer_of(slow, slow->restarted).match, /* the leader cannot know of more */
     };
@@ -117,11 +114,7 @@ static void check_catch_up(struct slow *slow)
     struct slow_catch_up *catch_up = &slow->catch_up;
     struct raft_status leader = status_of(slow, slow->leader);
     mono_ns now = sim_now(slow->world->sim);
-    struct raft_peer_status peer = peer_of(slow, slow->restarted);
-    catch_up->rewinds +=
-        catch_up->is_replicating && peer.state == RAFT_PEER_PROBE && now < catch_up->reorders_until;
-    catch_up->is_replicating = peer.state == RAFT_PEER_REPLICATE;
-    if (catch_up->ended == 0 && peer.match >= leader.applied) {
+    if (catch_up->ended == 0 && peer_of(slow, slow->restarted).match >= leader.applied) {
         catch_up->ended = now;
     }
     if (catch_up->ended == 0 || now < catch_up->ended + DRAIN_NS) {
@@ -131,15 +124,11 @@ static void check_catch_up(struct slow *slow)
         catch_up->snapshot_bytes + bytes_between(slow, catch_up->after, leader.last_index);
     uint64_t sent = sent_to_restarted(slow) - catch_up->sent_before;
     uint64_t control = CONTROL_BYTES_PER_SECOND * (now - catch_up->began) / NS_PER_SEC;
-    /* A rejection that was posted before the streams were back may arrive after replication has
-     * resumed. Raft cannot tell it from a new one, and sends its window again. */
-    uint64_t window = slow->world->options.knobs.inflight_bytes + 2 * slow->plan.value_bytes;
-    uint64_t resent = catch_up->rewinds * window;
     SAY(slow->world, "check", "m%u has caught up in %llu ms: %llu bytes missing, %llu sent",
         slow->restarted + 1, slow_ms(catch_up->ended - catch_up->began),
         (unsigned long long)missing, (unsigned long long)sent);
     expect_at_most(slow, slow->restarted, "bytes sent to it to catch up", sent,
-                   missing * 12 / 10 + control + resent);
+                   missing * 12 / 10 + control);
     catch_up->began = 0;
 }
 

@@ -59,6 +59,41 @@ TEST(slow_network, a_probe_that_outlasts_many_heartbeats_is_sent_once)
     expect_efficient_catch_up(8, 2 * MB);
 }
 
+/* The outage is so short that appends which the leader posts without a stream reach the next process.
+ * After a power failure, the leader notices nothing until the streams are replaced. */
+TEST(slow_network, a_far_follower_that_restarts_quickly_is_sent_its_entries_once)
+{
+    enum { VALUE_BYTES = 20000 };
+    for (unsigned run = 0; run < 12; run++) {
+        struct cluster c;
+        struct tally puts = {0};
+        cluster_open(&c, 13, 3, NULL);
+        unsigned late = c.followers[0];
+        unsigned boot_at = 20 + 2 + run / 2 * 3;
+        uint64_t sent = 0;
+        raft_index had = 0;
+        cluster_shape(&c, late, 50 * NS_PER_MS, 0);
+        for (unsigned step = 0; step < boot_at + 40; step++) {
+            if (step == 20) {
+                sim_kill(c.members[late].host, run % 2 == 0 ? SIM_DEATH_KILL : SIM_DEATH_POWER);
+            } else if (step == boot_at) {
+                cluster_boot(&c, late);
+                sent = cluster_sent_bytes(&c, c.leader, late);
+                had = cluster_raft(&c, late).last_index;
+            }
+            cluster_put(&c, c.leader, "k", VALUE_BYTES, 0, &puts);
+            cluster_run(&c, 10 * NS_PER_MS);
+        }
+        cluster_run(&c, 4 * NS_PER_SEC);
+        cluster_wait_ok(&c, &puts);
+        raft_index last = cluster_raft(&c, c.leader).last_index;
+        uint64_t missing = (last - had) * VALUE_BYTES;
+        assert_int_equal(cluster_raft(&c, late).last_index, last);
+        assert_in_range(cluster_sent_bytes(&c, c.leader, late) - sent, 0, missing * 12 / 10);
+        cluster_close(&c);
+    }
+}
+
 TEST(slow_network, a_burst_of_large_puts_at_the_leader_waits_outside_the_raft_log)
 {
     enum { COUNT = 72 };

@@ -74,9 +74,6 @@ struct slow_catch_up {
     uint64_t sent_before;
     raft_index after;        /* the follower needs the entries after this one */
     uint64_t snapshot_bytes; /* and a database of this size */
-    mono_ns reorders_until;  /* messages from before the restart may still arrive */
-    bool is_replicating;
-    unsigned rewinds; /* from replicating to probing, right after the restart */
 };
 
 struct slow {
@@ -144,6 +141,6 @@ void slow_reader_boot(struct slow *slow);
 /* slow_checks.c */
 void slow_check_turn(struct slow *slow, unsigned member); /* after each of its turns */
 void slow_check_sizes(struct slow *slow);                 /* expensive */
-void slow_catch_up_begin(struct slow *slow, mono_ns killed_at);
+void slow_catch_up_begin(struct slow *slow);
 
 #endif

@@ -69,11 +69,22 @@ static struct http_request *detach(struct peer_out *out)
     return request;
 }
 
+/* Entries that were written to a broken stream are probably lost, so raft has to probe. */
+static void report_broken(const struct peer_out *out)
+{
+    const struct peer_out *msgapp = &out->peer->out[PEER_STREAM_MSGAPP];
+    if (msgapp->request == NULL) { /* else entries have a stream of their own, which is intact */
+        out->peer->posts.is_peer_down = true;
+        peer__unreachable(out->peer);
+    }
+}
+
 static void lose(struct peer_out *out, const char *action, const char *why)
 {
     struct peer *peer = out->peer;
     const char *name = peers__stream_name(out->encoder.kind);
     peer__deactivate(peer, action, name, why);
+    report_broken(out);
     metric_add(peer->metrics->sent_failures, 1);
     LOG_WARN(&peer->peers->log, "lost TCP streaming connection with remote peer",
              log_str("stream-writer-type", name), log_str("local-member-id", peer->peers->id_text),
@@ -172,11 +183,13 @@ void peer_out__attach(struct peer_out *out, struct http_request *request)
     };
     if (out->request != NULL) {
         http_reply_end(detach(out));
+        report_broken(out);
         LOG_WARN(&peers->log, "closed TCP streaming connection with remote peer",
                  log_str("stream-writer-type", name), log_str("local-member-id", peers->id_text),
                  log_str("remote-peer-id", peer->id_text));
     }
     out->request = request;
+    peer->posts.is_peer_down = false;
     out->encoder = (struct peer_encoder){.kind = out->encoder.kind};
     http_reply_begin(request, 200, fields, ARRAY_LEN(fields), on_event, out);
     peer__activate(peer);

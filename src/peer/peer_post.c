@@ -82,6 +82,7 @@ static void on_end(struct http_call *call, enum err err, const char *trouble, vo
     bool was_removed = post->status == 403;
     UNUSED(call);
     if (is_sent) {
+        peer->posts.is_peer_down = false;
         peer__activate(peer);
         metric_add(peer->metrics->sent_bytes, (double)post->body.len);
     } else {
@@ -89,11 +90,13 @@ static void on_end(struct http_call *call, enum err err, const char *trouble, vo
         explain(post, trouble, &why);
         peer__url_failed(peer, post->url);
         /* It may have gone to an earlier process than the one that has the streams:
-         * they tell when that one is gone, too. */
+         * they report when that one is gone, too. A report to raft would only make it resend the
+         * entries in flight on them; the peer rejects those if it lacks the posted ones. */
         if (!is_streaming(peer)) {
             peer__deactivate(peer, "write", "pipeline", why.text);
+            peer->posts.is_peer_down = true;
+            peer__unreachable(peer);
         }
-        peer__unreachable(peer);
         metric_add(peer->metrics->sent_failures, 1);
     }
     peer->posts.running_count--;

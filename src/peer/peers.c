@@ -408,6 +408,11 @@ static void send_one(struct peer *peer, const struct raft_message *message)
         if (!peer_out__send(plain, message)) {
             dropped(peer, message, "streamMsg");
         }
+    } else if (message->type == RAFT_MSG_APP && peer->posts.is_peer_down) {
+        /* A restarted peer would reject such appends late and out of order, and each rejection would
+         * make raft resend a window that is in flight. Heartbeats detect the peer's return. */
+        peer__unreachable(peer);
+        metric_add(peer->metrics->sent_failures, 1);
     } else if (!peer_posts__send(peer, message)) {
         dropped(peer, message, "pipeline");
     }

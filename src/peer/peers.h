@@ -45,7 +45,7 @@ struct peers_hooks {
     /* The same for a MsgSnap, whose database stands in options.snapshot_dir by the name of
      * snap_db_name(), whole, durable and checked. */
     void (*snapshot)(void *ctx, const struct raft_message *message);
-    /* Something for this peer was dropped (raft_report_unreachable). */
+    /* A message for this peer was dropped, or the stream for entries broke (raft_report_unreachable). */
     void (*unreachable)(void *ctx, raft_id id);
     /* A queue has drained, so peers_has_room() may have become true. Called in the output phase,
      * too. May be NULL. */

@@ -84,7 +84,8 @@ struct peer_posts {
     size_t waiting_count;
     struct list running;
     size_t running_count;
-    size_t bytes; /* of the bodies in both lists */
+    size_t bytes;      /* of the bodies in both lists */
+    bool is_peer_down; /* a stream or a request has failed, and none has succeeded since */
 };
 
 struct peer_probe {

@@ -151,9 +151,10 @@ TEST(peers, a_member_that_dies_is_noticed_and_found_again)
         peer_world_stop(w, 1);
         peer_world_run(w, 300 * NS_PER_MS);
         assert_false(is_active(w, 0, 1));
+        assert_int_equal(w->hosts[0].unreachable, 2 * round + 1); /* for the lost stream */
         send_one(w, 0, 1, RAFT_MSG_HEARTBEAT, 1);
         peer_world_run(w, 10 * NS_PER_MS);
-        assert_int_equal(w->hosts[0].unreachable, round + 1);
+        assert_int_equal(w->hosts[0].unreachable, 2 * round + 2);
         peer_world_boot(w, 1);
         peer_world_add(w, 1, 0);
         peer_world_run(w, 200 * NS_PER_MS);
