@@ -10,6 +10,8 @@
 #define SLOWER 10
 /* A value is written to the WAL and, with partly filled pages, to the database. */
 #define WRITE_AMPLIFICATION 3
+/* Where an uplink is shared, it leaves each follower this part of the bandwidth of its link. */
+#define UPLINK_PERCENT 60
 /* A seed's CPU time grows with the bytes written and with the number of requests. */
 #define LOAD_BYTES_PER_SECOND_MAX (500 * KIB)
 #define PUTS_PER_SECOND_MAX 40
@@ -63,6 +65,12 @@ static void draw_hardware(struct slow *slow, const struct profile *profile)
         plan->hardware.wal = plan->hardware.data;
     }
     plan->reader_bytes_per_second = between(slow, 60, 200) * KIB;
+    if (slow_below(slow, 3) == 0) {
+        uint64_t followers = slow->world->options.members - 1;
+        plan->uplink_bytes_per_second =
+            followers * plan->link.bytes_per_second * UPLINK_PERCENT / 100 +
+            (plan->reader == READER_NONE ? 0 : plan->reader_bytes_per_second);
+    }
 }
 
 /* The byte limits keep the proportions that they have in the product. */
@@ -88,7 +96,8 @@ static void draw_limits(struct slow *slow, const struct profile *profile)
 static uint64_t capacity_of(const struct slow *slow)
 {
     const struct slow_plan *plan = &slow->plan;
-    uint64_t link = plan->link.bytes_per_second;
+    uint64_t link = plan->link.bytes_per_second *
+                    (plan->uplink_bytes_per_second > 0 ? UPLINK_PERCENT : 100) / 100;
     uint64_t disk = plan->hardware.data.bytes_per_second / WRITE_AMPLIFICATION;
     uint64_t commit_ns = 2 * plan->link.delay_ns + 4 * plan->hardware.data.sync_ns;
     uint64_t window = slow->world->options.knobs.inflight_bytes * NS_PER_SEC / commit_ns;
@@ -131,20 +140,21 @@ static void describe(const struct slow *slow, const struct profile *profile)
 {
     const struct slow_plan *plan = &slow->plan;
     const struct options *options = &slow->world->options;
-    snprintf(
-        slow->world->result->options, sizeof(slow->world->result->options),
-        "healthy %s members=%u slow=%s%s event=%s reader=%s link=%lluKiB/s wal-disk=%d pool=%u "
-        "window=%lluKiB capacity=%lluKiB/s load=%lluKiB/s burst=%lluKiB value=%llu keys=%u "
-        "leases=%u snapshot-count=%u short-log=%d scrub=%d",
-        profile->name, options->members, plan->is_leader_slow ? "leading-" : "",
-        part_names[plan->part], event_names[plan->event], reader_names[plan->reader],
-        (unsigned long long)(plan->link.bytes_per_second / KIB),
-        plan->hardware.wal.bytes_per_second > 0, plan->hardware.pool_threads,
-        (unsigned long long)(options->knobs.inflight_bytes / KIB),
-        (unsigned long long)(plan->capacity / KIB),
-        (unsigned long long)(plan->bytes_per_second / KIB),
-        (unsigned long long)(plan->burst_bytes / KIB), (unsigned long long)plan->value_bytes,
-        plan->keys, plan->leases, options->snapshot_count, plan->has_short_log, plan->scrubs);
+    snprintf(slow->world->result->options, sizeof(slow->world->result->options),
+             "healthy %s members=%u slow=%s%s event=%s reader=%s link=%lluKiB/s uplink=%lluKiB/s "
+             "wal-disk=%d pool=%u window=%lluKiB capacity=%lluKiB/s load=%lluKiB/s burst=%lluKiB "
+             "value=%llu keys=%u "
+             "leases=%u snapshot-count=%u short-log=%d scrub=%d",
+             profile->name, options->members, plan->is_leader_slow ? "leading-" : "",
+             part_names[plan->part], event_names[plan->event], reader_names[plan->reader],
+             (unsigned long long)(plan->link.bytes_per_second / KIB),
+             (unsigned long long)(plan->uplink_bytes_per_second / KIB),
+             plan->hardware.wal.bytes_per_second > 0, plan->hardware.pool_threads,
+             (unsigned long long)(options->knobs.inflight_bytes / KIB),
+             (unsigned long long)(plan->capacity / KIB),
+             (unsigned long long)(plan->bytes_per_second / KIB),
+             (unsigned long long)(plan->burst_bytes / KIB), (unsigned long long)plan->value_bytes,
+             plan->keys, plan->leases, options->snapshot_count, plan->has_short_log, plan->scrubs);
 }
 
 struct slow *slow_new(struct world *world)
@@ -234,5 +244,6 @@ void slow_shape_links(struct slow *slow)
             *sim_net_link(net, from, to) = is_slow ? slower : plan->link;
         }
         *sim_net_link(net, from, reader) = link_of(5 * NS_PER_MS, plan->reader_bytes_per_second);
+        sim_net_uplink(net, from, plan->uplink_bytes_per_second);
     }
 }

@@ -38,7 +38,8 @@ enum slow_event {
 enum slow_reader { READER_NONE, READER_LIST, READER_SNAPSHOT, READER_WATCH, READER_COUNT };
 
 struct slow_plan {
-    struct sim_link link; /* between members */
+    struct sim_link link;             /* between members */
+    uint64_t uplink_bytes_per_second; /* that a member's peers and clients share; 0: unlimited */
     struct sim_hardware hardware;
     uint64_t pending_bytes; /* the backend's limit */
     enum slow_part part;

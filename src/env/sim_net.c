@@ -51,10 +51,16 @@ struct link_traffic {
     uint64_t sent_bytes;
 };
 
+struct uplink {
+    uint64_t bytes_per_second; /* 0: unlimited */
+    mono_ns busy_until;
+};
+
 struct sim_net {
     struct list hosts;
     struct sim_link links[SIM_NET_PLACES][SIM_NET_PLACES]; /* from, to */
     struct link_traffic traffic[SIM_NET_PLACES][SIM_NET_PLACES];
+    struct uplink uplinks[SIM_NET_PLACES];
     struct sim_rng rng; /* for jitter */
     uint64_t last_id;
     unsigned last_port;
@@ -146,19 +152,25 @@ static void name_address(const char *host, const char *port, struct sock_addr *o
 
 /* ---- what is on its way ---------------------------------------------------------------------- */
 
+/* Returns when the last of `len` bytes that reach a queue at `at` has left it. */
+static mono_ns pass_queue(mono_ns *busy_until, uint64_t rate, mono_ns at, size_t len)
+{
+    if (rate == 0) {
+        return at;
+    }
+    *busy_until = (*busy_until > at ? *busy_until : at) + len * NS_PER_SEC / rate;
+    return *busy_until;
+}
+
 /* Queues `len` bytes on the link to place `to`; returns when the last of them has left. */
 static mono_ns transmit(const struct net_host *from, unsigned to, size_t len)
 {
+    struct uplink *uplink = &from->world->uplinks[from->place];
     struct link_traffic *traffic = &from->world->traffic[from->place][to];
     uint64_t rate = link_of(from->world, from->place, to)->bytes_per_second;
-    mono_ns now = now_of(from);
+    mono_ns at = pass_queue(&uplink->busy_until, uplink->bytes_per_second, now_of(from), len);
     traffic->sent_bytes += len;
-    if (rate == 0) {
-        return now;
-    }
-    mono_ns start = traffic->busy_until > now ? traffic->busy_until : now;
-    traffic->busy_until = start + len * NS_PER_SEC / rate;
-    return traffic->busy_until;
+    return pass_queue(&traffic->busy_until, rate, at, len);
 }
 
 /* Sends an event from a socket of `from` to `sock`. */
@@ -346,7 +358,9 @@ static enum err sim_writev(struct sock *base, const struct iov *iov, size_t coun
         return ERR_AGAIN;
     }
     struct mem_scope *scope = outside();
-    bool is_paced = link_of(sock->host->world, sock->host->place, sock->far)->bytes_per_second > 0;
+    const struct sim_net *net = sock->host->world;
+    bool is_paced = link_of(net, sock->host->place, sock->far)->bytes_per_second > 0 ||
+                    net->uplinks[sock->host->place].bytes_per_second > 0;
     for (size_t sent = 0; sent < total;) {
         size_t len = is_paced && total - sent > SEGMENT_BYTES ? SEGMENT_BYTES : total - sent;
         copy_iov(iov, sent, len, event_send(sock->host, sock->peer, EVENT_BYTES, len)->bytes);
@@ -761,6 +775,7 @@ void sim_net_delay(struct sim_net *net, uint64_t ns)
         for (unsigned to = 0; to < SIM_NET_PLACES; to++) {
             net->links[from][to] = (struct sim_link){.delay_ns = ns};
         }
+        net->uplinks[from].bytes_per_second = 0;
     }
 }
 
@@ -771,6 +786,12 @@ struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to)
         CONTAINER_OF(node, struct net_host, link)->has_changed = true;
     }
     return &net->links[from][to];
+}
+
+void sim_net_uplink(struct sim_net *net, unsigned from, uint64_t bytes_per_second)
+{
+    ASSERT(from < SIM_NET_PLACES);
+    net->uplinks[from].bytes_per_second = bytes_per_second;
 }
 
 uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned to)

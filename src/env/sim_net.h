@@ -47,6 +47,9 @@ struct sim_link {
 };
 /* Yours to change until a host turns. */
 struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to);
+/* Limits the bandwidth that all links from one place share, as a host's network interface does; 0:
+ * unlimited. A segment passes this FIFO queue first, and then that of its link. */
+void sim_net_uplink(struct sim_net *net, unsigned from, uint64_t bytes_per_second);
 /* Payload bytes that were written to this link since the network was made. */
 uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned to);
 /* Resets every connection between two places. */

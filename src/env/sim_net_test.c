@@ -220,3 +220,27 @@ TEST(sim_net, bytes_queue_on_a_link_with_a_bandwidth)
     mem_free(bytes);
     world_fini(&w);
 }
+
+TEST(sim_net, bytes_queue_on_the_uplink_of_their_sender)
+{
+    enum { LEN = 100000 };
+    struct world w;
+    uint8_t *bytes = mem_zalloc(LEN);
+    world_init(&w);
+    sim_net_place(w.far_env, 1);
+    assert_int_equal(net_listen(w.far_env->net, "", "80", NULL, on_accept, &w, &w.listener, NULL),
+                     ERR_OK);
+    net_connect(w.near_env->net, "", "80", on_connect, &w);
+    run_world(&w);
+    sim_net_uplink(w.net, 0, 4000000); /* 25 ms for all of it */
+    assert_int_equal(send_to(w.near_end, bytes, LEN), LEN);
+    assert_int_equal(send_to(w.far_end, bytes, LEN), LEN);
+    run_world(&w);
+    assert_int_equal(w.in[0].len, LEN); /* the other place has no limit */
+    assert_in_range(w.in[1].len, 20000, 40000);
+    run_world(&w);
+    run_world(&w);
+    assert_int_equal(w.in[1].len, LEN);
+    mem_free(bytes);
+    world_fini(&w);
+}
