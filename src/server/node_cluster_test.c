@@ -399,6 +399,34 @@ TEST(node_cluster, what_is_forwarded_during_a_change_of_leader_reaches_the_next)
     cluster_close(&cluster);
 }
 
+TEST(node_cluster, forwarded_proposals_beyond_256_mib_are_dropped_and_counted)
+{
+    enum { COUNT = 260 };
+    struct cluster cluster;
+    cluster_open(&cluster);
+    struct member *leader = wait_for_leader(&cluster);
+    struct member *follower = follower_of(&cluster, leader);
+    struct raft_entry entry = {.payload = raft_payload_new((size_t)1 << 20)};
+    const struct raft_message forwarded = {.type = RAFT_MSG_PROP,
+                                           .to = leader->id,
+                                           .from = follower->id,
+                                           .entries = &entry,
+                                           .entry_count = 1};
+    follower->is_cut_off = true; /* so the transfer, during which proposals wait, does not end */
+    raft_transfer_leader(node_raft(leader->node), follower->id);
+    for (unsigned i = 0; i < COUNT; i++) {
+        assert_int_equal(node_step(leader->node, &forwarded), ERR_AGAIN);
+    }
+    assert_int_equal(node_pending(leader->node), 256);
+    assert_int_equal(node_stats(leader->node).forwarded_dropped, COUNT - 256);
+    propose(leader, "own"); /* the limit does not apply to the leader's clients */
+    assert_int_equal(node_pending(leader->node), 257);
+    node_stop(leader->node);
+    assert_int_equal(entry.payload->refs, 1);
+    raft_payload_unref(&entry.payload);
+    cluster_close(&cluster);
+}
+
 /* etcd's leader puts an empty entry in the place of each but the first. */
 TEST(node_cluster, changes_of_the_members_at_the_same_time_are_all_made)
 {

@@ -533,6 +533,37 @@ TEST(server_lease, d4_many_that_run_out_together_go_within_a_second_and_in_slice
     teardown(&w);
 }
 
+TEST(server_lease, expiry_waits_while_65536_leases_and_keys_are_in_flight)
+{
+    enum { LEASES = 68, KEYS = 1000 };
+    struct world w;
+    struct call *calls[KEYS];
+    struct lessor_stats stats;
+    setup(&w);
+    for (lease_id id = 1; id <= LEASES; id++) {
+        grant(&w, id, 60);
+        for (unsigned k = 0; k < KEYS; k++) {
+            char key[32];
+            snprintf(key, sizeof(key), "k%02u-%03u", (unsigned)id, k);
+            calls[k] = call_submit(&w, call_leased_put(key, id));
+        }
+        for (unsigned k = 0; k < KEYS; k++) {
+            call_end(&w, calls[k], STATUS_OK);
+        }
+    }
+    run_for(&w, 59 * NS_PER_SEC);
+    sim_env_delay_jobs(w.env, 900 * NS_PER_MS); /* no revoke is committed meanwhile */
+    run_for(&w, 1800 * NS_PER_MS);
+    const struct lessor *lessor = w.server->machine->lessor;
+    assert_in_range(lessor_ending_work(lessor), 65536 - KEYS, 65536 + KEYS);
+    sim_env_delay_jobs(w.env, 0);
+    run_for(&w, 3 * NS_PER_SEC);
+    lessor_stats(lessor, &stats);
+    assert_int_equal(stats.expired, LEASES);
+    assert_int_equal(stats.keys, 0);
+    teardown(&w);
+}
+
 /* Its keys are deleted over many turns, and nobody sees a part of it. */
 TEST(server_lease, d4_a_lease_with_very_many_keys_goes_in_slices_and_in_one_revision)
 {
