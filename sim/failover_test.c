@@ -52,8 +52,8 @@ TEST(failover, a_large_wal_write_may_take_longer_than_an_election_timeout)
     struct cluster c;
     struct tally puts = {0};
     cluster_open(&c, 1, 3, NULL);
-    sim_host_delay(c.members[c.leader].host, 1800 * NS_PER_MS);
-    for (unsigned i = 0; i < 8; i++) {
+    sim_host_delay(c.members[c.leader].host, 1600 * NS_PER_MS);
+    for (unsigned i = 0; i < 3; i++) { /* as many as an idle leader appends in one batch */
         cluster_put(&c, c.leader, "k", 1000000, 0, &puts);
     }
     cluster_wait_ok(&c, &puts);

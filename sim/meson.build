@@ -38,6 +38,7 @@ if cmocka_dep.found()
     ['join', files('join_test.c'), sim_dep],
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
+    ['overload', files('overload_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_database', files('slow_database_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_network', files('slow_network_test.c', 'cluster_fixture.c'), sim_dep],
     ['three_members', files('three_members_test.c'), sim_dep],

@@ -133,10 +133,10 @@ TEST(slow_network, forwarded_puts_wait_at_a_full_leader_until_their_requests_tim
         cluster_put(&c, c.followers[0], "k", MB, 0, &puts);
     }
     cluster_run(&c, 500 * NS_PER_MS);
-    assert_in_range(node_stats(leader).waiting_bytes, 14 * MB, 18 * MB);
+    assert_in_range(node_stats(leader).waiting_bytes, 45 * MB, 48 * MB);
     cluster_run(&c, 7 * NS_PER_SEC);
     uint64_t appended = cluster_raft(&c, c.leader).last_index - before;
-    assert_in_range(appended, 38, 44); /* 32 MiB, and what was applied meanwhile */
+    assert_in_range(appended, 8, 12); /* 2 MiB, and what was applied meanwhile */
     assert_int_equal(node_stats(leader).forwarded_dropped, COUNT - appended);
     assert_int_equal(node_stats(leader).waiting_bytes, 0);
     cluster_close(&c);

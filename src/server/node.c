@@ -1,5 +1,6 @@
 #include "server/node.h"
 
+#include "base/budget.h"
 #include "base/failpoint.h"
 #include "base/knob.h"
 #include "base/mem.h"
@@ -10,6 +11,11 @@
 #define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
 /* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
 #define BATCH_BYTES KNOB(proposal_batch_bytes, (uint64_t)1 << 20)
+/* The least that a leader may have unapplied, whatever its throughput: an idle one starts from here
+ * and doubles it with every commit. */
+#define WINDOW_BYTES_MIN (2 * BATCH_BYTES)
+/* Under overload, a client's proposal that has waited this long yields to newer ones. */
+#define STALE_NS (500 * NS_PER_MS)
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
 #define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
@@ -38,8 +44,17 @@ struct slot {
 struct proposal {
     struct raft_payload *payload;
     bool is_wanted;
+    bool is_deferred;   /* by defer_stale() */
     raft_term term;     /* 0: any */
     mono_ns expires_at; /* of another member's proposal; 0: never */
+    mono_ns queued_at;
+};
+
+/* Payload that this member has applied as the leader, in periods of one election timeout. */
+struct throughput {
+    mono_ns period_began;
+    uint64_t bytes;
+    uint64_t bytes_before; /* in the previous period */
 };
 
 struct node {
@@ -57,9 +72,11 @@ struct node {
     struct list free_slots;
     mono_ns written_at; /* when the WAL last finished a write */
 
-    struct proposal *proposals; /* not seen by raft yet, oldest first */
+    struct proposal *proposals; /* not seen by raft yet; oldest first unless overloaded */
     size_t proposal_count;
     size_t proposal_cap;
+    bool is_overloaded; /* a client has given up since the queue was last empty */
+    struct throughput throughput;
     struct node_stats stats;
     struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
     size_t change_count;
@@ -247,6 +264,15 @@ static void persist(struct node *node, struct slot *slot)
 
 /* ---- phases -------------------------------------------------------------------------------- */
 
+static void advance_throughput(struct node *node)
+{
+    struct throughput *throughput = &node->throughput;
+    mono_ns now = loop_now(node->options.loop);
+    if (now - throughput->period_began >= node->options.stall_ns) {
+        *throughput = (struct throughput){.period_began = now, .bytes_before = throughput->bytes};
+    }
+}
+
 static void drive(struct node *node)
 {
     while (raft_has_ready(node->raft)) {
@@ -265,7 +291,7 @@ static void drive(struct node *node)
         if (ready->committed_count > 0) {
             raft_index applied = node->options.hooks.apply(
                 node->options.hooks.ctx, ready->committed, ready->committed_count);
-            raft_applied(node->raft, applied);
+            node_applied(node, applied);
         }
         for (size_t i = 0; i < ready->read_count; i++) {
             node->options.hooks.read_index(node->options.hooks.ctx, ready->reads[i].index,
@@ -323,6 +349,49 @@ static void release_proposal(struct node *node, struct proposal *proposal)
     raft_payload_unref(&proposal->payload);
 }
 
+/* The member's own background tasks have no client that times out, so theirs never become stale. */
+static bool is_stale(const struct proposal *proposal, mono_ns now)
+{
+    return (proposal->is_wanted || proposal->expires_at != 0) &&
+           now - proposal->queued_at >= STALE_NS;
+}
+
+/* The leader is not notified when the client of another member gives up, which most do before the
+ * server's request timeout. */
+static bool is_probably_abandoned(const struct proposal *proposal, mono_ns now)
+{
+    return proposal->expires_at != 0 &&
+           now - proposal->queued_at >= (proposal->expires_at - proposal->queued_at) / 2;
+}
+
+/* Moves the stale proposals after the others, the newest of them first.
+ *
+ * Once the queue is longer than its clients wait, the oldest proposal is always about to time out.
+ * Serving in order would then spend all the hardware on writes that nobody sees acknowledged. Until a
+ * client has given up the order stays, because it gives a burst the shortest worst-case latency. */
+static void defer_stale(struct node *node)
+{
+    mono_ns now = loop_now(node->options.loop);
+    struct proposal *stale = mem_array(node->proposal_count, sizeof(*stale));
+    size_t stale_count = 0;
+    size_t count = 0;
+    for (size_t i = node->proposal_count; i-- > 0;) {
+        if (!node->proposals[i].is_deferred && is_stale(&node->proposals[i], now)) {
+            stale[stale_count] = node->proposals[i];
+            stale[stale_count++].is_deferred = true;
+        }
+    }
+    for (size_t i = 0; i < node->proposal_count; i++) {
+        if (node->proposals[i].is_deferred) {
+            stale[stale_count++] = node->proposals[i];
+        } else if (!is_stale(&node->proposals[i], now)) {
+            node->proposals[count++] = node->proposals[i];
+        }
+    }
+    memcpy(node->proposals + count, stale, stale_count * sizeof(*stale));
+    mem_free(stale);
+}
+
 /* Drops the waiting proposals that nobody needs any more. */
 static void prune_proposals(struct node *node)
 {
@@ -334,6 +403,10 @@ static void prune_proposals(struct node *node)
         struct proposal *proposal = &node->proposals[i];
         bool is_expired = proposal->expires_at != 0 && proposal->expires_at <= now;
         node->stats.forwarded_dropped += is_expired;
+        if ((is_unwanted(proposal) && is_stale(proposal, now)) ||
+            is_probably_abandoned(proposal, now)) {
+            node->is_overloaded = true;
+        }
         if (is_expired || is_unwanted(proposal) || is_out_of_term(proposal, &raft)) {
             release_proposal(node, proposal);
         } else {
@@ -341,12 +414,23 @@ static void prune_proposals(struct node *node)
         }
     }
     node->proposal_count = count;
+    node->is_overloaded = node->is_overloaded && count > 0;
+}
+
+/* The limit of unapplied payload: about what the cluster commits in an election timeout. An appended
+ * entry is replicated even if its request times out, so a longer wait belongs in the queue. */
+static uint64_t window_bytes(const struct node *node)
+{
+    const struct throughput *recent = &node->throughput;
+    uint64_t bytes = recent->bytes > recent->bytes_before ? recent->bytes : recent->bytes_before;
+    bytes = bytes > WINDOW_BYTES_MIN ? bytes : WINDOW_BYTES_MIN;
+    return budget_least(bytes, node->options.unapplied_bytes_max);
 }
 
 /* True if this member leads, and its followers or its state machine have to catch up first. */
 static bool is_log_full(const struct node *node)
 {
-    uint64_t max = node->options.unapplied_bytes_max;
+    uint64_t max = window_bytes(node);
     return max > 0 && raft_unapplied_bytes(node->raft) >= max && !PLANTED(unbounded_log);
 }
 
@@ -389,6 +473,9 @@ static bool propose_all(struct node *node)
     size_t count = 0;
     propose_changes(node);
     prune_proposals(node);
+    if (node->is_overloaded) {
+        defer_stale(node);
+    }
     if (node->batch_cap < node->proposal_count) {
         node->batch_cap = node->proposal_cap;
         node->batch = mem_realloc(node->batch, node->batch_cap * sizeof(struct raft_payload *));
@@ -459,6 +546,7 @@ static void on_tick(struct timer *timer)
 {
     struct node *node = CONTAINER_OF(timer, struct node, tick);
     tick(node);
+    advance_throughput(node);
     prune_proposals(node); /* also while there is no leader or no room */
     /* A process that was stopped for a while does not make up for the ticks it missed: they would
      * come in one burst and look like an election timeout. */
@@ -593,6 +681,7 @@ static void queue(struct node *node, struct proposal proposal)
             mem_realloc(node->proposals, node->proposal_cap * sizeof(struct proposal));
     }
     raft_payload_ref(proposal.payload);
+    proposal.queued_at = loop_now(node->options.loop);
     node->stats.waiting_bytes += memory_of(&proposal);
     node->proposals[node->proposal_count++] = proposal;
 }
@@ -685,7 +774,9 @@ void node_read_index(struct node *node, struct slice context)
 
 void node_applied(struct node *node, raft_index index)
 {
+    uint64_t unapplied = raft_unapplied_bytes(node->raft);
     raft_applied(node->raft, index);
+    node->throughput.bytes += unapplied - raft_unapplied_bytes(node->raft);
 }
 
 static void snapshot_saved(struct wal_write *write)

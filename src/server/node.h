@@ -13,7 +13,8 @@
  *
  * Backpressure: proposals wait here, in order, while the leader has too much unapplied or the
  * connection to it is full. One whose request has timed out meanwhile is dropped and costs no
- * bandwidth. This member's own are bounded by admission control (net/admission.h).
+ * bandwidth. This member's own are bounded by admission control (net/admission.h). Once clients give
+ * up while they wait, recent proposals overtake old ones, until the queue is empty again.
  *
  * Ticks never wait for the disk, so a leader whose disk hangs goes on sending heartbeats. Whoever
  * notices that with node_stalled_ns() may hand leadership over; a stalled node does not campaign:
@@ -67,7 +68,8 @@ struct node_options {
     struct wal *wal;
     uint64_t tick_ms;
     uint64_t stall_ns; /* 0: never */
-    /* A leader appends no further proposals while this much payload is unapplied; 0: no limit. */
+    /* A leader appends no further proposals while this much payload is unapplied, or more than it
+     * has recently applied within `stall_ns`; 0: no limit. */
     uint64_t unapplied_bytes_max;
     /* How long a proposal of another member may wait here: until its client has been told of a
      * timeout. 0: no limit. */
