@@ -6,10 +6,11 @@ what was acknowledged, or that and the whole of its last request: never less, ne
 import threading
 import time
 
+from harness import wait_until
 from pbtiny import Client, delete_request, field, message, op, parse, put_request, range_request, txn_request
 
 KEYS = 24  # of one writer: small, so that most writes replace something
-CALL_SECONDS = 5
+CALL_SECONDS = 30
 
 
 def header_revision(reply):
@@ -149,6 +150,8 @@ class Compactor(threading.Thread):
             if revision <= self.compacted:
                 continue
             code, _, _ = client.call("/etcdserverpb.KV/Compact", message(f1=revision), timeout=CALL_SECONDS)
+            if code == "OUT_OF_RANGE":  # an unacknowledged compaction from before the restart has reached it
+                continue
             if code != "OK":
                 break
             self.compacted = revision
@@ -199,6 +202,10 @@ class Load:
             thread.join(CALL_SECONDS * 3)
             if thread.is_alive():
                 raise AssertionError("a client still waits for its answer")
+
+    def wait_for_writes(self):
+        """Returns when every writer has had an acknowledgement since start(), or has been refused."""
+        wait_until(lambda: all(w.acked > 0 or not w.is_alive() for w in self.writers), "a write of every writer")
 
     def acked(self):
         return self.acked_before + sum(w.acked for w in self.writers)

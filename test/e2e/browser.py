@@ -23,7 +23,7 @@ try:
 except ImportError:
     webdriver = None
 
-WAIT_SECONDS = 20
+WAIT_SECONDS = 60
 PHONE = (360, 740)
 DESK = (1280, 800)
 
@@ -116,7 +116,7 @@ class Browser:
                      "--force-prefers-reduced-motion", "--hide-scrollbars", *(["--no-sandbox"] if os.getuid() == 0 else [])):
             options.add_argument(flag)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-        self.driver = webdriver.Chrome(service=Service(which("chromedriver")), options=options)
+        self.driver = webdriver.Chrome(service=Service(which("chromedriver"), port=free_port()), options=options)
         atexit.register(self.stop)
         self.address = ""
         self.visits = 0

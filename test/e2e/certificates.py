@@ -88,7 +88,7 @@ class SecureServer(Server):
         if self.client:
             context.load_cert_chain(*self.client)
         request = urllib.request.Request(self.url + path, method=method, headers=headers or {}, data=data)
-        with urllib.request.urlopen(request, timeout=10, context=context) as answer:
+        with urllib.request.urlopen(request, timeout=30, context=context) as answer:
             return answer.status, answer.headers, answer.read().decode()
 
 

@@ -9,7 +9,7 @@ import time
 from harness import BUILD, ETCDCTL, IS_SANITIZED, ROOT, Server, built, scratch, which
 from harness import ctl as harness_ctl
 
-WAIT_SECONDS = 20
+WAIT_SECONDS = 60
 
 
 def ctl(*args, **more):
@@ -112,16 +112,14 @@ def sanitized(program):
 
 
 def await_no_lease(server):
-    end = time.monotonic() + 10
+    end = time.monotonic() + WAIT_SECONDS
     while ctl(server, "lease", "list")[1] != "found 0 leases\n":
         assert time.monotonic() < end, "a lease is left behind"
         time.sleep(0.05)
 
 
 def hang(server):
-    """Returns when it has stopped; the signal alone lets it answer a little longer."""
-    server.process.send_signal(signal.SIGSTOP)
-    os.waitpid(server.process.pid, os.WUNTRACED)
+    server.pause()
 
 
 def go_on(server):

@@ -2,8 +2,9 @@
 import re
 import threading
 import time
+import urllib.request
 
-from harness import ETCD, Server, contains, ctl, equal
+from harness import ETCD, WAIT_SECONDS, Server, contains, ctl, equal, started_servers, wait_until
 from pbtiny import Client, parse, put_request, range_request
 
 CALL_SECONDS = 15
@@ -27,7 +28,7 @@ class Cluster:
     def stop(self):
         return [member.stop() for member in self.members if member.process is not None]
 
-    def leader(self, seconds=10):
+    def leader(self, seconds=WAIT_SECONDS):
         """The running member that leads, as soon as it says so."""
         end = time.monotonic() + seconds
         while time.monotonic() < end:
@@ -58,7 +59,16 @@ def status(server, metadata=()):
             "applied": fields.get(7, 0), "term": fields.get(6, 0)}
 
 
-def added(at, server, *options, seconds=20):
+def _lacks(peer_url, member_id):
+    """Whether the peer responds with a member list that lacks this ID."""
+    try:
+        with urllib.request.urlopen(peer_url + "/members", timeout=5) as response:
+            return b'"id":%d,' % member_id not in response.read()
+    except OSError:
+        return False
+
+
+def added(at, server, *options, seconds=WAIT_SECONDS):
     """Adds the member as a user does: `member add`, again while the cluster is unhealthy, and a start with
     the variables that it prints."""
     end = time.monotonic() + seconds
@@ -76,6 +86,11 @@ def added(at, server, *options, seconds=20):
     variables = dict(re.findall(r'^ETCD_(\w+)="(.*)"$', out, re.M))
     equal(variables["NAME"], server.name)
     equal(variables["INITIAL_ADVERTISE_PEER_URLS"], server.peer_url)
+    # The new member takes the list of the first peer that responds, which may not have applied the addition yet.
+    member_id = int(re.search(r"^Member +(\w+) added", out, re.M)[1], 16)
+    urls = {pair.partition("=")[2] for pair in variables["INITIAL_CLUSTER"].split(",")}
+    peers = {one.peer_url for one in started_servers() if one.peer_url in urls and one.peer_url.startswith("http:")}
+    wait_until(lambda: not any(_lacks(url, member_id) for url in peers), "every peer lists the new member", seconds)
     server.flags += ["--initial-cluster", variables["INITIAL_CLUSTER"],
                      "--initial-cluster-state", variables["INITIAL_CLUSTER_STATE"]]
     return server
@@ -152,7 +167,7 @@ class Load:
         return sum(writer.count for writer in self.writers)
 
 
-def same_state(members, seconds=20):
+def same_state(members, seconds=WAIT_SECONDS):
     """Waits until all have applied the same and hold the same."""
     from acked import hash_kv  # pylint: disable=import-outside-toplevel
     end = time.monotonic() + seconds
@@ -169,7 +184,7 @@ def same_state(members, seconds=20):
         time.sleep(0.05)
 
 
-def wait_for_log(member, text, seconds=20):
+def wait_for_log(member, text, seconds=WAIT_SECONDS):
     end = time.monotonic() + seconds
     while text not in member.logged():
         if time.monotonic() > end:

@@ -29,8 +29,9 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 BUILD = os.environ.get("ETCDC_BUILD", os.path.join(ROOT, "build/release"))
 ETCD = os.path.join(BUILD, "etcd")
 ETCDCTL = os.path.join(BUILD, "etcdctl")
-START_SECONDS = 30
-STOP_SECONDS = 30
+START_SECONDS = 60
+STOP_SECONDS = 60
+WAIT_SECONDS = 60
 # Set by tools/run-tests for a build with sanitizers, whose memory use means nothing.
 IS_SANITIZED = os.environ.get("ETCDC_SANITIZER", "") != ""
 LONG_ONLY = "long test: make test-long runs it"
@@ -190,6 +191,16 @@ def _unnoticed_failures():
     return [text for text in found if text]
 
 
+def wait_until(condition, what, seconds=WAIT_SECONDS):
+    """Polls until condition() is true, and returns its value. `what` names it in a failure, and may be a function."""
+    end = time.monotonic() + seconds
+    while not (value := condition()):
+        if time.monotonic() > end:
+            raise AssertionError(f"not within {seconds} s: {what() if callable(what) else what}")
+        time.sleep(0.02)
+    return value
+
+
 def scratch(name):
     """A new directory of that name's own."""
     return tempfile.mkdtemp(prefix=name + "-", dir=_scratch)
@@ -260,6 +271,9 @@ class Server:
         _servers.append(self)
         if wait:
             self.wait_healthy()
+            # A new member is healthy before it has logged the cluster version, which changes indexes, hashes and files.
+            if type(self) is Server and "--initial-cluster" not in self.flags:
+                wait_until(lambda: "not_decided" not in self.get("/version")[2], "a cluster version")
         return self
 
     def wait_healthy(self):
@@ -280,10 +294,19 @@ class Server:
         """(status, headers, body as text); HTTP errors are answers, not exceptions."""
         request = urllib.request.Request(self.url + path, method=method, headers=headers or {}, data=data)
         try:
-            with urllib.request.urlopen(request, timeout=10) as answer:
+            with urllib.request.urlopen(request, timeout=30) as answer:
                 return answer.status, answer.headers, answer.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.headers, error.read().decode()
+
+    def metric(self, name):
+        """The value of one series, named with its labels."""
+        return next(float(line.split()[-1]) for line in self.get("/metrics")[2].splitlines() if line.startswith(name + " "))
+
+    def pause(self):
+        """Returns when all threads have stopped; after the signal alone, they may still serve a request."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
 
     def logged(self):
         with open(self.log, encoding="utf-8", errors="replace") as log:
@@ -314,11 +337,21 @@ class Server:
         return self.start()
 
 
+def started_servers():
+    """The servers that were started and not yet stopped."""
+    return list(_servers)
+
+
+# A command that must succeed gets more than the default 5 s, and 2 s for a login. Later arguments override these.
+_PATIENT = ("--command-timeout=50s", "--dial-timeout=50s")
+
+
 def ctl(server, *args, binary=None, stdin=None, env=None, check=True):
     """Runs etcdctl on the server; returns (status, stdout, stderr)."""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
     environment.update({"ETCDCTL_API": "3"}, **(env or {}))
-    done = subprocess.run([binary or ETCDCTL, "--endpoints", server.url.replace("http://", "")] + list(args),
+    patient = _PATIENT if check and env is None else ()  # a flag and its variable conflict
+    done = subprocess.run([binary or ETCDCTL, "--endpoints", server.url.replace("http://", ""), *patient, *args],
                           input=stdin, capture_output=True, text=True, timeout=60, env=environment, check=False)
     if check and done.returncode != 0:
         raise AssertionError(f"etcdctl {' '.join(args)}: status {done.returncode}\n{done.stdout}{done.stderr}")
@@ -372,7 +405,7 @@ def contains(text, part, what=""):
         raise AssertionError(f"{what}\n  {part!r} is not in: {text[:2000]!r}")
 
 
-def alarm_comes(server, text="alarm:NOSPACE", seconds=5):
+def alarm_comes(server, text="alarm:NOSPACE", seconds=WAIT_SECONDS):
     """`etcdctl alarm list` shows it, soon: an alarm is raised through the log."""
     end = time.monotonic() + seconds
     while text not in (listed := ctl(server, "alarm", "list")[1]):

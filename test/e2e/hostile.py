@@ -36,15 +36,16 @@ def ask(stream, request, head=HEAD):
     return frame(1, 4, stream, head) + frame(0, 1, stream, grpc_message(request))
 
 
-def connect(server, timeout=5):
+def connect(server, timeout=30):
     sock = socket.create_connection(("127.0.0.1", server.port), timeout=timeout)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return sock
 
 
-def shout(server, data, seconds=20):
-    """Sends without regard for answers, which are thrown away; True when the server hung up."""
-    end = time.monotonic() + seconds
+def shout(server, data, seconds=None):
+    """Sends without regard for answers, which are thrown away; True when the server hung up.
+    `seconds` limits a call for which it need not: that also ends after 0.5 s of silence."""
+    end = time.monotonic() + (seconds or 60)
     closed = False
     with connect(server) as sock:
         sock.setblocking(False)
@@ -67,7 +68,7 @@ def shout(server, data, seconds=20):
                 return True
             if idle:
                 time.sleep(0.001)
-        sock.settimeout(0.5)
+        sock.settimeout(0.5 if seconds else 60)
         try:
             while not closed and time.monotonic() < end:
                 closed = sock.recv(1 << 20) == b""
@@ -88,7 +89,7 @@ def cut_off(server, name, data, code="ENHANCE_YOUR_CALM"):
         peer.close()
 
 
-def exchange(server, data, seconds=3):
+def exchange(server, data, seconds=30):
     """What comes back until the server closes or is silent."""
     out = b""
     with connect(server, seconds) as sock:

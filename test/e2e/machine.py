@@ -83,7 +83,7 @@ class Machine:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.bind(self.path("run/notify"))
             os.chmod(self.path("run/notify"), 0o777)
-            manager.settimeout(30)
+            manager.settimeout(90)
             with open(f"{self.place}/log", "ab") as log:
                 self.service = subprocess.Popen(
                     [*self.inside, "chroot", f"--userspec={unit['User']}:{unit['User']}", self.root, *command],

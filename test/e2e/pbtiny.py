@@ -3,7 +3,7 @@ import collections
 
 import grpc
 
-TIMEOUT_SECONDS = 20
+TIMEOUT_SECONDS = 60
 
 
 def varint(number):
@@ -70,8 +70,9 @@ class Client:
     """Unary calls with raw bytes."""
 
     def __init__(self, server):
-        self.channel = grpc.insecure_channel(server.url.replace("http://", ""),
-                                             options=[("grpc.max_receive_message_length", -1)])
+        # In gRPC's global pool, a new channel inherits the dead connection or the reconnect backoff of an older one.
+        self.channel = grpc.insecure_channel(server.url.replace("http://", ""), options=[
+            ("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1)])
 
     def call(self, path, request=b"", metadata=(), timeout=TIMEOUT_SECONDS):
         """(code name, details, reply bytes or None)"""

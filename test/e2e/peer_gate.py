@@ -8,7 +8,7 @@ import socket
 import threading
 
 from cluster import Cluster, status
-from harness import free_port
+from harness import free_port, wait_until
 
 
 class PeerGate:
@@ -20,6 +20,7 @@ class PeerGate:
         self.cut_off: set[str] = set()  # ids and names
         self.without_log = ""  # the id of a member that gets no entries, but all other messages
         self.breaks_at = 0  # bytes: the next request that is as long breaks off there; 0: none does
+        self.refuses_snapshots = False
         ports = {member.name: free_port() for member in cluster.members}
         founders = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in ports.items())
         for member in cluster.members:
@@ -38,8 +39,7 @@ class PeerGate:
                 if ends & self.cut_off:
                     for one in sockets:
                         _end(one)
-        while status(member, metadata)["leader"]:
-            pass
+        wait_until(lambda: not status(member, metadata)["leader"], f"{member.name} loses its leader")
 
     def join(self) -> None:
         self.cut_off = set()
@@ -57,7 +57,7 @@ class PeerGate:
             source = re.search(rb"(?i)\r\nX-Server-From: *(\w+)", head)
             ends = {name, source.group(1).decode() if source else ""}
             with self.lock:
-                if ends & self.cut_off:
+                if ends & self.cut_off or (self.refuses_snapshots and b" /raft/snapshot" in head):
                     caller.close()
                     return
                 member = socket.create_connection(("127.0.0.1", port))

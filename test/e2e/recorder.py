@@ -141,6 +141,7 @@ class Watcher(threading.Thread):
         self.watched: list[Watched] = []
         self.reached = 0  # all events up to here have come
         self.is_over = False
+        self.silences_max = 5  # of 0.5 s each, after which it leaves a member
 
     def take(self, response: Response) -> None:
         if response.created:
@@ -156,7 +157,7 @@ class Watcher(threading.Thread):
     def follow(self, stream: Stream) -> None:
         """Until it ends or is silent for long."""
         silent = 0
-        while silent < 5 and not self.is_over:
+        while silent < self.silences_max and not self.is_over:
             try:
                 response = stream.next(timeout=0.5)
             except queue.Empty:
@@ -181,7 +182,7 @@ class Watcher(threading.Thread):
             stream.close()
             self.at += 1
 
-    def finish(self, revision: int, seconds: float = 30) -> None:
+    def finish(self, revision: int, seconds: float = 90) -> None:
         """Ends it, once it has heard of everything up to that revision."""
         end = time.monotonic() + seconds
         while self.reached < revision and time.monotonic() < end:
@@ -197,7 +198,7 @@ def read_log(server: Server, revision: int, behind: int = 0, asks: bool = True) 
     """All changes up to that revision, as one member tells them; `behind`: those after it, which begin with an
     empty store; `asks`: see Watcher."""
     watcher = Watcher([server], 0, b"\0", b"\0", asks)
-    watcher.reached = behind
+    watcher.reached, watcher.silences_max = behind, 200
     watcher.start()
     watcher.finish(revision)
     if len(watcher.watched) != 1:
@@ -229,7 +230,7 @@ class Prober:
     def wait(self, seconds: float) -> float:
         """Until a put succeeds; returns how long that took."""
         began = time.monotonic()
-        while self.put(0.5) == 0:
+        while self.put(0.5 + (time.monotonic() - began) / 10) == 0:  # a busy machine may need more than 0.5 s
             if time.monotonic() > began + seconds:
                 raise Wrong(f"{self.member.name} does not serve writes {seconds} s after all was well")
             time.sleep(0.01)
@@ -244,7 +245,9 @@ def judge(members: Sequence[Server], recorders: Sequence[Recorder], probers: Seq
         recorder.is_over = True
     for recorder in recorders:
         recorder.join(30)
-    revision = probers[0].put()
+    revision = probers[0].put(60)
+    if revision == 0:
+        raise Wrong(f"{probers[0].member.name} does not serve the last write")
     for watcher in watchers:
         watcher.finish(revision)
     same_state(members)

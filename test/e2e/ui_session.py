@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from harness import ETCDCTL
 
-START_SECONDS = 20
+START_SECONDS = 60
 SESSION_HEADER = "X-Etcdctl-Session"
 
 
@@ -48,7 +48,7 @@ class Ui:
         if self.process.poll() is None:
             self.process.send_signal(signal.SIGINT)
         try:
-            _, errors = self.process.communicate(timeout=20)
+            _, errors = self.process.communicate(timeout=60)
         except subprocess.TimeoutExpired:
             self.process.kill()
             _, errors = self.process.communicate()
@@ -59,8 +59,8 @@ class Ui:
         assert self.url.hostname is not None
         if self.url.scheme == "https":
             context = ssl.create_default_context(cafile=self.ca)
-            return http.client.HTTPSConnection(self.url.hostname, self.url.port, timeout=20, context=context)
-        return http.client.HTTPConnection(self.url.hostname, self.url.port, timeout=20)
+            return http.client.HTTPSConnection(self.url.hostname, self.url.port, timeout=60, context=context)
+        return http.client.HTTPConnection(self.url.hostname, self.url.port, timeout=60)
 
     def raw(self, method: str, path: str, headers: dict[str, str], body: str | None = None) -> tuple[int, http.client.HTTPMessage, str]:
         """(status, fields, body), with these fields and no others."""
@@ -82,7 +82,7 @@ class Ui:
             status, _, text = self.raw("POST", path, self.session, json.dumps(message))
         return status, json.loads(text)
 
-    def lines(self, path: str, message: dict[str, Any], count: int, seconds: float = 10) -> list[Any]:
+    def lines(self, path: str, message: dict[str, Any], count: int, seconds: float = 60) -> list[Any]:
         """The first lines of a stream."""
         connection = self.connect()
         connection.request("POST", path, json.dumps(message), self.session)

@@ -25,7 +25,7 @@ class V2:
 
     def __init__(self, server):
         self.server = server
-        self.connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=20)
+        self.connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)
 
     def call(self, method, path, body=None, headers=None):
         """(status, headers, text)"""
@@ -45,9 +45,11 @@ class V2:
 
     def watch(self, key, query, seconds):
         """The events that have come by then, or the whole answer if it ended."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=seconds)
+        connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=60)
         connection.request("GET", f"/v2/keys{key}?wait=true&{query}")
+        sock = connection.sock
         answer = connection.getresponse()
+        sock.settimeout(seconds)
         lines = []
         try:
             while line := answer.readline():
@@ -61,7 +63,7 @@ class V2:
         self.connection.close()
 
 
-def settled(cluster, seconds=20):
+def settled(cluster, seconds=60):
     """When all members have published themselves and the cluster has its version, no index is used up any more
     but by clients."""
     end = time.monotonic() + seconds

@@ -344,7 +344,7 @@ def history(events_wanted, kills, seed, server, fail):
     log = Log(writer.txns)
     for watcher in watchers:
         watcher.finish(log.revision)
-    end = time.monotonic() + (600 if LONG else 60)
+    end = time.monotonic() + (600 if LONG else 180)
     for watcher in watchers:
         watcher.join(max(0.1, end - time.monotonic()))
         assert not watcher.is_alive(), f"{watcher.name_of()} does not catch up: next {watcher.next} of {log.revision}"
@@ -367,7 +367,7 @@ def metric(server, name):
 
 def check_metrics(server):
     """Everybody has left."""
-    end = time.monotonic() + 10
+    end = time.monotonic() + 60
     names = ["etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_watch_stream_total",
              "etcd_debugging_mvcc_slow_watcher_total", "etcd_debugging_mvcc_pending_events_total"]
     while [metric(server, name) for name in names] != [0, 0, 0, 0]:

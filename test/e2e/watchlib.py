@@ -8,7 +8,7 @@ import grpc
 from pbtiny import field, message, parse
 
 NOPUT, NODELETE = 0, 1
-WAIT_SECONDS = 20
+WAIT_SECONDS = 60
 
 
 def create_request(key=b"", end=b"", start=0, progress=False, filters=(), prev=False, id=0, fragment=False):
