@@ -26,7 +26,7 @@ CLIENTS = 8
 DISK_BYTES = 4 << 30  # of which only what is written takes room on the machine
 LEFT_BYTES = 64 * 1024  # on a disk that is full
 FILLING_SECONDS, FILLING_BYTES = 4, 1_000_000
-RECOVERY_SECONDS = 30  # until every member serves writes again, on however slow a machine
+RECOVERY_SECONDS = 60  # until every member serves writes again, on however slow a machine
 
 Heal = Callable[[], None]
 

@@ -14,7 +14,7 @@ def versions(cluster):
             if member.process is not None]
 
 
-def wait_for_version(cluster, version, seconds=15):
+def wait_for_version(cluster, version, seconds=60):
     end = time.monotonic() + seconds
     while set(got := versions(cluster)) != {version}:
         if time.monotonic() > end:
@@ -36,6 +36,7 @@ def a_member_that_lost_its_data_does_not_vote_again():
     lost = cluster.members[1]
     ctl(lost, "put", "a", "1")
     member_id = next(line.split(",")[0] for line in ctl(lost, "member", "list")[1].splitlines() if " m2," in line)
+    same_state(cluster.members)  # the others know that it has started
     lost.kill()
     shutil.rmtree(lost.data_dir)
     contains(ends(lost), f"member {member_id} has already been bootstrapped")
@@ -94,7 +95,7 @@ def members_with_another_token_are_no_cluster():
         member.start(wait=False)
     for member in cluster.members[:2]:
         member.wait_healthy()
-    end = time.monotonic() + 10
+    end = time.monotonic() + 60
     while "cluster ID mismatch" not in stranger.logged():
         if time.monotonic() > end:
             raise AssertionError(stranger.logged()[-3000:])

@@ -32,8 +32,10 @@ def differing(*flags):
 
 @test
 def a_periodic_check_raises_the_alarm():
-    cluster = differing("--experimental-corrupt-check-time=1s").start()
-    alarm_comes(cluster.members[0], "alarm:CORRUPT", seconds=10)
+    cluster = differing("--experimental-corrupt-check-time=1s")
+    for member in cluster.members:
+        member.start(wait=False)  # the alarm may come before a member is healthy
+    alarm_comes(cluster.members[0], "alarm:CORRUPT")
     leader = cluster.leader()
     contains(leader.logged(), "same compact revision then hashes must match")
     _, _, said = ctl(leader, "put", "b", "1", check=False)
@@ -47,7 +49,7 @@ def a_check_after_a_compaction_names_the_minority():
     wrong = next(line.split(",")[0] for line in ctl(cluster.members[0], "member", "list")[1].splitlines()
                  if ", m3," in line)
     cluster.ctl("compact", "3")
-    alarm_comes(cluster.members[0], "alarm:CORRUPT", seconds=10)
+    alarm_comes(cluster.members[0], "alarm:CORRUPT")
     alarms = ctl(cluster.members[0], "alarm", "list")[1]
     if cluster.leader() is not cluster.members[2]:
         contains(alarms, f"memberID:{int(wrong, 16)} alarm:CORRUPT")

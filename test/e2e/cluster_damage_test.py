@@ -4,7 +4,7 @@ import os
 import subprocess
 import time
 
-from cluster import Cluster, Load, status, wait_for_log
+from cluster import Cluster, Load, status
 from harness import ROOT, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, if_official, run, test
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
@@ -17,14 +17,14 @@ def mixed(*flags):
 
 
 def lead(cluster, member):
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while (leader := cluster.leader()) is not member:
         if time.monotonic() > end:
             raise AssertionError(f"{leader.name} leads, and not {member.name}")
         ctl(leader, "move-leader", f"{status(member)['id']:x}", check=False)  # it may have just lost the lead
 
 
-def comes(server, line, times=1, seconds=20):
+def comes(server, line, times=1, seconds=60):
     end = time.monotonic() + seconds
     while server.logged().count(line) < times:
         if time.monotonic() > end:
@@ -68,9 +68,9 @@ def a_periodic_check_finds_the_damaged_member():
         wrong = status(damaged)["id"]
         damage(damaged)
         damaged.start(wait=False)  # the check may come before it is healthy
-        wait_for_log(damaged, "ready to serve client requests")
+        comes(damaged, "ready to serve client requests", times=2)
         lead(cluster, leader)
-        alarm_comes(leader, f"memberID:{wrong} alarm:CORRUPT", seconds=20)
+        alarm_comes(leader, f"memberID:{wrong} alarm:CORRUPT")
         logs = "".join(member.logged() for member in cluster.members)  # another may lead for a moment, and find it
         contains(logs, "same compact revision then hashes must match")
         for member in cluster.members:
@@ -93,7 +93,7 @@ def a_check_of_compactions_finds_the_damaged_member():
         damaged.start()
         lead(cluster, leader)
         ctl(leader, "compact", "3")
-        alarm_comes(leader, f"memberID:{wrong} alarm:CORRUPT", seconds=20)
+        alarm_comes(leader, f"memberID:{wrong} alarm:CORRUPT")
         contains(leader.logged(), "Detected compaction hash mismatch")
         cluster.stop()
 

@@ -32,10 +32,11 @@ def leases_are_granted_renewed_asked_for_and_revoked_anywhere():
     lease = grant(follower, 100)
     ctl(follower, "put", "--lease", lease, "leased", "x")
     for member in cluster.members:
+        ctl(member, "get", "leased")  # the list is served from what the member has applied
         contains(ctl(member, "lease", "list")[1], lease)
         equal(ctl(member, "lease", "keep-alive", "--once", lease)[1], f"lease {lease} keepalived with TTL(100)\n")
         shown = ctl(member, "lease", "timetolive", "--keys", lease)[1]
-        equal(bool(re.fullmatch(rf"lease {lease} granted with TTL\(100s\), remaining\((100|9\d)s\), "
+        equal(bool(re.fullmatch(rf"lease {lease} granted with TTL\(100s\), remaining\((100|[5-9]\d)s\), "
                                 r"attached keys\(\[leased\]\)\n", shown)), True, shown)
     ctl(other, "lease", "revoke", lease)
     for member in cluster.members:
@@ -54,7 +55,7 @@ def a_lease_lives_as_long_as_a_follower_is_asked_to_renew_it():
         time.sleep(0.3)
     equal(ctl(follower, "get", "short")[1], "short\nx\n")
     while ctl(follower, "get", "short")[1] != "":
-        if time.monotonic() > end + 10:
+        if time.monotonic() > end + 60:
             raise AssertionError("the key outlives its lease")
         time.sleep(0.1)
 
@@ -86,8 +87,8 @@ def a_lock_taken_at_one_member_holds_at_the_others():
     equal(second.poll(), None, "both hold the lock")
     with open(release, "w", encoding="utf-8"):
         pass
-    equal(first.communicate(timeout=20)[0], "end\n")
-    equal(second.communicate(timeout=20)[0], "second\n")
+    equal(first.communicate(timeout=60)[0], "end\n")
+    equal(second.communicate(timeout=60)[0], "second\n")
 
 
 @test

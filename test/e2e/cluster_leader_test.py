@@ -21,7 +21,7 @@ def a_leader_that_was_paused_reads_nothing_old():
     for number in range(3):
         leader = cluster.leader()
         ctl(leader, "put", "a", f"old{number}")
-        leader.process.send_signal(signal.SIGSTOP)
+        leader.pause()
         answers: list[bytes | None] = []
         readers = [threading.Thread(target=lambda: answers.append(value_at(leader, b"a"))) for _ in range(8)]
         for reader in readers:
@@ -66,7 +66,7 @@ def members_end_when_told_so_also_before_there_is_a_cluster():
     cluster.start()
     for member in cluster.members:
         member.process.send_signal(signal.SIGTERM)
-    equal([member.process.wait(20) for member in cluster.members], [-signal.SIGTERM] * 3)
+    equal([member.process.wait(60) for member in cluster.members], [-signal.SIGTERM] * 3)
 
 
 run()

@@ -1,10 +1,9 @@
 """npm etcd3 that knows three members goes on when their leader is killed."""
 import json
 import subprocess
-import time
 
 from cluster import Cluster
-from harness import equal, run, test
+from harness import ctl, equal, run, test, wait_until
 from node_client import FOLDER, installed
 
 
@@ -19,7 +18,12 @@ def a_leaders_death_costs_it_an_election():
         equal(client.stdout.readline(), "began\n")
         leader.kill()
         cluster.leader()
-        time.sleep(2)
+
+        def value():
+            return int(ctl(cluster.others(leader)[0], "get", "failover", "--print-value-only")[1])
+
+        before = value()
+        wait_until(lambda: value() > before + 50, "the client writes again")
         text, _ = client.communicate(timeout=60)
     told = json.loads(text)
     print(f"# {told}")

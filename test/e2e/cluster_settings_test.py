@@ -3,19 +3,20 @@ import os
 import time
 
 from cluster import Cluster, same_state, status
-from harness import LONG_ONLY, Skip, ctl, equal, run, test
+from harness import LONG_ONLY, Skip, ctl, equal, run, test, wait_until
 from peer_gate import PeerGate
 
 
 def term_after_a_cut(*flags: str) -> int:
-    """By how much the term has grown when a follower is back that was alone for three election timeouts."""
-    cluster = Cluster(flags=["--heartbeat-interval=50", "--election-timeout=500", *flags])
+    """By how much the term has grown when a follower is back that has campaigned alone."""
+    cluster = Cluster(flags=flags)
     gate = PeerGate(cluster)
     leader = cluster.start().leader()
     term = status(leader)["term"]
     alone = cluster.others(leader)[0]
+    campaigns = alone.logged().count("candidate at term")
     gate.cut(alone)
-    time.sleep(1.5)
+    wait_until(lambda: alone.logged().count("candidate at term") > campaigns, "a campaign")
     gate.join()
     while not status(alone).get("leader"):
         time.sleep(0.02)

@@ -2,7 +2,7 @@
 import re
 import time
 
-from cluster import Cluster, same_state
+from cluster import Cluster, same_state, wait_for_log
 from harness import alarm_comes, contains, ctl, equal, run, test
 
 MIB = 1 << 20
@@ -24,7 +24,8 @@ def a_used_up_quota_stops_writes_at_every_member_until_the_alarm_is_disarmed():
         equal(member.get("/health")[0], 503)
     revision = re.search(r'"revision":(\d+)', ctl(cluster.members[0], "get", "none", "-w", "json")[1]).group(1)
     cluster.ctl("compact", "--physical", revision)
-    time.sleep(1)  # the command has waited for the rows of one member; the others remove theirs at their own pace
+    for member in cluster.members:  # the command has waited for the rows of one member only
+        wait_for_log(member, "finished scheduled compaction")
     cluster.ctl("defrag")
     cluster.ctl("alarm", "disarm")
     for member in cluster.members:
@@ -37,7 +38,7 @@ def compactions(member):
     return member.logged().count("completed auto periodic compaction")
 
 
-def compacts(cluster, seconds=15):
+def compacts(cluster, seconds=60):
     """The one member that does so from now on."""
     before = {member: compactions(member) for member in cluster.members}
     end = time.monotonic() + seconds

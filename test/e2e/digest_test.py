@@ -6,15 +6,16 @@ import subprocess
 import time
 
 from cluster import Cluster, Load, same_state, status
-from harness import ROOT, alarm_comes, contains, ctl, equal, official, run, test
-from pbtiny import Client, message, put_request
+from harness import ROOT, alarm_comes, contains, ctl, equal, official, run, test, wait_until
+from pbtiny import Client, message
+from peer_gate import PeerGate
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
 DIFFERS = "the data of this member differ from those of the majority"
 HEALED = "took over the data of the majority"
 
 
-def comes(server, line, seconds=30):
+def comes(server, line, seconds=60):
     end = time.monotonic() + seconds
     while line not in server.logged():
         if time.monotonic() > end or server.process.poll() is not None:
@@ -103,7 +104,7 @@ def a_value_that_changed_on_a_disk_raises_the_alarm_and_is_healed():
         if leads:
             wrong.wait_healthy()
             lead(cluster, wrong)
-        alarm_comes(cluster.others(wrong)[0], "alarm:CORRUPT", seconds=20)
+        alarm_comes(cluster.others(wrong)[0], "alarm:CORRUPT")
         comes(wrong, HEALED)
         end = time.monotonic() + 30
         while ctl(wrong, "put", "b", "1", check=False)[0] != 0:
@@ -147,29 +148,28 @@ def members_of_an_etcd_are_left_alone():
 
 @test
 def a_fenced_member_says_so_votes_and_clients_go_on_elsewhere():
-    cluster = Cluster().start()
-    leader = cluster.leader()
+    cluster = Cluster()
+    gate = PeerGate(cluster)
+    leader = cluster.start().leader()
     wrong, third = cluster.others(leader)
-    client = Client(leader)
-    for i in range(40):  # so much that the database is still under way when the leader stops
-        equal(client.kv("Put", put_request(b"large/%d" % i, b"x" * 1000000))[0], "OK")
-    client.close()
     ctl(leader, "put", "sound", "1")
     ctl(wrong, "get", "sound")
     damage(wrong)
     wrong.start()
+    gate.refuses_snapshots = True  # it stays fenced
     ctl(leader, "put", "sound", "2")
     comes(wrong, DIFFERS)
-    leader.process.send_signal(signal.SIGSTOP)  # nobody can heal it before the third leads
+    leader.pause()  # the third needs its vote
     code, _, text = wrong.get("/readyz?verbose")
     equal(code, 503)
     contains(text, f"[-]data_corruption failed: {DIFFERS}")
     contains(ctl(wrong, "get", "sound", "--consistency=s", check=False)[2], f"etcdserver: {DIFFERS}")
     equal(ctl(wrong, "--endpoints", f"{wrong.url},{third.url}", "get", "sound")[1], "sound\n2\n")
-    comes(wrong, HEALED, seconds=60)
+    gate.refuses_snapshots = False
+    comes(wrong, HEALED)
     contains(third.logged(), "became leader at term")
     leader.process.send_signal(signal.SIGCONT)
-    equal(wrong.get("/readyz")[0], 200)
+    wait_until(lambda: wrong.get("/readyz")[0] == 200, "the healed member is ready")
     same_state(cluster.members)
     cluster.stop()
 

@@ -16,7 +16,7 @@ COMMANDS = [
 LATER = ["validate 3.6", "enable 3.6", "validate 3.4", "enable 3.4", "cancel"]
 
 
-def comes(what, wanted, seconds=20):
+def comes(what, wanted, seconds=60):
     """Waits until what() has `wanted` in it."""
     end = time.monotonic() + seconds
     while wanted not in (got := what()):
@@ -26,7 +26,7 @@ def comes(what, wanted, seconds=20):
 
 
 def until_logged(server, line, times):
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while server.logged().count(line) < times:
         assert time.monotonic() < end, f"{line!r} is not in its log {times} times:\n{server.logged()[-2000:]}"
         time.sleep(0.05)
@@ -162,6 +162,7 @@ def a_new_member_of_3_5_joins():
     second = Server(binary=official("3.5") + "/etcd", name="second")
     ctl(first, "put", "a", "1")
     ctl(first, "downgrade", "enable", "3.5")
+    comes(lambda: cluster_version(first), '"etcdcluster":"3.5.0"')  # or the older member refuses to join
     ctl(first, "member", "add", "second", "--learner", "--peer-urls", second.peer_url)
     second.flags = ["--initial-cluster", f"first={first.peer_url},second={second.peer_url}",
                     "--initial-cluster-state", "existing"]

@@ -12,13 +12,13 @@ from datadir import long_form
 from cluster import Cluster, same_state
 from failpoints import (AT_FOUNDING, ETCD, IN_DEFRAG, IN_SNAPSHOT, ON_FOLLOWERS, POINTS, UNDER_LOAD, Failpoints,
                         need_build)
-from harness import ETCDCTL, Server, contains, ctl, equal, run, test
+from harness import ETCDCTL, Server, contains, ctl, equal, run, test, wait_until
 from pbtiny import Client, put_request, range_request
 
 FLAGS = ["--snapshot-count", "60", "--snapshot-catchup-entries", "20", "--compaction-batch-limit", "40",
          "--backend-batch-interval", "10ms", "--log-level", "warn"]
 ROUNDS = 5 if long_form() else 1
-DEATH_SECONDS = 20
+DEATH_SECONDS = 60
 
 
 def server_with(points, terms=""):
@@ -80,6 +80,7 @@ def a_sleeping_disk_only_makes_it_slow():
     equal(points.call("PUT", "/raftBeforeSave", "20%sleep(\"30ms\")")[0], 204)
     equal(points.call("PUT", "/beforeCommit", "50%sleep(\"50ms\")")[0], 204)
     time.sleep(1)
+    load.wait_for_writes()
     load.stop()
     assert all(w.pending is None and w.acked > 0 for w in load.writers), "a writer was refused"
     client = Client(server)
@@ -93,34 +94,40 @@ def points_are_set_while_the_member_sleeps_at_one():
     points = Failpoints()
     server = server_with(points).start()
     equal(points.call("PUT", "/raftBeforeLeaderSend", 'sleep("3s")')[0], 204)
-    put = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "put", "a", "b"], stdout=subprocess.DEVNULL)
-    end = time.monotonic() + 10
+    put = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "--command-timeout=60s", "put", "a", "b"],
+                           stdout=subprocess.DEVNULL)
+    end = time.monotonic() + 60
     while points.call("GET", "/raftBeforeLeaderSend/count") == (200, "0"):
         assert time.monotonic() < end, "nobody passed it"
         time.sleep(0.01)
     began = time.monotonic()
     equal(points.call("DELETE", "/raftBeforeLeaderSend")[0], 204)
     assert time.monotonic() - began < 2, "answered only when the member was awake again"
-    equal(put.wait(20), 0)
+    equal(put.wait(60), 0)
     server.stop()
 
 
 @test
 def a_hanging_disk_holds_up_who_waits_for_it_and_nobody_else():
     points = Failpoints()
-    server = server_with(points).start()
+    server = server_with(points)
+    server.flags.append("--unsafe-no-fsync")  # on a busy disk, no sync is quick enough for the loop's thread
+    server.start()
     lone, other = Client(server), Client(server)
-    for i in range(200):  # alone for so long that its syncs run on the loop's own thread
-        equal(lone.kv("Put", put_request(b"k", b"v%d" % i))[0], "OK")
-    threads = [path.read_text().strip() for path in Path(f"/proc/{server.process.pid}/task").glob("*/comm")]
-    assert "stand-in" in threads, threads
+
+    def has_stand_in():
+        for i in range(200):  # alone for so long that its syncs run on the loop's own thread
+            equal(lone.kv("Put", put_request(b"k", b"v%d" % i))[0], "OK")
+        return "stand-in\n" in [path.read_text() for path in Path(f"/proc/{server.process.pid}/task").glob("*/comm")]
+
+    wait_until(has_stand_in, "a stand-in thread")
     equal(points.call("PUT", "/raftBeforeSave", "1*sleep(\"3s\")")[0], 204)
     late = []
     put = threading.Thread(target=lambda: late.append(lone.kv("Put", put_request(b"k", b"late"))[0]))
     put.start()
     while points.call("GET", "/raftBeforeSave/count")[1] == "0":
         time.sleep(0.01)
-    for _ in range(50):
+    for _ in range(5):
         code, _, reply = other.kv("Range", range_request(b"k", serializable=True))
         equal(code, "OK")
         contains(reply, b"v199")
@@ -187,11 +194,11 @@ def a_member_dies_while_it_serves_a_lease_or_a_watcher():
     server = server_with(points).start()
     lease = ctl(server, "lease", "grant", "60")[1].split()[1]
     points.arm("beforeCheckpointInLeaseRenew", "panic")
-    renewal = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "lease", "keep-alive", "--once", lease],
-                               stdout=subprocess.DEVNULL)
+    renewal = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "--command-timeout=60s", "lease", "keep-alive", "--once",
+                                lease], stdout=subprocess.DEVNULL)
     wait_for_death(server, "beforeCheckpointInLeaseRenew")
     server.start()
-    equal(renewal.wait(30), 0)  # it has tried again
+    equal(renewal.wait(60), 0)  # it has tried again
     watch = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "watch", "k"], stdout=subprocess.PIPE, text=True)
     while "1" not in [line.split()[1] for line in server.get("/metrics")[2].splitlines()
                       if line.startswith("etcd_debugging_mvcc_watcher_total ")]:

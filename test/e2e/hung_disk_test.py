@@ -7,7 +7,7 @@ from cluster import Cluster, Load, same_state
 from harness import contains, equal, run, test
 
 
-def wait_for(what, is_so, seconds=15):
+def wait_for(what, is_so, seconds=60):
     end = time.monotonic() + seconds
     while not is_so():
         if time.monotonic() > end:

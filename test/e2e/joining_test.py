@@ -75,7 +75,7 @@ def a_member_killed_while_it_joins_goes_on():
         member.process.send_signal(19)  # SIGSTOP: nothing comes
     cluster.members[0].process.send_signal(18)  # but the list of members
     joined.start(wait=False)
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while "starting local member" not in joined.logged():
         assert time.monotonic() < end, joined.logged()[-3000:]
         time.sleep(0.01)
@@ -111,6 +111,7 @@ def a_member_that_was_away_finds_others_that_it_has_never_met():
         new.start()
         running = [one for one in running if one is not leaving] + [new]
         listed = [line.split(", ") for line in ctl(new, "member", "list")[1].splitlines()]
+        leaving.process.expect_exit(0)  # it may learn of its removal before it is stopped
         ctl(new, "member", "remove", next(row[0] for row in listed if row[2] == leaving.name))
         leaving.stop()
         puts_again(running[0])
@@ -295,7 +296,7 @@ def a_certificate_for_any_name_of_an_address_is_good():
     cluster = secure((None, None))
     for member in cluster.members:
         member.start(wait=False)
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while "does not match any of the names in its certificate" not in cluster.members[0].logged():
         assert time.monotonic() < end, cluster.members[0].logged()[-3000:]
         time.sleep(0.05)

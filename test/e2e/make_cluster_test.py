@@ -32,7 +32,7 @@ def start():
     return process, log, members
 
 
-def logged(log, pattern, seconds=10):
+def logged(log, pattern, seconds=60):
     """The first group of `pattern`, once it is in the log."""
     end = time.monotonic() + seconds
     while True:

@@ -7,8 +7,8 @@ import shutil
 import threading
 import time
 
-from cluster import Cluster, Load, added, same_state, status
-from harness import ETCD, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, which
+from cluster import Cluster, Load, added, same_state, status, wait_for_log
+from harness import ETCD, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, wait_until, which
 from pbtiny import Client, put_request
 from history import check_watch
 from peer_gate import PeerGate
@@ -75,7 +75,7 @@ def a_learner_is_promoted_through_a_follower():
           "etcdserver: too many learner members in cluster")
     learner.start(wait=False)
     ctl(leader, "put", "a", "1")
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while ctl(learner, "get", "a", "--consistency=s", check=False)[1] != "a\n1\n":
         assert time.monotonic() < end, learner.logged()[-3000:]
         time.sleep(0.05)
@@ -84,6 +84,8 @@ def a_learner_is_promoted_through_a_follower():
     ctl(learner, "endpoint", "status")
     contains(ctl(follower, "member", "promote", number)[1], f"Member {number:>16} promoted in cluster ")
     equal(refused(follower, "member", "promote", number), "etcdserver: can only promote a learner member")
+    promoted = status(leader)["applied"]
+    wait_until(lambda: status(learner)["applied"] >= promoted, "the learner applies its promotion")
     learner.wait_healthy()
     ctl(learner, "put", "a", "2")
     same_state(cluster.members + [learner])
@@ -93,7 +95,7 @@ def a_learner_is_promoted_through_a_follower():
 def changes_that_would_cost_the_quorum_are_refused():
     cluster = Cluster().start()
     leader = cluster.leader()
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while (why := refused(leader, "member", "add", "x", "--peer-urls", leader.peer_url)) != \
             "etcdserver: Peer URLs already exists":
         equal(why, "etcdserver: unhealthy cluster")  # while connections are young
@@ -164,6 +166,7 @@ def a_removed_member_sends_its_clients_away_at_once():
     cluster = Cluster(flags=[LAX]).start()
     victim, other = cluster.others(cluster.leader())
     client = Client(victim)
+    equal(client.kv("Put", put_request(b"a", b"1"))[0], "OK")  # it is connected before the removal
     said = []
     put = threading.Thread(target=lambda: said.extend(until_refused(client)))
     put.start()
@@ -198,10 +201,10 @@ def a_member_with_a_lost_disk_is_replaced():
     same_state(cluster.members)
 
 
-def write_much(at):
-    """More than the 32 MiB of entries that are kept for a member that is away."""
+def write_much(at, mib=45):
+    """By default, more than the 32 MiB of entries that are kept for a member that is away."""
     client = Client(at)
-    for number in range(45):
+    for number in range(mib):
         client.put_all([(b"large/%d" % (number % 5), os.urandom(1 << 20)), (b"small", b"%d" % number)])
     client.close()
 
@@ -217,8 +220,8 @@ def gets_the_database(binaries=None):
     write_much(leader)
     away.start()
     same_state(cluster.members)
-    contains(leader.logged(), "sent database snapshot")
-    contains(away.logged(), "applied snapshot")
+    wait_for_log(leader, "sent database snapshot")
+    wait_for_log(away, "applied snapshot")
     away.restart()
     ctl(away, "put", "after", "x")
     same_state(cluster.members)
@@ -231,25 +234,23 @@ def a_member_that_was_away_for_long_gets_the_database():
 
 @test
 def a_member_killed_while_it_takes_the_database_over_has_it_in_the_end():
-    cluster = Cluster(flags=SHORT_LOG).start()
+    cluster = Cluster(flags=[*SHORT_LOG, "--snapshot-catchup-bytes=0"]).start()
     leader = cluster.leader()
     victim = cluster.others(leader)[0]
     for moment in ("peer became active", "received and saved database snapshot", "applying snapshot",
                    "applied snapshot"):
         victim.kill()
-        if moment == "applied snapshot":  # the log that a delivery needs is kept until it has ended
-            victim.start()
-            same_state(cluster.members)
-            victim.kill()
-        write_much(leader)
+        write_much(leader, 20)
         logged = len(victim.logged())
         victim.start(wait=False)
-        end = time.monotonic() + 30
+        end = time.monotonic() + 60
         while moment not in victim.logged()[logged:]:
             assert time.monotonic() < end, f"no {moment!r} in:\n{victim.logged()[logged:][-3000:]}"
-    victim.kill()
-    victim.start()
-    same_state(cluster.members)
+        victim.kill()
+        victim.start()
+        same_state(cluster.members)
+        for _ in range(30):  # the leader keeps its Raft log until a compaction finds that the follower has caught up
+            ctl(victim, "put", "caught-up", "1")
 
 
 @test
@@ -265,7 +266,7 @@ def watches_and_leases_outlast_the_arrival_of_the_database():
     gate.cut(alone)
     write_much(leader)
     gate.join()
-    end = time.monotonic() + 30
+    end = time.monotonic() + 60
     while "applied snapshot" not in alone.logged():
         assert time.monotonic() < end, f"no snapshot in:\n{alone.logged()[-3000:]}"
         time.sleep(0.05)
@@ -289,7 +290,7 @@ def breaks_off(binary):
     write_much(leader)
     gate.breaks_at = 24 << 20
     gate.join()
-    end = time.monotonic() + 30
+    end = time.monotonic() + 60
     while '"msg":"applied snapshot"' not in alone.logged():
         assert time.monotonic() < end, f"no snapshot in:\n{alone.logged()[-3000:]}"
         time.sleep(0.05)
@@ -421,7 +422,7 @@ def a_learner_that_is_left_alone_is_forced_to_be_a_cluster():
     first = Server(name="first").start()
     learner = added(first, Server(name="learner"), "--learner").start()
     ctl(first, "put", "a", "kept")
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while status(learner).get("applied") != status(first).get("applied"):
         assert time.monotonic() < end, learner.logged()[-3000:]
         time.sleep(0.05)

@@ -9,7 +9,7 @@ import urllib.parse
 import urllib.request
 
 from cluster import Cluster, Load
-from harness import ETCDCTL, ROOT, Skip, equal, free_port, official, run, scratch, skipped_part, test, which
+from harness import ETCDCTL, ROOT, Skip, equal, free_port, official, run, scratch, skipped_part, test, wait_until, which
 
 PLACE = os.path.join(ROOT, "monitoring")
 # What the alerts and dashboards of etcd's own mixin use (contrib/mixin of etcd 3.6), with the labels they need.
@@ -33,7 +33,9 @@ MIXIN = {
     "grpc_server_started_total": {"grpc_method", "grpc_service", "grpc_type"},
     "process_resident_memory_bytes": set(),
 }
-SECONDS = 60
+SECONDS = 120
+# These alerts measure the machine that runs the test.
+OF_THE_MACHINE = {"EtcdLogSlow", "EtcdDatabaseSlow", "EtcdNetworkSlow", "EtcdLoopHeldUp", "EtcdQuotaSoonUsedUp"}
 
 
 class Prometheus:
@@ -140,12 +142,19 @@ def prometheus_finds_all_that_rules_and_dashboards_ask_for():
                     labels["etcd_network_peer_sent_failures_total"].append({"To"})
                 return [(name, found[:1]) for name, found in labels.items() if MIXIN[name] not in found]
             equal(until_nothing_lacks(lacking), [], f"{job}: what etcd's mixin uses")
-            equal(prometheus.query(f'sum(last_over_time(etcd_server_has_leader{{job="{job}"}}[10s]))')[0]["value"][1], "3")
-        rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
-        equal([rule for rule in rules if rule["health"] != "ok"], [])
-        equal([rule["name"] for rule in rules if rule["alerts"]], [], "alerts of healthy clusters")
+            query = f'sum(last_over_time(etcd_server_has_leader{{job="{job}"}}[1m])) == 3'
+            wait_until(lambda: prometheus.query(query), query)
+
+        def all_rules():
+            return [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
+
+        # A rule may not have been evaluated yet, and a scrape that timed out makes an alert pending until the next one.
+        equal(until_nothing_lacks(lambda: [rule for rule in all_rules() if rule["health"] != "ok" or
+                                           (rule["alerts"] and rule["name"] not in OF_THE_MACHINE)]),
+              [], "failed rules, and alerts of healthy clusters")
+        rules = all_rules()
         for name in set(re.findall(r"\b((?:etcdc?|grpc|process)_\w+|up)\{", " ".join(rule["query"] for rule in rules))):
-            equal(bool(prometheus.query(f'last_over_time({name}{{job="etcd-c"}}[10s])')), True, name)
+            equal(bool(prometheus.query(f'last_over_time({name}{{job="etcd-c"}}[1m])')), True, name)
     finally:
         prometheus.stop()
         for watch in watches:

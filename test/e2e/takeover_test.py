@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 
-from harness import ETCD, Server, Skip, contains, ctl, equal, run, scratch, test, which
+from harness import ETCD, Server, Skip, contains, ctl, equal, run, scratch, test, wait_until, which
 
 SNAPSHOT_COUNT = 10
 WRITES = 2 * SNAPSHOT_COUNT
@@ -115,7 +115,7 @@ def what_is_recorded_as_cluster_version_lets_an_etcd_of_3_4_in():
     if "etcd Version: 3.4." not in version:
         raise Skip(f"needs an etcd 3.4: {version.splitlines()[:1]}")
     estate.serve(True)
-    contains(estate.server.get("/version")[2], '"etcdcluster":"3.7.0"')
+    wait_until(lambda: '"etcdcluster":"3.7.0"' in estate.server.get("/version")[2], "cluster version 3.7")
     estate.server.stop()
     estate.serve(False)
     contains(estate.server.get("/version")[2], '"etcdcluster":"3.4.0"')
