@@ -4,20 +4,22 @@
 set -eu
 name=/examples/leader
 heard="${TMPDIR:-/tmp}/leader.$$"
+won="$heard.won" # a candidate prints its proposal when it has won
 : >"$heard"
+: >"$won"
 
 etcdctl elect -l $name >"$heard" &
 listener=$!
-etcdctl elect $name 10.0.0.1 >/dev/null &
+etcdctl elect $name 10.0.0.1 >>"$won" &
 first=$!
-until grep -q 10.0.0.1 "$heard"; do sleep 0.1; done
-etcdctl elect $name 10.0.0.2 >/dev/null &
+until grep -q 10.0.0.1 "$heard" && grep -q 10.0.0.1 "$won"; do sleep 0.1; done
+etcdctl elect $name 10.0.0.2 >>"$won" &
 second=$!
-trap 'kill $listener $first $second 2>/dev/null || true; rm -f "$heard"' EXIT
+trap 'kill $listener $first $second 2>/dev/null || true; rm -f "$heard" "$won"' EXIT
 until [ "$(etcdctl get --prefix $name/ --keys-only | grep -c .)" -eq 2 ]; do sleep 0.1; done
 
 echo "Leads: $(grep '^10' "$heard" | tail -n 1)"
 echo "It resigns."
 kill $first
-until grep -q 10.0.0.2 "$heard"; do sleep 0.1; done
+until grep -q 10.0.0.2 "$heard" && grep -q 10.0.0.2 "$won"; do sleep 0.1; done
 echo "Leads: $(grep '^10' "$heard" | tail -n 1)"

@@ -5,10 +5,11 @@
 set -eu
 name=/examples/ordered
 turns="${TMPDIR:-/tmp}/ordered.$$"
-trap 'rm -f "$turns"' EXIT
+trap 'rm -f "$turns" "$turns.go"' EXIT
 : >"$turns"
 
-etcdctl lock $name -- sleep 2 &
+# The first one holds the lock until three others wait.
+etcdctl lock $name -- sh -c "until [ -e '$turns.go' ]; do sleep 0.05; done" &
 until [ "$(etcdctl get --prefix $name/ --keys-only | grep -c .)" -eq 1 ]; do sleep 0.05; done
 for who in ann bob carl; do
     TURNS=$turns WHO=$who etcdctl lock $name -- sh -c 'echo "$WHO" >>"$TURNS"' &
@@ -17,6 +18,7 @@ for who in ann bob carl; do
     until [ "$(etcdctl get --prefix $name/ --keys-only | grep -c .)" -eq $want ]; do sleep 0.05; done
 done
 echo "In line, the holder first: $(etcdctl get --prefix $name/ --keys-only --sort-by=CREATE | grep -c .) contenders."
+: >"$turns.go"
 wait
 echo "They had their turn in this order:"
 cat "$turns"

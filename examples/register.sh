@@ -12,16 +12,16 @@ register() { # id address
 }
 
 # The watcher: a line for each change. A deletion has no value.
-etcdctl watch --prefix "$service/" -- \
+now=$(etcdctl get "$service/" -w fields | sed -n 's/^"Revision" : //p')
+etcdctl watch --prefix "$service/" --rev=$((now + 1)) -- \
     sh -c 'echo "discovered: $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"' >"${TMPDIR:-/tmp}/register.$$" &
 watcher=$!
-sleep 0.5
 register one 10.0.0.1:80 &
 first=$!
 register two 10.0.0.2:80 &
 second=$!
 trap 'kill $watcher $first $second 2>/dev/null || true; rm -f "${TMPDIR:-/tmp}/register.$$"' EXIT
-sleep 1
+until [ "$(etcdctl get --prefix "$service/" --keys-only | grep -c .)" -eq 2 ]; do sleep 0.1; done
 
 echo "Instances of $service:"
 etcdctl get --prefix "$service/"
@@ -32,6 +32,6 @@ until [ -z "$(etcdctl get "$service/one")" ]; do sleep 0.2; done
 etcdctl get --prefix "$service/"
 
 echo "What the watcher saw:"
-sleep 0.5
+until grep -q '^discovered.*DELETE' "${TMPDIR:-/tmp}/register.$$"; do sleep 0.1; done
 grep '^discovered' "${TMPDIR:-/tmp}/register.$$"
 etcdctl del --prefix "$service/" >/dev/null

@@ -23,6 +23,7 @@ doomed=$!
 trap 'kill $doomed 2>/dev/null || true' EXIT
 
 until [ "$(etcdctl get $jobs/compile --print-value-only)" = "done" ]; do sleep 0.2; done
+until [ -n "$(etcdctl get $jobs/link)" ]; do sleep 0.2; done
 echo "Reported:"
 etcdctl get --prefix $jobs/ --keys-only | grep .
 
