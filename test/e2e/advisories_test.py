@@ -156,13 +156,15 @@ def certificates_that_prove_nothing_are_refused_as_in_go_s_etcd():
              "for servers": authority.sign("forservers", use="serverAuth"),
              "another authority's": Authority().sign("stranger", use="clientAuth"), "its own": self_signed(),
              "without a name": changed("nameless", "/O=x"), "a long name": changed("long", "/CN=" + "x" * 64)}
+    good = ["good", "without a name", "a long name"]
     found = []
     for binary in (None, official("3.6") + "/etcd"):
         server = SecureServer(authority, shown, client=shown, binary=binary).start()
-        found.append({what: ctl(server, "--cacert", authority.ca, "--cert", name, "--key", key, "--command-timeout=1s", "get", "k",
+        found.append({what: ctl(server, "--cacert", authority.ca, "--cert", name, "--key", key,
+                                f"--command-timeout={30 if what in good else 1}s", "get", "k",
                                 check=False)[0] == 0 for what, (name, key) in shows.items()})
         server.stop()
-    equal([what for what, gets_in in found[0].items() if gets_in], ["good", "without a name", "a long name"])
+    equal([what for what, gets_in in found[0].items() if gets_in], good)
     equal(found[0], found[1])
 
 

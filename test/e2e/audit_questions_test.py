@@ -180,7 +180,7 @@ def a_canceled_delete_and_an_expiry_are_logged_once_in_a_cluster():
         ctl(follower, "move-leader", f"{status(leader)['id']:x}")
     client = Client(leader)
     call(client, "KV/Put", put_request(b"settled"))
-    follower.process.send_signal(signal.SIGSTOP)
+    follower.pause()
     try:
         pending = client.channel.unary_unary("/etcdserverpb.KV/DeleteRange").future(delete_request(b"late"))
         until(lambda: "\netcd_server_proposals_pending 1\n" in leader.get("/metrics")[2], "not proposed")

@@ -13,7 +13,7 @@ import time
 import urllib.request
 
 from certificates import Authority, SecureServer
-from cluster import Cluster
+from cluster import Cluster, wait_for_log
 import grpc
 from harness import BUILD, Server, contains, ctl, equal, run, scratch, test
 from mounts import mounted
@@ -24,11 +24,12 @@ SECRETS = ("hunter2", "geheim", "the value", "dGhlIHZhbHVl")
 
 def lines(path, count=None):
     """The events that are there, or as soon as there are `count`."""
-    end = time.monotonic() + 10
+    end = time.monotonic() + 60
     while True:
         with open(path, encoding="utf-8") as file:
             text = file.read()
-        events = [json.loads(line) for line in text.splitlines() if line]
+        whole = text if count is None else text[:text.rfind("\n") + 1]  # a running server may be writing the last line
+        events = [json.loads(line) for line in whole.splitlines() if line]
         if count is None or len(events) >= count or time.monotonic() > end:
             for secret in SECRETS:
                 equal(secret in text, False, secret)
@@ -261,8 +262,7 @@ def a_full_disk_costs_lines_and_no_request():
     server = Server(flags=["--audit-log", "/dev/full"]).start()
     for number in range(3):
         ctl(server, "put", f"a{number}", "1")
-        time.sleep(0.1)
-    contains(server.logged(), "the audit log lacks lines")
+    wait_for_log(server, "the audit log lacks lines")
     server.stop()
 
 
@@ -281,7 +281,7 @@ def lines_that_a_full_disk_did_not_take_are_counted():
             pass
     subprocess.run([f"{BUILD}/benchmark", "--endpoints", server.url.partition("//")[2], "--clients=20", "--conns=4", "put", "--total=2000"],
                    check=True, stdout=subprocess.DEVNULL)
-    time.sleep(0.3)
+    wait_for_log(server, "the audit log lacks lines")
     os.unlink(filler)
     ctl(server, "put", "last", "1")
     server.stop()

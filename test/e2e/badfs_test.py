@@ -60,7 +60,7 @@ def ends(call, part, nth, error, words):
     except AssertionError:
         pass  # so soon; its status and last words are looked at below
     try:
-        status = server.process.wait(20)
+        status = server.process.wait(60)
     except subprocess.TimeoutExpired as late:
         raise AssertionError(f"{what}: it goes on: {server.logged()[-1000:]}") from late
     if load.compactor.ident is not None:
@@ -107,7 +107,7 @@ def what_fails_while_it_starts_is_refused_by_name():
         server, load = founded()
         server.env = {"LD_PRELOAD": shim(), "BADFS": f"{call}:{part}:{nth}:{error}"}
         server.start(wait=False)
-        equal(server.process.wait(20), 1, f"{what}: {server.logged()[-1500:]}")
+        equal(server.process.wait(60), 1, f"{what}: {server.logged()[-1500:]}")
         contains(server.logged(), "badfs: " + call, what)
         contains(server.logged().strip().splitlines()[-1], "input/output error", what)
         contains(server.logged().strip().splitlines()[-1], os.path.join(server.data_dir, "member"), what)
@@ -144,7 +144,7 @@ def a_part_of_the_mapped_database_that_cannot_be_read_ends_it_with_a_sentence():
         os.truncate(db_path(server), 65536)
         equal(client.call(f"/etcdserverpb.{method}", request)[0], "UNAVAILABLE")
         client.close()
-        equal(server.process.wait(20), 1)
+        equal(server.process.wait(60), 1)
         contains(server.logged().splitlines()[-1], f'"msg":"cannot read {db_path(server)}: the disk gives an error')
         server.stop()
 
@@ -176,6 +176,7 @@ def interrupted_calls_and_short_transfers_are_nothing():
     server.start()
     load.start()
     time.sleep(1)
+    load.wait_for_writes()
     load.stop()
     assert all(w.pending is None and w.acked > 0 for w in load.writers), "a writer was refused"
     server.kill()

@@ -20,7 +20,7 @@ from pbtiny import Client, delete_request, message, op, put_request, txn_request
 
 LONG = long_form()
 SEED = pick_seed(1)
-END_SECONDS = 20  # starting takes 0.1 s; what takes this long hangs
+END_SECONDS = 60  # starting takes 0.1 s; what takes this long hangs
 PAGE = 4096
 FLAGS = ["--snapshot-count", "50", "--snapshot-catchup-entries", "5", "--log-level", "warn",
          "--backend-batch-interval", "1000s"]  # acknowledged writes are in the log alone
@@ -245,8 +245,8 @@ def outcome(original, server, name):
                 return "same" if got == original.served else "wrong data"
             except AssertionError as why:
                 client.close()
-                if server.process.poll() is None:
-                    time.sleep(0.2)
+                while server.process.poll() is None and time.monotonic() < end:
+                    time.sleep(0.01)
                 if server.process.poll() is None:
                     raise AssertionError(f"it neither serves nor stops: {why}") from why
         equal(server.process.returncode, 1, f"it ended so: {server.logged().splitlines()[-1:]}")

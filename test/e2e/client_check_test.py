@@ -60,10 +60,12 @@ def the_time_that_is_left_never_grows_while_the_bar_stands():
     left = {}
     for count, minutes, seconds in re.findall(r"\r (\d+) / 60 +\d+\.\d\d%(?: (\d\d)m(\d\d)s)?(?=\r)", drawn):
         left.setdefault(int(count), []).append(60 * int(minutes) + int(seconds) if minutes else 0)
-    equal(left.pop(0).count(0) > 1, True, "before the first second nothing is known")
+    equal(set(left.pop(0, [0])), {0}, "before the first second nothing is known")
     for count, times in list(left.items())[:3]:
         equal(times, sorted(times, reverse=True), f"at {count}")
-        assert len(times) > 2 and 50 - count <= times[-1] <= times[0] <= 70 - count, (count, times)
+        # The estimate extrapolates from the first redraw of that second, which may be up to 1 s late.
+        assert 50 - count <= times[-1] <= times[0] <= (60 - count) * (count + 1) / count, (count, times)
+    assert any(len(times) > 2 for times in left.values()), left
 
 
 @test

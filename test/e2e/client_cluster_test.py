@@ -62,9 +62,9 @@ def etcdctl_finds_a_member_that_serves():
     cluster.stop()
 
 
-def answer(cluster, binary, *args):
+def answer(cluster, binary, timeout, *args):
     """Status, output and errors, with what differs from call to call taken out."""
-    code, out, err = ctl(cluster.members[0], "--endpoints", cluster.endpoints, "--command-timeout=1s", *args,
+    code, out, err = ctl(cluster.members[0], "--endpoints", cluster.endpoints, f"--command-timeout={timeout}", *args,
                          binary=binary, check=False)
     out = re.sub(r"took = \S+|\"took\":\"\S*?\"|\"Took\" : \S+| *\b[\d.]+[mµ]?s\b *", "took", out)
     out = re.sub(" {2,}|-{3,}", "", out)  # the width of that column
@@ -82,17 +82,25 @@ def what_all_members_are_asked_is_answered_as_by_the_official_one():
     while not all('"etcdcluster":"3.7.0"' in member.get("/version")[2] for member in cluster.members):
         time.sleep(0.05)
     same_state(cluster.members)
+    end = time.monotonic() + 60
 
     def compare(*args):
-        equal(answer(cluster, ETCDCTL, *args), answer(cluster, theirs, *args), args)
+        while True:  # a backend commit changes the sizes in a status
+            before, want, after = (answer(cluster, binary, "30s", *args) for binary in (ETCDCTL, theirs, ETCDCTL))
+            if before == after:
+                equal(after, want, args)
+                return
+            assert time.monotonic() < end, (before, after)
 
     for form in ("table", "fields", "simple"):
         for command in ("status", "health", "hashkv"):
             compare("-w", form, "endpoint", command, "--cluster")
     cluster.others(cluster.leader())[0].kill()
-    with concurrent.futures.ThreadPoolExecutor() as pool:  # each waits for the dead one
-        list(pool.map(compare, *zip(*[("-w", "table", "endpoint", command, "--cluster")
-                                      for command in ("status", "health", "hashkv")])))
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:  # each waits for the dead one
+        pairs = {command: [pool.submit(answer, cluster, binary, "3s", "-w", "table", "endpoint", command, "--cluster")
+                           for binary in (ETCDCTL, theirs)] for command in ("status", "health", "hashkv")}
+    for command, (got, want) in pairs.items():
+        equal(got.result(), want.result(), command)
     cluster.stop()
 
 
@@ -120,7 +128,7 @@ def leadership_moves_at_a_command():
         equal(ctl(follower, "move-leader", target, binary=binary, check=False),
               (128, "", f"Error: no leader endpoint given at [{follower.url[7:]}]\n"))
     cluster.others(leader)[0].kill()  # also without one of them
-    contains(cluster.ctl("--command-timeout=1s", "move-leader", f"{status(cluster.others(leader)[1])['id']:x}")[1],
+    contains(cluster.ctl("--command-timeout=2s", "move-leader", f"{status(cluster.others(leader)[1])['id']:x}")[1],
              "Leadership transferred from ")
     cluster.stop()
 

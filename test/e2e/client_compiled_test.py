@@ -182,9 +182,13 @@ def another_one_leads_when_the_leader_ends():
         with start(program, server, "ann", "1") as ann:
             while ann.stdout.readline() != "ann: I lead\n":
                 pass
+            ann.send_signal(signal.SIGSTOP)  # she leads until bob has seen it
             with start(program, server, "bob", "0") as bob:
+                first = bob.stdout.readline()
+                ann.send_signal(signal.SIGCONT)
                 lines = bob.stdout.read()
-        assert "bob: I lead\n" in lines and "bob: the leader is ann\n" in lines, lines
+        equal(first, "bob: the leader is ann\n")
+        contains(lines, "bob: I lead\n")
 
 
 @test

@@ -71,7 +71,7 @@ def who_waits_gets_the_lock_in_turn_and_who_gives_up_leaves_nothing():
         for binary in (None, which("etcdctl"), None):
             waiting.append(Running(server, "lock", "W", binary=binary))
             count = len(waiting) + 1
-            end = time.monotonic() + 10
+            end = time.monotonic() + 60
             while len(keys(server, "W/")) < count:
                 assert time.monotonic() < end
                 time.sleep(0.05)
@@ -93,7 +93,7 @@ def a_lock_outlives_a_restart_of_the_server_and_waiters_stay_in_line():
     for server in servers():
         holder = Running(server, "lock", "--ttl", "15", "R").until("\n\n")
         waiter = Running(server, "lock", "--ttl", "15", "R")
-        end = time.monotonic() + 10
+        end = time.monotonic() + 60
         while len(keys(server, "R/")) < 2:
             assert time.monotonic() < end
             time.sleep(0.05)
@@ -120,22 +120,25 @@ def a_lock_whose_lease_is_gone_is_given_up():
 def elections_print_leaders_as_etcdctl_does():
     for server in servers():
         listeners = both(server, "elect", "-l", "E1") + both(server, "-w", "json", "elect", "-l", "E1")
-        time.sleep(0.5)
         leader = Running(server, "elect", "E1", "first").until("first\n")
         key = leader.read().split("\n")[0]
         equal(leader.read(), f"{key}\nfirst\n")
         follower = Running(server, "elect", "E1", "second", binary=which("etcdctl"))
-        end = time.monotonic() + 10
+        end = time.monotonic() + 60
         while len(keys(server, "E1/")) < 2:
             assert time.monotonic() < end, "the follower does not stand in line"
         third = Running(server, "elect", "E1", "third")
         for one in listeners[:2]:
             one.until("first\n")
+        for one in listeners[2:]:
+            one.until("Zmlyc3Q=")
         time.sleep(0.5)
         equal((follower.read(), third.read()), ("", ""))
         equal(leader.stop(), 0)
         for one in listeners[:2]:
             one.until("second\n")
+        for one in listeners[2:]:
+            one.until("c2Vjb25k")
         equal(follower.until("second\n").stop(), 0)  # the listeners may hear of it before it does
         third.until("third\n")
         for one in listeners[:2]:

@@ -3,7 +3,7 @@ the promises; here it gets a server, Go's and ours, and what it asks to be done 
 the sanitizers."""
 from client_common import beside, check
 from goaway_proxy import GoawayProxy
-from harness import equal, free_port, release_port, run, test
+from harness import equal, free_port, release_port, run, test, wait_until
 
 NAMES = ["giving_up_while_the_server_pauses", "releasing_while_the_server_pauses",
          "releasing_while_the_server_restarts", "the_same_session_locks_again_after_an_outage",
@@ -48,7 +48,7 @@ def an_idle_connection_is_not_pinged_and_one_with_a_watch_as_often_as_etcd_allow
         proxy = GoawayProxy(port, server.port, 1 << 30)
         check(server, "pings_come_only_with_open_streams", f"127.0.0.1:{port}", {
             "no pings": lambda: equal(proxy.pings, 0),
-            "two pings": lambda: equal(proxy.pings, 2),
+            "two pings": lambda: equal(wait_until(lambda: proxy.pings >= 2 and proxy.pings, "the second ping"), 2),
         })
         equal(proxy.connections, 1, "the server has ended the connection")
         proxy.close()

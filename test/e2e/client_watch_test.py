@@ -1,10 +1,11 @@
 """etcdctl watch: ours beside Debian's, on the same server at the same time, so that their outputs
 have to be the same byte for byte; then what is ours alone, and a restart of the server."""
+import base64
 import signal
 import time
 
 from client_common import Running, both, ctl, servers
-from harness import Server, contains, equal, run, test, which
+from harness import Server, contains, equal, run, test, wait_until, which
 
 
 def as_3_4(text):
@@ -12,19 +13,25 @@ def as_3_4(text):
     return text.replace(',"CancelReason":""', "")
 
 
+def await_watchers(server, count):
+    wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == count,
+               lambda: f"{count} watchers, not {server.metric('etcd_debugging_mvcc_watcher_total')}")
+
+
 def compare(server, args, change, end, env=None):
     """Both watch while change() runs; `end` is what both must have printed at last."""
+    await_watchers(server, 0)
     pair = both(server, *args, env=env)
     try:
-        time.sleep(0.5)  # nothing tells from outside that a watch stands
+        await_watchers(server, 2)
         change()
         for one in pair:
             one.until(end)
-        time.sleep(0.1)
+        # A response may take several writes.
+        wait_until(lambda: as_3_4(pair[0].read()) == pair[1].read(), lambda: f"watch {args}: {[one.read() for one in pair]}")
     finally:
         for one in pair:
             one.stop()
-    equal(as_3_4(pair[0].read()), pair[1].read(), f"watch {args}")
     equal(pair[0].errors(), pair[1].errors(), f"watch {args}: standard error")
 
 
@@ -37,23 +44,25 @@ def formats_and_flags_are_those_of_etcdctl():
             ctl(server, "put", "w2", "other")
             ctl(server, "del", "w1")
             ctl(server, "put", "w3", "last-one")
-            ctl(server, "put", "w1", "last-one")
+            ctl(server, "put", "w1", last)
 
-        hexed = "\\x6c\\x61\\x73\\x74"
-        for args, end in ((["watch", "w1"], "last-one"),
-                          (["watch", "w1", "--prev-kv"], "last-one"),
-                          (["watch", "w", "--prefix"], "w1\nlast-one"),
-                          (["watch", "w1", "w3"], "last-one"),
-                          (["watch", "w1", "--rev=1"], "last-one"),
-                          (["watch", "w", "--prefix", "--rev", "2", "--prev-kv"], "w1\nlast-one"),
-                          (["--hex", "watch", "w1"], hexed),
-                          (["-w", "json", "watch", "w1"], "bGFzdC1vbmU="),
-                          (["-w", "json", "watch", "w1", "--prev-kv"], "bGFzdC1vbmU="),
-                          (["-w", "fields", "watch", "w1", "--prev-kv"], "last-one"),
-                          (["-w", "protobuf", "watch", "w1"], "last-one"),
-                          (["watch", "w1", "--", "sh", "-c", "env | grep ^ETCD_WATCH | sort"], "last-one\""),
-                          (["watch", "w", "--prefix", "--", "sh", "-c", "echo $ETCD_WATCH_KEY"], "\"w1\"")):
-            compare(server, args, change, end)
+        for number, (args, end) in enumerate((
+                (["watch", "w1"], "{text}"),
+                (["watch", "w1", "--prev-kv"], "{text}"),
+                (["watch", "w", "--prefix"], "w1\n{text}"),
+                (["watch", "w1", "w3"], "{text}"),
+                (["watch", "w1", "--rev=1"], "{text}"),
+                (["watch", "w", "--prefix", "--rev", "2", "--prev-kv"], "w1\n{text}"),
+                (["--hex", "watch", "w1"], "{hex}"),
+                (["-w", "json", "watch", "w1"], "{base64}"),
+                (["-w", "json", "watch", "w1", "--prev-kv"], "{base64}"),
+                (["-w", "fields", "watch", "w1", "--prev-kv"], "{text}"),
+                (["-w", "protobuf", "watch", "w1"], "{text}"),
+                (["watch", "w1", "--", "sh", "-c", "env | grep ^ETCD_WATCH | sort"], '{text}"'),
+                (["watch", "w", "--prefix", "--", "sh", "-c", "echo $ETCD_WATCH_KEY"], '{text}\n"w1"'))):
+            last = f"last-{number:02}"  # unique, so that neither history nor a previous value passes for the last event
+            compare(server, args, change, end.format(text=last, hex="".join(f"\\x{byte:x}" for byte in last.encode()),
+                                                     base64=base64.b64encode(last.encode()).decode()))
 
 
 @test
@@ -108,8 +117,9 @@ def a_compacted_start_is_said_in_every_format():
 def a_program_that_fails_ends_the_watch():
     for server in servers():
         for program in (["sh", "-c", "exit 3"], ["no-such-program-here"], ["sh", "-c", "kill -9 $$"]):
+            await_watchers(server, 0)
             pair = both(server, "watch", "p", "--", *program)
-            time.sleep(0.5)
+            await_watchers(server, 2)
             ctl(server, "put", "p", "x")
             for one in pair:
                 equal(one.wait(), 1)
@@ -129,7 +139,7 @@ def interactive_runs_several_watches_and_refuses_what_it_does_not_know():
                 one.type(line)
             one.until("before")
             one.until("mutually", name="err")
-        time.sleep(0.5)
+        await_watchers(server, 6)
         ctl(server, "put", "i2", "two")
         for one in pair:
             one.until("ran \"i2\"")
@@ -148,24 +158,25 @@ def interactive_runs_several_watches_and_refuses_what_it_does_not_know():
 @test
 def interactive_looks_less_closely_at_a_line_with_a_program():
     server = Server(binary=which("etcd")).start()
-    for env, lines in (({}, ("watch -- x y", "watch --prefix -- x", "watch a b c -- echo hit")),
-                       ({"ETCDCTL_WATCH_KEY": "b"}, ("watch -- echo hit", "watch c -- echo hit", "watch a -- echo hit",
-                                                     "watch --prefix c -- x", "watch c d -- echo hit"))):
+    for env, watches, hits, lines in (
+            ({}, 1, 1, ("watch -- x y", "watch --prefix -- x", "watch a b c -- echo hit")),
+            ({"ETCDCTL_WATCH_KEY": "b"}, 3, 4, ("watch -- echo hit", "watch c -- echo hit", "watch a -- echo hit",
+                                                "watch --prefix c -- x", "watch c d -- echo hit"))):
         pair = both(server, "watch", "-i", pipe=True, env=env)
         for one in pair:
             for line in lines:
                 one.type(line + "\n")
             one.until("Invalid command watch --prefix", name="err")
             one.until("watch was canceled" if env else "bad number", name="err")
-        time.sleep(0.5)
+        await_watchers(server, 2 * watches)
         for key in ("a", "b", "bb", "c"):
             ctl(server, "put", key, "x")
         for one in pair:
-            one.until("hit\n")
-        time.sleep(0.3)
+            wait_until(lambda: one.read().count("hit\n") >= hits, one.read)
         for one in pair:
             one.process.stdin.close()
             equal(one.wait(), 3)
+        await_watchers(server, 0)
         # Several watches are told of one put, in an order that nobody promises.
         equal(sorted(pair[0].read().split("\n")), sorted(pair[1].read().split("\n")))
         equal(sorted(pair[0].errors().split("\n")),
@@ -189,7 +200,7 @@ def progress_is_printed_when_asked_for():
     for server in servers():
         one = Running(server, "watch", "-i", pipe=True)
         one.type("watch p1\n")
-        time.sleep(0.3)
+        await_watchers(server, 1)
         ctl(server, "put", "other", "x")
         revision = 2
         one.type("progress\n")
@@ -226,7 +237,8 @@ def a_watch_goes_on_over_restarts_without_a_gap_and_without_a_double():
 def a_watch_resumes_behind_what_it_saw_also_when_it_began_now():
     for server in servers():
         one = Running(server, "watch", "n")
-        time.sleep(0.5)
+        await_watchers(server, 1)
+        time.sleep(0.5)  # for the response, which has the revision to resume from
         server.stop()
         server.start()
         ctl(server, "put", "n", "after")
@@ -240,7 +252,7 @@ def a_watch_moves_to_another_endpoint():
     first = Server(binary=which("etcd")).start()
     nobody = "127.0.0.1:1"
     one = Running(first, "--endpoints", f"{nobody},{first.url[7:]}", "watch", "m")
-    time.sleep(0.5)
+    await_watchers(first, 1)
     ctl(first, "put", "m", "found")
     one.until("found")
     one.stop()

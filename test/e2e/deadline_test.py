@@ -9,7 +9,7 @@ from pbtiny import field
 
 ROWS, ROW_BYTES = 1000, 1000
 WINDOW = 65535  # of a stream that the client has not enlarged
-TIMEOUT_MS = 300
+TIMEOUTS_MS = (300, 3000, 20000)  # a busy server may need more than the first to begin its reply
 
 
 def filled(binary: str | None) -> Server:
@@ -22,18 +22,34 @@ def filled(binary: str | None) -> Server:
 
 def late_reader(server: Server, method: str) -> tuple[Peer, bytes]:
     """Takes the first bytes of an answer, and the rest when the deadline is long over."""
+    for timeout_ms in TIMEOUTS_MS:
+        peer = begin_call(server, method, timeout_ms)
+        if len(peer.body(1)) >= WINDOW:
+            break
+        peer.close()
+    else:
+        raise AssertionError("no reply begins before its deadline")
+    time.sleep(timeout_ms / 1000 + 0.6)
+    peer.send(window_update(1, 1 << 24) + window_update(0, 1 << 24))
+    peer.until(is_end)
+    return peer, peer.body(1)
+
+
+def is_end(one: tuple) -> bool:
+    return one[2] == 1 and (one[0] == RST_STREAM or one[1] & 1)
+
+
+def begin_call(server: Server, method: str, timeout_ms: int) -> Peer:
+    """Returns when the reply has filled the stream's window, or the stream has ended."""
     peer = Peer(server.port, PREFACE + settings())
     head = b"".join(literal(name, value) for name, value in (
         (b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/etcdserverpb.KV/" + method.encode()),
         (b":authority", b"localhost"), (b"content-type", b"application/grpc"), (b"te", b"trailers"),
-        (b"grpc-timeout", b"%dm" % TIMEOUT_MS)))
+        (b"grpc-timeout", b"%dm" % timeout_ms)))
     request = field(1, b"row/") + field(2, b"row0")
     peer.send(frame(1, 4, 1, head) + frame(0, 1, 1, grpc_message(request)))
-    peer.until(lambda _: len(peer.body(1)) >= WINDOW)
-    time.sleep(3 * TIMEOUT_MS / 1000)
-    peer.send(window_update(1, 1 << 24) + window_update(0, 1 << 24))
-    peer.until(lambda f: f[2] == 1 and (f[0] == RST_STREAM or f[1] & 1))
-    return peer, peer.body(1)
+    peer.until(lambda one: len(peer.body(1)) >= WINDOW or is_end(one))
+    return peer
 
 
 def a_reply_is_whole(binary: str | None) -> None:

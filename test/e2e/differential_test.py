@@ -141,6 +141,9 @@ def sequence(seed):
     before = pair.kv("Range", range_request(b"\x00", b"\x00"), "before restart")
     for server in pair.servers:
         server.restart()
+    for client in pair.clients:  # they may not have noticed that their connections are closed
+        client.close()
+    pair.clients = [Client(server) for server in pair.servers]
     equal(pair.kv("Range", range_request(b"\x00", b"\x00"), "after restart"), before)
     pair.hash_kv(0, f"seed {seed}, after restart")
     pair.stop()

@@ -9,8 +9,8 @@ import subprocess
 import threading
 import time
 
-from datadir import check_db, first, hash_kv, must, note, serving
-from harness import ETCD, Server, Skip, alarm_comes, contains, ctl, equal, run, test
+from datadir import check_db, files, first, hash_kv, must, note, serving
+from harness import ETCD, Server, Skip, alarm_comes, contains, ctl, equal, run, test, wait_until
 from mounts import fill, mounted, unmount
 from pbtiny import Client, delete_request, put_request, range_request
 
@@ -182,6 +182,8 @@ def with_history(**more):
     server = Server(flags=["--snapshot-count", "5", "--snapshot-catchup-entries", "1"], **more).start()
     for i in range(10):
         ctl(server, "put", f"k{i}", f"v{i}")
+    # Snapshots are saved in the background, so a slow disk needs more writes for two.
+    wait_until(lambda: len(files(server, "snap", ".snap")) >= 2 or not ctl(server, "put", "k9", "v9"), "two snapshots")
     server.stop()
     server.flags = []
     return server

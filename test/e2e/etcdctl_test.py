@@ -6,7 +6,7 @@ import threading
 
 from certificates import Authority, SecureServer
 from cluster import Cluster
-from harness import ETCDCTL, Server, contains, ctl, equal, if_official, official, run, test
+from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, if_official, official, run, test
 
 
 def refused(server, *words, says, status=128, **options):
@@ -115,6 +115,7 @@ def tables_and_hexadecimal_json_show_keys_leases_and_alarms():
 
     while ctl(server, "put", "big", "x" * 50000, check=False)[0] == 0:
         pass
+    alarm_comes(server)
     equal(ctl(server, "alarm", "list")[1], f"memberID:{int(member, 16)} alarm:NOSPACE ({member}, default)\n")
     contains(ctl(server, "alarm", "list", "-w", "table")[1], f"| {member} | default | NOSPACE |")
     server.stop()

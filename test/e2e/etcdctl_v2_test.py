@@ -164,12 +164,12 @@ def members_come_change_and_go():
     answers = []
     for client in (stock(), ETCDCTL):
         def typed(*words, client=client):
-            return call(client, ["--endpoints", url, *words])
+            return call(client, ["--endpoints", url, "--no-sync", *words])  # another member may lag
         end = time.monotonic() + 30
         while (added := typed("member", "add", "new", new_url))[0] != 0 and time.monotonic() < end:
             time.sleep(0.1)  # until its members know each other for some seconds
-        listed = subprocess.run([client, "--endpoints", url, "member", "list"], capture_output=True, text=True, timeout=30,
-                                env=ENVIRONMENT, check=True).stdout  # with the ids
+        listed = subprocess.run([client, "--endpoints", url, "--no-sync", "member", "list"], capture_output=True, text=True,
+                                timeout=30, env=ENVIRONMENT, check=True).stdout  # with the ids
         new = re.search(r"^(\w+)\[unstarted", listed, re.M)[1]
         got = [added, typed("member", "update", new, new_url + "0"), typed("member", "list"), typed("cluster-health"),
                typed("member", "add", "again", new_url + "0"), typed("member", "remove", new), typed("member", "remove", new),

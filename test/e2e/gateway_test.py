@@ -3,11 +3,12 @@ import base64
 import http.client
 import json
 import os
+import select
 import socket
 import subprocess
 import time
 
-from harness import Server, Skip, memory_within, run, test
+from harness import Server, Skip, memory_within, run, test, wait_until
 from raw_websocket import Socket
 
 
@@ -437,18 +438,21 @@ def renewals_go_on_over_an_open_body_and_end_with_it_and_the_connection_serves_t
 
 @test
 def curl_talks_both_ways_at_once():
-    server = shared()
+    server = Server().start()
     url = f"http://127.0.0.1:{server.port}/v3/watch"
-    command = ["curl", "-sN", "-m", "20", "-X", "POST", "-T", "-", url]
+    command = ["curl", "-sN", "-m", "60", "-X", "POST", "-T", "-", url]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as curl:
         curl.stdin.write(json.dumps(watch_of("gw/curl1")).encode())
-        time.sleep(0.5)
+        wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 1, "the first watch")
         post(server, "/v3/kv/put", {"key": b64("gw/curl1"), "value": b64("1")})
-        for _ in range(4):  # curl looks at its socket when its input has said something
+        text = b""
+        while text.count(b"\n") < 3:  # curl looks at its socket when its input has said something, and that stays open
             curl.stdin.write(json.dumps(watch_of("gw/curl2")).encode())
-            time.sleep(0.2)
-        lines = [json.loads(curl.stdout.readline())["result"] for _ in range(3)]  # and its input is still open
+            if select.select([curl.stdout], [], [], 0.2)[0]:
+                text += curl.stdout.read(65536)
         curl.kill()
+    server.stop()
+    lines = [json.loads(line)["result"] for line in text.split(b"\n")[:3]]
     assert lines[0]["created"] and lines[2]["created"] and lines[2]["watch_id"] == "1", lines
     assert lines[1]["events"][0]["kv"]["key"] == b64("gw/curl1"), lines
 

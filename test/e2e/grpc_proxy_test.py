@@ -23,7 +23,7 @@ def metric(server: Server, name: str, path: str = "/metrics") -> float:
                if re.match(re.escape(name) + r"(\{|$| )", line))
 
 
-def until(what, seconds: float = 10) -> None:
+def until(what, seconds: float = 60) -> None:
     end = time.monotonic() + seconds
     while not what():
         assert time.monotonic() < end, "it does not come to pass"
@@ -80,7 +80,7 @@ def python3_etcd3_works_as_at_a_server() -> None:
     equal([value for value, _ in client.get_prefix("p/")], [b"uno", b"two"])
     lease = client.lease(30)
     equal([answer.TTL for answer in lease.refresh()], [30])
-    with client.lock("door", ttl=10) as lock:
+    with client.lock("door", ttl=60) as lock:
         equal(lock.is_acquired(), True)
     equal([member.client_urls[0] for member in client.members], [f"127.0.0.1:{proxy.port}"])
     proxy.stop()
@@ -131,7 +131,7 @@ def many_watchers_of_one_range_cost_the_server_one_watch() -> None:
     equal([(event.mod, event.prev is None) for event in late.events(2)], [(4, False), (5, False)])
     equal([event.mod for event in puts.events(1)], [4])
     equal([event.mod for event in deletes.events(1)], [5])
-    equal(metric(server, "etcd_debugging_mvcc_watcher_total"), 1)
+    until(lambda: metric(server, "etcd_debugging_mvcc_watcher_total") == 1)
     puts.send(progress_request())
     note = puts.next()
     equal((note.id, note.revision, note.events), (-1, 5, []))
@@ -198,7 +198,8 @@ def histories_are_right_while_members_and_proxies_die() -> None:
         client.start()
     end = time.monotonic() + FAULT_SECONDS
     turn = 0
-    while time.monotonic() < end:
+    while time.monotonic() < end or turn < 4 or metric(cluster.members[0], "etcd_debugging_mvcc_current_revision") < 600:
+        assert time.monotonic() < end + 120, "too few writes"
         victim = [cluster.leader(), proxies[0], cluster.others(cluster.leader())[0], proxies[1]][turn % 4]
         turn += 1
         victim.kill()
@@ -206,7 +207,7 @@ def histories_are_right_while_members_and_proxies_die() -> None:
         victim.start()
         time.sleep(0.5)
         for prober in probers:
-            prober.wait(20)
+            prober.wait(60)
     _, log = judge(cluster.members, recorders, probers, watchers)
     assert turn >= 4 and len(log.events) > 500, (turn, len(log.events))
     for proxy in proxies:
@@ -246,14 +247,14 @@ def a_client_does_not_notice_that_members_die() -> None:
     stream = Stream(proxy)
     stream.create(key=b"n")
     client = Client(proxy)
-    lease = dict(parse(client.call("/etcdserverpb.Lease/LeaseGrant", message(f1=3))[2]))[2]
+    lease = dict(parse(client.call("/etcdserverpb.Lease/LeaseGrant", message(f1=600))[2]))[2]
     renewals = client.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
     for number in range(3):
         gone = cluster.leader()
         gone.kill()
-        equal(client.call("/etcdserverpb.KV/Put", put_request(b"n", b"%d" % number), timeout=15)[0], "OK")
+        equal(client.call("/etcdserverpb.KV/Put", put_request(b"n", b"%d" % number), timeout=60)[0], "OK")
         equal([event.value for event in stream.events(1)], [b"%d" % number])
-        equal(dict(parse(next(renewals(iter([message(f1=lease)]), timeout=15)))).get(3), 3)
+        equal(dict(parse(next(renewals(iter([message(f1=lease)]), timeout=60)))).get(3), 600)
         gone.start()
         until(lambda: proxy.logged().count("connected to an endpoint again") > number)
     equal(proxy.logged().count("cannot reach an endpoint"), 3)
@@ -277,14 +278,14 @@ def endpoints_follow_the_members() -> None:
     contains(updates[-1], second.url[7:])
     contains(updates[-1], '"level":"info"')
     ctl(proxy, "member", "remove", f"{status(first)['id']:x}")
-    first.process.wait(20)
+    first.process.wait(60)
     until(lambda: f'"endpoints":["{second.url}"]' in proxy.logged())
     ctl(proxy, "put", "n", "1")
     equal([event.value for event in stream.events(1)], [b"1"])
     equal(json.loads(proxy.get("/version")[2])["etcdserver"], "3.7.0")  # said by the member that is left
     # A question without an answer changes nothing.
     second.kill()
-    until(lambda: "Auto sync endpoints failed." in proxy.logged(), 20)
+    until(lambda: "Auto sync endpoints failed." in proxy.logged())
     second.start()
     ctl(proxy, "put", "n", "2")
     equal([event.value for event in stream.events(1)], [b"2"])
@@ -323,6 +324,7 @@ def keys_have_a_prefix_and_users_their_rights() -> None:
     equal([event.value for event in stream.events(1)], [b"3"])
     stream.close()
     client.close()
+    until(lambda: metric(server, "etcd_debugging_mvcc_watcher_total") == 0)
     # Tokens end with the member that gave them: clients log in again, and their watches go on.
     with subprocess.Popen([ETCDCTL, f"--endpoints=127.0.0.1:{proxy.port}", "--user=u:u", "watch", "a"],
                           stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as watching:
@@ -354,7 +356,7 @@ def proxies_register_and_speak_tls_on_both_sides() -> None:
 
     until(lambda: listed() == sorted(f"127.0.0.1:{proxy.port}" for proxy in proxies))
     proxies[1].kill()
-    until(lambda: len(listed()) == 1, 20)
+    until(lambda: len(listed()) == 1)
     proxies[0].stop()
     named = Proxy([server], "--cacert", authority.ca, "--cert", cert, "--key", key)
     ended = subprocess.run(named.command(), capture_output=True, text=True, timeout=20, check=False)

@@ -9,9 +9,9 @@ import time
 
 import grpc
 
-from h2raw import (CONTINUATION, DATA, END_HEADERS, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM, Peer, frame, indexing,
-                   settings, u32, window_update)
-from harness import Server, equal, run, test
+from h2raw import (CONTINUATION, DATA, END_HEADERS, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, Peer, frame,
+                   indexing, settings, u32, window_update)
+from harness import Server, equal, run, test, wait_until
 from hostile import HEAD, ask, grpc_message
 from pbtiny import Client, parse, put_request, range_request
 
@@ -34,6 +34,7 @@ def a_server_that_stops_lets_calls_finish_and_takes_no_more():
     server = Server().start()
     peer = Peer(server.port, PREFACE + settings((4, 0)))
     idle = Peer(server.port)
+    idle.until(lambda f: f[0] == SETTINGS and f[1] == 1)  # the server has accepted it
     peer.send(ask(1, range_request(b"a")))
     peer.until(lambda f: f[0] == HEADERS and f[2] == 1)
     server.process.send_signal(signal.SIGTERM)
@@ -68,7 +69,7 @@ def a_stock_client_loses_no_write_that_it_was_told_of_when_the_server_stops():
     def write():
         client = Client(server)
         for i in range(100000):
-            status = client.call("/etcdserverpb.KV/Put", put_request(b"%08d" % i, b"v"), timeout=2)[0]
+            status = client.call("/etcdserverpb.KV/Put", put_request(b"%08d" % i, b"v"))[0]
             if status != "OK":
                 break
             told.append(i)
@@ -77,10 +78,11 @@ def a_stock_client_loses_no_write_that_it_was_told_of_when_the_server_stops():
     threads = [threading.Thread(target=write)]
     for thread in threads:
         thread.start()
-    time.sleep(1)
-    server.restart()
+    wait_until(lambda: len(told) > 100, "acknowledged writes")
+    server.stop()
     for thread in threads:
         thread.join()
+    server.start()
     client = Client(server)
     _, _, reply = client.kv("Range", range_request(b"0", b"9", count_only=True))
     client.close()
@@ -227,7 +229,8 @@ def a_stream_that_a_clients_bytes_end_is_counted_and_one_that_a_client_ends_is_n
             except grpc.RpcError as error:
                 ends.append(error.code().name)
         hold.set()
-    equal(ends, ["DEADLINE_EXCEEDED", "INTERNAL", "RESOURCE_EXHAUSTED", "INTERNAL"])
+    equal(ends[0] in ("DEADLINE_EXCEEDED", "CANCELLED"), True, ends)  # the server's reset may precede the client's timer
+    equal(ends[1:], ["INTERNAL", "RESOURCE_EXHAUSTED", "INTERNAL"])
     equal(stream_failures(server), {"watch": 2, "lease-keepalive": 1})
     server.stop()
 

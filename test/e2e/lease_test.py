@@ -130,9 +130,6 @@ def session(at):
 
     say("LeaseGrant", message(f1=100, f2=7))
     say("LeaseGrant", message(f1=100, f2=7))
-    say("LeaseGrant", message(f1=1, f2=8))
-    say("LeaseGrant", message(f1=-5, f2=9))
-    say("LeaseGrant", message(f1=0, f2=10))
     say("LeaseGrant", message(f1=MAX_TTL, f2=11))
     say("LeaseGrant", message(f1=MAX_TTL + 1, f2=12))
     say("LeaseGrant", message(f1=100, f2=-7))
@@ -165,12 +162,16 @@ def session(at):
     say("LeaseRevoke", message(f1=7))
     said.append((one.keys(), one.revision()))
     say("LeaseRevoke", message(f1=11))
+    say("LeaseGrant", message(f1=100, f2=13))
     said.append(sorted(i for i in one.list() if i < 100))
     stream = KeepAlive(one)
-    said.append([stream.renew(i) for i in (8, 9, 10, 12, 0, -7)])
+    for ident, ttl in ((8, 1), (9, -5), (10, 0)):  # each expires after the minimum TTL of 2 s
+        say("LeaseGrant", message(f1=ttl, f2=ident))
+        said.append(stream.renew(ident))
+    said.append([stream.renew(i) for i in (12, 0, -7)])
     said.append(stream.close())
     stream = KeepAlive(one, metadata=[("hasleader", "true")])
-    said.append(stream.renew(8))
+    said.append(stream.renew(13))
     one.client.close()
     return said
 
@@ -255,13 +256,13 @@ def our_etcdctl_keeps_a_lease_alive_over_a_restart_until_it_is_revoked():
 
 @test
 def an_unrenewed_lease_runs_out_with_all_its_keys_in_one_revision():
+    before = leases.revision() + 1
+    began = time.monotonic()
     ident, ttl = leases.grant(1)
     equal(ttl, 2, "the least time")
-    for i in range(5):
-        leases.put(b"out/%d" % i, ident)
-    before = leases.revision()
-    began = time.monotonic()
-    wait_for(lambda: not leases.keys(b"out/", b"out0"), 10, "the lease runs out")
+    puts = [op(put=put_request(b"out/%d" % i, b"v", lease=ident)) for i in range(5)]
+    equal(leases.client.kv("Txn", txn_request([], puts))[0], "OK")
+    wait_for(lambda: not leases.keys(b"out/", b"out0"), 60, "the lease runs out")
     if time.monotonic() - began < 1:
         raise AssertionError("it ran out too early")
     equal(leases.revision(), before + 1)
@@ -272,7 +273,8 @@ def an_unrenewed_lease_runs_out_with_all_its_keys_in_one_revision():
 
 @test
 def renewals_keep_leases_alive_on_one_stream_in_order():
-    idents = [leases.grant(2)[0] for _ in range(50)]
+    idents = list(range(1000, 1050))
+    pipelined(leases.client, "/etcdserverpb.Lease/LeaseGrant", [message(f1=2, f2=ident) for ident in idents])
     stream = KeepAlive(leases)
     for _ in range(6):
         for ident in idents:
@@ -280,7 +282,7 @@ def renewals_keep_leases_alive_on_one_stream_in_order():
         equal([stream.answer()[:2] for _ in idents], [(ident, 2) for ident in idents])
         time.sleep(0.6)
     equal({leases.time(ident)[0] >= 0 for ident in idents}, {True})
-    wait_for(lambda: not set(idents) & set(leases.list()), 10, "all run out unrenewed")
+    wait_for(lambda: not set(idents) & set(leases.list()), 60, "all run out unrenewed")
     equal(stream.renew(idents[0]), 0, "the TTL of a lease that is gone")
     equal(stream.close(), [])
     equal(stream.answers.code(), grpc.StatusCode.OK)
@@ -321,7 +323,7 @@ def a_client_that_reads_no_answers_is_held_back_and_others_are_not():
             yield message(f1=ident)
 
     answers = stub(flood())
-    wait_for(lambda: sent[0] > 1000, 10, "the flood begins")
+    wait_for(lambda: sent[0] > 1000, 60, "the flood begins")
     time.sleep(1)
     equal(KeepAlive(leases).renew(ident), 100)
     answers.cancel()
@@ -337,13 +339,13 @@ def d5_a_renewal_that_was_sent_while_the_server_was_stopped_counts():
     there.put(b"left", left)
     stream = KeepAlive(there)
     equal(stream.renew(renewed), 2)
-    one.process.send_signal(signal.SIGSTOP)
+    one.pause()
     time.sleep(0.5)
     stream.ask(renewed)
     time.sleep(2.5)
     one.process.send_signal(signal.SIGCONT)
     equal(stream.answer()[:2], (renewed, 2))
-    wait_for(lambda: there.keys() == [b"renewed"], 5, "only the other one runs out")
+    wait_for(lambda: there.keys() == [b"renewed"], 60, "only the other one runs out")
     one.stop()
 
 
@@ -355,15 +357,16 @@ def d2_a_kill_gives_every_lease_its_time_again_and_shortens_none():
     negative, _ = there.grant(60, ident=-3)
     there.put(b"k", ident)
     there.put(b"n", negative)
-    time.sleep(3)
+    time.sleep(2)
+    killed = time.monotonic()
     one.restart(signal.SIGKILL)
     there = Leases(one)
     remaining, granted, keys = there.time(ident, keys=True)
     equal((granted, keys), (5, [b"k"]))
-    if remaining < 4:
+    if remaining < 4 - (time.monotonic() - killed):
         raise AssertionError(f"{remaining} s are left after the restart")
     equal(there.time(negative, keys=True)[1:], (60, [b"n"]))
-    wait_for(lambda: there.keys() == [b"n"], 15, "it runs out all the same")
+    wait_for(lambda: there.keys() == [b"n"], 60, "it runs out all the same")
     one.stop()
 
 
@@ -385,15 +388,17 @@ def pipelined(client, path, requests, depth=200):
 def d4_ten_thousand_leases_that_end_together_are_gone_soon_and_nobody_waits():
     one = Server().start()
     there = Leases(one)
-    # A restart gives all of them the same deadline.
-    pipelined(there.client, "/etcdserverpb.Lease/LeaseGrant", [message(f1=25, f2=i) for i in range(1, 10001)])
-    for first in range(1, 10001, 100):
-        puts = [op(put=put_request(b"s/%05d" % i, b"v", lease=i)) for i in range(first, first + 100, 2)]
-        equal(there.client.kv("Txn", txn_request([], puts))[0], "OK")
-    one.restart()
-    there = Leases(one)
+    # A restart gives all of them the same deadline, so only one batch has to be granted within the TTL.
+    for batch in range(1, 10001, 1000):
+        pipelined(there.client, "/etcdserverpb.Lease/LeaseGrant", [message(f1=15, f2=i) for i in range(batch, batch + 1000)])
+        for first in range(batch, batch + 1000, 100):
+            puts = [op(put=put_request(b"s/%05d" % i, b"v", lease=i)) for i in range(first, first + 100, 2)]
+            equal(there.client.kv("Txn", txn_request([], puts))[0], "OK")
+        there.client.close()  # an idle Python client delays the stop
+        one.restart()
+        there = Leases(one)
     slowest = 0.0
-    end = time.monotonic() + 60
+    end = time.monotonic() + 120
     began = None
     while time.monotonic() < end:
         asked = time.monotonic()
@@ -453,7 +458,7 @@ def leases_and_what_is_left_of_them_change_hands_with_go():
     there.grant(600, ident=6)
     there.put(b"six", 6)
     there.put(b"more", 5)
-    wait_for(lambda: there.keys() == [b"five", b"more", b"six"], 15, "Go's lease runs out here")
+    wait_for(lambda: there.keys() == [b"five", b"more", b"six"], 60, "Go's lease runs out here")
     there = hand_over(one, go, signal.SIGKILL)
     equal(there.time(5, keys=True)[1:], (500, [b"five", b"more"]))
     equal(there.time(6, keys=True)[1:], (600, [b"six"]))
@@ -498,11 +503,11 @@ def python_etcd3_grants_refreshes_and_revokes():
     client = etcd3.client(host="127.0.0.1", port=server.port)
     lease = client.lease(30)
     client.put("/py", "v", lease=lease)
-    equal((lease.granted_ttl, lease.remaining_ttl in (29, 30), lease.keys), (30, True, [b"/py"]))
+    equal((lease.granted_ttl, lease.remaining_ttl in range(10, 31), lease.keys), (30, True, [b"/py"]))
     equal([answer.TTL for answer in lease.refresh()], [30])
     lease.revoke()
     equal(client.get("/py"), (None, None))
-    with client.lock("py-lock", ttl=10) as lock:
+    with client.lock("py-lock", ttl=60) as lock:
         equal(lock.is_acquired(), True)
         lock.refresh()
         equal(client.get(lock.key)[0] is not None, True)

@@ -21,7 +21,7 @@ RUN_SECONDS = 8.0
 DELAY_SECONDS = 0.03
 
 
-def until(what, seconds: float = 10) -> None:
+def until(what, seconds: float = 60) -> None:
     end = time.monotonic() + seconds
     while not what():
         assert time.monotonic() < end, "it does not come to pass"
@@ -204,7 +204,7 @@ def a_proxy_that_cannot_be_asked_forgets_in_time() -> None:
     for number in range(3):
         put(clients[3], b"%d" % number, b"old")
         own(proxies[number], clients[number], b"%d" % number)
-    os.kill(proxies[0].process.pid, signal.SIGSTOP)
+    proxies[0].pause()
     proxies[1].kill()
     link.hears.clear()
     equal(get(clients[2], b"2"), b"old")  # from memory

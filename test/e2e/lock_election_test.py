@@ -60,7 +60,7 @@ class Contest:
         return [(kv[1], kv.get(5, b""), signed(kv.get(6, 0)), kv[2]) for kv in kvs]
 
     def wait_keys(self, count, prefix=b"\0", end=b"\0"):
-        for _ in range(500):
+        for _ in range(6000):
             if len(self.keys(prefix, end)) == count:
                 return
             time.sleep(0.01)
@@ -249,10 +249,10 @@ def many_get_a_lock_in_the_order_in_which_they_came_and_one_at_a_time():
 
 @test
 def a_lock_is_free_when_its_lease_runs_out():
-    c0.grant(301, ttl=2)
     c0.grant(302)
-    equal(c0.call("Lock/Lock", lock(b"out", 301))[0], "OK")
     began = time.monotonic()
+    c0.grant(301, ttl=2)
+    equal(c0.call("Lock/Lock", lock(b"out", 301))[0], "OK")
     equal(c0.call("Lock/Lock", lock(b"out", 302))[0], "OK")
     equal(time.monotonic() - began > 1, True, "not before")
 

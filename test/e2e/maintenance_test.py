@@ -13,7 +13,7 @@ import time
 import grpc
 
 from datadir import check_db, hash_kv, must, note, observe, same, serving
-from harness import BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, memory_within, official, run, scratch, test, which
+from harness import BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, memory_within, official, run, scratch, test, wait_until, which
 from pbtiny import Client, delete_request, parse, put_request, range_request, message
 
 ETCDUTL = os.path.join(BUILD, "etcdutl")
@@ -163,7 +163,7 @@ def clients_are_served_while_it_runs():
     runs = 0
     counts = []
     end = time.monotonic() + 4
-    while time.monotonic() < end:
+    while time.monotonic() < end or runs < 3:
         start = sum(acknowledged)
         must(client.maintenance("Defragment"))
         counts.append(sum(acknowledged) - start)
@@ -243,9 +243,9 @@ def a_page_that_rots_while_the_server_runs_is_found_by_the_scrub():
     server = Server(flags=["--scrub-interval=300ms"]).start()
     client = Client(server)
     client.put_all((b"key/%06d" % i, os.urandom(500)) for i in range(500))
-    time.sleep(0.5)  # until all of it is committed
+    snapshot(server)  # commits all of it
     passes, pages = metric(server, "etcdc_scrub_passes_total"), metric(server, "etcdc_scrub_pages_total")
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while metric(server, "etcdc_scrub_passes_total") < passes + 3 and time.monotonic() < end:
         time.sleep(0.1)
     if metric(server, "etcdc_scrub_pages_total") < pages + 2 * 60:  # the first of the three had begun
@@ -254,15 +254,17 @@ def a_page_that_rots_while_the_server_runs_is_found_by_the_scrub():
     client.close()
     with open(db(server), "r+b") as file:
         data = file.read()
-        at = data.rfind(b"key/000250") + 200
-        file.seek(at)
-        file.write(bytes([data[at] ^ 0x10]))
-    server.process.wait(20)
+        # Earlier commits may have left copies of the row in free pages.
+        places = [found.start() + 200 for found in re.finditer(b"key/000250", data)]
+        for at in places:
+            os.pwrite(file.fileno(), bytes([data[at] ^ 0x10]), at)
+    server.process.wait(60)
     equal(server.process.returncode, 1)
-    contains(server.logged(), f"page {at // 4096} does not have the checksum that was written with it")
+    page = re.search(r"page (\d+) does not have the checksum that was written with it", server.logged())
+    assert page and int(page[1]) in [at // 4096 for at in places], server.logged()[-2000:]
     contains(server.logged(), db(server))
     server.start(wait=False)
-    equal(server.process.wait(20), 1)  # nor does it start with it
+    equal(server.process.wait(60), 1)  # nor does it start with it
 
 
 # ---- snapshots ---------------------------------------------------------------------------------------
@@ -471,7 +473,7 @@ def a_save_that_fails_leaves_no_file():
 
 @test
 def streams_are_capped_and_a_client_that_takes_nothing_loses_its_own():
-    server = Server(flags=["--snapshot-stall-timeout=2s"]).start()
+    server = Server(flags=["--snapshot-stall-timeout=4s"]).start()
     client = Client(server)
     client.put_all((b"key/%06d" % i, os.urandom(5000)) for i in range(3000))
     time.sleep(0.3)
@@ -496,11 +498,10 @@ def streams_are_capped_and_a_client_that_takes_nothing_loses_its_own():
     anonymous = [int(line.split()[1]) for line in open(f"/proc/{server.process.pid}/status") if "RssAnon" in line][0]
     note(f"16 streams that stand still: RSS grew by {grown >> 10} KiB, anonymous {anonymous} KiB")
     memory_within(anonymous, 64 * 1024, "KiB of anonymous memory with 16 streams")
-    time.sleep(3)
-    data, _, _ = snapshot(server)  # the places are free again
+    wait_until(lambda: "a client has stopped to take a snapshot" in server.logged(), "a stalled stream ends")
+    data, _, _ = snapshot(server)  # its place is free again
     if len(data) < 3000 * 5000:
         raise AssertionError(f"a snapshot of {len(data)} bytes")
-    contains(server.logged(), "a client has stopped to take a snapshot")
     for call in calls:
         call.cancel()
     for channel in channels:

@@ -8,7 +8,7 @@ import time
 
 from harness import ETCDCTL, Server, Skip, contains, ctl, equal, official, run, scratch, skipped_part, test
 
-WAIT_SECONDS = 20
+WAIT_SECONDS = 60
 CHECKPOINT = "mirror/checkpoint"
 
 
@@ -16,7 +16,7 @@ class Mirror:
     """One make-mirror between two servers."""
 
     def __init__(self, source, target, *flags, binary=ETCDCTL):
-        self.log = open(os.path.join(scratch("mirror"), "log"), "w+", encoding="utf-8")
+        self.log = open(os.path.join(scratch("mirror"), "log"), "a+", encoding="utf-8")
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
         self.process = subprocess.Popen(
             [binary, "--endpoints", address(source), "make-mirror", *flags, address(target)],
@@ -165,6 +165,12 @@ def wrong_command_lines_are_refused():
 # ---- with a checkpoint -----------------------------------------------------------------------------------
 
 
+def await_checkpoint(source, target, mirror):
+    """The checkpoint of a full copy may be written after its last keys."""
+    until(lambda: json.loads(ctl(target, "get", CHECKPOINT, "--print-value-only")[1] or "{}").get("revision"),
+          revision(source), mirror)
+
+
 def with_checkpoint(source, target, *flags):
     return Mirror(source, target, f"--checkpoint={CHECKPOINT}", *flags)
 
@@ -175,6 +181,7 @@ def a_checkpoint_goes_on_where_the_mirror_stopped():
     fill(source, 300)
     with with_checkpoint(source, target) as mirror:
         until(lambda: keys(target), keys(source), mirror)
+        await_checkpoint(source, target, mirror)
     untouched = revision_of(target, "a/00005")
     ctl(source, "put", "a/00001", "changed")
     ctl(source, "del", "a/00002")
@@ -189,6 +196,7 @@ def after_a_compaction_everything_is_copied_again():
     fill(source, 300)
     with with_checkpoint(source, target) as mirror:
         until(lambda: keys(target), keys(source), mirror)
+        await_checkpoint(source, target, mirror)
     ctl(source, "del", "a/0010", "--prefix")
     ctl(source, "put", "z", "last")
     ctl(source, "compaction", str(revision(source)))
@@ -209,8 +217,7 @@ def what_others_write_does_not_cost_a_copy():
         until(lambda: keys(target), {"k/1": "1"}, mirror)
         for number in range(10):
             ctl(source, "put", "other", str(number))
-        until(lambda: json.loads(ctl(target, "get", CHECKPOINT, "--print-value-only")[1])["revision"],
-              revision(source), mirror)
+        await_checkpoint(source, target, mirror)
     ctl(source, "compaction", str(revision(source)))
     untouched = revision_of(target, "k/1")
     ctl(source, "put", "k/2", "2")

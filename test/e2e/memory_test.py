@@ -7,7 +7,7 @@ import time
 from grpc import RpcError, StatusCode
 
 from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
-from harness import ETCD, IS_SANITIZED, Server, Skip, contains, equal, run, test
+from harness import ETCD, IS_SANITIZED, Server, Skip, contains, equal, run, test, wait_until
 from hostile import HEAD, PUT_HEAD
 from pbtiny import Client, field, parse, put_request, range_request
 from watchlib import create_request
@@ -15,7 +15,7 @@ from watchlib import create_request
 MIB = 1 << 20
 CEILING = 160 * MIB
 MARGIN = 24 * MIB  # what may come between two looks at the memory
-SECONDS = 30
+SECONDS = 90
 
 
 def private_memory(server: Server) -> int:
@@ -148,7 +148,7 @@ def bytes_of_requests_are_counted_over_all_clients():
     while client.kv("Put", put_request(b"k", b"v" * MIB))[0] != "OK":
         equal(time.monotonic() < end, True)
         time.sleep(0.02)
-    equal(series(server, "etcdc_server_request_bytes_in_flight"), 0)
+    wait_until(lambda: series(server, "etcdc_server_request_bytes_in_flight") == 0, "no bytes in flight")
     client.close()
     equal(server.stop(), -15)
 

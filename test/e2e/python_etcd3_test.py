@@ -121,7 +121,7 @@ def alarms_are_raised_listed_and_taken_back():
 @test
 def a_lock_is_held_by_one_at_a_time_and_falls_with_its_lease():
     one, two = (etcd3.client(host="127.0.0.1", port=server.port) for _ in range(2))
-    first, second = one.lock("py-lock", ttl=5), two.lock("py-lock", ttl=5)
+    first, second = one.lock("py-lock", ttl=60), two.lock("py-lock", ttl=60)
     equal(first.acquire(), True)
     equal(second.acquire(timeout=0), False)
     equal(first.is_acquired(), True)
@@ -150,7 +150,8 @@ def leased_keys_go_with_their_lease_and_watches_are_told():
 def data_survives_a_restart():
     client.put("/kept", "yes")
     server.restart()
-    again = etcd3.client(host="127.0.0.1", port=server.port)
+    # In gRPC's global pool, it would inherit the reconnect backoff of the older clients.
+    again = etcd3.client(host="127.0.0.1", port=server.port, grpc_options=[("grpc.use_local_subchannel_pool", 1)])
     equal(again.get("/kept")[0], b"yes")
 
 

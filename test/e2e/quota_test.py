@@ -18,7 +18,7 @@ EXCEEDED = "etcdserver: mvcc: database space exceeded"
 
 def alarm_list(server, binary):
     """After a refusal: the alarm is raised through the log, a moment after the answer."""
-    for _ in range(100):
+    for _ in range(2000):
         listed = ctl(server, "alarm", "list", binary=binary)[1]
         if listed:
             break
@@ -64,7 +64,7 @@ def drill(who, etcd):
     # Way back.
     status = ctl(server, "endpoint", "status", "--write-out=json", binary=binary)[1]
     rev = re.search(r'"revision":([0-9]*)', status).group(1)
-    equal(ctl(server, "compact", rev, binary=binary)[1], f"compacted revision {rev}\n")
+    equal(ctl(server, "compact", "--physical", rev, binary=binary)[1], f"compacted revision {rev}\n")
     equal(ctl(server, "alarm", "disarm", binary=binary)[1], alarm)
     equal(ctl(server, "alarm", "list", binary=binary)[1], "")
     return server, binary, alarm
@@ -77,6 +77,13 @@ def size_of(server):
     return first(reply, 3), first(reply, 9)  # dbSize, dbSizeInUse
 
 
+def commit(server):
+    """Hash forces a backend commit."""
+    client = Client(server)
+    must(client.maintenance("Hash"))
+    client.close()
+
+
 def way_back(server, binary, alarm, scattered=0):
     """Without defragmentation the file is as large as before: the alarm comes again. With more quota
     the pages that compaction freed take new values, and the file does not grow, but for what is
@@ -87,7 +94,7 @@ def way_back(server, binary, alarm, scattered=0):
     equal(alarm_list(server, binary), alarm)
     for i in range(5):  # pages are free when the transaction after the one that let go of them begins
         equal(ctl(server, "del", f"small{i}", binary=binary)[1], "1\n")
-        time.sleep(0.2)
+        commit(server)
     size, in_use = size_of(server)
     if in_use > size // 4:
         raise AssertionError(f"compaction freed too little: {in_use} of {size} in use")
@@ -101,7 +108,7 @@ def way_back(server, binary, alarm, scattered=0):
     equal(ctl(server, "put", "newkey", "123", binary=binary)[1], "OK\n")
     for i in range(8):
         equal(ctl(server, "put", f"more{i}", binary=binary, stdin="y" * MIB)[1], "OK\n")
-    time.sleep(0.5)
+    commit(server)
     after, _ = size_of(server)
     note(f"dbSize {size} full, {in_use} in use after compaction, {after} after 8 MiB more")
     # Two values share a leaf, which is written anew as a whole with each third: up to 3 MiB in one run of pages.
@@ -146,7 +153,7 @@ def under_the_alarm_what_frees_space_goes_on_and_what_takes_it_does_not():
         time.sleep(0.02)
     exhausted(answer, "when full")
     for turn in range(2):  # the second time after a kill: the alarm is on disk
-        for _ in range(200):  # the alarm is raised through the log, after the answer
+        for _ in range(3000):  # the alarm is raised through the log, after the answer
             if server.get("/health")[0] == 503:
                 break
             time.sleep(0.02)

@@ -43,7 +43,7 @@ def gauge(name):
     return float(re.search(rf"^{name} (\S+)$", server.get("/metrics")[2], re.MULTILINE).group(1))
 
 
-def wait_for(what, true, seconds=20):
+def wait_for(what, true, seconds=60):
     end = time.monotonic() + seconds
     while not true():
         if time.monotonic() > end:
@@ -72,7 +72,7 @@ def ask(stream, request, head=HEAD):
 
 
 def connect():
-    sock = socket.create_connection(("127.0.0.1", server.port), timeout=10)
+    sock = socket.create_connection(("127.0.0.1", server.port), timeout=60)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return sock
 
@@ -288,7 +288,7 @@ def a_stop_does_not_wait_for_readers_that_never_read():
     for i in range(8):
         equal(client.kv("Put", put_request(b"large%d" % i, b"v" * (1 << 20)))[0], "OK")
     client.close()
-    with socket.create_connection(("127.0.0.1", quitter.port), timeout=10) as sock:
+    with socket.create_connection(("127.0.0.1", quitter.port), timeout=60) as sock:
         sock.sendall(PREFACE + ask(1, range_request(b"large", b"largf")))
         time.sleep(0.3)
         equal(quitter.stop(), -15)

@@ -1,11 +1,13 @@
 """Passwords, tokens and keys stay out of everything that is written down: the log, the write-ahead log, the
 database, snapshots, /metrics and /debug. Passwords stay out of a core dump, too."""
 import base64
+import contextlib
 import glob
 import json
 import os
 import random
 import re
+import signal
 import socket
 import stat
 import string
@@ -65,7 +67,7 @@ def written(server: Server) -> dict[str, bytes]:
     out = {}
     for path in glob.glob(server.dir + "/**", recursive=True):
         if os.path.isfile(path):
-            with open(path, "rb") as file:
+            with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:  # the server renames and purges files
                 out[path[len(server.dir):]] = file.read()
     for path in ("/metrics", "/debug/vars", "/debug/requests", "/debug/pprof/cmdline", "/health?verbose", "/readyz?verbose"):
         out[path] = server.get(path)[2].encode()
@@ -110,7 +112,7 @@ def good_everywhere(cluster: Cluster) -> list[str]:
     for member in cluster.members:
         client = Client(member)
         for token in tokens:  # as soon as the member has applied the login
-            end = time.monotonic() + 10
+            end = time.monotonic() + 60
             while (got := client.call("/etcdserverpb.KV/Range", range_request(b"k"), metadata=[("token", token)])[:2]) != ("OK", ""):
                 equal(time.monotonic() < end, True, f"{member.name} says {got} to {token}")
                 time.sleep(0.01)
@@ -358,8 +360,9 @@ def the_data_are_for_their_owner_alone():
     equal("check file permission" in server.logged(), False)
     wide = []
     for path in glob.glob(server.data_dir + "/**", recursive=True):
-        mode = stat.S_IMODE(os.stat(path).st_mode)
-        wide += [(path, oct(mode))] if mode & 0o077 else []
+        with contextlib.suppress(FileNotFoundError):  # the server renames and purges files
+            mode = stat.S_IMODE(os.stat(path).st_mode)
+            wide += [(path, oct(mode))] if mode & 0o077 else []
     equal(wide, [])
     server.stop()
     os.chmod(server.data_dir, 0o755)
@@ -401,7 +404,12 @@ class Passwords:
     def found(self, server: Server) -> list[tuple[str, str]]:
         """(where, uses)"""
         out = []
-        for place, text in memory(server.process.pid):
+        server.pause()  # or a mapping may be gone before it is read
+        try:
+            mappings = memory(server.process.pid)
+        finally:
+            server.process.send_signal(signal.SIGCONT)
+        for place, text in mappings:
             if any(form in text for form in forms(self.mark)):
                 uses = [use for word, use in self.uses.items()
                         if any(form in text for at in (0, 20, 40) for form in forms(word[at:at + 20]))]
@@ -410,7 +418,7 @@ class Passwords:
 
     def nowhere(self, server: Server) -> None:
         """Soon: what a request took is given back a moment behind its answer."""
-        end = time.monotonic() + 10
+        end = time.monotonic() + 60
         while (found := self.found(server)) and time.monotonic() < end:
             time.sleep(0.1)
         equal(found, [])

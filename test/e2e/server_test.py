@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 
-from harness import ETCD, Server, alarm_comes, contains, ctl, equal, free_port, run, scratch, test
+from harness import ETCD, Server, alarm_comes, contains, ctl, equal, free_port, run, scratch, test, wait_until
 from pbtiny import Client, field, message, op, put_request, range_request, txn_request
 
 
@@ -104,7 +104,7 @@ def snapshots_are_made_and_started_from():
     server = Server(flags=["--snapshot-count", "20", "--snapshot-catchup-entries", "5"]).start()
     for i in range(80):
         ctl(server, "put", f"k{i % 7}", f"v{i}")
-    time.sleep(1)
+    wait_until(lambda: server.logged().count("saved snapshot to disk") >= 2, "two snapshots")
     snaps = sorted(n for n in os.listdir(os.path.join(server.data_dir, "member/snap")) if n.endswith(".snap"))
     if len(snaps) < 2:
         raise AssertionError(f"no snapshots: {snaps}")
@@ -154,7 +154,7 @@ def a_second_server_on_the_same_directory_waits_until_the_first_is_gone():
     ctl(server, "put", "k", "v")
     other = Server(data_dir=server.data_dir).start(wait=False)
     waiting = "the database is in use by another process; waiting until it is free"
-    end = time.monotonic() + 10
+    end = time.monotonic() + 60
     while waiting not in other.logged() and time.monotonic() < end:
         time.sleep(0.02)
     contains(other.logged(), f'"msg":"{waiting}","path":"{server.data_dir}/member/snap/db"')
@@ -228,7 +228,7 @@ def a_missing_database_behind_a_snapshot_is_refused():
     server = Server(flags=["--snapshot-count", "10", "--snapshot-catchup-entries", "1"]).start()
     for i in range(40):
         ctl(server, "put", "k", f"v{i}")
-    time.sleep(0.5)
+    wait_until(lambda: "saved snapshot to disk" in server.logged(), "a snapshot")
     server.stop()
     os.rename(os.path.join(server.data_dir, "member/snap/db"), os.path.join(server.dir, "db"))
     refused(server, "is missing", "restore this member from a snapshot")

@@ -105,7 +105,7 @@ def process_1_leaves_no_zombies_and_stops_with_status_0():
         server = Init().start()
         server.orphan()
         children = f"/proc/{server.pid()}/task/{server.pid()}/children"
-        end = time.monotonic() + 10
+        end = time.monotonic() + 60
         while (left := open(children, encoding="ascii").read()) and time.monotonic() < end:
             time.sleep(0.01)
         equal(left, "", "children that nobody waits for")

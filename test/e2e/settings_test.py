@@ -5,7 +5,7 @@ import os
 import subprocess
 import time
 
-from harness import Server, contains, ctl, equal, free_port, run, scratch, test, which
+from harness import Server, contains, ctl, equal, free_port, run, scratch, test, wait_until, which
 
 
 def lines_of(server, message):
@@ -21,7 +21,7 @@ def lines_of(server, message):
     return found
 
 
-def wait_for(server, message, count=1, seconds=20):
+def wait_for(server, message, count=1, seconds=60):
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         found = lines_of(server, message)
@@ -166,7 +166,7 @@ def history_is_compacted_by_itself():
     for i in range(5):
         ctl(server, "put", "key", str(i))
     wait_for(server, "completed auto periodic compaction")
-    time.sleep(1.5)
+    wait_until(lambda: ctl(server, "get", "key", "--rev=2", check=False)[0] != 0, "a compaction of revision 2")
     status, _, err = ctl(server, "get", "key", "--rev=2", check=False)
     equal(status, 1)
     contains(err, "required revision has been compacted")
@@ -369,6 +369,7 @@ def a_member_of_three_becomes_a_cluster_of_its_own():
     first = servers[0]
     for i in range(30):  # beyond a snapshot, whose configuration has three voters
         ctl(first, "put", f"key{i}", str(i))
+    ctl(first, "put", "next", "1")  # the commit index of an entry reaches the disk with the next one
     for server in servers:
         server.kill()
     command = first.command()

@@ -72,7 +72,7 @@ class Typist:
     def type(self, text, until):
         """Returns what comes up to `until`, a regular expression."""
         os.write(self.terminal, text.encode())
-        end = time.monotonic() + 20
+        end = time.monotonic() + 60
         while not (found := re.search(until, self.seen)):
             if not select.select([self.terminal], [], [], max(0, end - time.monotonic()))[0]:
                 raise AssertionError(f"{until!r} does not come: {self.seen!r}")

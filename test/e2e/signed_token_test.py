@@ -74,13 +74,14 @@ def a_token_is_good_at_ours_and_at_the_official_one():
 def a_token_outlives_a_restart_and_ends_in_time():
     server = Server(flags=[setting("ES256", ",ttl=4s")]).start()
     enable(server)
-    token = login(server)
     given = time.monotonic()
+    token = login(server)
     equal(read(server, token), "OK")
     server.stop()
     server.start()
+    outcome = read(server, token)
     if time.monotonic() - given < 3:
-        equal(read(server, token), "OK")
+        equal(outcome, "OK")
     while read(server, token) == "OK":
         if time.monotonic() - given > 60:
             raise AssertionError("the token does not end")
@@ -117,7 +118,7 @@ def bad_settings_end_the_start_with_their_reason():
 
 def refused(server: Server, token: str) -> bool:
     """Soon: the key's files are looked at every few seconds, and at a signal."""
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while read(server, token) == "OK" and time.monotonic() < end:
         time.sleep(0.05)
     return read(server, token) == "etcdserver: invalid auth token"

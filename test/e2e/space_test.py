@@ -115,11 +115,17 @@ def holds(server, acked):
 
 
 def waits_for(what, condition):
-    for _ in range(200):
+    for _ in range(1200):
         if condition():
             return
         time.sleep(0.05)
-    raise AssertionError(f"{what}: not within 10 s")
+    raise AssertionError(f"{what}: not within 60 s")
+
+
+def has_space(server):
+    """Whether the running process has not found the disk full since it last found space."""
+    log = server.logged().rpartition("starting an etcd server")[2]
+    return log.rfind("the disk is full; make room on it") <= log.rfind("there is space on the disk again")
 
 
 def full_and_back(kind, leave, size, env=None):
@@ -163,7 +169,7 @@ def full_and_back(kind, leave, size, env=None):
     os.unlink(filler)
     client = Client(server)
     refused(client)
-    time.sleep(2.5)
+    waits_for("space", lambda: has_space(server))
     contains(ctl(server, "alarm", "disarm", binary=tool)[1], "alarm:NOSPACE")
     equal(ctl(server, "alarm", "list", binary=tool)[1], "")
     equal(ctl(server, "put", "small", "1", binary=tool)[1], "OK\n")

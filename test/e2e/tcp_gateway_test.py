@@ -24,7 +24,7 @@ class Gateway:
         self.wait("ready to proxy client requests")
         self.url = f"http://127.0.0.1:{self.port}"
 
-    def wait(self, text: str, seconds: float = 20) -> None:
+    def wait(self, text: str, seconds: float = 60) -> None:
         end = time.monotonic() + seconds
         while text not in self.said():
             assert time.monotonic() < end and self.process.poll() is None, self.said()

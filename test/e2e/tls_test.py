@@ -10,7 +10,7 @@ import time
 import h2raw
 from certificates import Authority, SecureServer, openssl
 from cluster import Cluster, same_state, wait_for_log
-from harness import Server, Skip, contains, ctl, equal, free_port, if_official, official, run, test, which
+from harness import Server, Skip, contains, ctl, equal, free_port, if_official, official, run, test, wait_until, which
 from node_client import FOLDER, installed
 
 HERE = "IP:127.0.0.1,DNS:localhost"
@@ -56,7 +56,7 @@ def http2_settings_come_before_the_clients_preface():
     server = SecureServer(authority, authority.sign("server", "IP:127.0.0.1")).start()
     context = ssl.create_default_context(cafile=authority.ca)
     context.set_alpn_protocols(["h2"])
-    with context.wrap_socket(socket.create_connection(("127.0.0.1", server.port), timeout=10), server_hostname="127.0.0.1") as client:
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", server.port), timeout=60), server_hostname="127.0.0.1") as client:
         equal(client.recv(9)[3:4], b"\4")  # RFC 9113 section 6.5: the type of a SETTINGS frame
         server.stop()  # does not wait for a client that is silent
         while client.recv(1000):
@@ -169,6 +169,7 @@ def turned_away(binary: str | None) -> list[str]:
     output("curl", "-sS", "--cacert", authority.ca, "--cert", wrong[0], "--key", wrong[1], server.url + "/version")
     socket.create_connection(("127.0.0.1", server.port)).close()
     output("curl", "-sS", server.url.replace("https", "http") + "/version")
+    wait_until(lambda: server.logged().count("rejected connection on client endpoint") >= 3, server.logged)
     wait_for_log(server, "first record does not look like a TLS handshake")
     server.stop()
     lines = [line for line in server.logged().splitlines() if "rejected connection on client endpoint" in line]
@@ -180,7 +181,7 @@ def who_is_turned_away_is_named_as_in_gos_log():
     said = turned_away(None)
     equal(len(said), 3)
     contains(said[0], "tls: client didn't provide a certificate")
-    equal(said, turned_away(official("3.6") + "/etcd"))
+    equal(sorted(said), sorted(turned_away(official("3.6") + "/etcd")))  # upstream logs from concurrent goroutines
 
 
 @test
@@ -203,7 +204,7 @@ def an_address_serves_with_tls_and_without():
         plain = server.url.replace("https:", "http:")
         server.flags += ["--listen-client-urls", f"{plain},{server.url}", "--advertise-client-urls", f"{plain},{server.url}"]
         server.start()
-        silent = socket.create_connection(("127.0.0.1", server.port), timeout=10)
+        silent = socket.create_connection(("127.0.0.1", server.port), timeout=60)
         for url in (plain, server.url):
             endpoint = ["--endpoints", url, *(server.credentials() if url == server.url else [])]
             ctl(server, *endpoint, "put", "a", url + "x" * 100000)
@@ -255,18 +256,19 @@ def authorities_are_replaced_under_a_running_server():
     server.tls[-1] = bundle
     server.start()
 
-    def may_read(client: tuple[str, str]) -> bool:
-        return ctl(server, "--cacert", authority.ca, "--cert", client[0], "--key", client[1], "--command-timeout=1s", "get", "a",
-                   check=False)[0] == 0
+    def admits_only(admitted: tuple[str, str], refused: tuple[str, str]) -> None:
+        ctl(server, "--cacert", authority.ca, "--cert", admitted[0], "--key", admitted[1], "get", "a")
+        equal(ctl(server, "--cacert", authority.ca, "--cert", refused[0], "--key", refused[1], "--command-timeout=1s", "get", "a",
+                  check=False)[0] != 0, True)
 
-    equal((may_read(alice), may_read(bob)), (True, False))
+    admits_only(alice, bob)
     shutil.copy(other.ca, bundle)
-    equal((may_read(alice), may_read(bob)), (False, True))
+    admits_only(bob, alice)
     with open(bundle, "w", encoding="utf-8") as file:
         file.write("no authority\n")
     server.process.send_signal(signal.SIGHUP)
     wait_for_log(server, "bundle.pem: there is no certificate in it")
-    equal((may_read(alice), may_read(bob)), (False, True))
+    admits_only(bob, alice)
     server.stop()
 
 
@@ -283,7 +285,7 @@ def a_revoked_certificate_is_good_no_more():
     openssl(folder, "ca", "-config", "ca.cnf", "-revoke", "alice.pem", "-keyfile", "ca.key", "-cert", "ca.pem")
     openssl(folder, "ca", "-config", "ca.cnf", "-gencrl", "-keyfile", "ca.key", "-cert", "ca.pem", "-out", crl)
     ctl(server, *server.credentials(), "--command-timeout=1s", "get", "a", check=False)
-    contains(server.logged(), "revoked")
+    wait_for_log(server, "revoked")
     server.stop()
 
 
@@ -293,7 +295,7 @@ def reads(server: SecureServer, context: ssl.SSLContext, session: ssl.SSLSession
               b"content-type": b"application/grpc", b"te": b"trailers"}
     request = h2raw.frame(h2raw.HEADERS, h2raw.END_HEADERS, 1, b"".join(h2raw.literal(*field) for field in fields.items()))
     request += h2raw.frame(h2raw.DATA, h2raw.END_STREAM, 1, b"\0\0\0\0\3\n\1a")
-    with context.wrap_socket(socket.create_connection(("127.0.0.1", server.port), timeout=10), server_hostname="127.0.0.1",
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", server.port), timeout=60), server_hostname="127.0.0.1",
                              session=session) as client:
         client.sendall(h2raw.PREFACE + h2raw.settings() + request)
         said = b""
@@ -343,7 +345,7 @@ def a_session_is_resumed_until_the_files_change_that_it_was_judged_by():
         equal(reads(server, context, session)[0], True)
     authority.revoke("alice")
     equal(is_refused(server, context, session), True)
-    contains(server.logged(), "revoked")
+    wait_for_log(server, "revoked")
     server.stop()
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from certificates import Authority, SecureServer
 from cluster import Cluster
-from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, run, test
+from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, run, test, wait_until
 
 
 class Writer:
@@ -91,18 +91,24 @@ def top_shows_latencies_and_the_busiest_clients() -> None:
         load = subprocess.Popen([os.path.join(BUILD, "benchmark"), "--endpoints", server.url.replace("http://", ""),
                                  "--conns=1", "--clients=2", *command, "--rate=100", "--total=1000000"],
                                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        told: Any = {}
+
+        def has_the_rate() -> bool:
+            """A busy machine may delay the load in any one interval."""
+            told.update(top(server))
+            return (50 < told["members"][0][kind]["per_second"] < 150 and
+                    50 < told["clients"][0][f"{kind}_per_second"] < 150)
+
         time.sleep(0.5)
-        told = top(server)
+        wait_until(has_the_rate, lambda: f"100 {kind} per second in {told}")
         text = ctl(server, "top", "--once")[1]
         limited = top(server, "--limit=1")
         load.kill()
         load.wait()
         member = told["members"][0]
         client = told["clients"][0]
-        equal((50 < member[kind]["per_second"] < 150, 0 < member[kind]["p50_seconds"] <= member[kind]["p99_seconds"]),
-              (True, True), str(told))
-        equal((50 < client[f"{kind}_per_second"] < 150, client["member"], client["watches"]), (True, server.name, 0),
-              str(told))
+        equal(0 < member[kind]["p50_seconds"] <= member[kind]["p99_seconds"], True, str(told))
+        equal((client["member"], client["watches"]), (server.name, 0), str(told))
         equal([row["address"] for row in limited["clients"]], [client["address"]])
         equal([row["watches"] for row in told["clients"]].count(1), 1, "etcdctl's own")
         contains(text, f"  {client['address']}\n")
@@ -167,7 +173,7 @@ def top_on_a_terminal_is_drawn_again_and_fits_the_window() -> None:
             contains(lines[-1], "(total)")
             os.write(view.terminal, b"b")
             view.frame(lambda lines: "  z/" in below(lines, "CHANGES/S"))
-            contains(below(view.frame(lambda lines: len(lines) == 20), "REQUESTS/S"), "127.0.0.1:")
+            view.frame(lambda lines: len(lines) == 20 and "127.0.0.1:" in below(lines, "REQUESTS/S"))
             view.resize(10)
             contains(view.frame(lambda lines: len(lines) == 10)[-1], "(total)")
         view.end(key)

@@ -38,7 +38,8 @@ def a_prefix_is_searched():
     browser.find(".tree-row", "config/")
     browser.keys("/", "/registry/pods/default/w")
     browser.find(".tree-row", "web-1")
-    equal([row.text for row in browser.driver.find_elements("css selector", ".tree-row")], ["web-1", "web-2", "web-3"])
+    # The tree may still show the result of a shorter prefix.
+    browser.until(lambda: [row.text for row in browser.driver.find_elements("css selector", ".tree-row")] == ["web-1", "web-2", "web-3"])
     browser.keys("ESCAPE")
     browser.find(".tree-row", "config/")
 
@@ -116,11 +117,11 @@ def history_shows_differences_and_deletions():
     browser.click(".tabs button", "History")
     browser.find(".timeline li", f"{changed}\nchanged, version 2")
     contains(browser.text(".timeline"), "deleted")
-    equal(browser.text(".diff .added").split(), ["+", '"port":', "81"])
+    browser.until(lambda: browser.text(".diff .added").split() == ["+", '"port":', "81"])
     browser.until(lambda: browser.text(".timeline time").startswith(f"{datetime.date.today().year}-"))
     put(server, "past/app", '{"port":83}')  # comes by itself
     browser.shows("83", ".timeline")
-    browser.find(".timeline li:nth-child(4) button", "Open").click()
+    browser.click(".timeline li:nth-child(4) button", "Open")
     browser.shows(f"As of revision {changed}")
     browser.shows('"port": 81', ".value")
     browser.click("button", "Restore this value")
@@ -160,7 +161,7 @@ def a_compacted_history_says_where_it_begins():
     browser.click(".tabs button", "History")
     browser.shows(f"History before revision {first} has been compacted.")
     equal(browser.text(".timeline").count("changed"), 2)
-    equal(browser.find(".time input").get_attribute("min"), str(first))
+    browser.until(lambda: browser.find(".time input").get_attribute("min") == str(first))
     page.stop()
     server.stop()
 
@@ -253,7 +254,7 @@ def a_folder_of_100000_keys_scrolls():
         call(server, "kv/txn", success=[{"request_put": {"key": encoded(f"many/{i:06d}"), "value": encoded("x")}} for i in range(start, start + 100)])
     browser.go("#/keys")
     browser.find(".tree-row", "many/")
-    browser.driver.set_script_timeout(60)
+    browser.driver.set_script_timeout(180)
     first, whole = browser.driver.execute_async_script("""
         const done = arguments[0], began = performance.now();
         const rows = () => document.querySelector('.list-space').offsetHeight / 26;

@@ -5,7 +5,7 @@ import threading
 import time
 
 from cluster import Cluster
-from harness import equal, run, test
+from harness import equal, run, test, wait_until
 from v2lib import V2, ours, settled, stock
 
 
@@ -15,6 +15,7 @@ class Session:
     def __init__(self, server):
         self.client = V2(server)
         self.base = self.client.index()
+        self.began = time.monotonic()
 
     def text(self, want):
         return re.sub(r"\$(\d+)", lambda match: str(self.base + int(match[1])), want)
@@ -22,6 +23,15 @@ class Session:
     def do(self, status, want, method, key, query="", **form):
         got = self.client.key(method, key, query, **form)
         plain = re.sub(r'"expiration":"[^"]*"', '"expiration":"T"', got[1])
+        # A TTL has counted down by no more than the session has taken.
+        wanted = iter(re.findall(r'"ttl":(\d+)', want))
+        taken = time.monotonic() - self.began
+
+        def undo_countdown(found):
+            ttl = int(next(wanted, -1))
+            return f'"ttl":{ttl}' if 0 <= ttl - int(found[1]) <= taken else found[0]
+
+        plain = re.sub(r'"ttl":(\d+)', undo_countdown, plain)
         equal((got[0], plain), (status, self.text(want) + "\n"), f"{method} {key}{query} {form}")
 
     def behind(self, key, query, action):
@@ -29,7 +39,7 @@ class Session:
         got = []
         thread = threading.Thread(target=lambda: got.append(self.client.watch(key, query, 5)[2]))
         thread.start()
-        time.sleep(0.3)  # the action may come before the wait: the book's clients type slower
+        wait_until(lambda: '"watchers":1' in self.client.call("GET", "/v2/stats/store")[2], "the watch")
         action()
         thread.join()
         return got[0]
@@ -61,7 +71,7 @@ def time_to_live(s):
     s.do(200, '{"action":"update","node":{"key":"/foo","value":"bar","expiration":"T","ttl":1,"modifiedIndex":$3,'
          '"createdIndex":$1},"prevNode":{"key":"/foo","value":"bar","expiration":"T","ttl":30,"modifiedIndex":$2,'
          '"createdIndex":$1}}', "PUT", "/foo", ttl=1, refresh="true", prevExist="true")
-    got = s.client.watch("/foo", s.text("waitIndex=$4"), 10)[2]
+    got = s.client.watch("/foo", s.text("waitIndex=$4"), 60)[2]
     equal(re.sub(r'"expiration":"[^"]*"', '"expiration":"T"', got),
           s.text('{"action":"expire","node":{"key":"/foo","modifiedIndex":$4,"createdIndex":$1},"prevNode":{"key":"/foo",'
                  '"value":"bar","expiration":"T","modifiedIndex":$3,"createdIndex":$1}}\n'))

@@ -109,7 +109,7 @@ def watchers(client):
     return json.loads(client.call("GET", "/v2/stats/store")[2])["watchers"]
 
 
-def until(what, wanted, seconds=10):
+def until(what, wanted, seconds=60):
     end = time.monotonic() + seconds
     while (got := what()) != wanted:
         if time.monotonic() > end:

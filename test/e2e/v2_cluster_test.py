@@ -9,7 +9,7 @@ import threading
 import time
 
 from cluster import Cluster, status
-from harness import BUILD, ETCD, Server, contains, ctl, equal, official, run, scratch, test, which
+from harness import BUILD, ETCD, Server, contains, ctl, equal, official, run, scratch, test, wait_until, which
 from v2lib import V2, plain
 
 SNAPSHOT_COUNT = 10
@@ -51,7 +51,7 @@ def a_directory_with_v2_keys_goes_to_etcd_3_4_and_back():
             raise AssertionError("no snapshot was made, so none changed hands")
 
 
-def same_at_all(cluster, seconds=10):
+def same_at_all(cluster, seconds=60):
     """As soon as all have applied the same."""
     end = time.monotonic() + seconds
     while True:
@@ -97,8 +97,8 @@ def a_mixed_cluster_with_3_4_serves_v2_from_all_members():
             equal(client.key("POST", "/queue", value=str(number))[0], 201)
             client.close()
         client = V2(cluster.members[2])
-        client.key("PUT", "/gone", value="soon", ttl="1")
-        equal(json.loads(client.watch("/gone", f"waitIndex={client.index() + 1}", 10)[2])["action"], "expire")
+        index = json.loads(client.key("PUT", "/gone", value="soon", ttl="1")[1])["node"]["modifiedIndex"]
+        equal(json.loads(client.watch("/gone", f"waitIndex={index + 1}", 60)[2])["action"], "expire")
         client.close()
         same_at_all(cluster)
         shapes.append(statistics(cluster.members[leader], cluster.members[1 - leader]))
@@ -123,10 +123,10 @@ def falls_behind(cluster, member, write):
     member.kill()
     write(cluster.leader())
     member.start()
-    same_at_all(cluster, 30)
-    thread = threading.Thread(target=lambda: got.append(V2(member).watch("/came", "", 10)[2]))
+    same_at_all(cluster)
+    thread = threading.Thread(target=lambda: got.append(V2(member).watch("/came", "", 60)[2]))
     thread.start()
-    time.sleep(0.2)
+    wait_until(lambda: '"watchers":1' in member.get("/v2/stats/store")[2], "the watch")
     V2(cluster.leader()).key("PUT", "/came", value="v")
     thread.join()
     equal(json.loads(got[0])["node"]["value"], "v")
@@ -195,7 +195,7 @@ def a_cluster_with_3_6_refuses_v2_writes_and_lives():
     for member in cluster.members[:2]:
         member.flags.append("--enable-v2")
     cluster.start()
-    cluster.leader()
+    wait_until(lambda: '"etcdcluster":"3.6.0"' in cluster.members[0].get("/version")[2], "the version of the third member")
     status, text = V2(cluster.members[0]).key("PUT", "/a", value="b")
     equal(status, 500)
     contains(text, "etcdserver: not capable")

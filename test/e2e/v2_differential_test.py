@@ -6,7 +6,7 @@ import re
 from base64 import b64encode
 from urllib.parse import quote, urlencode
 
-from harness import equal, pick_seed, run, test
+from harness import equal, pick_seed, run, test, wait_until
 from v2lib import V2, ours, plain, stock
 
 SEEDS = range(pick_seed(1), pick_seed(1) + 3)
@@ -30,7 +30,10 @@ class Pair:
         return got[0]
 
     def same_watch(self, what, key, query):
-        got = [plain(client.watch(key, query, 0.15)) for client in self.clients]
+        for seconds in (0.15, 10):  # a busy server may be silent for a while before an event
+            got = [plain(client.watch(key, query, seconds)) for client in self.clients]
+            if got[1] == got[0]:
+                return
         equal(got[1], got[0], f"{what}: watch {key} {query}")
 
     def counters(self):
@@ -81,6 +84,7 @@ def sequence(seed):
         if step % 60 == 59:
             pair.same_watch(what, quote(random_key(rng)),
                             f"waitIndex={rng.randint(1, index + 1)}&recursive={rng.choice(['true', 'false'])}")
+    wait_until(lambda: not any(now["watchers"] for now in pair.counters()), "both have noticed the end of the last watch")
     grown = [{name: now[name] - then[name] for name in now} for now, then in zip(pair.counters(), counted)]
     equal(grown[1], grown[0], f"seed {seed}: statistics")
     pair.stop()
@@ -182,7 +186,7 @@ def streams_and_expiry():
     for key, form in (("/s/a", "value=1"), ("/s/_h", "value=3"), ("/s/b", "value=2&ttl=0")):
         pair.same("put", "PUT", "/v2/keys" + key, form)
     for client in pair.clients:
-        status, _, text = client.watch("/s/b", "waitIndex=7", 5)
+        status, _, text = client.watch("/s/b", "waitIndex=7", 60)
         equal((status, re.findall(r'"action":"(\w+)"', text)), (200, ["expire"]))
     pair.same("gone", "GET", "/v2/keys/s?recursive=true&sorted=true")
     pair.same_watch("history", "/s", "waitIndex=4&recursive=true&stream=true")

@@ -32,7 +32,7 @@ class Proxy(Server):
             self.wait_for("v2 proxy started listening on client requests")
         return self
 
-    def wait_for(self, text, seconds=20):
+    def wait_for(self, text, seconds=60):
         end = time.monotonic() + seconds
         while text not in self.logged():
             equal(self.process.poll(), None, self.logged()[-2000:])
@@ -111,17 +111,18 @@ def long_polls_and_streams_pass_through():
 @test
 def a_dead_member_is_left_out_and_comes_back():
     cluster = cluster_of(3)
-    proxy = Proxy(cluster.members, flags=["--proxy-failure-wait=1000"]).start()
+    proxy = Proxy(cluster.members, flags=["--proxy-failure-wait=3000"]).start()
     equal(sorted(proxy.endpoints()), sorted(member.url for member in cluster.members))
     first = proxy.endpoints()[0]
     dead = next(member for member in cluster.members if member.url == first)
     V2(proxy).key("PUT", "/k", value="before")
     dead.kill()
+    equal(V2(proxy).key("GET", "/")[0], 200)
+    equal(len(proxy.endpoints()), 2)  # before the reads below, whose election may outlast the failure wait
     for number in range(20):
         equal(V2(proxy).key("GET", "/k", "?quorum=true")[0], 200, f"read {number}")
-    equal(len(proxy.endpoints()), 2)
     dead.start()
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while len(proxy.endpoints()) < 3 and time.monotonic() < end:
         time.sleep(0.05)
     equal(len(proxy.endpoints()), 3)
@@ -188,7 +189,7 @@ def a_write_is_not_sent_to_a_second_member():
     real.restart()
     proxy = Proxy([real], flags=["--proxy-failure-wait=1", "--proxy-refresh-interval=200"]).start()
     status = set()
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while (not {b"POST", b"GET"} <= set(seen) or status < {201, 502}) and time.monotonic() < end:
         status.add(V2(proxy).key("POST", "/once", value="x")[0])
         equal(V2(proxy).key("GET", "/once")[0] in (200, 404), True)

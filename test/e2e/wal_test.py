@@ -66,7 +66,7 @@ def start_etcd(data, port, *flags):
         ["etcd", "--name", "m", "--data-dir", data, "--listen-client-urls", client, "--advertise-client-urls", client,
          "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", f"m={peer}", *flags],
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=env)
-    for _ in range(100):
+    for _ in range(600):
         try:
             socket.create_connection(("127.0.0.1", port), 1).close()
             return server
@@ -78,7 +78,8 @@ def start_etcd(data, port, *flags):
 
 def put(port, key, value):
     env = dict({k: v for k, v in os.environ.items() if not k.startswith("ETCD")}, ETCDCTL_API="3")
-    return run("etcdctl", "--endpoints", f"127.0.0.1:{port}", "put", key, value, env=env).returncode == 0
+    return run("etcdctl", "--endpoints", f"127.0.0.1:{port}", "--dial-timeout=60s", "--command-timeout=60s", "put", key, value,
+               env=env).returncode == 0
 
 
 def real_etcd(tmp, oracle, stop_by):
