@@ -231,6 +231,7 @@ struct space {
     enum wal_space wal;
     enum backend_space backend;
     bool is_snapshot_short;
+    bool is_logged_full;    /* The last log line about space has reported a full disk. */
     bool is_alarm_proposed; /* this member's alarm is in the log, or on its way there */
     mono_ns alarm_proposed_at;
     unsigned alarm_put_off; /* for so many retries: a defragmentation gives space back; 0: not */

@@ -158,6 +158,7 @@ static void retry_soon(struct server *server)
 static void changed(struct server *server, const char *what, const char *why)
 {
     struct space *space = server->space;
+    space->is_logged_full = is_low(space);
     if (!is_low(space)) {
         space->alarm_put_off = 0;
         LOG_INFO(&server->log,
@@ -203,7 +204,8 @@ void server_space_snapshot(struct server *server, bool is_short, const char *why
     if (server->space->is_snapshot_short != is_short) {
         bool was_low = is_low(server->space);
         server->space->is_snapshot_short = is_short;
-        if (was_low || is_low(server->space)) {
+        /* The shortage may have ended unlogged, when the WAL gave its reserve to the snapshot. */
+        if (was_low || is_low(server->space) || server->space->is_logged_full) {
             changed(server, "a snapshot", why);
         }
     }
