@@ -13,9 +13,9 @@ import time
 import urllib.request
 
 from certificates import Authority, SecureServer
-from cluster import Cluster, wait_for_log
+from cluster import Cluster
 import grpc
-from harness import BUILD, Server, contains, ctl, equal, run, scratch, test
+from harness import BUILD, Server, contains, ctl, equal, run, scratch, test, wait_until
 from mounts import mounted
 from pbtiny import delete_request, message, op, parse, put_request, txn_request
 
@@ -257,12 +257,19 @@ def a_file_that_was_moved_away_is_opened_anew():
     server.stop()
 
 
+def await_warning(server):
+    """The server warns with the first event after a failed write. Returns the number of puts that this took."""
+    puts = []
+    wait_until(lambda: "the audit log lacks lines" in server.logged() or puts.append(ctl(server, "put", "more", "1")), "the warning")
+    return len(puts)
+
+
 @test
 def a_full_disk_costs_lines_and_no_request():
     server = Server(flags=["--audit-log", "/dev/full"]).start()
     for number in range(3):
         ctl(server, "put", f"a{number}", "1")
-    wait_for_log(server, "the audit log lacks lines")
+    await_warning(server)
     server.stop()
 
 
@@ -281,12 +288,12 @@ def lines_that_a_full_disk_did_not_take_are_counted():
             pass
     subprocess.run([f"{BUILD}/benchmark", "--endpoints", server.url.partition("//")[2], "--clients=20", "--conns=4", "put", "--total=2000"],
                    check=True, stdout=subprocess.DEVNULL)
-    wait_for_log(server, "the audit log lacks lines")
+    later = await_warning(server)
     os.unlink(filler)
     ctl(server, "put", "last", "1")
     server.stop()
     events = lines(f"{folder}/audit.json")
-    equal(sum(event["msg"] == "Put" for event in events) + sum(event.get("lines", 0) for event in events), 2002)
+    equal(sum(event["msg"] == "Put" for event in events) + sum(event.get("lines", 0) for event in events), 2002 + later)
     equal([events[0]["request"], events[-1]["request"]], ['put:<key:"first" value_size:1 >', 'put:<key:"last" value_size:1 >'])
     contains(server.logged(), "the audit log lacks lines")
 
