@@ -283,7 +283,7 @@ static void closing(void)
     etcd_close(&client);
     gate_await(&gate, 10);
 
-    options.timeout_ms = 100;
+    options.timeout_ms = 1000; /* The first connection attempt must fit into it. */
     OK(etcd_open(&options, &client, &error));
     CHECK(etcd_do(client, &op, NULL, &error) == ETCD_DEADLINE_EXCEEDED);
     CHECK(strstr(error.text, "context deadline exceeded: ") == error.text);
@@ -528,6 +528,12 @@ static void lock_refusals(void)
     struct etcd_op op = etcd_op_get(etcd_str("locks/one/"));
     op.flags = ETCD_PREFIX;
     OK(etcd_do(client, &op, &result, &error));
+    /* The library deletes the key of a call that timed out in the background. */
+    for (int i = 0; i < 6000 && result->kv_count > 1; i++) {
+        usleep(10000);
+        etcd_result_free(&result);
+        OK(etcd_do(client, &op, &result, &error));
+    }
     CHECK(result->kv_count == 1); /* those that gave up have left nothing */
     CHECK(result->kvs[0].create_revision == etcd_claim_revision(held));
     etcd_result_free(&result);

@@ -92,7 +92,7 @@ static void hooks(void)
     etcd_config_on_log(config, on_log, &heard);
     etcd_config_on_connection(config, on_connection, &heard);
     OK(etcd_config_set(config, "endpoints", "127.0.0.1:1", &error));
-    OK(etcd_config_set(config, "command-timeout", "100ms", &error));
+    OK(etcd_config_set(config, "command-timeout", "1s", &error));
     OK(etcd_open_config(config, &client, &error));
     IS(etcd_put(client, "hooks", "1", &error), ETCD_DEADLINE_EXCEEDED);
     etcd_close(&client);

@@ -75,7 +75,7 @@ static inline void tell(struct told *told, int code)
 
 static inline void await_count(struct told *told, int count)
 {
-    double end = seconds() + 20;
+    double end = seconds() + 60;
     while (told->count < count) {
         CHECK(seconds() < end);
         usleep(1000);

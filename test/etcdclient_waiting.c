@@ -167,6 +167,7 @@ static void other_threads_are_served_beside_a_long_call(void)
 }
 
 struct waiter {
+    atomic_int tid;
     struct etcd_client *client;
     struct told told;
 };
@@ -177,8 +178,24 @@ static void *wait_long(void *ctx)
     struct etcd_op op = etcd_op_get(etcd_str("waiting"));
     struct etcd_limits limits = {.timeout_ms = 20000};
     struct etcd_error error;
+    waiter->tid = gettid();
     tell(&waiter->told, etcd_do_with(waiter->client, &op, &limits, NULL, &error));
     return NULL;
+}
+
+/* Whether the waiter's thread sleeps in its call. Before that, closing would free the client under it. */
+static bool is_in_call(struct waiter *waiter)
+{
+    char path[64];
+    char state = 0;
+    if (waiter->tid == 0) {
+        return false;
+    }
+    snprintf(path, sizeof(path), "/proc/self/task/%d/stat", waiter->tid);
+    FILE *file = fopen(path, "r");
+    CHECK(file != NULL && fscanf(file, "%*d (%*[^)]) %c", &state) == 1);
+    fclose(file);
+    return state == 'S';
 }
 
 static void closing_ends_a_long_call(void)
@@ -193,6 +210,9 @@ static void closing_ends_a_long_call(void)
             IS(etcd_put(waiter.client, "waiting", "1", &error), ETCD_DEADLINE_EXCEEDED);
         }
         CHECK(pthread_create(&thread, NULL, wait_long, &waiter) == 0);
+        while (!is_in_call(&waiter)) {
+            usleep(1000);
+        }
         usleep(5000 + (useconds_t)round * 10000);
         CHECK(waiter.told.count == 0);
         etcd_close(&waiter.client);

@@ -189,7 +189,7 @@ MAIN = [
     ("--endpoints=127.0.0.1:1 --command-timeout=300ms endpoint health", None),
     ("--endpoints=127.0.0.1:1 --command-timeout=300ms endpoint health -w json", None),
     ("--endpoints=127.0.0.1:1,{endpoint} get foo", None),
-    ("--endpoints={endpoint},127.0.0.1:1 --command-timeout=300ms endpoint health", None),
+    ("--endpoints={endpoint},127.0.0.1:1 --command-timeout=2s endpoint health", None),
     ("--endpoints=http://{endpoint} get foo", None),
     ("--command-timeout=0s get foo", None),
     # a user where there is no authentication
@@ -235,7 +235,7 @@ QUOTA = [
     ("put|big2|" + "x" * 60000, None), SETTLE,
     ("put|big3|" + "x" * 60000, None), SETTLE,
     ("put|big4|" + "x" * 60000, None), SETTLE,
-    ("put q 1", None),
+    ("put q 1", None), SETTLE,
     ("alarm list", None),
     ("alarm list -w json", None),
     # endpoint health looks at alarms from 3.5 on: not compared
@@ -355,7 +355,7 @@ def start(server, directory, port, flags):
              "--listen-client-urls", client, "--advertise-client-urls", client,
              "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
              "--initial-cluster", f"default={peer}"] + flags, stdout=log, stderr=log)
-    for _ in range(200):
+    for _ in range(1200):
         try:
             with urllib.request.urlopen(client + "/health", timeout=1) as reply:
                 if b'"true"' in reply.read():
@@ -370,7 +370,9 @@ def start(server, directory, port, flags):
 
 def run(program, arguments, stdin, endpoint):
     if arguments == ["(settle)"]:
-        time.sleep(0.4)
+        # The delete is applied after an alarm that was proposed before it, and Hash forces a backend commit.
+        for path, body in (("kv/deleterange", b'{"key":"bm9uZQ=="}'), ("maintenance/hash", b"{}")):
+            urllib.request.urlopen(f"http://{endpoint}/v3/{path}", body, timeout=60).close()
         return 0, b"", b""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
     environment["ETCDCTL_ENDPOINTS"] = endpoint

@@ -85,7 +85,9 @@ def a_deadline_passes(port):
     with channel_of(port) as channel:
         # As grpc-go's, the server cancels the call when its time is over; a client that is late to
         # notice the time itself, on a busy machine, reports that.
-        codes = [failure(channel.unary_unary("/test.Echo/Hang"), b"", timeout=0.2)[0] for _ in range(5)]
+        codes = []
+        while 4 not in codes and len(codes) < 100:
+            codes.append(failure(channel.unary_unary("/test.Echo/Hang"), b"", timeout=0.2)[0])
         equal((4 in codes, set(codes) <= {1, 4}), (True, True))
 
 

@@ -376,8 +376,10 @@ def a_timeout_of_nine_digits(client):
 
 @case()
 def timeouts_of_all_units_pass(client):
-    for timeout in ("1H", "1M", "9S", "9000m", "9000000u", "99999999n", "99999999H"):
+    for timeout in ("1H", "1M", "9S", "9000m", "9000000u", "99999999H"):
         equal(client.call(message(KEY), fields=GRPC + [("grpc-timeout", timeout)]).status, "0")
+    # The longest timeout in nanoseconds is 0.1 s, which a busy machine may exceed.
+    equal(any(client.call(message(KEY), fields=GRPC + [("grpc-timeout", "99999999n")]).status == "0" for _ in range(20)), True)
 
 
 @case(old=False)

@@ -142,11 +142,10 @@ TEST(keeper, a_lease_is_renewed_when_a_third_of_its_time_has_passed)
     struct world world;
     struct told told = {0};
     world_init(&world);
-    world.ttl_s = 1;
+    world.ttl_s = 2;
+    mono_ns first = loop_now(world.loop);
     start(&world, &told, 7, 0);
-    await(&world, &told.renewals, 1);
-    mono_ns first = env_now_mono(world.env);
-    await(&world, &told.renewals, 3);
+    await(&world, &told.renewals, 2);
     uint64_t took = env_now_mono(world.env) - first;
     assert_true(took >= 600 * NS_PER_MS); /* two thirds of a second */
     assert_int_equal(world.last_lease, 7);

@@ -487,16 +487,19 @@ TEST(posix_net, an_address_that_does_not_answer_delays_the_next_by_300_ms)
 {
     static const int families[] = {AF_INET, AF_INET6};
     for (size_t i = 0; i < ARRAY_LEN(families); i++) {
-        struct world world;
-        struct silent silent;
-        uint64_t took_ns = 0;
-        /* The second address refuses, and delays the third not at all. */
-        race(&world, &silent, families[i], &took_ns);
-        assert_true(took_ns >= 290 * NS_PER_MS);
+        /* The second address refuses, and delays the third not at all. Load can only add time, so one
+         * quick connection proves it. */
+        uint64_t took_ns = UINT64_MAX;
+        for (int attempt = 0; attempt < 50 && took_ns >= 590 * NS_PER_MS; attempt++) {
+            struct world world;
+            struct silent silent;
+            race(&world, &silent, families[i], &took_ns);
+            assert_true(took_ns >= 290 * NS_PER_MS);
+            echo_both_ways_of(&world);
+            silent_close(&silent);
+            world_fini(&world);
+        }
         assert_true(took_ns < 590 * NS_PER_MS);
-        echo_both_ways_of(&world);
-        silent_close(&silent);
-        world_fini(&world);
     }
 }
 

@@ -162,9 +162,11 @@ TEST(posix_standin, an_event_is_handled_while_the_job_runs)
     world_fini(&w);
 }
 
-static void no_timer(struct timer *timer)
+/* The timer repeats: after a stall it may fire before the job has begun. */
+static void fire_again(struct timer *timer)
 {
-    UNUSED(timer);
+    struct world *world = CONTAINER_OF(timer, struct world, timer);
+    timer_start(world->loop, timer, env_now_mono(world->env) + 3 * NS_PER_MS);
 }
 
 static void start_timer(struct job *job)
@@ -178,7 +180,7 @@ TEST(posix_standin, a_timer_fires_while_the_job_runs)
 {
     struct world w;
     world_init(&w);
-    timer_init(&w.timer, no_timer);
+    timer_init(&w.timer, fire_again);
     w.job.done = start_timer;
     w.at_home = wait_until_come;
     turn_until_home(&w);
