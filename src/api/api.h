@@ -21,6 +21,7 @@ struct audit;
 struct audit_changes;
 struct process_info;
 struct profiler;
+struct tracer;
 
 struct api_options {
     struct env *env;
@@ -30,6 +31,7 @@ struct api_options {
     struct admission *admission;         /* of clients' requests; may be NULL; borrowed */
     struct audit *audit;                 /* NULL without --audit-log; borrowed */
     struct audit_changes *audit_changes; /* the same */
+    struct tracer *tracer;               /* NULL without --enable-distributed-tracing; borrowed */
     /* Shown by /debug/vars. */
     void (*process_info)(struct process_info *out); /* NULL: all zero */
     const struct profiler *profiler;                /* for /debug/pprof/; NULL: no profiles */

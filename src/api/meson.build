@@ -27,6 +27,7 @@ api_lib = static_library('api', files(
   'rpc_range_stream.c',
   'rpc_snapshot.c',
   'rpc_token.c',
+  'rpc_trace.c',
   'rpc_watch.c',
   'v2.c',
   'v2_access.c',
@@ -41,7 +42,7 @@ api_lib = static_library('api', files(
   'watch_reply.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-api_dep = declare_dependency(link_with: api_lib, dependencies: [server_dep, net_dep])
+api_dep = declare_dependency(link_with: api_lib, dependencies: [server_dep, net_dep, trace_dep])
 
 units += [
   ['activity', files('activity_test.c'), api_dep],

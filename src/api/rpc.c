@@ -246,6 +246,9 @@ static void count_handled(struct grpc_call *call, enum grpc_status status, const
     rpc_counters_handled(rpc__counters(call), status, now - grpc_call_started(call));
     rpc__audit(call, request, status, text);
     rpc__count_use(call, request);
+    if (api->options.tracer != NULL) {
+        rpc__trace_call(call, request, status, text);
+    }
 }
 
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text)

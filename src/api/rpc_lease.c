@@ -176,9 +176,12 @@ static void on_renewed(struct server_request *request)
     renewal->is_done = true;
     if (stream->call == NULL) {
         free_when_idle(stream);
-    } else {
-        answer(stream);
+        return;
     }
+    if (stream->api->options.tracer != NULL) {
+        rpc__trace_renewal(stream->call, request);
+    }
+    answer(stream);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */

@@ -52,6 +52,13 @@ void rpc__audit(struct grpc_call *call, const struct server_request *request,
 void rpc__audit_watch(struct grpc_call *call, const void *create, bool is_refused,
                       const char *error);
 
+/* rpc_trace.c: these functions record spans if the call is sampled. They require api_options.tracer, which
+ * the caller tests, so that disabled tracing costs one branch. `request` and `text` of a call may be NULL. */
+void rpc__trace_call(struct grpc_call *call, const struct server_request *request,
+                     enum grpc_status status, const char *text);
+void rpc__trace_renewal(struct grpc_call *call, const struct server_request *request);
+void rpc__trace_watch(struct grpc_call *call, const void *message); /* a WatchCreateRequest */
+
 /* The status for server_cancel() that goes with the reason a handler's cancel() is given. */
 enum status rpc__cancel_status(enum grpc_status why);
 

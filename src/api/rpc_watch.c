@@ -410,6 +410,9 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
         rpc__guard_begin(w->watch->api, &w->guard, &w->who, &(struct rpc_need){0},
                          watch_call_revoked);
     }
+    if (err == ERR_OK && w->watch->api->options.tracer != NULL) {
+        rpc__trace_watch(w->call, message);
+    }
     rpc__audit_watch(w->call, message, err == ERR_PERM, reply.cancel_reason);
     LOG_DEBUG(server_log(w->watch->api->server), "watch requested", log_i64("watch-id", reply.id),
               log_slice("key", request.key), log_slice("range-end", request.range_end),

@@ -227,12 +227,11 @@ TEST(config_every, settings_without_effect_are_taken_and_said)
 {
     struct run run;
     run_init(&run);
-    run_arg(&run, "--experimental-enable-distributed-tracing");
+    run_arg(&run, "--log-package-levels=etcdmain=DEBUG");
     run_go(&run);
     assert_int_equal(run.verdict, CONFIG_RUN);
     expect_in(&run.err, "\"msg\":\"setting has no effect\",\"setting\":"
-                        "\"--experimental-enable-distributed-tracing\",\"reason\":\"no traces are "
-                        "exported");
+                        "\"--log-package-levels\",\"reason\":\"packages have no levels");
     run_fini(&run);
     run_line(&run, "--enable-distributed-tracing --distributed-tracing-sampling-rate=1000001");
     expect_refusal(&run, "distributed tracing configurition is not valid: (tracing sampling rate "

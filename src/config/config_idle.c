@@ -7,7 +7,6 @@ struct idle {
 };
 
 static const struct idle idle[] = {
-    {"enable-distributed-tracing", "no traces are exported: tracing is not built yet"},
     {"log-package-levels", "packages have no levels of their own: see --log-level"},
 };
 

@@ -19,6 +19,7 @@
 #include "founding/joining.h"
 #include "founding/tls_settings.h"
 #include "peer/peers.h"
+#include "trace/tracer.h"
 
 /* How long calls in progress may go on after embed_stop(): etcd's client listeners get as long. */
 #define DRAIN_NS (5 * NS_PER_SEC)
@@ -46,6 +47,7 @@ struct embed {
     struct api *api;
     struct audit *audit;                  /* NULL without --audit-log */
     struct audit_changes *audit_changes;  /* the same */
+    struct tracer *tracer;                /* NULL without --enable-distributed-tracing */
     struct http_server *http[KIND_COUNT]; /* NULL where the configuration has no such address */
     size_t http_open;                     /* of them, while stopping, not stopped yet */
     struct address *addresses;            /* in the order of binding */
@@ -324,6 +326,26 @@ static struct admission *admission_of(struct embed *member)
     return admission_new(&options);
 }
 
+static struct tracer *tracer_of(struct embed *member)
+{
+    const struct config *config = member->config;
+    const struct exporter_options options = {
+        .env = member->options.env,
+        .loop = member->options.loop,
+        .metrics = member->metrics,
+        .log = &member->log,
+        .address = config->distributed_tracing_address,
+        .service_name = config->distributed_tracing_service_name,
+        .instance_id = config->distributed_tracing_instance_id,
+    };
+    if (!config->enable_distributed_tracing) {
+        return NULL;
+    }
+    LOG_INFO(&member->log, "distributed tracing setup enabled", log_str("address", options.address),
+             log_i64("sampling-rate", config->distributed_tracing_sampling_rate));
+    return tracer_new(&options, (uint32_t)config->distributed_tracing_sampling_rate);
+}
+
 static FALLIBLE open_member(struct embed *member, struct errbuf *why)
 {
     const struct config *config = member->config;
@@ -360,6 +382,7 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         member->audit_changes =
             audit_changes_new(member->audit, member->server, member->options.loop);
     }
+    member->tracer = tracer_of(member);
     struct api_options api = {
         .env = member->options.env,
         .loop = member->options.loop,
@@ -368,6 +391,7 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         .admission = member->admission,
         .audit = member->audit,
         .audit_changes = member->audit_changes,
+        .tracer = member->tracer,
         .process_info = member->options.process_info,
         .profiler = member->options.profiler,
     };
@@ -435,7 +459,11 @@ static void on_server_stopped(void *ctx)
         startup_log_peer_stopped(config, config->listen_peer_urls.items[i].host);
     }
     startup_log_closed(config);
-    member->stopped(member->stopped_ctx);
+    if (member->tracer != NULL) {
+        tracer_stop(member->tracer, member->stopped, member->stopped_ctx);
+    } else {
+        member->stopped(member->stopped_ctx);
+    }
 }
 
 static void on_peer_port_stopped(void *ctx)
@@ -506,6 +534,7 @@ void embed_free(struct embed **member_ptr)
     audit_changes_free(&member->audit_changes);
     server_free(&member->server);
     api_free(&member->api);
+    tracer_free(&member->tracer);
     audit_close(&member->audit);
     admission_free(&member->admission);
     tls_free(&member->tls_for_clients);

@@ -592,6 +592,14 @@ const char *grpc_call_peer(const struct grpc_call *call)
     return call->conn == NULL ? call->peer : call->conn->peer;
 }
 
+void grpc_call_local_addr(const struct grpc_call *call, struct sock_addr *out)
+{
+    out->text[0] = '\0';
+    if (call->conn != NULL && !call->conn->stream.is_dead) {
+        sock_local_addr(call->conn->stream.sock, out);
+    }
+}
+
 struct http_use *grpc_call_use(const struct grpc_call *call)
 {
     return call->conn == NULL ? NULL : &call->conn->use;
@@ -645,6 +653,16 @@ void grpc_call_set_data(struct grpc_call *call, void *data)
 void *grpc_call_data(const struct grpc_call *call)
 {
     return call->data;
+}
+
+void grpc_call_set_trace(struct grpc_call *call, const void *trace)
+{
+    call->trace = trace;
+}
+
+const void *grpc_call_trace(const struct grpc_call *call)
+{
+    return call->trace;
 }
 
 uint64_t grpc_call_queued(const struct grpc_call *call)

@@ -105,6 +105,7 @@ struct grpc_call {
     bool has_handler;             /* it owns the call: started and not finished */
     bool is_canceled;
     void *data;
+    const void *trace;
 
     /* The answer. */
     struct outq body;

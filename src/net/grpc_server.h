@@ -78,6 +78,8 @@ struct slice grpc_strip_bearer(struct slice value);
 mono_ns grpc_call_started(const struct grpc_call *call);  /* loop time at its headers */
 mono_ns grpc_call_deadline(const struct grpc_call *call); /* UINT64_MAX: none */
 const char *grpc_call_peer(const struct grpc_call *call); /* "127.0.0.1:41234" */
+/* Returns the address that the client connected to, or "" if the call has no connection (any more). */
+void grpc_call_local_addr(const struct grpc_call *call, struct sock_addr *out);
 /* The common name of the client's certificate, in the call's arena; empty without one, and for calls
  * that the HTTP gateway makes. */
 struct slice grpc_call_common_name(struct grpc_call *call);
@@ -89,6 +91,9 @@ bool grpc_call_canceled(const struct grpc_call *call);
 /* A slot for the handler's own state. */
 void grpc_call_set_data(struct grpc_call *call, void *data);
 void *grpc_call_data(const struct grpc_call *call);
+/* This second slot holds the tracing state, which is common to all handlers. It starts as NULL. */
+void grpc_call_set_trace(struct grpc_call *call, const void *trace);
+const void *grpc_call_trace(const struct grpc_call *call);
 
 /* ---- answering ------------------------------------------------------------------------- */
 

@@ -50,6 +50,7 @@ server_lib = static_library('server', files(
   'request/source.c',
   'request/submit.c',
   'request/timeout.c',
+  'request/timing.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 server_dep = declare_dependency(link_with: server_lib,

@@ -156,6 +156,9 @@ static void written(struct wal_write *write)
         hooks->install_snapshot(hooks->ctx, slot->ready.snapshot);
         return;
     }
+    if (hooks->written != NULL) {
+        hooks->written(hooks->ctx, slot->ready.entries, slot->ready.entry_count, slot->began);
+    }
     slot->is_written = true;
     complete(slot->node);
 }

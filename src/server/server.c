@@ -187,9 +187,11 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
 
 struct node_hooks server__node_hooks(struct server *server)
 {
+    bool is_traced = server->config->enable_distributed_tracing;
     return (struct node_hooks){
         .ctx = server,
-        .apply = server__apply_entries,
+        .apply = is_traced ? server__time_and_apply : server__apply_entries,
+        .written = is_traced ? server__time_written : NULL,
         .read_index = server__on_read_index,
         .taken = on_proposal_taken,
         .changed = on_changed,

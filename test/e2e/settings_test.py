@@ -137,7 +137,7 @@ def what_kubeadm_sets_starts_and_is_done():
     wait_for(server, "initial corruption checking passed; no corruption")
     wait_for(server, "finished peer corruption check")
     wait_for(server, "finished compaction hash check")
-    equal(lines_of(server, "setting has no effect")[0]["setting"], "--enable-distributed-tracing")
+    equal(lines_of(server, "setting has no effect"), [])
     equal(ctl(server, "get", "a", "--print-value-only")[1], "b\n")
     equal(ctl(server, "alarm", "list")[1], "")
     locked = [line for line in open(f"/proc/{server.process.pid}/status", encoding="ascii")

@@ -112,6 +112,10 @@ void server__continue_ranges(struct server *server);
 /* Drops a Range that is not answered yet. */
 void server__drop_range(struct server_request *request);
 
+/* timing.c: these are node_hooks.written and node_hooks.apply while tracing is enabled. */
+void server__time_written(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);
+raft_index server__time_and_apply(void *ctx, const struct raft_entry *entries, size_t count);
+
 /* source.c */
 /* Answers with a stream, whose parts lie in the request's arena. */
 void server__answer_stream(struct server *server, struct server_request *request,

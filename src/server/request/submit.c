@@ -125,6 +125,7 @@ void server_submit(struct server *server, struct server_request *request)
     request->question = NULL;
     request->call = NULL;
     request->handed_at = request->began_at = request->ended_at = 0;
+    request->wal_queued_at = request->wal_synced_at = request->committed_at = 0;
     request->reply = SLICE_EMPTY;
     request->source = (struct reply_source){0};
     request->state = REQUEST_NEW;
