@@ -48,14 +48,14 @@ def attributes_of(message):
 class Receiver:
     """A context manager that collects spans. A hanging receiver takes requests and never responds."""
 
-    def __init__(self, is_hanging=False):
+    def __init__(self, is_hanging=False, address=None):
         self.messages, stubs = protocol()
         self.is_hanging = is_hanging
         self.spans = []
         self.received = b""
         self.changed = threading.Condition()
         self.closed = threading.Event()
-        self.address = f"127.0.0.1:{free_port()}"
+        self.address = address or f"127.0.0.1:{free_port()}"
         self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(4))
         stubs.add_TraceServiceServicer_to_server(self, self.server)
         self.server.add_insecure_port(self.address)

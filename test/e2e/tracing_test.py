@@ -7,7 +7,7 @@ import time
 import grpc
 
 from cluster import Cluster
-from harness import ETCD, Server, ctl, equal, free_port, if_official, run, test
+from harness import ETCD, Server, ctl, equal, free_port, if_official, run, scratch, test
 from otlp_receiver import WAIT_SECONDS, Receiver
 from pbtiny import Client, compare, delete_request, message, op, parse, put_request, range_request, txn_request
 
@@ -231,6 +231,14 @@ def a_dead_collector_costs_only_spans():
     client.close()
     equal(server.stop(), -signal.SIGTERM)
     assert "dropped trace spans" in server.logged()
+
+
+@test
+def a_collector_may_listen_on_a_unix_socket():
+    with Receiver(address=f"unix://{scratch('otlp')}/socket") as receiver:
+        client = Client(start(ETCD, receiver.address))
+        receiver.wait(trace=traced(client, PUT, put_request(b"a")), name=PUT)
+        client.close()
 
 
 @test
