@@ -8,7 +8,8 @@
 
 #include "cli/srv_endpoints.h"
 
-static const char *const formats[] = {"fields", "json", "protobuf", "simple", "table", NULL};
+static const char *const formats[] = {"fields", "json",  "json-hex", "protobuf",
+                                      "simple", "table", NULL};
 
 const struct pflag_spec ctl__global_flags[CTL_GLOBAL_FLAGS] = {
     {"auth-jwt-token", 0, PFLAG_STRING, "",
@@ -44,7 +45,7 @@ const struct pflag_spec ctl__global_flags[CTL_GLOBAL_FLAGS] = {
     {"user", 0, PFLAG_STRING, "",
      "name[:password] to log in with; asks for a password that is not there", NULL},
     {"write-out", 'w', PFLAG_STRING, "simple",
-     "output format: fields, json, protobuf, simple or table", formats},
+     "output format: fields, json, json-hex, protobuf, simple or table", formats},
 };
 
 /* ---- environment ----------------------------------------------------------------------- */
@@ -321,11 +322,14 @@ int ctl__setup(struct ctl *ctl, const struct command_call *call)
                              "Password: ");
     }
     enum print_format format = PRINT_SIMPLE;
-    if (code == CTL_OK && print_format_parse(pflag_str(flags, "write-out"), &format) != ERR_OK) {
-        code = ctl__fail(
-            ctl, CTL_BAD_FEATURE,
-            "unsupported output format (there are fields, json, protobuf, simple and table)");
+    const char *name = pflag_str(flags, "write-out");
+    bool is_json_hex = strcmp(name, "json-hex") == 0;
+    if (code == CTL_OK && print_format_parse(is_json_hex ? "json" : name, &format) != ERR_OK) {
+        code = ctl__fail(ctl, CTL_BAD_FEATURE,
+                         "unsupported output format (there are fields, json, json-hex, protobuf, "
+                         "simple and table)");
     }
     printer_init(&ctl->printer, format, pflag_bool(flags, "hex"), &ctl->out, &ctl->err);
+    ctl->printer.is_json_hex = is_json_hex;
     return code;
 }

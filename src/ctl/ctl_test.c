@@ -132,7 +132,8 @@ TEST(ctl, wrong_command_lines_end_with_their_words_and_codes)
         {"get|foo|--min-create-rev=5|--max-create-rev=4", 4,
          "Error: getMinCreateRev(=5) > getMaxCreateRev(=4)\n"},
         {"-w|bad|get|foo", 4,
-         "Error: unsupported output format (there are fields, json, protobuf, simple and table)\n"},
+         "Error: unsupported output format (there are fields, json, json-hex, protobuf, simple and "
+         "table)\n"},
         {"put", 128, "Error: put command needs 1 argument and input from stdin or 2 arguments\n"},
         {"put|k", 128, "Error: put command needs 1 argument and input from stdin or 2 arguments\n"},
         {"put|k|v|--lease=xyz", 128,
@@ -244,9 +245,10 @@ TEST(ctl, help_has_etcdctls_layout)
     assert_true(contains(&terminal.out, "\n      --cacert string                CA certificates"));
     assert_true(contains(&terminal.out, "\n      --endpoints strings            addresses"));
     assert_true(contains(&terminal.out, "\n      --insecure-skip-tls-verify     speak TLS"));
-    assert_true(contains(&terminal.out, "\n  -w, --write-out string             output format: "
-                                        "fields, json, protobuf, simple or table (default "
-                                        "\"simple\")\n"));
+    assert_true(contains(&terminal.out,
+                         "\n  -w, --write-out string             output format: "
+                         "fields, json, json-hex, protobuf, simple or table (default "
+                         "\"simple\")\n"));
     run(&terminal, "");
     assert_int_equal(terminal.code, 0);
     assert_true(slice_starts(buf_slice(&terminal.out),
@@ -476,7 +478,7 @@ TEST(ctl, completes_words)
                               ":4\n"},
         {"__complete|get|--pre", "--prefix\tall keys that begin with the given one\n:4\n"},
         {"__complete|get|-w|", "fields\njson\nprotobuf\nsimple\ntable\n:4\n"},
-        {"__complete|get|--write-out=j", "json\n:4\n"},
+        {"__complete|get|--write-out=j", "json\njson-hex\n:4\n"},
         {"__complete|get|--order|A", "ASCEND\n:4\n"},
         {"__complete|get|--prefix|", ":0\n"},
         {"__complete|get|--cacert|", ":0\n"},

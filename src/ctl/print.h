@@ -28,6 +28,7 @@ struct printer {
     const struct print_ops *ops;
     enum print_format format;
     bool is_hex;      /* --hex */
+    bool is_json_hex; /* -w json-hex prints every key, value and ID in hexadecimal. */
     bool values_only; /* get --print-value-only */
     bool has_text;    /* get --text */
     struct buf *out;

@@ -7,7 +7,7 @@
 
 void print__json(struct printer *p, const void *message)
 {
-    pbjson_encode(message, p->is_hex ? PBJSON_HEX : PBJSON_GO, p->out);
+    pbjson_encode(message, p->is_json_hex ? PBJSON_HEX : PBJSON_GO, p->out);
 }
 
 void print__json_line(struct printer *p, const void *message)
@@ -110,14 +110,21 @@ static void show_watch(struct printer *p, const Etcdserverpb__WatchResponse *wat
     buf_append_str(p->out, "}\n");
 }
 
+/* Compatibility: --hex changes the JSON of the member commands and of no others. */
+static void show_membership(struct printer *p, const void *message)
+{
+    pbjson_encode(message, p->is_hex || p->is_json_hex ? PBJSON_HEX : PBJSON_GO, p->out);
+    buf_append_byte(p->out, '\n');
+}
+
 static void show_members(struct printer *p, const Etcdserverpb__MemberListResponse *list)
 {
-    print__json_line(p, list);
+    show_membership(p, list);
 }
 
 static void show_member_change(struct printer *p, const struct print_member_change *change)
 {
-    print__json_line(p, change->answer);
+    show_membership(p, change->answer);
 }
 
 /* A nil slice is null in Go. */

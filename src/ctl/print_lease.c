@@ -156,17 +156,17 @@ static void json_number(struct printer *p, const char *name, unsigned long long 
     }
 }
 
-/* A string in hexadecimal with --hex. */
+/* With -w json-hex, the ID is a hexadecimal string. */
 static void json_id(struct printer *p, const char *name, int64_t id)
 {
-    buf_printf(p->out, p->is_hex ? "\"%s\":\"%llx\"" : "\"%s\":%lld", name, (long long)id);
+    buf_printf(p->out, p->is_json_hex ? "\"%s\":\"%llx\"" : "\"%s\":%lld", name, (long long)id);
 }
 
 static void json_begin(struct printer *p, const Etcdserverpb__ResponseHeader *maybe)
 {
     const Etcdserverpb__ResponseHeader *header = print__header(maybe);
     buf_append_byte(p->out, '{');
-    if (p->is_hex) {
+    if (p->is_json_hex) {
         buf_printf(p->out, "\"cluster_id\":\"%llx\",\"member_id\":\"%llx\",",
                    (unsigned long long)header->cluster_id, (unsigned long long)header->member_id);
     } else {
@@ -201,7 +201,7 @@ void print__json_lease_time(struct printer *p, const Etcdserverpb__LeaseTimeToLi
                (long long)time->grantedttl);
     for (size_t i = 0; i < time->n_keys; i++) {
         buf_append_str(p->out, i == 0 ? "[\"" : ",\"");
-        if (p->is_hex) {
+        if (p->is_json_hex) {
             print__hex("", pb_bytes(time->keys[i]), p->out);
         } else {
             base64_encode(pb_bytes(time->keys[i]), p->out);

@@ -46,7 +46,7 @@ const Etcdserverpb__ResponseHeader *print__header(const Etcdserverpb__ResponseHe
 
 /* Each byte as two digits behind `prefix`. Appends. */
 void print__hex(const char *prefix, struct slice bytes, struct buf *out);
-/* As a value of JSON, with --hex if that is given; the second one ends the line. Appends. */
+/* As a value of JSON, in hexadecimal with -w json-hex; the second one ends the line. Appends. */
 void print__json(struct printer *p, const void *message);
 void print__json_line(struct printer *p, const void *message);
 /* A lease ID with 16 hexadecimal digits. Appends. */

@@ -73,7 +73,8 @@ TEST(print, get_in_every_format)
     begin(&f, PRINT_SIMPLE, true);
     assert_string_equal(show_get(&f, get_foo), "\\x66\\x6f\\x6f\n\\x62\\x61\\x72\\x35\n");
     end(&f);
-    begin(&f, PRINT_JSON, true);
+    begin(&f, PRINT_JSON, false);
+    f.printer.is_json_hex = true;
     assert_string_equal(
         show_get(&f, get_foo),
         "{\"header\":{\"cluster_id\":\"7f017e38852508e3\",\"member_id\":\"2bc21162cab8eb93\","

@@ -101,7 +101,7 @@ def tables_and_hexadecimal_json_show_keys_leases_and_alarms():
     contains(ctl(server, "lease", "list", "-w", "table")[1], f"| {lease} |")
 
     def hexadecimal(*words):
-        return json.loads(ctl(server, *words, "--hex", "-w", "json")[1])
+        return json.loads(ctl(server, *words, "-w", "json-hex")[1])
 
     member = ctl(server, "member", "list")[1].split(",")[0]
     shown = hexadecimal("get", "key")
