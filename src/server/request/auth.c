@@ -286,6 +286,16 @@ static enum status get_role(struct server *server, const Etcdserverpb__AuthRoleG
     reply.header = header_new(server, arena);
     reply.perm = role->keypermission;
     reply.n_perm = role->n_keypermission;
+    /* The root role can access every key, whatever has been granted to it. */
+    uint8_t open_end = 0;
+    Authpb__Permission everything = AUTHPB__PERMISSION__INIT;
+    Authpb__Permission *root_permissions[] = {&everything};
+    if (strcmp(request->role, AUTH_ROOT) == 0) {
+        everything.permtype = AUTHPB__PERMISSION__TYPE__READWRITE;
+        everything.range_end = (ProtobufCBinaryData){.len = 1, .data = &open_end};
+        reply.perm = root_permissions;
+        reply.n_perm = 1;
+    }
     *out = pb_encode_arena(&reply, arena);
     return STATUS_OK;
 }
