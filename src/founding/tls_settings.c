@@ -88,7 +88,8 @@ FALLIBLE tls_for_clients(struct env *env, struct loop *loop, const struct config
     struct arena arena;
     const struct url *secure = secure_url(lists[0]);
     secure = secure == NULL ? secure_url(lists[1]) : secure;
-    secure = secure == NULL ? secure_url(&config->listen_metrics_urls) : secure;
+    bool is_metrics_only = secure == NULL;
+    secure = is_metrics_only ? secure_url(&config->listen_metrics_urls) : secure;
     *out = NULL;
     if (secure == NULL) {
         return ERR_OK;
@@ -99,7 +100,12 @@ FALLIBLE tls_for_clients(struct env *env, struct loop *loop, const struct config
     if (tls->auto_tls && !has(tls->cert_file)) {
         err = make_certificate(env, config, "client", lists, &arena, &options, why);
     }
-    if (err == ERR_OK && !has_certificate(&options)) {
+    if (err == ERR_OK && !has_certificate(&options) && is_metrics_only) {
+        err = errf(why, ERR_INVALID,
+                   "client TLS key/cert (--cert-file, --key-file) must be provided for metrics "
+                   "secure url %s",
+                   secure->text);
+    } else if (err == ERR_OK && !has_certificate(&options)) {
         err = errf(why, ERR_INVALID,
                    "TLS key/cert (--cert-file, --key-file) must be provided for client url %s with "
                    "HTTPS scheme",
