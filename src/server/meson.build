@@ -12,6 +12,7 @@ server_lib = static_library('server', files(
   'server_observe.c',
   'server_origin.c',
   'server_peers.c',
+  'server_recover.c',
   'server_watch.c',
   'signed_tokens.c',
   'tokens.c',

@@ -3,6 +3,7 @@
  *   a log is there     existing member: newest snapshot that the log vouches for and that can be
  *                      read -> membership and raft state as of it; the log behind it; the database,
  *                      which is at or ahead of it (its consistent index says how far)
+ *                      Without a usable .snap file, server_recover.c rebuilds the snapshot.
  *   no log             new member: ids from the flags, a log with the metadata, and one
  *                      ConfChange entry a founding member
  *
@@ -19,6 +20,7 @@
 #include "founding/joining.h"
 #include "founding/new_cluster.h"
 #include "server/received_index.h"
+#include "server/server_recover.h"
 #include "storage/bolt_sync.h"
 
 #include <inttypes.h>
@@ -30,6 +32,7 @@ struct boot {
     struct errbuf *why;
     bool has_log;
     bool has_snap;
+    bool lacks_snap_file; /* `snap` is rebuilt from a WAL record and the database. */
     struct snap snap;
     bool is_received; /* the database is as another member sent it, and may be ahead of the WAL */
     struct wal *wal;
@@ -79,6 +82,53 @@ static enum err say_remedy(struct errbuf *why, enum err err, const char *remedy)
 
 /* ---- snapshot, database, log ---------------------------------------------------------------- */
 
+/* A complete WAL is replayed from its first entry, which also restores the keys of the v2 API. */
+static FALLIBLE start_without_file(struct boot *boot, const struct wal_position *positions,
+                                   size_t count)
+{
+    const char *dir = config_snap_dir(boot->config);
+    bool is_complete = false;
+    if (count == 0 || positions[count - 1].index == 0) {
+        return ERR_OK;
+    }
+    LOG_WARN(&boot->server->log, "no snapshot file that the log knows can be read",
+             log_str("dir", dir));
+    TRY(server__wal_is_complete(boot->disk, config_wal_dir(boot->config), positions, count,
+                                &is_complete, boot->why));
+    if (is_complete) {
+        return ERR_OK;
+    }
+    if (boot->config->enable_v2) {
+        return errf(boot->why, ERR_NOT_FOUND,
+                    "%s has no usable .snap file and the WAL lacks its first entries, so the keys "
+                    "of the v2 API would be lost; put the file back, replace this member, or start "
+                    "without --enable-v2 to discard those keys",
+                    dir);
+    }
+    boot->has_snap = true;
+    boot->lacks_snap_file = true;
+    boot->snap =
+        (struct snap){.index = positions[count - 1].index, .term = positions[count - 1].term};
+    return ERR_OK;
+}
+
+static FALLIBLE rebuild_snapshot(struct boot *boot)
+{
+    enum err err =
+        server__snapshot_from_database(boot->server->machine->backend, boot->disk,
+                                       config_wal_dir(boot->config), &boot->snap, boot->why);
+    if (err != ERR_OK) {
+        err = err_wrap(boot->why, err,
+                       "%s has no usable .snap file, and the database's membership cannot be used",
+                       config_snap_dir(boot->config));
+        return say_remedy(boot->why, err, "restore this member from a snapshot or replace it");
+    }
+    LOG_WARN(&boot->server->log,
+             "recovered membership from the database; keys of the v2 API, if any, are discarded",
+             log_u64("snapshot-index", boot->snap.index));
+    return ERR_OK;
+}
+
 static FALLIBLE load_snapshot(struct boot *boot)
 {
     struct wal_position *positions = NULL;
@@ -91,21 +141,18 @@ static FALLIBLE load_snapshot(struct boot *boot)
     TRY(wal_snapshots(boot->disk, config_wal_dir(boot->config), &positions, &count, boot->why));
     enum err err =
         snap_load_matching(boot->disk, dir, positions, count, &boot->snap, &broken, boot->why);
-    bool needs_one = count > 0 && positions[count - 1].index > 0;
-    mem_free(positions);
     if (broken > 0) {
         LOG_WARN(&boot->server->log, "set aside snapshot files that cannot be read",
                  log_str("dir", dir), log_u64("count", broken));
     }
-    if (err == ERR_NOT_FOUND) {
-        /* Without a file the log must go back to its beginning; wal_open() says if it does not. */
-        if (needs_one) {
-            LOG_WARN(&boot->server->log, "no snapshot file that the log knows can be read",
-                     log_str("dir", dir));
-        }
-        return ERR_OK;
+    bool has_file = err != ERR_NOT_FOUND;
+    if (!has_file) {
+        err = start_without_file(boot, positions, count);
     }
-    TRY(err);
+    mem_free(positions);
+    if (err != ERR_OK || !has_file) {
+        return err;
+    }
     boot->has_snap = true;
     LOG_INFO(&boot->server->log, "recovered v2 store from snapshot",
              log_u64("snapshot-index", boot->snap.index));
@@ -489,6 +536,20 @@ static FALLIBLE force_new_cluster(struct boot *boot)
     return err == ERR_EOF ? check_log_reaches_database(boot, 0) : err;
 }
 
+/* Moves a rebuilt snapshot to the database's index, whose term only a committed entry can supply. */
+static FALLIBLE advance_snapshot(struct boot *boot)
+{
+    raft_index consistent = backend_consistent_index(boot->server->machine->backend);
+    raft_index last = boot->snap.index + boot->contents.entry_count;
+    if (boot->is_received && boot->contents.hard_state.commit < last) {
+        last = boot->contents.hard_state.commit;
+    }
+    boot->is_received = false;
+    TRY(check_log_reaches_database(boot, last));
+    server__advance_snapshot(&boot->snap, &boot->contents, consistent);
+    return ERR_OK;
+}
+
 static FALLIBLE boot_member(struct boot *boot)
 {
     struct raft *raft = NULL;
@@ -498,6 +559,9 @@ static FALLIBLE boot_member(struct boot *boot)
     TRY(open_backend(boot));
     if (boot->has_log) {
         TRY(find_received(boot));
+    }
+    if (boot->lacks_snap_file) {
+        TRY(rebuild_snapshot(boot));
     }
     if (!boot->has_log) {
         TRY(check_log_reaches_database(boot, 0));
@@ -512,6 +576,9 @@ static FALLIBLE boot_member(struct boot *boot)
     size_t removed = 0;
     TRY(snap_clean(boot->disk, config_snap_dir(boot->config), boot->snap.index, &removed,
                    boot->why));
+    if (boot->lacks_snap_file) {
+        TRY(advance_snapshot(boot));
+    }
     TRY(load_members(boot));
     TRY(make_raft(boot, &raft));
     struct raft_status status;

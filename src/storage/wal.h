@@ -77,6 +77,12 @@ FALLIBLE wal_settle(struct disk *disk, const char *dir, struct errbuf *why);
 FALLIBLE wal_snapshots(struct disk *disk, const char *dir, struct wal_position **out,
                        size_t *count_out, struct errbuf *why);
 
+/* Reads the Raft configuration from the snapshot record at `index`.
+ *
+ * ERR_NOT_FOUND   no such record has one: etcd 3.4 does not write it */
+FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index index,
+                                 struct raft_conf_state *out, struct errbuf *why);
+
 /* Checks everything that wal_read() checks and keeps no entries; gives the last hard state. */
 FALLIBLE wal_verify(struct disk *disk, const char *dir, struct wal_position start,
                     struct raft_hard_state *out, struct errbuf *why);

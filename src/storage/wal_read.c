@@ -359,3 +359,40 @@ FALLIBLE wal_snapshots(struct disk *disk, const char *dir, struct wal_position *
     *count_out = kept;
     return ERR_OK;
 }
+
+struct conf_state_search {
+    raft_index index;
+    bool is_found;
+    struct raft_conf_state conf_state;
+};
+
+static bool find_conf_state(int64_t type, uint32_t crc, struct slice data, void *ctx)
+{
+    struct conf_state_search *search = ctx;
+    struct raftpb_wal_snapshot message;
+    struct arena arena;
+    if (type != WAL_RECORD_SNAPSHOT) {
+        return true;
+    }
+    arena_init(&arena);
+    enum err err = raftpb_wal_snapshot_decode(&arena, data, &message);
+    if (err == ERR_OK && message.index == search->index && message.has_conf_state) {
+        search->is_found = true;
+        err = raftconv_conf_state_from(&message.conf_state, &search->conf_state);
+    }
+    arena_fini(&arena);
+    return err == ERR_OK;
+}
+
+FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index index,
+                                 struct raft_conf_state *out, struct errbuf *why)
+{
+    struct conf_state_search search = {.index = index};
+    TRY(wal_dump(disk, dir, find_conf_state, &search, why));
+    if (!search.is_found) {
+        return errf(why, ERR_NOT_FOUND,
+                    "the WAL's snapshot record has no membership, because etcd 3.4 wrote it");
+    }
+    *out = search.conf_state;
+    return ERR_OK;
+}
