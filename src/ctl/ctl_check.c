@@ -12,6 +12,7 @@
 #include "codec/pb.h"
 #include "codec/pbwire.h"
 #include "ctl/progress.h"
+#include "net/http_proxy.h"
 
 #include <stdlib.h>
 
@@ -467,16 +468,16 @@ static void fetch_dial(struct fetch *fetch, const struct endpoint *endpoint)
     struct ctl *ctl = fetch->ctl;
     bool is_secure = endpoint->security == ENDPOINT_TLS ||
                      (endpoint->security == ENDPOINT_EITHER && ctl->options.wants_tls);
-    if (!is_secure) {
-        fetch->dial =
-            net_connect(ctl->env->net, endpoint->host, endpoint->port, fetch_connected, fetch);
-    } else if (tls_new(ctl->env, ctl->loop, &ctl->options.tls, &fetch->tls, &fetch->why) ==
-               ERR_OK) {
-        fetch->dial = tls_connect(fetch->tls, ctl->env->net, endpoint->host, endpoint->port, NULL,
-                                  fetch_connected, fetch);
-    } else {
+    struct http_proxy proxy;
+    if (http_proxy_select(ctl->env, &ctl->arena, HTTP_PROXY_FOR_GRPC, endpoint->host,
+                          endpoint->port, &proxy, &fetch->why) != ERR_OK ||
+        (is_secure &&
+         tls_new(ctl->env, ctl->loop, &ctl->options.tls, &fetch->tls, &fetch->why) != ERR_OK)) {
         fetch->is_over = true;
+        return;
     }
+    fetch->dial = http_proxy_connect(ctl->env->net, &proxy, fetch->tls, endpoint->host,
+                                     endpoint->port, NULL, fetch_connected, fetch);
 }
 
 /* Bytes of memory of the server; 0 when it does not say, which has been printed. */

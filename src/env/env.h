@@ -330,6 +330,8 @@ struct env {
      * and before the poll returns it has ended. NULL: nobody minds the loop for its thread. */
     bool (*turn)(void *ctx);
     void *turn_ctx;
+    /* Returns an environment variable, or "" if it is unset. NULL: there are no variables. */
+    const char *(*variable)(const char *name);
 };
 
 mono_ns env_now_mono(struct env *env); /* reads the clock: the loop has a cached one */

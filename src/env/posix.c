@@ -10,6 +10,7 @@
 #endif
 #include <poll.h>
 #include <sched.h>
+#include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <time.h>
@@ -241,6 +242,12 @@ static const struct env_ops posix_env_ops = {
     .wake = posix_wake,
 };
 
+static const char *posix_variable(const char *name)
+{
+    const char *value = getenv(name);
+    return value != NULL ? value : "";
+}
+
 struct env *posix_env_new(void)
 {
     struct posix_env *env = NEW(struct posix_env);
@@ -250,6 +257,7 @@ struct env *posix_env_new(void)
 #endif
     env->env.ops = &posix_env_ops;
     env->env.disk = posix_disk();
+    env->env.variable = posix_variable;
     env->pause_ns = PAUSE_COUNTED_MAX_NS;
     list_init(&env->executors);
     int failed = uv_loop_init(&env->uv);

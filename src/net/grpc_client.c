@@ -1,9 +1,11 @@
 /* Client connections: how they come up and end, and what the server sends on them. */
 #include "net/grpc_client_priv.h"
 
+#include "base/gotext.h"
 #include "base/mem.h"
 #include "codec/gzip.h"
-#include "net/tls.h"
+#include "codec/http1.h"
+#include "net/http_proxy.h"
 
 #include <stdio.h>
 
@@ -12,6 +14,8 @@
 #define HEADER_BYTES_MAX (64 * 1024)
 #define HEADER_COUNT_MAX 512
 #define SEND_LOW ((size_t)64 * 1024)
+/* The error message quotes this much of a response that is not gRPC; the rest is not read. */
+#define ERROR_PAGE_MAX ((size_t)1024)
 #define SILENCE_MAX_NS (3 * NS_PER_SEC)
 
 /* ---- ends ------------------------------------------------------------------------------- */
@@ -180,6 +184,14 @@ static void on_field(void *owner, struct slice name, struct slice value)
     uint64_t number;
     if (slice_eq_str(name, ":status")) {
         stream->http_status = slice_to_u64(value, &number) == ERR_OK ? (unsigned)number : 0;
+    } else if (slice_eq_str(name, "content-type") && !stream->has_head) {
+        stream->is_grpc = slice_eq_str(value, "application/grpc") ||
+                          slice_starts(value, SLICE("application/grpc+")) ||
+                          slice_starts(value, SLICE("application/grpc;"));
+        if (!stream->is_grpc) {
+            stream->content_type =
+                arena_strndup(&stream->arena, (const char *)value.data, value.len);
+        }
     } else if (slice_eq_str(name, "grpc-status")) {
         stream->has_status = true;
         bool is_number = slice_to_u64(value, &number) == ERR_OK && number <= UINT32_MAX;
@@ -192,8 +204,43 @@ static void on_field(void *owner, struct slice name, struct slice value)
 
 static void on_headers(void *owner, bool is_trailers)
 {
-    UNUSED(owner);
+    struct grpc_stream *stream = owner;
     UNUSED(is_trailers);
+    stream->has_head = stream->http_status / 100 != 1;
+}
+
+/* Fails a call whose response is not gRPC, such as a load balancer's error page. As in grpc-go, the
+ * HTTP status alone determines the gRPC status. */
+static void end_with_error_page(struct grpc_stream *stream)
+{
+    struct buf *text = &stream->message;
+    if (stream->is_ended) {
+        return;
+    }
+    buf_reset(text);
+    buf_printf(text, "unexpected HTTP status code received from server: %u (%s); ",
+               stream->http_status, http1_status_text(stream->http_status));
+    if (stream->content_type == NULL) {
+        buf_append_str(text, "malformed header: missing HTTP content-type");
+    } else {
+        buf_append_str(text, "transport: received unexpected content-type ");
+        go_quote(slice_str(stream->content_type), text);
+    }
+    if (stream->reply.len > 0) {
+        buf_append_str(text, "\ndata: ");
+        go_quote(buf_slice(&stream->reply), text);
+    }
+    grpc__stream_end(stream, grpc_status_of_http(stream->http_status), NULL);
+}
+
+static void collect_error_page(struct grpc_stream *stream, struct slice bytes)
+{
+    size_t space = ERROR_PAGE_MAX - stream->reply.len;
+    buf_append(&stream->reply, bytes.data, bytes.len < space ? bytes.len : space);
+    if (stream->reply.len == ERROR_PAGE_MAX && !stream->is_ended) {
+        h2_reset(stream->conn->h2, stream->id, H2_CANCEL);
+        end_with_error_page(stream);
+    }
 }
 
 /* False: the call has failed. */
@@ -256,6 +303,10 @@ static bool on_data(void *owner, struct slice bytes)
 {
     struct grpc_stream *stream = owner;
     bool was_paused = stream->is_paused;
+    if (!stream->is_grpc) {
+        collect_error_page(stream, bytes);
+        return true;
+    }
     buf_append_slice(&stream->paused, grpc__stream_deliver(stream, bytes));
     if (was_paused && takes_input(stream)) {
         stream->unconsumed += bytes.len;
@@ -266,15 +317,13 @@ static bool on_data(void *owner, struct slice bytes)
 
 void grpc__stream_complete(struct grpc_stream *stream)
 {
+    if (!stream->is_grpc) {
+        end_with_error_page(stream);
+        return;
+    }
     if (!stream->has_status) {
-        enum grpc_status status = grpc_status_of_http(stream->http_status);
-        if (stream->http_status == 200) {
-            grpc__stream_end(stream, GRPC_INTERNAL,
-                             "server closed the stream without sending trailers");
-        } else {
-            grpc__stream_end(stream, status, "unexpected HTTP status code received from server: %u",
-                             stream->http_status);
-        }
+        grpc__stream_end(stream, GRPC_INTERNAL,
+                         "server closed the stream without sending trailers");
         return;
     }
     if (stream->status == GRPC_OK && stream->unary != NULL && !stream->has_reply) {
@@ -578,6 +627,24 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
     conn_lost(conn, text);
 }
 
+static void conn_dial(struct grpc_conn *conn, const char *host, const char *port)
+{
+    struct arena arena;
+    struct http_proxy proxy;
+    struct errbuf why;
+    arena_init(&arena);
+    if (http_proxy_select(conn->env, &arena, HTTP_PROXY_FOR_GRPC, host, port, &proxy, &why) ==
+        ERR_OK) {
+        /* Go asks a server behind a file for the certificate of "localhost". */
+        const char *name = strcmp(port, "unix") == 0 ? "localhost" : NULL;
+        conn->dial = http_proxy_connect(conn->env->net, &proxy, conn->options.tls, host, port, name,
+                                        on_connected, conn);
+    } else {
+        on_connected(NULL, &why, conn);
+    }
+    arena_fini(&arena);
+}
+
 struct grpc_conn *grpc_conn_open(struct env *env, struct loop *loop,
                                  const struct grpc_conn_options *options)
 {
@@ -604,14 +671,7 @@ struct grpc_conn *grpc_conn_open(struct env *env, struct loop *loop,
     timer_init(&conn->silence, on_silence);
     stream_group_init(&conn->group, loop);
     timer_start(loop, &conn->timer, loop_now(loop) + (timeout == 0 ? 20 * NS_PER_SEC : timeout));
-    if (options->tls != NULL) {
-        /* Go asks a server behind a file for the certificate of "localhost". */
-        const char *name = strcmp(options->port, "unix") == 0 ? "localhost" : NULL;
-        conn->dial = tls_connect(options->tls, env->net, options->host, options->port, name,
-                                 on_connected, conn);
-    } else {
-        conn->dial = net_connect(env->net, options->host, options->port, on_connected, conn);
-    }
+    conn_dial(conn, options->host, options->port);
     conn->options.host = NULL;
     conn->options.port = NULL;
     return conn;

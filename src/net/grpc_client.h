@@ -2,7 +2,7 @@
  *
  * One address, one connection: which endpoint to use, when to try another and what to retry is the
  * caller's (src/client). A connection that is lost fails its calls with GRPC_UNAVAILABLE and stays
- * lost: make a new one.
+ * lost: make a new one. HTTPS_PROXY applies as net/http_proxy.h describes.
  *
  * Ownership: a call belongs to the caller from its start until its done() (unary) or
  * grpc_stream_free(). Callbacks come from the loop, never from inside a function of this header.

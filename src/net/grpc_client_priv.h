@@ -88,6 +88,9 @@ struct grpc_stream {
     size_t unconsumed;
     bool is_paused;
     bool has_reply;
+    bool has_head; /* The final response header has arrived. */
+    bool is_grpc;  /* Its content type is gRPC's; otherwise `reply` collects an error page. */
+    const char *content_type; /* Any other content type is kept in `arena`. */
     bool has_status;
     bool has_end; /* END_STREAM came */
     unsigned http_status;

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/url.h"
 #include "codec/http1_answer.h"
+#include "net/http_proxy.h"
 #include "net/stream.h"
 
 #include <stdio.h>
@@ -325,12 +326,28 @@ static void on_connect(struct sock *sock, const struct errbuf *why, void *ctx)
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static void dial(struct http_call *call, const char *host, const char *port, bool is_secure)
+static FALLIBLE select_proxy(const struct http_client *client, struct arena *arena, bool is_secure,
+                             const char *host, const char *port, struct http_proxy *out,
+                             struct errbuf *why)
 {
-    struct http_client *client = call->client;
-    call->dial =
-        is_secure ? tls_connect(client->tls, client->env->net, host, port, NULL, on_connect, call)
-                  : net_connect(client->env->net, host, port, on_connect, call);
+    enum http_proxy_traffic traffic = is_secure ? HTTP_PROXY_FOR_HTTPS : HTTP_PROXY_FOR_HTTP;
+    return client->proxy != NULL
+               ? http_proxy_parse(arena, client->proxy, traffic, out, why)
+               : http_proxy_select(client->env, arena, traffic, host, port, out, why);
+}
+
+static void dial(struct http_call *call, const struct http_proxy *proxy, const char *host,
+                 const char *port, bool is_secure)
+{
+    struct net *net = call->client->env->net;
+    if (is_secure) {
+        call->dial =
+            http_proxy_connect(net, proxy, call->client->tls, host, port, NULL, on_connect, call);
+    } else if (proxy->host != NULL) {
+        call->dial = net_connect(net, proxy->host, proxy->port, on_connect, call);
+    } else {
+        call->dial = net_connect(net, host, port, on_connect, call);
+    }
 }
 
 /* The address that the URL names, and the request with it in Host. */
@@ -338,7 +355,7 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
                          struct arena *arena, struct errbuf *why)
 {
     struct url url;
-    struct http1_field *fields = arena_alloc(arena, (options->field_count + 2) * sizeof(*fields));
+    struct http1_field *fields = arena_alloc(arena, (options->field_count + 3) * sizeof(*fields));
     size_t field_count = 0;
     bool has_agent = false;
     TRY(url_parse(arena, slice_str(options->url), &url, why));
@@ -352,14 +369,18 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
         return errf(why, ERR_INVALID, "%s needs TLS, and no certificates are configured",
                     options->url);
     }
-    struct url proxy = url;
+    struct http_proxy proxy = {0};
     const char *target = options->path;
-    if (call->client->proxy != NULL && !is_unix) {
-        if (is_secure) {
-            return errf(why, ERR_UNSUPPORTED, "%s cannot be asked through a proxy", options->url);
-        }
-        TRY(url_parse(arena, slice_str(call->client->proxy), &proxy, why));
+    const char *port = url.port[0] != '\0' ? url.port : is_secure ? "443" : "80";
+    if (!is_unix) {
+        TRY(select_proxy(call->client, arena, is_secure, url.hostname, port, &proxy, why));
+    }
+    if (proxy.host != NULL && !is_secure) {
         target = arena_printf(arena, "http://%s%s", url.host, options->path);
+        if (proxy.authorization != NULL) {
+            fields[field_count++] =
+                (struct http1_field){SLICE("Proxy-Authorization"), slice_str(proxy.authorization)};
+        }
     }
     for (size_t i = 0; i < options->field_count; i++) {
         const struct http_field *field = &options->fields[i];
@@ -387,14 +408,11 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
         const char *path =
             url.opaque[0] != '\0' ? url.opaque : arena_printf(arena, "%s%s", url.host, url.path);
         call->address = mem_printf("unix %s", path);
-        dial(call, path, "unix", is_secure);
+        dial(call, &proxy, path, "unix", is_secure);
     } else {
-        call->address = mem_printf("tcp %s", proxy.host);
-        dial(call, proxy.hostname,
-             proxy.port[0] != '\0' ? proxy.port
-             : is_secure           ? "443"
-                                   : "80",
-             is_secure);
+        call->address = proxy.host != NULL ? mem_printf("tcp %s:%s", proxy.host, proxy.port)
+                                           : mem_printf("tcp %s", url.host);
+        dial(call, &proxy, url.hostname, port, is_secure);
     }
     return ERR_OK;
 }

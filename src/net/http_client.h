@@ -24,8 +24,8 @@ struct http_client;
 struct http_client *http_client_new(struct env *env, struct loop *loop);
 /* Sets the TLS for URLs with https or unixs, which fail without. Borrowed; may be NULL. */
 void http_client_use_tls(struct http_client *client, struct tls *tls);
-/* Makes calls go to a proxy from now on, http://host:port, which is told the whole URL (RFC 9112
- * section 3.2.2). Those to https fail then. Copied. */
+/* Sends all later calls through this proxy, instead of the one that the environment selects
+ * (net/http_proxy.h). The URL is copied. */
 void http_client_use_proxy(struct http_client *client, const char *url);
 /* Sets how many idle connections are kept for calls with `keeps`; at first 64. */
 void http_client_keep_idle(struct http_client *client, size_t max);

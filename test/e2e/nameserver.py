@@ -24,6 +24,7 @@ def enter() -> None:
             print("1..0 # SKIP needs root and unshare, for a DNS server at port 53")
             raise SystemExit(0)
         os.environ[HERE] = "yes"
+        os.environ["NO_PROXY"] = os.environ["no_proxy"] = "*"  # An inherited proxy is unreachable from there.
         script = ("ip link set lo up && printf 'nameserver 127.0.0.1\\nsearch " + DOMAIN + "\\n' >\"$0/resolv.conf\" && "
                   "printf '127.0.0.1 localhost\\n::1 localhost\\n' >\"$0/hosts\" && "
                   "mount --bind \"$0/resolv.conf\" /etc/resolv.conf && mount --bind \"$0/hosts\" /etc/hosts && exec \"$@\"")

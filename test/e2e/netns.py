@@ -48,6 +48,7 @@ def _leave_the_machine() -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(CLONE_NEWNS | CLONE_NEWNET) != 0:
         raise Unavailable(f"unshare: {os.strerror(ctypes.get_errno())}")
+    os.environ["NO_PROXY"] = os.environ["no_proxy"] = "*"  # An inherited proxy is unreachable from here.
     _run("mount", "--make-rprivate", "/")
     os.makedirs("/run/netns", exist_ok=True)
     _run("mount", "-t", "tmpfs", "tmpfs", "/run/netns")
