@@ -61,7 +61,7 @@ if get_option('b_sanitize') != 'none'
 endif
 protobuf_c_dep = dependency('libprotobuf-c', version: '>=1.4')
 # Debian's wslay has no pkg-config file. Of it, of libsystemd and of ISA-L there is no static library: programs
-# that are linked statically do without (src/codec/ws_absent.c, src/env/posix_notify.c, src/base/crc32c.c).
+# that are linked statically do without (src/codec/ws_absent.c, the journal in src/env/posix_notify.c, src/base/crc32c.c).
 wslay_dep = get_option('prefer_static') ? dependency('', required: false) \
   : cc.find_library('wslay', has_headers: ['wslay/wslay.h'], required: get_option('websocket'))
 systemd_dep = dependency(get_option('prefer_static') ? '' : 'libsystemd',
@@ -121,6 +121,9 @@ subdir('sim')
 
 # The programs stand at the top of the build directory: build/release/etcd.
 etcd_sources = files('cmd/etcd.c', 'cmd/etcd_check.c', 'cmd/etcd_shell.c', 'cmd/etcd_v2_proxy.c')
+# Only cmd/etcd.c includes the commit, so a new commit recompiles one file and links one program.
+etcd_sources += custom_target('git-sha', output: 'git_sha.h', depfile: 'git_sha.d',
+  command: [find_program('tools/git-sha'), '@OUTPUT@', '@DEPFILE@'])
 if get_option('failpoints')
   etcd_sources += files('cmd/failpoints.c')
 endif

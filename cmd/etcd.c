@@ -20,6 +20,7 @@
 #include "etcd_check.h"
 #include "etcd_shell.h"
 #include "etcd_v2_proxy.h"
+#include "git_sha.h"
 
 #ifdef FAILPOINTS
 #include "failpoints.h"
@@ -126,7 +127,8 @@ static void on_serving(void *ctx)
 static void on_ready(void *ctx)
 {
     struct process *p = ctx;
-    if (posix_notify_ready()) {
+    struct log log = config_log(p->config);
+    if (posix_notify_ready(&log)) {
         startup_log_notified(p->config);
     }
 }
@@ -352,6 +354,7 @@ int main(int argc, char **argv)
         .argc = argc,
         .argv = args,
         .environ = (const char *const *)environ,
+        .git_sha = GIT_SHA,
         .disk = p.env->disk,
         .clock = clock_now,
         .clock_ctx = p.env,

@@ -126,7 +126,7 @@ static void on_ready(void *ctx)
         LOG_INFO(&run->log, "v2 proxy started listening on client requests",
                  log_str("host", urls->items[i].text));
     }
-    posix_notify_ready();
+    posix_notify_ready(&run->log);
 }
 
 static FALLIBLE listen_all(struct run *run, struct errbuf *why)

@@ -10,10 +10,6 @@
 
 #define WARNING_UNARY_DEFAULT_NS (300 * GO_NS_PER_MS)
 
-#ifndef ETCDC_GIT_SHA
-#define ETCDC_GIT_SHA "Not provided"
-#endif
-
 #if defined(__x86_64__)
 #define ARCH "amd64"
 #elif defined(__aarch64__)
@@ -32,9 +28,9 @@
 #define ARCH "unknown"
 #endif
 
-const char *config_git_sha(void)
+const char *config_git_sha(const struct config *config)
 {
-    return ETCDC_GIT_SHA;
+    return config->priv->git_sha;
 }
 
 const char *config_os(void)
@@ -155,6 +151,7 @@ static struct config *config_new(const struct config_input *in)
     config->config_file = "";
     config->gates_text = "";
     priv->in = in;
+    priv->git_sha = in->git_sha != NULL ? in->git_sha : "Not provided";
     arena_init(&priv->arena);
     priv->early_core = log_core_new(&early);
     priv->early = log_handle(priv->early_core, NULL);
@@ -192,7 +189,7 @@ static void print_version(const struct config *config)
                "Go Version: none\n"
                "Go OS/Arch: %s/%s\n"
                "etcd.c Version: " CONFIG_OWN_VERSION "\n",
-               config_git_sha(), config_os(), config_arch());
+               config_git_sha(config), config_os(), config_arch());
     config__print_out(config, buf_slice(&text));
     buf_fini(&text);
 }

@@ -39,7 +39,8 @@
 #define CONFIG_ETCD_MINOR "3.7"
 #define CONFIG_OWN_VERSION "0.1.0"
 /* /version, --version and the start line name a git commit; ours is given at build time. */
-const char *config_git_sha(void);
+struct config;
+const char *config_git_sha(const struct config *config);
 /* As Go names them: "linux", "amd64". */
 const char *config_os(void);
 const char *config_arch(void);
@@ -264,6 +265,7 @@ struct config_input {
     int argc; /* with the program's name in argv[0] */
     const char *const *argv;
     const char *const *environ; /* "K=V" strings and a final NULL */
+    const char *git_sha;        /* The commit of the build is a string constant, or NULL. */
     struct disk *disk;          /* for the configuration file, log files, default host */
     log_clock_fn *clock;
     void *clock_ctx;

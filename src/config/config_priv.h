@@ -87,8 +87,9 @@ struct config_binding {
 struct config_priv {
     struct arena arena;
     const struct config_input *in; /* during config_load() only */
-    struct config old;             /* values of flags by their older names */
-    struct config defaults;        /* as config__set_defaults() left them */
+    const char *git_sha;
+    struct config old;      /* values of flags by their older names */
+    struct config defaults; /* as config__set_defaults() left them */
     enum config_origin origins[CONFIG_ROWS_MAX];
     struct config_binding bindings[CONFIG_ROWS_MAX];
     struct goflag flags[CONFIG_ROWS_MAX + 3]; /* and config-file, check-config, version */

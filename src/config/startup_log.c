@@ -159,7 +159,7 @@ void startup_log_server(const struct config *config, bool is_initialized, unsign
     slice_split(slice_str(config->discovery_user), ':', &discovery_user);
     LOG_INFO(
         &s.log, "starting an etcd server", log_str("etcd-version", CONFIG_ETCD_VERSION),
-        log_str("git-sha", config_git_sha()), log_str("go-version", "none"),
+        log_str("git-sha", config_git_sha(config)), log_str("go-version", "none"),
         log_str("go-os", config_os()), log_str("go-arch", config_arch()),
         log_u64("max-cpu-set", cpu_count), log_u64("max-cpu-available", cpu_count),
         log_bool("member-initialized", is_initialized), log_str("name", config->name),

@@ -25,8 +25,9 @@ typedef void signal_fn(int signum, void *ctx);
 void posix_on_signal(struct env *env, int signum, signal_fn *fn, void *ctx);
 
 /* Tells the service manager that started us ($NOTIFY_SOCKET) that we are ready. False: there is
- * none, or it could not be told. */
-bool posix_notify_ready(void);
+ * none, or sending failed, which is logged. */
+struct log;
+bool posix_notify_ready(const struct log *log);
 
 /* Whether systemd's journal takes messages here, from a program that was built to send them. */
 bool posix_has_journal(void);

@@ -1,22 +1,22 @@
 /* What this process tells the ones that started it: readiness, and how it ended. */
 #include "env/posix.h"
 
+#include "base/log.h"
+
+#include <errno.h>
 #include <sched.h>
 #include <signal.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 #include <sys/uio.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #ifdef HAVE_LIBSYSTEMD
 #define SD_JOURNAL_SUPPRESS_LOCATION /* the line says where it comes from */
-#include <systemd/sd-daemon.h>
 #include <systemd/sd-journal.h>
-
-bool posix_notify_ready(void)
-{
-    return sd_notify(0, "READY=1") > 0;
-}
 
 bool posix_has_journal(void)
 {
@@ -43,11 +43,6 @@ bool posix_journal_send(int priority, struct slice text)
 
 #else
 
-bool posix_notify_ready(void)
-{
-    return false;
-}
-
 bool posix_has_journal(void)
 {
     return false;
@@ -61,6 +56,52 @@ bool posix_journal_send(int priority, struct slice text)
 }
 
 #endif
+
+/* Sends one datagram of the sd_notify(3) protocol, and returns 0 or an errno value. Static programs
+ * cannot link libsystemd. A name that begins with '@' is in the abstract namespace. */
+static int notify_send(const char *name, const char *state)
+{
+    /* The send waits only if the service manager's queue is full; a lost message fails the unit. */
+    const struct timeval timeout = {.tv_sec = 1};
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    size_t len = strlen(name);
+    if (len > sizeof(address.sun_path)) {
+        return ENAMETOOLONG;
+    }
+    memcpy(address.sun_path, name, len);
+    if (name[0] == '@') {
+        address.sun_path[0] = 0;
+    }
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return errno;
+    }
+    ssize_t result = setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout));
+    if (result == 0) {
+        do {
+            result =
+                sendto(fd, state, strlen(state), MSG_NOSIGNAL, (const struct sockaddr *)&address,
+                       (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len));
+        } while (result < 0 && errno == EINTR);
+    }
+    int failure = result < 0 ? errno : 0;
+    close(fd);
+    return failure;
+}
+
+bool posix_notify_ready(const struct log *log)
+{
+    const char *name = getenv("NOTIFY_SOCKET");
+    if (name == NULL || name[0] == 0) {
+        return false;
+    }
+    int failure = notify_send(name, "READY=1");
+    if (failure != 0) {
+        LOG_ERROR(log, "failed to notify systemd for readiness", log_str("socket", name),
+                  log_error(strerror(failure)));
+    }
+    return failure == 0;
+}
 
 unsigned posix_cpu_count(void)
 {

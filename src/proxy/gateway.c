@@ -222,7 +222,7 @@ static int run(struct gateway *gateway)
     }
     LOG_INFO(&gateway->proxy->log, "ready to proxy client requests",
              log_strs("endpoints", names, gateway->count));
-    posix_notify_ready();
+    posix_notify_ready(&gateway->proxy->log);
     const struct relay_options options = {
         .listener = listener,
         .servers = gateway->servers,

@@ -379,7 +379,7 @@ int proxy__grpc_run(const struct command_call *call)
     }
     LOG_INFO(proxy->log, "started gRPC proxy",
              log_str("address", pflag_str(proxy->flags, "listen-addr")));
-    posix_notify_ready();
+    posix_notify_ready(proxy->log);
     loop_run(proxy->loop);
     UNREACHABLE();
 }
