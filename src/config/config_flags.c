@@ -114,7 +114,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(backend_freelist_type),
      .shown = "map",
-     .help = "How free pages of the database are kept in memory: map or array."},
+     .help = "Without effect: there is only one kind of freelist."},
     {.name = "experimental-backend-bbolt-freelist-type",
      .kind = CONFIG_KIND_STRING,
      AT(backend_freelist_type),
@@ -363,7 +363,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_V2,
      AT(v2_deprecation),
      .initial = "write-only",
-     .help = "Phase of giving the v2 store up. Deprecated, to go in v3.8; only "
+     .help = "Without effect: see --enable-v2. Deprecated, to go in v3.8; only "
              "write-only-skip-check has an effect.\nValues:\n  'write-only'             v2 content "
              "is refused at the start\n  'write-only-skip-check'  v2 content is not looked for. "
              "Read the upgrade guide from 3.5 to 3.6 first.\n  'write-only-drop-data'   v2 content "
@@ -730,7 +730,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_DURATION,
      AT(downgrade_check_time_ns),
      .initial = "5s",
-     .help = "Time between looks at the state of a downgrade."},
+     .help = "Without effect: the interval of downgrade checks is not configurable."},
     PAST_NAME("downgrade-check-time", DURATION, downgrade_check_time_ns, "5s", NULL),
     PAST_NAME("memory-mlock", BOOL, memory_mlock, NULL, "false"),
     {.name = "snapshot-catchup-entries",

@@ -22,32 +22,38 @@ static const struct {
     enum stage stage;
     bool initial;
     const char *older; /* the flag it had, or NULL */
+    const char *note;  /* The help prints this after the gate, unless it is NULL. */
 } names[CONFIG_GATE_NAMES_MAX] = {
-    [NAME_ALL_ALPHA] = {"AllAlpha", STAGE_ALPHA, false, NULL},
-    [NAME_ALL_BETA] = {"AllBeta", STAGE_BETA, false, NULL},
+    [NAME_ALL_ALPHA] = {"AllAlpha", STAGE_ALPHA, false, NULL, NULL},
+    [NAME_ALL_BETA] = {"AllBeta", STAGE_BETA, false, NULL, NULL},
     [NAME_FIRST_GATE + CONFIG_GATE_COMPACT_HASH_CHECK] = {"CompactHashCheck", STAGE_ALPHA, false,
                                                           "experimental-compact-hash-check-"
-                                                          "enabled"},
+                                                          "enabled",
+                                                          NULL},
+    [NAME_FIRST_GATE + CONFIG_GATE_FAST_LEASE_KEEP_ALIVE] = {"FastLeaseKeepAlive", STAGE_BETA, true,
+                                                             NULL,
+                                                             "Without effect: always enabled."},
     [NAME_FIRST_GATE +
-        CONFIG_GATE_FAST_LEASE_KEEP_ALIVE] = {"FastLeaseKeepAlive", STAGE_BETA, true, NULL},
-    [NAME_FIRST_GATE + CONFIG_GATE_INITIAL_CORRUPT_CHECK] = {"InitialCorruptCheck", STAGE_ALPHA,
-                                                             false,
-                                                             "experimental-initial-corrupt-check"},
+        CONFIG_GATE_INITIAL_CORRUPT_CHECK] = {"InitialCorruptCheck", STAGE_ALPHA, false,
+                                              "experimental-initial-corrupt-check", NULL},
     [NAME_FIRST_GATE + CONFIG_GATE_LEASE_CHECKPOINT] = {"LeaseCheckpoint", STAGE_ALPHA, false,
-                                                        "experimental-enable-lease-checkpoint"},
+                                                        "experimental-enable-lease-checkpoint",
+                                                        NULL},
     [NAME_FIRST_GATE +
         CONFIG_GATE_LEASE_CHECKPOINT_PERSIST] = {"LeaseCheckpointPersist", STAGE_ALPHA, false,
-                                                 "experimental-enable-lease-checkpoint-persist"},
+                                                 "experimental-enable-lease-checkpoint-persist",
+                                                 NULL},
+    [NAME_FIRST_GATE + CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL,
+                                                        "Without effect: always enabled."},
     [NAME_FIRST_GATE +
-        CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL},
-    [NAME_FIRST_GATE +
-        CONFIG_GATE_SET_MEMBER_LOCAL_ADDR] = {"SetMemberLocalAddr", STAGE_ALPHA, false, NULL},
-    [NAME_FIRST_GATE +
-        CONFIG_GATE_STOP_GRPC_SERVICE_ON_DEFRAG] = {"StopGRPCServiceOnDefrag", STAGE_ALPHA, false,
-                                                    "experimental-stop-grpc-service-on-defrag"},
+        CONFIG_GATE_SET_MEMBER_LOCAL_ADDR] = {"SetMemberLocalAddr", STAGE_ALPHA, false, NULL, NULL},
+    [NAME_FIRST_GATE + CONFIG_GATE_STOP_GRPC_SERVICE_ON_DEFRAG] =
+        {"StopGRPCServiceOnDefrag", STAGE_ALPHA, false, "experimental-stop-grpc-service-on-defrag",
+         "Without effect: defragmentation does not block requests."},
     [NAME_FIRST_GATE + CONFIG_GATE_TXN_MODE_WRITE_WITH_SHARED_BUFFER] =
         {"TxnModeWriteWithSharedBuffer", STAGE_BETA, true,
-         "experimental-txn-mode-write-with-shared-buffer"},
+         "experimental-txn-mode-write-with-shared-buffer",
+         "Without effect: there is no such buffer."},
 };
 
 void config__gates_help(struct buf *out, const char *indent)
@@ -56,6 +62,9 @@ void config__gates_help(struct buf *out, const char *indent)
         buf_printf(out, "%s%s=true|false (%s - default=%s)\n", indent, names[i].name,
                    names[i].stage == STAGE_ALPHA ? "ALPHA" : "BETA",
                    names[i].initial ? "true" : "false");
+        if (names[i].note != NULL) {
+            buf_printf(out, "%s  %s\n", indent, names[i].note);
+        }
     }
 }
 
