@@ -1,6 +1,7 @@
 # The manifest that `kubeadm init` writes to /etc/kubernetes/manifests/etcd.yaml, with the image of `make image`. Load that
 # into the node's containerd first (ctr -n k8s.io images import image.tar), then change the line `image:` alone:
 # the flags, the certificates and the data in /var/lib/etcd stay. Here the node is m1, at 10.0.0.1.
+# `kubeadm upgrade` reads the tag as etcd's version: see docs/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -34,7 +35,7 @@ spec:
     - --snapshot-count=10000
     - --trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
     - --watch-progress-notify-interval=5s
-    image: etcd.c:0.1.0
+    image: etcd.c:3.7.0-c0.1.0
     imagePullPolicy: IfNotPresent
     livenessProbe:
       failureThreshold: 8

@@ -57,7 +57,10 @@ def an_image_is_whole_and_the_same_each_time():
         manifest = json.load(whole.extractfile("manifest.json"))[0]  # for Docker, which reads no index.json
         equal(json.load(whole.extractfile(manifest["Config"])), config)
         equal(gzip.decompress(whole.extractfile(manifest["Layers"][0]).read()), root.fileobj.getvalue())
-        equal(manifest["RepoTags"], ["etcd.c:0.1.0-1.abc"])
+        equal(manifest["RepoTags"], ["etcd.c:0.1.0-1.abc", "etcd.c:3.7.0-c0.1.0_1.abc"])
+    for name in ("static-pod", "statefulset"):
+        with open(f"{ROOT}/examples/kubernetes/{name}.yaml", encoding="utf-8") as example:
+            contains(example.read(), f"image: {manifest['RepoTags'][1].partition('_')[0]}\n")
 
 
 class Container(Server):
