@@ -323,9 +323,9 @@ TEST(ctl, variables_set_global_flags)
     static const char *const environment[] = {"PATH=/bin", "ETCDCTL_WRITE_OUT=bad", NULL};
     struct screen terminal = {0};
     run_in(&terminal, NOWHERE, environment);
-    assert_string_equal(
-        buf_cstr(&terminal.err),
-        "Error: unsupported output format (there are fields, json, protobuf, simple and table)\n");
+    assert_string_equal(buf_cstr(&terminal.err),
+                        "Error: unsupported output format (there are fields, json, json-hex, "
+                        "protobuf, simple and table)\n");
     assert_int_equal(terminal.code, 4);
     static const char *const endpoints[] = {"ETCDCTL_ENDPOINTS=http://,x", NULL};
     run_in(&terminal, "get|foo", endpoints);
@@ -477,7 +477,7 @@ TEST(ctl, completes_words)
         {"__complete|alarm|", "disarm\tDisarms all alarms\nlist\tLists the active alarms\n"
                               ":4\n"},
         {"__complete|get|--pre", "--prefix\tall keys that begin with the given one\n:4\n"},
-        {"__complete|get|-w|", "fields\njson\nprotobuf\nsimple\ntable\n:4\n"},
+        {"__complete|get|-w|", "fields\njson\njson-hex\nprotobuf\nsimple\ntable\n:4\n"},
         {"__complete|get|--write-out=j", "json\njson-hex\n:4\n"},
         {"__complete|get|--order|A", "ASCEND\n:4\n"},
         {"__complete|get|--prefix|", ":0\n"},

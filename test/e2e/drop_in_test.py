@@ -112,6 +112,7 @@ def a_directory_without_snap_files_and_first_wal_segment_starts():
     add_learner(server)
     ctl(server, "put", "last", "value")
     members = ctl(server, "member", "list")[1]
+    last_index = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["raftIndex"]
     server.stop()
     remove_snap_files(server)
     os.remove(min(glob.glob(f"{server.data_dir}/member/wal/*.wal")))
@@ -119,10 +120,20 @@ def a_directory_without_snap_files_and_first_wal_segment_starts():
     server.flags = ["--enable-v2"]
     contains(refusal(server), "keys of the v2 API would be lost")
     server.flags = []
+
+    # The WAL contradicts the membership in the database of another cluster.
+    other = Server().start()
+    for _ in range(last_index):
+        equal(other.get("/v3/kv/put", method="POST", data=b'{"key":"YQ=="}')[0], 200)
+    other.stop()
+    database = f"{server.data_dir}/member/snap/db"
+    os.rename(database, f"{server.dir}/db")
+    os.rename(f"{other.data_dir}/member/snap/db", database)
+    contains(refusal(server), "the database's membership cannot be used: it lacks member")
+    os.replace(f"{server.dir}/db", database)
+
     for binary in [ETCD] + SERVERS:
-        copy = f"{scratch('copy')}/data"
-        subprocess.run(["cp", "-a", server.data_dir, copy], check=True)
-        server.binary, server.data_dir = binary, copy
+        server.binary = binary
         server.start()
         equal(ctl(server, "member", "list")[1], members)
         equal(ctl(server, "get", "last", "--print-value-only")[1], "value\n")

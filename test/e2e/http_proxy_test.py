@@ -142,6 +142,17 @@ def no_proxy_and_loopback_bypass_the_proxy():
 
 
 @test
+def no_proxy_matches_domains():
+    isolate()
+    proxy = Proxy(0, b"HTTP/1.1 403 Forbidden\r\n\r\n")
+    for no_proxy in ("a.member.invalid", "MEMBER.invalid", ".member.invalid", "*.member.invalid", "member.invalid:2379"):
+        output = call(ETCDCTL, "https://a.member.invalid:2379", "--no-sync", "--timeout=60s", "--total-timeout=60s", "get", "a",
+                      HTTPS_PROXY=proxy.url, no_proxy=no_proxy, ETCDCTL_API="2")[1]
+        contains(output, "cluster is unavailable")
+        equal(proxy.heads, [], no_proxy)
+
+
+@test
 def a_refused_tunnel_is_reported_without_the_password():
     isolate()
     proxy = Proxy(0, b"HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n")
