@@ -36,6 +36,7 @@ codec_lib = static_library('codec', files(
   'hpack_cache.c',
   'http1.c',
   'http1_answer.c',
+  'http1_status.c',
   'http1_chunks.c',
   'http1_fields.c',
   'http1_lines.c',
