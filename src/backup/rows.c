@@ -240,3 +240,30 @@ FALLIBLE backup_rows_hash(const struct backup_rows *rows, int64_t revision,
     *out = hashing.hash;
     return err;
 }
+
+/* ---- the sum of the live keys ---------------------------------------------------------------- */
+
+struct summing {
+    struct backup_newest newest;
+    uint64_t sum;
+};
+
+static enum err sum_row(void *ctx, const struct backup_row *row)
+{
+    struct summing *summing = ctx;
+    if (!row->is_delete && row->bytes.len > 0 && backup_newest_is(&summing->newest, row)) {
+        summing->sum += hash64(summing->newest.seed, row->bytes);
+    }
+    return ERR_OK;
+}
+
+FALLIBLE backup_rows_sum_live(const struct backup_rows *rows, int64_t revision, uint64_t *out,
+                              struct errbuf *why)
+{
+    struct summing summing = {0};
+    enum err err = backup_newest_init(&summing.newest, rows, revision, why);
+    err = err == ERR_OK ? backup_rows_each(rows, revision, sum_row, &summing, why) : err;
+    backup_newest_fini(&summing.newest);
+    *out = summing.sum;
+    return err;
+}

@@ -58,4 +58,9 @@ struct backup_hash {
 FALLIBLE backup_rows_hash(const struct backup_rows *rows, int64_t revision,
                           int64_t compact_revision, struct backup_hash *out, struct errbuf *why);
 
+/* Computes the sum of hash64(rows->seed, row) over the keys that are live at `revision`. Unlike HashKV, it depends
+ * neither on compactions nor on the order of the rows. */
+FALLIBLE backup_rows_sum_live(const struct backup_rows *rows, int64_t revision, uint64_t *out,
+                              struct errbuf *why);
+
 #endif

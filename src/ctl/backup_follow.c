@@ -6,6 +6,9 @@
 
 #include <inttypes.h>
 
+/* The interval of the first polls, which compare the endpoints. It gives all connections time to open. */
+#define FIRST_POLLS_NS (50 * NS_PER_MS)
+
 struct follower {
     struct backup *backup;
     struct timer poll;
@@ -13,10 +16,10 @@ struct follower {
     struct backup_resume resume;
     struct errbuf why_branch;        /* resume.why_branch may point here */
     int64_t had;                     /* the newest recorded revision when the poll was sent */
-    uint64_t term;                   /* of the last response */
     uint64_t cluster_id;             /* of the last response */
     size_t unconfirmed;              /* further responses must have that ID before it is believed */
     struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
+    bool has_changed_id;             /* the cluster ID has changed at least once */
     bool has_connected;              /* the cluster has responded at least once */
     bool has_covered;                /* since recording began, and status.json reports it */
 };
@@ -157,19 +160,21 @@ static void start_recording(struct follower *follower, int64_t revision)
     follower->has_covered = false;
     LOG_INFO(&backup->ctl->log, "recording changes", log_i64("after-revision", resume->from));
     recorder_start(backup->recorder, resume->from, resume->checksum, is_continued);
-    snapshots_plan(backup->snapshots, resume->wait_ns);
+    bool is_urgent = backup->needed != 0 || backup->is_auth_stale;
+    snapshots_plan(backup->snapshots, is_urgent ? 0 : resume->wait_ns);
 }
 
 /* ---- the cluster's revision ------------------------------------------------------------------ */
 
-/* Requests go to the endpoints in turn. After the cluster ID has changed, all of them must agree on the new one:
+/* Requests go to the endpoints in turn. At start, and after the cluster ID has changed, all of them must agree on it:
  * otherwise a snapshot of one cluster could be combined with the changes of another. */
 static bool is_one_cluster(struct follower *follower, uint64_t cluster_id)
 {
     struct backup *backup = follower->backup;
     if (follower->cluster_id != 0 && follower->cluster_id != cluster_id) {
         struct errbuf why;
-        bool is_repeated = follower->unconfirmed > 0;
+        bool is_repeated = follower->unconfirmed > 0 && follower->has_changed_id;
+        follower->has_changed_id = true;
         follower->unconfirmed = client_endpoint_count(backup->ctl->client) - 1;
         errf(&why, ERR_INVALID, "the endpoints belong to different clusters");
         if (is_repeated) {
@@ -182,6 +187,12 @@ static bool is_one_cluster(struct follower *follower, uint64_t cluster_id)
     }
     follower->cluster_id = cluster_id;
     return follower->unconfirmed == 0;
+}
+
+void backup__other_cluster(struct backup *backup, uint64_t cluster_id)
+{
+    halt(backup);
+    is_one_cluster(backup->follower, cluster_id);
 }
 
 static void check_header(struct follower *follower, const Etcdserverpb__ResponseHeader *header)
@@ -199,8 +210,6 @@ static void check_header(struct follower *follower, const Etcdserverpb__Response
              "the cluster was restored: its revision went back from %" PRId64 " to %" PRId64,
              follower->had, header->revision);
         backup__diverged(backup, why.text);
-    } else if (header->raft_term < follower->term) {
-        recorder_doubt(backup->recorder); /* a restore resets the term */
     }
 }
 
@@ -242,13 +251,16 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         return;
     }
     if (!is_one_cluster(follower, header->cluster_id)) {
+        if (!follower->has_changed_id) {
+            timer_start(loop, &follower->poll, loop_now(loop) + FIRST_POLLS_NS);
+        }
         return;
     }
     backup__trouble(backup, TROUBLE_CLUSTER, NULL);
     if (follower->resume.why_branch == NULL) {
         check_header(follower, header);
     }
-    follower->term = header->raft_term;
+    recorder_check_term(backup->recorder, header->raft_term);
     if (follower->resume.why_branch != NULL) {
         start_timeline(follower, header->cluster_id);
     }
@@ -292,6 +304,7 @@ struct follower *follower_new(struct backup *backup, const struct backup_resume 
     follower->backup = backup;
     follower->resume = *resume;
     follower->cluster_id = backup->status.cluster_id;
+    follower->unconfirmed = client_endpoint_count(backup->ctl->client);
     timer_init(&follower->poll, on_poll);
     poll_now(follower);
     return follower;

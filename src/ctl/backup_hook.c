@@ -116,11 +116,16 @@ static void on_exit(void *arg, int status, int signum)
     upkeep_begin(backup->upkeep);
 }
 
+bool hook_is_ready(const struct hook_runner *runner)
+{
+    return !runner->is_running && !timer_running(&runner->again) && !runner->is_aborted;
+}
+
 void hook_offer(struct hook_runner *runner, const struct backup_file *file)
 {
     struct backup *backup = runner->backup;
     struct ctl *ctl = backup->ctl;
-    if (runner->is_running || timer_running(&runner->again) || runner->is_aborted) {
+    if (!hook_is_ready(runner)) {
         return;
     }
     struct buf path = {0};

@@ -120,6 +120,8 @@ void backup__lost(struct backup *backup, int64_t revision);
 void backup__gap(struct backup *backup, int64_t revision);
 /* The cluster does not provably continue the timeline: a new one starts. `why` is copied. */
 void backup__diverged(struct backup *backup, const char *why);
+/* A response came from this cluster instead of the timeline's. Recording stops until all endpoints agree. */
+void backup__other_cluster(struct backup *backup, uint64_t cluster_id);
 /* The watch is connected to a cluster that continues the timeline. */
 void backup__proven(struct backup *backup);
 /* All changes up to this point have arrived. */
@@ -155,6 +157,8 @@ bool recorder_is_proven(const struct recorder *recorder);
 void recorder_confirm(struct recorder *recorder);
 /* Restarts the watch, which causes a proof. A proxy can hide a restore from the watch's stream. */
 void recorder_doubt(struct recorder *recorder);
+/* Restarts the watch, and returns true, if the Raft term has changed. A restore starts with a new term. */
+bool recorder_check_term(struct recorder *recorder, uint64_t term);
 /* The cluster had this revision a moment ago. */
 void recorder_compare(struct recorder *recorder, int64_t revision);
 /* Ends the watch, and writes what has arrived. */
@@ -206,7 +210,9 @@ bool upkeep_is_idle(const struct upkeep *upkeep);
 
 struct hook_runner *hook_runner_new(struct backup *backup);
 void hook_runner_free(struct hook_runner **runner); /* safe on NULL */
-/* Offers the next file to upload. It is ignored while the command runs, or during the pause after a failure. */
+/* Returns false while the command runs, during the pause after a failure, and after hook_abort(). */
+bool hook_is_ready(const struct hook_runner *runner);
+/* Offers the next file to upload. It is ignored unless the runner is ready. */
 void hook_offer(struct hook_runner *runner, const struct backup_file *file);
 /* Sets *file_out to the file that the command got last. */
 bool hook_is_running(const struct hook_runner *runner, struct backup_file *file_out);

@@ -4,20 +4,25 @@
  * and the change files after it. The hash covers every live key, so equal hashes mean equal states, however the
  * cluster got there. Revision numbers, the cluster ID and the Raft term all survive some restores and prove nothing.
  *
+ * If the store is compacted at exactly that revision, HashKV is of no use: old servers reject the request, and newer
+ * ones return the hash from before the compaction, which a later snapshot cannot reproduce. The proof then scans the
+ * cluster's keys at that revision and compares them with the live keys in the files.
+ *
  * The proof starts after the watch was created and while it is paused, so it applies to that watch's cluster. */
 #include "ctl/backup_priv.h"
 
 #include "backup/rows.h"
+#include "base/digest.h"
 #include "client/client_rpc.h"
 #include "codec/pb.h"
+#include "codec/pbwire.h"
 
 #include <inttypes.h>
 
 /* HashKV reads the whole database. */
 #define HASH_NS (600 * NS_PER_SEC)
 #define WAIT_NS (20 * NS_PER_MS)
-/* A member that lags may not have applied a compaction that the snapshot has. */
-#define LAGGING_TRIES 5
+#define SCAN_PAGE_KEYS 500
 
 enum task_kind { TASK_NONE, TASK_PROVE, TASK_EXPLAIN };
 
@@ -27,7 +32,6 @@ struct prover {
     struct timer step;
     struct client_rpc *call;
     int64_t revision;
-    unsigned lagging;
     /* The job owns the following while is_hashing. */
     struct job job;
     bool is_hashing;
@@ -35,7 +39,9 @@ struct prover {
     uint64_t timeline;
     uint64_t seed;
     struct changefile_hash want;
-    struct backup_hash got;
+    bool is_scanned; /* `want_sum` replaces `want` */
+    uint64_t want_sum;
+    bool is_equal;
     enum err err;
     struct errbuf why;
 };
@@ -54,7 +60,7 @@ static void retry(struct prover *prover, const char *cause)
     step_after(prover, prover->backup->poll_ns);
 }
 
-/* Returns false, and schedules a retry, if the call failed or another cluster responded. */
+/* Returns false if the call failed, which schedules a retry, or if another cluster responded. */
 static bool is_usable(struct prover *prover, const struct client_result *result,
                       const Etcdserverpb__ResponseHeader *header)
 {
@@ -62,20 +68,34 @@ static bool is_usable(struct prover *prover, const struct client_result *result,
         retry(prover, result->error);
         return false;
     }
-    if (header == NULL || header->cluster_id != prover->backup->status.cluster_id) {
-        retry(prover, "the response comes from another cluster");
+    if (header == NULL) {
+        retry(prover, "the response has no header");
+        return false;
+    }
+    if (header->cluster_id != prover->backup->status.cluster_id) {
+        backup__other_cluster(prover->backup, header->cluster_id);
         return false;
     }
     return true;
 }
 
+static bool has_error(const struct client_result *result, const char *text)
+{
+    return result->status != GRPC_OK && strstr(result->error, text) != NULL;
+}
+
+static void scan(struct prover *prover);
+
 /* ---- the hash of the files ------------------------------------------------------------------- */
 
+/* Returns ERR_COMPACTED if the snapshot lacks rows that the cluster's hash covers. */
 static FALLIBLE hash_files(struct prover *prover, struct backup_folder *folder)
 {
     const struct changefile_hash *want = &prover->want;
     struct backup_snapshot_info info;
     struct backup_chain chain;
+    struct backup_hash got;
+    uint64_t sum = 0;
     backup_folder_select(folder, prover->timeline);
     TRY(backup_chain_to(folder, want->revision, &chain, &prover->why));
     const struct backup_rows rows = {.disk = folder->disk,
@@ -83,12 +103,18 @@ static FALLIBLE hash_files(struct prover *prover, struct backup_folder *folder)
                                      .folder = folder,
                                      .chain = &chain,
                                      .seed = prover->seed};
+    if (prover->is_scanned) {
+        TRY(backup_rows_sum_live(&rows, want->revision, &sum, &prover->why));
+        prover->is_equal = sum == prover->want_sum;
+        return ERR_OK;
+    }
     TRY(backup_snapshot_read_info(rows.disk, rows.database, &info, &prover->why));
     if (info.compact_revision > 0 && info.compact_revision > want->compact_revision) {
-        return errf(&prover->why, ERR_COMPACTED, "the cluster's compact revision went back");
+        return ERR_COMPACTED;
     }
-    return backup_rows_hash(&rows, want->revision, want->compact_revision, &prover->got,
-                            &prover->why);
+    TRY(backup_rows_hash(&rows, want->revision, want->compact_revision, &got, &prover->why));
+    prover->is_equal = got.own == want->hash || got.upstream == want->hash;
+    return ERR_OK;
 }
 
 static void run_hash(struct job *job)
@@ -112,12 +138,12 @@ static void on_hashed(struct job *job)
     if (prover->is_obsolete) {
         return;
     }
-    if (prover->err == ERR_COMPACTED && ++prover->lagging < LAGGING_TRIES) {
-        step_after(prover, backup->poll_ns);
+    if (prover->err == ERR_COMPACTED) {
+        scan(prover);
     } else if (prover->err != ERR_OK) {
         errf(&why, ERR_IO, "cannot verify the cluster's history: %s", prover->why.text);
         backup__diverged(backup, why.text);
-    } else if (prover->got.own != prover->want.hash && prover->got.upstream != prover->want.hash) {
+    } else if (!prover->is_equal) {
         errf(&why, ERR_INVALID,
              "the cluster was restored or rebuilt: its revision %" PRId64
              " differs from the recorded one",
@@ -131,31 +157,88 @@ static void on_hashed(struct job *job)
     }
 }
 
+static void compare_with_files(struct prover *prover)
+{
+    prover->want.revision = prover->revision;
+    prover->timeline = prover->backup->status.timeline;
+    prover->is_hashing = true;
+    prover->is_obsolete = false;
+    executor_submit(prover->backup->keeper, &prover->job);
+}
+
+/* ---- the keys of the cluster ----------------------------------------------------------------- */
+
+static void read_page(struct prover *prover, struct slice first_key);
+
+static void on_page(void *ctx, const struct client_result *result, void *reply)
+{
+    struct prover *prover = ctx;
+    const Etcdserverpb__RangeResponse *range = reply;
+    struct buf bytes = {0};
+    prover->call = NULL;
+    /* If the revision was compacted in the meantime, the retry detects that. */
+    if (!is_usable(prover, result, range == NULL ? NULL : range->header)) {
+        return;
+    }
+    for (size_t i = 0; i < range->n_kvs; i++) {
+        const Mvccpb__KeyValue *kv = range->kvs[i];
+        const struct kv_row row = {.key = pb_bytes(kv->key),
+                                   .create_revision = kv->create_revision,
+                                   .mod_revision = kv->mod_revision,
+                                   .version = kv->version,
+                                   .value = pb_bytes(kv->value),
+                                   .lease = kv->lease};
+        buf_reset(&bytes);
+        kv_row_encode(&row, &bytes);
+        prover->want_sum += hash64(prover->seed, buf_slice(&bytes));
+    }
+    if (range->more && range->n_kvs > 0) {
+        buf_reset(&bytes);
+        buf_append_slice(&bytes, pb_bytes(range->kvs[range->n_kvs - 1]->key));
+        buf_append_byte(&bytes, 0);
+        read_page(prover, buf_slice(&bytes));
+    } else {
+        compare_with_files(prover);
+    }
+    buf_fini(&bytes);
+}
+
+static void read_page(struct prover *prover, struct slice first_key)
+{
+    struct ctl *ctl = prover->backup->ctl;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(first_key);
+    request.range_end = pb_binary(SLICE("\0"));
+    request.revision = prover->revision;
+    request.limit = SCAN_PAGE_KEYS;
+    prover->call = client_rpc_start(ctl->client, CLIENT_RANGE, &request,
+                                    loop_now(ctl->loop) + HASH_NS, on_page, prover);
+}
+
+static void scan(struct prover *prover)
+{
+    prover->is_scanned = true;
+    prover->want_sum = 0;
+    read_page(prover, SLICE("\0"));
+}
+
 /* ---- the hash of the cluster ----------------------------------------------------------------- */
 
 static void on_hash(void *ctx, const struct client_result *result, void *reply)
 {
     struct prover *prover = ctx;
-    struct backup *backup = prover->backup;
     const Etcdserverpb__HashKVResponse *response = reply;
     prover->call = NULL;
-    if (result->status == GRPC_UNIMPLEMENTED) {
-        backup__diverged(backup, "cannot verify the cluster's history: the server has no HashKV");
-    } else if (result->status != GRPC_OK && strstr(result->error, "has been compacted") != NULL) {
-        backup__lost(backup, prover->revision);
+    if (result->status == GRPC_UNIMPLEMENTED || has_error(result, "has been compacted")) {
+        scan(prover);
     } else if (!is_usable(prover, result, response == NULL ? NULL : response->header)) {
         return;
     } else if (prover->want.revision == 0 && response->header->revision != prover->revision) {
         step_after(prover, WAIT_NS); /* the member lags, or a write came in between */
     } else {
-        prover->want = (struct changefile_hash){.revision = prover->revision,
-                                                .compact_revision = response->compact_revision,
-                                                .hash = response->hash};
-        prover->timeline = backup->status.timeline;
-        prover->seed = env_random_u64(backup->ctl->env);
-        prover->is_hashing = true;
-        prover->is_obsolete = false;
-        executor_submit(backup->keeper, &prover->job);
+        prover->want.compact_revision = response->compact_revision;
+        prover->want.hash = response->hash;
+        compare_with_files(prover);
     }
 }
 
@@ -166,10 +249,15 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     const Etcdserverpb__RangeResponse *range = reply;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     prover->call = NULL;
-    if (!is_usable(prover, result, range == NULL ? NULL : range->header)) {
+    if (has_error(result, "has been compacted")) {
+        backup__lost(prover->backup, recorder_last(prover->backup->recorder));
         return;
     }
-    if (range->header->revision < prover->revision) {
+    bool is_future = has_error(result, "future revision");
+    if (!is_future && !is_usable(prover, result, range == NULL ? NULL : range->header)) {
+        return;
+    }
+    if (is_future || range->header->revision < prover->revision) {
         backup__diverged(prover->backup, "the cluster was restored: its revision went back");
         return;
     }
@@ -201,6 +289,11 @@ static void prove(struct prover *prover)
     }
     request.key = pb_binary(SLICE("\0"));
     request.count_only = true;
+    /* If the last recorded change is compacted, a snapshot after it may be from the other side of a gap. Filling that
+     * gap from the watch could join two histories. */
+    request.revision = last;
+    prover->seed = env_random_u64(ctl->env);
+    prover->is_scanned = false;
     prover->call = client_rpc_start(ctl->client, CLIENT_RANGE, &request,
                                     loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_revision, prover);
 }
@@ -249,7 +342,6 @@ void prover_cancel(struct prover *prover)
     client_rpc_abort(&prover->call);
     prover->task = TASK_NONE;
     prover->is_obsolete = true;
-    prover->lagging = 0;
 }
 
 void prover_begin(struct prover *prover)

@@ -43,6 +43,7 @@ struct recorder {
     int64_t stored;     /* is in a file */
     int64_t skipped_at; /* the watch was begun again behind this one: revisions were left out */
     enum proof proof;
+    uint64_t term;    /* of the last response; 0: not known */
     bool needs_proof; /* false for the first watch after a gap or in a new timeline */
     struct changefile_origin origin; /* of the next file */
     struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
@@ -376,11 +377,12 @@ static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHe
     struct backup *backup = recorder->backup;
     if (header != NULL && header->cluster_id != 0 &&
         header->cluster_id != recorder->origin.cluster_id) {
-        retry_watch(recorder, "the watch has reached another cluster");
+        backup__other_cluster(backup, header->cluster_id);
         return;
     }
     backup__trouble(backup, TROUBLE_WATCH, NULL);
     backup->connects++;
+    recorder->term = header != NULL && header->raft_term != 0 ? header->raft_term : recorder->term;
     discard_revision(recorder); /* it comes again */
     if (recorder->writer != NULL) {
         end_file(recorder);
@@ -438,6 +440,9 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
     }
     if (recorder->proof != PROOF_DONE) {
         return; /* the server sends changes before it has created the watch */
+    }
+    if (response->header != NULL && recorder_check_term(recorder, response->header->raft_term)) {
+        return;
     }
     int64_t now_ms = read_clock(recorder);
     for (size_t i = 0; i < response->n_events; i++) {
@@ -519,6 +524,18 @@ void recorder_doubt(struct recorder *recorder)
         end_watch(recorder);
         start_watch(recorder);
     }
+}
+
+bool recorder_check_term(struct recorder *recorder, uint64_t term)
+{
+    bool has_changed = term != 0 && recorder->term != 0 && term != recorder->term;
+    recorder->term = term != 0 ? term : recorder->term;
+    if (!has_changed || recorder->proof == PROOF_AWAITED) {
+        return false;
+    }
+    end_watch(recorder);
+    start_watch(recorder);
+    return true;
 }
 
 void recorder_stop(struct recorder *recorder)

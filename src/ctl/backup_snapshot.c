@@ -33,6 +33,7 @@ struct snapshots {
     int64_t highest;
     struct changefile_point previous; /* the newest snapshot so far */
     struct backup_auth previous_auth;
+    bool is_repair; /* the file of that snapshot may be lost */
     struct backup_snapshot_info info;
     struct backup_file file;
     enum err err;
@@ -114,7 +115,7 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
     /* Snapshots of one revision are ordered by the second in their names, and the last one is restored. */
     int64_t next_second = (snapshots->previous.ms / 1000 + 1) * 1000;
     if (file->last == snapshots->previous.revision && file->ms < next_second &&
-        !is_same_auth(&snapshots->info.auth, &snapshots->previous_auth)) {
+        (snapshots->is_repair || !is_same_auth(&snapshots->info.auth, &snapshots->previous_auth))) {
         file->ms = next_second;
     }
     TRY(backup_snapshot_label(disk, snapshots->part, file, why));
@@ -193,6 +194,7 @@ void snapshots_resume(struct snapshots *snapshots)
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
     snapshots->previous_auth = backup->auth;
+    snapshots->is_repair = backup->needed != 0;
     snapshots->lowest =
         backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
     snapshots->highest = snapshots->limit;

@@ -22,6 +22,7 @@ struct upkeep {
     bool deletes_sent;
     bool may_expire;
     bool may_merge;
+    bool may_upload;              /* the hook waits for a file, so the job validates the next one */
     struct backup_file attempted; /* by the hook, which may still be reading it */
     struct uploads uploads;
     struct retention_clock clock;
@@ -32,7 +33,6 @@ struct upkeep {
     struct backup_folder folder;
     bool is_listed;
     bool has_merge_failed;
-    struct errbuf quarantined; /* the error of a corrupt file that was set aside; "": none */
     enum err err;
     struct errbuf why;
 };
@@ -121,7 +121,8 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
     const char *path = backup_folder_path(folder, folder->unreadable);
-    upkeep->quarantined = *why;
+    LOG_ERROR(&upkeep->backup->ctl->log, "renaming a corrupt file to *" CORRUPT_END,
+              log_error(why->text));
     return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
                        why);
 }
@@ -147,6 +148,33 @@ static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
     return err == ERR_OK ? ERR_AGAIN : err;
 }
 
+/* ---- uploading ------------------------------------------------------------------------------- */
+
+/* A corrupt file must neither count as uploaded nor replace a good off-site copy. Returns ERR_AGAIN if it has changed
+ * the directory. */
+static FALLIBLE validate_next(struct upkeep *upkeep, struct errbuf *why)
+{
+    struct backup_folder *folder = &upkeep->folder;
+    struct changefile_record end;
+    size_t next = first_unsent(folder, &upkeep->uploads);
+    if (next == folder->all_count) {
+        return ERR_OK;
+    }
+    const struct backup_file *file = &folder->all[next];
+    const char *path = backup_folder_path(folder, file);
+    enum err err = file->is_snapshot ? backup_snapshot_copy(folder->disk, path, NULL, why)
+                                     : changefile_read_end(folder->disk, path, &end, why);
+    if (err == ERR_OK && !file->is_snapshot && end.point.revision != file->last) {
+        err = errf(why, ERR_CORRUPT, "%s: the file is truncated", path);
+    }
+    if (err != ERR_CORRUPT) {
+        return err;
+    }
+    folder->unreadable = file;
+    TRY(quarantine(upkeep, why));
+    return ERR_AGAIN;
+}
+
 static void run_job(struct job *job)
 {
     struct upkeep *upkeep = CONTAINER_OF(job, struct upkeep, job);
@@ -159,6 +187,13 @@ static void run_job(struct job *job)
         upkeep->err =
             upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
         upkeep->err = upkeep->err == ERR_OK ? merge_some(upkeep, &upkeep->why) : upkeep->err;
+        /* Uploads continue after a failure above: on a full disk they let files expire. */
+        if (upkeep->is_listed && upkeep->may_upload && upkeep->err != ERR_AGAIN) {
+            struct errbuf why = {{0}};
+            enum err err = validate_next(upkeep, &why);
+            upkeep->err = err == ERR_OK ? upkeep->err : err;
+            upkeep->why = err == ERR_OK ? upkeep->why : why;
+        }
     } while (upkeep->err == ERR_AGAIN);
 }
 
@@ -195,10 +230,10 @@ static void offer_next(struct upkeep *upkeep)
     for (size_t i = first; i < folder->all_count; i++) {
         status->unsent += !uploads_has(&status->uploads, &folder->all[i]);
     }
-    if (first < folder->all_count) {
-        hook_offer(backup->hook_runner, &folder->all[first]);
-    } else {
+    if (first == folder->all_count) {
         backup__trouble(backup, TROUBLE_HOOK, NULL);
+    } else if (upkeep->may_upload) {
+        hook_offer(backup->hook_runner, &folder->all[first]);
     }
 }
 
@@ -213,10 +248,6 @@ static void on_done(struct job *job)
     }
     if (upkeep->has_merge_failed) {
         upkeep->merge_due = loop_now(loop) + MERGE_PAUSE_NS;
-    }
-    if (upkeep->quarantined.text[0] != '\0') {
-        LOG_ERROR(&backup->ctl->log, "renamed a corrupt change file to *" CORRUPT_END,
-                  log_error(upkeep->quarantined.text));
     }
     if (upkeep->is_listed && backup->keeper != NULL) {
         check_chain(upkeep);
@@ -254,9 +285,9 @@ void upkeep_begin(struct upkeep *upkeep)
     upkeep->may_expire = is_clock_settled(backup, now);
     upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
     upkeep->has_merge_failed = false;
-    upkeep->quarantined.text[0] = '\0';
     upkeep->has_hook = status->has_hook;
     upkeep->deletes_sent = status->deletes_sent;
+    upkeep->may_upload = status->has_hook && hook_is_ready(backup->hook_runner);
     hook_is_running(backup->hook_runner, &upkeep->attempted);
     uploads_copy(&status->uploads, &upkeep->uploads);
     upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;
