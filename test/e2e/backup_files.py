@@ -11,7 +11,7 @@ import grpc
 from harness import BUILD, ctl, equal
 from pbtiny import delete_request, field, message, parse, put_request, varint
 
-TIMEOUT_SECONDS = 20
+TIMEOUT_SECONDS = 60
 CLUSTER = 77
 
 

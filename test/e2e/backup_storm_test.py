@@ -9,25 +9,26 @@ import threading
 import time
 
 from acked import hash_kv
-from backups import Backup
+from backups import Backup, read_status
 from cluster import Cluster, Load
 from datadir import long_form
 from harness import BUILD, Server, equal, pick_seed, run, test
 from pbtiny import Client, message
 
-SECONDS, SAMPLES = (600, 50) if long_form() else (15, 5)
+SECONDS, SAMPLES = (600, 50) if long_form() else (10, 5)
 PUTS = 2000  # a second
 BEHIND = 5000  # revisions that a compaction leaves
-SOON_SECONDS = 2
 random.seed(pick_seed())
 
 
 class Samples(threading.Thread):
     """Asks a member for the hash of its newest revision now and then, and has the cluster compacted."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, backup):
         super().__init__()
         self.cluster = cluster
+        self.backup = backup
+        self.oldest = backup.last()
         self.is_over = False
         self.found = {}  # revision: (hash, compacted revision)
 
@@ -37,9 +38,12 @@ class Samples(threading.Thread):
             client = Client(random.choice(self.cluster.members))
             try:
                 value, compacted, revision = hash_kv(client)
-                self.found[revision] = (value, compacted)
-                if len(self.found) % 4 == 0 and revision > BEHIND:
-                    client.kv("Compact", message(f1=revision - BEHIND))
+                if revision >= self.oldest:  # the member may lag
+                    self.found[revision] = (value, compacted)
+                # A compaction that overtakes a slow service would leave a gap.
+                target = min(revision - BEHIND, read_status(self.backup.folder)["covered"]["revision"] - BEHIND)
+                if len(self.found) % 4 == 0 and target > 0:
+                    client.kv("Compact", message(f1=target))
             except AssertionError:
                 pass  # it has just been killed
             finally:
@@ -66,7 +70,6 @@ def restored_hash(folder, revision, compacted):
 @test
 def what_is_restored_has_the_hash_of_the_cluster_whatever_was_killed():
     cluster = Cluster().start()
-    samples = Samples(cluster)
     load = Load(cluster.members, 3)
     puts = subprocess.Popen([os.path.join(BUILD, "benchmark"), "put", "--endpoints", cluster.endpoints, f"--rate={PUTS}",
                              f"--total={PUTS * SECONDS}", "--clients=20", "--conns=4", "--key-space-size=10000", "--val-size=100"],
@@ -74,6 +77,8 @@ def what_is_restored_has_the_hash_of_the_cluster_whatever_was_killed():
     puts.expect_exit(1)  # if it finishes, it reports the puts that failed when a member was killed
     backup = Backup(cluster.endpoints, f"--snapshot-interval={SECONDS // 5}s")
     backup.start()
+    backup.wait_current()  # the samples must not be older than the first snapshot
+    samples = Samples(cluster, backup)
     samples.start()
     end = time.monotonic() + SECONDS
     step = 0
@@ -95,7 +100,7 @@ def what_is_restored_has_the_hash_of_the_cluster_whatever_was_killed():
     value, compacted, last = hash_kv(client)
     client.close()
     samples.found[last] = (value, compacted)
-    backup.wait(lambda: backup.last() >= last, seconds=SOON_SECONDS)
+    backup.wait(lambda: backup.wait_current()["covered"]["revision"] >= last)
     backup.stop()
     print(f"# {last} revisions, {len(samples.found)} hashes")
     chosen = random.sample(sorted(samples.found), min(SAMPLES, len(samples.found)) - 1) + [last]

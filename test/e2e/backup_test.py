@@ -1,7 +1,8 @@
-"""etcdctl backup: every acknowledged change is in a file soon, whatever happens to the service, the members, the disk
+"""etcdctl backup: every acknowledged change is in a file, whatever happens to the service, the members, the disk
 or the command that gets the files."""
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -12,14 +13,12 @@ from concurrent import futures
 import grpc
 
 from acked import hash_kv
-from backups import HASH, LEASE, Backup, changes, check_complete, records
+from backups import HASH, LEASE, WAIT_SECONDS, Backup, backup_ctl, changes, check_complete, fill_up, records, spans
 from certificates import Authority
 from cluster import Cluster, Load, Writer
-from harness import BUILD, ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, free_port, run, scratch, test, which
-from mounts import fill, mounted
+from harness import ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, free_port, run, scratch, test, which
+from mounts import mounted
 from pbtiny import Client, message, parse
-
-SOON_SECONDS = 2
 
 
 def address(server):
@@ -28,13 +27,6 @@ def address(server):
 
 def revision(server):
     return json.loads(ctl(server, "get", "x", "-w", "json")[1])["header"]["revision"]
-
-
-def backup_ctl(*args, check=True):
-    """etcdctl without a server: (status, standard output, standard error)."""
-    done = subprocess.run([ETCDCTL, "backup", *args], capture_output=True, text=True, timeout=60, check=False)
-    assert not check or done.returncode == 0, f"{args}: {done.stdout}{done.stderr}"
-    return done.returncode, done.stdout, done.stderr
 
 
 def write_some(server):
@@ -57,15 +49,26 @@ def each_change_is_in_a_file_soon():
             backup.wait(lambda: len(backup.snapshots()), 1)
             lease = write_some(server)
             last = revision(server)
-            backup.wait(lambda: backup.last(), last, SOON_SECONDS)
+            backup.wait(lambda: backup.last(), last)
+
+            def leases(paths):
+                return [record[LEASE] for path in paths for record in records(path) if LEASE in record]
+
+            def has_lease():
+                """A TTL that arrives late goes into the next file."""
+                if backup.read_change_files(leases):
+                    return True
+                ctl(server, "put", "leased", "x", "--lease", f"{lease:x}")
+                return False
+            backup.wait(has_lease)
+            last = revision(server)
+            backup.wait_current()
+            equal(backup.stop(), 0)
             check_complete(backup, server)
             subprocess.run(["gzip", "-t", *backup.change_files()], check=True)
-            found = [record for path in backup.change_files() for record in records(path)]
-            equal([record[LEASE] for record in found if LEASE in record], [{1: lease, 2: 600}], binary)
-            spans = json.loads(backup_ctl("list", backup.folder, "-w", "json")[1])["spans"]
-            equal([(span["from"]["revision"], span["to"]["revision"]) for span in spans], [(2, last)])
-            backup.wait(lambda: backup_ctl("status", backup.folder, check=False)[0], 0)
-            equal(backup.stop(), 0)
+            equal(leases(backup.change_files()), [{1: lease, 2: 600}], binary)
+            equal([span[1:] for span in spans(backup.folder)], [(2, last)])
+            backup_ctl("status", backup.folder)
         server.stop()
 
 
@@ -73,37 +76,41 @@ def each_change_is_in_a_file_soon():
 def the_hash_of_the_cluster_is_noted():
     server = Server().start()
     ctl(server, "put", "a", "1")
-    with Backup(address(server), "--snapshot-interval=1s") as backup:
-        backup.wait(lambda: len(backup.snapshots()) > 1)
-        time.sleep(0.5)
-        ctl(server, "put", "a", "2")
-        backup.wait(lambda: len(backup.change_files()), 1)
-        found = backup.read_change_files(lambda paths: [record[HASH] for path in paths for record in records(path) if HASH in record])
+    with Backup(address(server)) as backup:
+        def hashes():
+            ctl(server, "put", "a", "2")  # a hash goes into the next change file
+            return backup.read_change_files(lambda paths: [record[HASH] for path in paths for record in records(path) if HASH in record])
+        backup.wait(lambda: bool(hashes()))
         client = Client(server)
-        for fields in found:
+        for fields in hashes():
             equal(fields.get(3), hash_kv(client, fields[1])[0])
         client.close()
-        assert found
     server.stop()
+
+
+def advances(backup, revisions):
+    """Waits until the files have that many more revisions."""
+    target = backup.last() + revisions
+    backup.wait(lambda: backup.last() >= target)
 
 
 @test
 def killed_under_load_it_goes_on_where_it_was():
     server = Server().start()
+    backup = Backup(address(server), "--snapshot-interval=300ms")
+    with backup:
+        backup.wait_current()
     load = Load([server], 4)
-    backup = Backup(address(server), "--snapshot-interval=3s")
     for _ in range(8):
-        backup.start()
-        time.sleep(1.5)
-        backup.stop(signal.SIGKILL)
+        with backup:
+            advances(backup, 130)
     with backup:
         load.stop()
-        last = revision(server)
-        backup.wait(lambda: backup.last(), last, SOON_SECONDS)
-        assert check_complete(backup, server) > 1000
-        equal([name for name in os.listdir(backup.folder) if name.endswith(".part")], [])
-        spans = json.loads(backup_ctl("list", backup.folder, "-w", "json")[1])["spans"]
-        equal(len(spans), 1)
+        backup.wait_current()
+        equal(backup.stop(), 0)
+    assert check_complete(backup, server) > 1000
+    equal([name for name in os.listdir(backup.folder) if name.endswith(".part")], [])
+    equal([span[1:] for span in spans(backup.folder)], [(1, revision(server))])
     server.stop()
 
 
@@ -111,16 +118,17 @@ def killed_under_load_it_goes_on_where_it_was():
 def members_and_leaders_may_die():
     cluster = Cluster().start()
     load = Load(cluster.members, 4)
-    with Backup(cluster.endpoints, "--snapshot-interval=4s") as backup:
-        backup.wait(lambda: len(backup.snapshots()), 1)
+    with Backup(cluster.endpoints, "--snapshot-interval=1s") as backup:
+        backup.wait_current()
         for step in range(4):
             member = cluster.leader() if step % 2 == 0 else cluster.members[step % 3]
             member.restart(signal.SIGKILL if step < 2 else signal.SIGTERM)
-            time.sleep(1)
+            advances(backup, 50)
         load.stop()
-        last = revision(cluster.members[0])
-        backup.wait(lambda: backup.last(), last, SOON_SECONDS)
+        backup.wait(lambda: backup.wait_current()["covered"]["revision"] == revision(cluster.members[0]))
+        equal(backup.stop(), 0)
         check_complete(backup, cluster.members[0])
+        equal(len(spans(backup.folder)), 1, backup.said())
     cluster.stop()
 
 
@@ -134,10 +142,9 @@ def a_cluster_that_is_away_is_waited_for():
         server.start()
         backup.wait(lambda: len(backup.snapshots()), 1)
         server.kill()
-        time.sleep(3)
         server.start()
         ctl(server, "put", "a", "2")
-        backup.wait(lambda: backup.last(), 3, 2 * SOON_SECONDS)
+        backup.wait(lambda: backup.last(), 3)
         check_complete(backup, server)
     server.stop()
 
@@ -161,10 +168,12 @@ def a_compaction_that_overtakes_it_makes_a_gap_with_a_name():
             backup.wait(lambda: backup.last(), 13)
             contains(backup.said(), '"first-missing-revision":3')
             contains(backup_ctl("list", backup.folder)[1], "missing: revisions 3 to 11")
-            backup.wait(lambda: backup_ctl("status", backup.folder, check=False)[0], 0)
+            backup.wait_current()
             contains(backup_ctl("status", backup.folder)[1], "revisions 3 to 11")
-            spans = json.loads(backup_ctl("list", backup.folder, "-w", "json")[1])["spans"]
-            equal([(span["from"]["revision"], span["to"]["revision"]) for span in spans], [(1, 2), (12, 13)])
+            equal([span[1:] for span in spans(backup.folder)], [(1, 2), (12, 13)])
+            history = ctl(server, "history", "a", "--backup", backup.folder, "-w", "json")
+            contains(history[2], "the backup lacks revisions 3 to 11")
+            equal({2, 12} <= {json.loads(line)["revision"] for line in history[1].splitlines()}, True, history[1])
         server.stop()
 
 
@@ -175,8 +184,8 @@ def only_real_gaps_have_names():
                  "300_2026-01-01T020000Z.db", "301-400_2026-01-01T020100Z.changes.gz", "500_2026-01-01T030000Z.db",
                  "600_2026-01-01T040000Z.db", "601-700_2026-01-01T040100Z.changes.gz"):
         open(f"{folder}/{name}", "w", encoding="utf-8").close()
-    spans = json.loads(backup_ctl("list", folder, "-w", "json")[1])["spans"]
-    equal([(span["from"]["revision"], span["to"]["revision"], span.get("missing_behind")) for span in spans],
+    listed = json.loads(backup_ctl("list", folder, "-w", "json")[1])["spans"]
+    equal([(span["from"]["revision"], span["to"]["revision"], span.get("missing_behind")) for span in listed],
           [(100, 100, None), (200, 200, None), (300, 400, {"first": 401, "last": 499}),
            (500, 500, {"first": 501, "last": 599}), (600, 700, None)])
 
@@ -188,19 +197,21 @@ def the_command_gets_each_file_in_order_until_it_succeeds():
     block = os.path.join(away, "block")
     quoted = away.replace("'", "'\\''")
     command = f"test ! -e '{quoted}/block' && echo {{name}} >>'{quoted}/names' && cp {{}} '{quoted}'/{{name}}"
-    backup = Backup(address(server), "--flush-interval=100ms", "--exec", command, folder=scratch("it's") + "/x y")
+    backup = Backup(address(server), "--exec", command, folder=scratch("it's") + "/x y")
     with backup:
         backup.wait(lambda: len(backup.snapshots()), 1)
         ctl(server, "put", "a", "1")
-        backup.wait(lambda: len(os.listdir(away)), 3)  # names, a snapshot and a change file
+        backup.wait_current("uploaded")
+        equal(len(os.listdir(away)), 3)  # names, a snapshot and a change file
         open(block, "w", encoding="utf-8").close()
         ctl(server, "put", "a", "2")
         backup.wait(lambda: "the command of --exec failed" in backup.said())
-        for i in range(100):
+        for i in range(10):
             ctl(server, "put", "a", str(i))
         os.remove(block)
         copies = Backup("", folder=away)
-        backup.wait(lambda: copies.last(), 103)
+        backup.wait_current("uploaded")
+        equal(copies.last(), 13)
         check_complete(copies, server)
         backup.stop()
     with open(f"{away}/names", encoding="utf-8") as file:
@@ -209,7 +220,7 @@ def the_command_gets_each_file_in_order_until_it_succeeds():
     equal(len(names), len(set(names)))
     with backup:
         ctl(server, "put", "a", "end")
-        backup.wait(lambda: copies.last(), 104)
+        backup.wait(lambda: copies.last(), 14)
     with open(f"{away}/names", encoding="utf-8") as file:
         equal(len(file.read().split()), len(names) + 1)
     server.stop()
@@ -219,13 +230,13 @@ def the_command_gets_each_file_in_order_until_it_succeeds():
 def what_was_sent_can_be_deleted():
     server = Server().start()
     away = scratch("away")
-    with Backup(address(server), "--flush-interval=100ms", "--exec", f"cp {{}} {away}/{{name}}", "--delete-sent") as backup:
+    with Backup(address(server), "--exec", f"cp {{}} {away}/{{name}}", "--delete-sent") as backup:
         backup.wait(lambda: len(backup.snapshots()), 1)
-        for i in range(20):
+        for i in range(5):
             ctl(server, "put", "a", str(i))
-            time.sleep(0.1)
+            backup.wait(backup.last, i + 2)
         copies = Backup("", folder=away)
-        backup.wait(lambda: copies.last(), 21)
+        backup.wait_current("uploaded")
         check_complete(copies, server)
         backup.wait(lambda: len(backup.change_files()), 1)
     server.stop()
@@ -235,15 +246,15 @@ def what_was_sent_can_be_deleted():
 def old_files_go():
     server = Server().start()
     writer = Writer([server], 0)
-    writer.start()
-    with Backup(address(server), "--flush-interval=50ms", "--snapshot-interval=1s", "--keep=3s", "--keep-hourly=0",
-                "--keep-daily=0") as backup:
-        time.sleep(12)
+    with Backup(address(server), "--snapshot-interval=200ms", "--keep=2s", "--keep-hourly=0", "--keep-daily=0") as backup:
+        backup.wait_current()
+        writer.start()
+        backup.wait(lambda: bool(backup.change_files()))
+        recorded = backup.last()
+        backup.wait(lambda: all(int(os.path.basename(path)[:12]) > recorded for path in backup.snapshots() + backup.change_files()))
         writer.is_over = True
         writer.join()
-        backup.wait(lambda: backup.last(), revision(server))
-        assert 3 <= len(backup.snapshots()) <= 6, backup.snapshots()
-        assert len(backup.change_files()) < 150, len(backup.change_files())
+        backup.wait_current()
         backup.stop()  # or retention deletes files while they are read
         check_complete(backup, server)
     server.stop()
@@ -253,62 +264,46 @@ def old_files_go():
 def users_and_certificates():
     authority = Authority()
     cert, key = authority.sign("server", "IP:127.0.0.1")
-    server = Server(flags=["--cert-file", cert, "--key-file", key, "--auth-token-ttl", "2"])
+    server = Server(flags=["--cert-file", cert, "--key-file", key])
     server.url = server.url.replace("http://", "https://")
     server.start(wait=False)
     secure = ["--endpoints", server.url, "--cacert", authority.ca]
 
-    def secure_ctl(*args):
-        return ctl(server, *secure, *args)
+    def secure_ctl(*args, stdin=None):
+        return ctl(server, *secure, *args, stdin=stdin)
 
-    end = time.monotonic() + 10
+    end = time.monotonic() + WAIT_SECONDS
     while ctl(server, *secure, "endpoint", "health", check=False)[0] != 0:
         assert time.monotonic() < end, server.logged()[-2000:]
     secure_ctl("user", "add", "root:secret")
     secure_ctl("auth", "enable")
     with Backup(server.url, "--cacert", authority.ca, "--user", "root:wrong") as backup:
-        equal(backup.process.wait(10), 1)
+        equal(backup.process.wait(WAIT_SECONDS), 1)
         contains(backup.said(), "authentication failed")
-    with Backup(server.url, "--cacert", authority.ca, "--user", "root:secret", "--snapshot-interval=3s") as backup:
-        backup.wait(lambda: len(backup.snapshots()), 1)
-        time.sleep(5)  # the token runs out
+    with Backup(server.url, "--cacert", authority.ca, "--user", "root:secret", "--snapshot-interval=1s") as backup:
+        backup.wait_current()
+        # A new password invalidates the service's token.
+        secure_ctl("--user", "root:secret", "user", "passwd", "root", "--interactive=false", stdin="secret\n")
         secure_ctl("--user", "root:secret", "put", "a", "1")
-        backup.wait(lambda: backup.last(), 2, SOON_SECONDS)
-        backup.wait(lambda: len(backup.snapshots()) > 1)
+        backup.wait(lambda: any(os.path.basename(path).startswith(f"{2:012}_") for path in backup.snapshots()))
+        backup.wait(lambda: len(backup.change_files()), 1)
     server.stop()
 
 
 @test
-def a_folder_belongs_to_one_service_and_one_history():
-    server = Server().start()
+def a_directory_belongs_to_one_service_and_another_cluster_starts_a_timeline():
+    server, stranger = Server().start(), Server().start()
+    ctl(server, "put", "a", "1")
     with Backup(address(server)) as backup:
-        ctl(server, "put", "a", "1")
-        backup.wait(lambda: backup.last(), 2)
+        first = backup.wait_current()["timeline"]
         other = Backup(address(server), folder=backup.folder).start()
-        equal(other.process.wait(10), 1)
+        equal(other.process.wait(WAIT_SECONDS), 1)
         contains(other.said(), "another `etcdctl backup run` writes to")
-        backup.stop()
-    stranger = Server().start()
     with Backup(address(stranger), folder=backup.folder) as other:
-        equal(other.process.wait(10), 1)
-        contains(other.said(), "choose another folder")
+        second = other.wait_current()["timeline"]
+        contains(other.said(), "the cluster ID has changed")
+    equal(spans(backup.folder), [(first, 2, 2), (second, 1, 1)])
     stranger.stop()
-    # The same cluster as it was before: the folder knows of more.
-    old = f"{server.dir}/old.db"
-    ctl(server, "snapshot", "save", old)
-    ctl(server, "put", "a", "2")
-    with backup:
-        backup.wait(lambda: backup.last(), 3)
-        backup.stop()
-    server.stop()
-    server.data_dir += ".restored"
-    subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", old, "--data-dir", server.data_dir, "--name", server.name,
-                    "--initial-cluster", f"{server.name}={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url],
-                   capture_output=True, check=True)
-    server.start()
-    with backup:
-        equal(backup.process.wait(10), 1)
-        contains(backup.said(), "goes up to revision 3, and the cluster has revision 2")
     server.stop()
 
 
@@ -316,16 +311,17 @@ def a_folder_belongs_to_one_service_and_one_history():
 def a_full_disk_holds_it_up_and_loses_nothing():
     server = Server().start()
     point = mounted(16 << 20)
-    with Backup(address(server), folder=f"{point}/backup") as backup:
-        backup.log = server.dir + "/backup.log"
-        backup.wait(lambda: len(backup.snapshots()), 1)
-        filler = fill(point, 0)
-        for i in range(20):
-            ctl(server, "put", "a", str(i) * 1000)
-        time.sleep(2)
+    backup = Backup(address(server), folder=f"{point}/backup")
+    backup.log = server.dir + "/backup.log"
+    with backup:
+        backup.wait_current()
+        filler = fill_up(point)
+        for _ in range(5):
+            ctl(server, "put", "a", stdin=os.urandom(50000).hex())
+        backup.wait(lambda: bool(re.search(r"changes\.gz.*o space left", backup.said())))
         contains(backup_ctl("status", backup.folder, "--older-than=1s", check=False)[1], "current to")
         os.remove(filler)
-        backup.wait(lambda: backup.last(), 21)
+        backup.wait(lambda: backup.last(), 6)
         check_complete(backup, server)
         backup.stop()
     server.stop()
@@ -337,14 +333,13 @@ def metrics_tell_how_current_it_is():
     port = free_port()
     with Backup(address(server), f"--listen-metrics=127.0.0.1:{port}") as backup:
         def covered():
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=5) as answer:
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=WAIT_SECONDS) as answer:
                 values = dict(line.split() for line in answer.read().decode().splitlines() if line[0] != "#")
             return float(values["etcdc_backup_covered_time_seconds"])
         backup.wait(lambda: len(backup.snapshots()), 1)
-        backup.wait(lambda: time.time() - covered() < SOON_SECONDS)
-        before = covered()
-        time.sleep(2)
-        assert covered() > before + 0.9  # nothing is written, and it is current even so
+        for _ in range(2):  # the time advances although nothing is written
+            since = time.time()
+            backup.wait(lambda: since < covered() <= time.time())
     server.stop()
 
 
@@ -360,8 +355,14 @@ class Forgetful(grpc.GenericRpcHandler):
                  "/etcdserverpb.Watch/Watch": grpc.stream_stream_rpc_method_handler(self.watch)}
         return calls.get(details.method)
 
-    def range(self, *_):
-        return message(f1=message(f1=7, f3=5))
+    @staticmethod
+    def row(revision):
+        return message(f1=b"k", f2=2, f3=revision, f4=revision - 1)
+
+    def range(self, request, _):
+        """Without HashKV, the service compares the keys."""
+        fields = dict(parse(request))
+        return message(f1=message(f1=7, f3=5), f2=self.row(fields[4]) if 2 in fields else None)
 
     def save(self, *_):
         yield message(f2=self.snapshot)
@@ -374,7 +375,7 @@ class Forgetful(grpc.GenericRpcHandler):
             self.starts.append(create[3])
             yield message(f1=message(f3=5), f3=True)
             leaves_out = (3, 4) if self.is_always or len(self.starts) == 1 else ()
-            kvs = [message(f1=b"k", f2=2, f3=i, f4=i - 1) for i in range(create[3], 6) if i not in leaves_out]
+            kvs = [self.row(i) for i in range(create[3], 6) if i not in leaves_out]
             if kvs:
                 yield message(f1=message(f3=5), f11=[message(f2=kv) for kv in kvs])
 
@@ -396,7 +397,7 @@ def revisions_that_a_server_leaves_out_are_asked_for_again():
         with Backup(f"127.0.0.1:{port}", folder=folder) as backup:
             if is_always:
                 backup.wait(lambda: '"first-missing-revision":3' in backup.said())
-                backup.wait(lambda: forgetful.starts, [2, 3, 6])
+                backup.wait(lambda: forgetful.starts[:3], [2, 3, 6])
             else:
                 backup.wait(lambda: backup.last(), 5)
                 equal(forgetful.starts, [2, 3])

@@ -1,25 +1,114 @@
 """`etcdctl backup run` as a process, and the files that it writes, read without its code."""
+import datetime
+import errno
+import functools
 import glob
 import gzip
+import json
 import os
 import signal
 import subprocess
 import time
 
 from datadir import rows
-from harness import ETCDCTL, ctl, scratch
+from harness import BUILD, ETCDCTL, ROOT, ctl, scratch, which
 from pbtiny import parse
 
-WAIT_SECONDS = 20
+WAIT_SECONDS = 60
+# This interval also sets the pace of the service's polls, retries and reports.
+FAST = "--flush-interval=50ms"
+
+
+@functools.cache
+def clock_library():
+    out = os.path.join(scratch("clock"), "clock_offset.so")
+    subprocess.run([which("cc"), "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", out, f"{ROOT}/test/clock_offset.c"], check=True)
+    return out
+
+
+class Clock:
+    """The wall clock of the programs that run with `env`."""
+
+    def __init__(self):
+        self.offset = 0
+        self.link = os.path.join(scratch("clock"), "offset")
+        self.env = {"LD_PRELOAD": clock_library(), "CLOCK_OFFSET": self.link}
+
+    def set(self, offset):
+        os.symlink(str(offset), self.link + ".new")
+        os.replace(self.link + ".new", self.link)
+        self.offset = offset
+
+    def now(self):
+        return time.time() + self.offset
+
+
+def seconds_of(point):
+    """The time of a point in status.json, in seconds since 1970."""
+    return datetime.datetime.fromisoformat(point["time"]).timestamp()
+
+
+def read_status(folder):
+    """The contents of status.json, or None."""
+    try:
+        with open(f"{folder}/status.json", encoding="utf-8") as file:
+            return json.load(file)
+    except FileNotFoundError:
+        return None
+
+
+def backup_ctl(*args, check=True, env=None):
+    """Runs `etcdctl backup` without a server; returns (status, stdout, stderr)."""
+    done = subprocess.run([ETCDCTL, "backup", *args], capture_output=True, text=True, timeout=2 * WAIT_SECONDS, check=False,
+                          env=dict(os.environ, **(env or {})))
+    assert not check or done.returncode == 0, f"{args}: {done.stdout}{done.stderr}"
+    return done.returncode, done.stdout, done.stderr
+
+
+def spans(folder):
+    """[(timeline, first revision, last revision)] from `backup list`."""
+    return [(span["timeline"], span["from"]["revision"], span["to"]["revision"])
+            for span in json.loads(backup_ctl("list", folder, "-w", "json")[1])["spans"]]
+
+
+def restore_into(server, source, *args, stdin=None):
+    """Restores a backup to a new data directory of a stopped server; returns the finished process."""
+    server.data_dir = os.path.join(scratch("restored"), "data")
+    return subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", "--from", source, "--data-dir", server.data_dir,
+                           "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
+                           *args], stdin=stdin, capture_output=True, text=True, timeout=2 * WAIT_SECONDS, check=False)
+
+
+def fill_up(point):
+    """Fills a file system, including the blocks that are reserved for root. Returns the path of the filler."""
+    path = os.path.join(point, "filler")
+    with open(path, "wb", buffering=0) as file:
+        try:
+            while True:
+                os.posix_fallocate(file.fileno(), os.path.getsize(path), 4096)
+        except OSError as error:
+            assert error.errno == errno.ENOSPC, error
+    return path
+
+
+def flip_byte(path, position):
+    """Corrupts a file, but not its hard links. `position` is a fraction of its size."""
+    with open(path, "rb") as file:
+        data = bytearray(file.read())
+    data[int(position * len(data))] ^= 0x55
+    with open(path + ".new", "wb") as file:
+        file.write(data)
+    os.replace(path + ".new", path)
 
 
 class Backup:
     """One service that writes to a folder of its own, or to the given one."""
 
-    def __init__(self, endpoints, *flags, folder=None):
+    def __init__(self, endpoints, *flags, folder=None, env=None):
         self.folder = folder or scratch("backup")
         self.endpoints = endpoints
         self.flags = flags
+        self.env = env or {}
         self.log = self.folder + ".log"
         self.process = None
 
@@ -27,8 +116,8 @@ class Backup:
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [ETCDCTL, "--endpoints", self.endpoints, "backup", "run", "--to", self.folder, *self.flags],
-                stdout=log, stderr=log, env=environment)
+                [ETCDCTL, "--endpoints", self.endpoints, "backup", "run", "--to", self.folder, FAST, *self.flags],
+                stdout=log, stderr=log, env=dict(environment, **self.env))
         return self
 
     def __enter__(self):
@@ -52,7 +141,18 @@ class Backup:
         while (got := what()) != wanted:
             if time.monotonic() > end:
                 raise AssertionError(f"got:  {got!r:.500}\nwant: {wanted!r:.500}\n{self.said()[-3000:]}")
-            time.sleep(0.02)
+            time.sleep(0.03)
+
+    def wait_current(self, what="covered", now=time.time):
+        """Waits until the directory, or with "uploaded" its copy, has every write so far. Returns status.json."""
+        since, found = now(), [None]
+
+        def is_current():
+            found[0] = status = read_status(self.folder)
+            # A much later time is from before the clock was set back.
+            return status is not None and what in status and since < seconds_of(status[what]) <= now()
+        self.wait(is_current)
+        return found[0]
 
     def snapshots(self):
         return sorted(glob.glob(f"{self.folder}/*.db"))

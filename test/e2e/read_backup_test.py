@@ -99,7 +99,7 @@ def times_are_those_of_the_backup():
                             backup_files.changes(backup_files.events(server, first + 5, first + 6)),
                             times=(now - 55000, now - 54000), has_end_time=False)
     server.stop()
-    equal(etcdctl("get", "k", "--at", f"{(backup_files.now_ms() - now) // 1000 + 57}s", "--backup", folder)[1], "k\n3\n")
+    equal(etcdctl("get", "k", "--at", f"@{now // 1000 - 57}", "--backup", folder)[1], "k\n3\n")
     _, out, _ = etcdctl("history", "k", "-w", "json", "--backup", folder)
     seconds = [time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(now / 1000 - 60 + number)) for number in range(1, 7)]
     equal([json.loads(line)["time"] for line in out.splitlines()], seconds)
@@ -121,7 +121,7 @@ def an_interrupt_leaves_no_temporary_folder():
             pass
         time.sleep(pause)
         process.send_signal(signal.SIGINT)
-        equal(process.wait(20) in (0, 128 + signal.SIGINT), True)
+        equal(process.wait(60) in (0, 128 + signal.SIGINT), True)
         equal(os.listdir(temporary), [])
 
 

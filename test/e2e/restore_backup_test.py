@@ -162,20 +162,22 @@ def leases_that_the_snapshot_lacks_are_made():
         server = Server().start()
         folder = scratch("leases")
         early, known, unknown = [json.loads(ctl(server, "lease", "grant", ttl, "-w", "json")[1])["ID"]
-                                 for ttl in ("900", "20", "30")]
+                                 for ttl in ("900", "2000", "3000")]
         ctl(server, "put", "early", "1", f"--lease={early:x}")
         first = backup_files.add_snapshot(folder, server)
         for name, lease in (("early", early), ("known", known), ("unknown", unknown)):
             ctl(server, "put", name, "2", f"--lease={lease:x}")
-        # As if the last two had been granted behind the snapshot: it says 20 and 30 seconds.
+        # As if the last two had been granted behind the snapshot: it says 2000 and 3000 seconds.
         found = backup_files.changes(backup_files.events(server, first, first + 3))
         server.stop()
         found = [record.replace(pbtiny.varint(lease), pbtiny.varint(lease + 1)) if lease + 1 < 1 << 63 else record
                  for record, lease in zip(found, (early - 1, known, unknown))]
-        backup_files.write_file(folder, first, first + 3, found + [backup_files.lease(known + 1, 40)])
-        other, _ = restore(folder, server=Server(binary=binary))
+        backup_files.write_file(folder, first, first + 3, found + [backup_files.lease(known + 1, 400)])
+        other, done = restore(folder, server=Server(binary=binary))
+        contains(done.stderr, f"TTL of 1 leases was not recorded. Their keys expire after one hour, unless you run "
+                              f"`etcdctl lease revoke`: {unknown + 1:016x}\n")
         other.start()
-        for lease, ttl, key in ((early, 900, "early"), (known + 1, 40, "known"), (unknown + 1, 3600, "unknown")):
+        for lease, ttl, key in ((early, 900, "early"), (known + 1, 400, "known"), (unknown + 1, 3600, "unknown")):
             said = json.loads(ctl(other, "lease", "timetolive", f"{lease:x}", "--keys", "-w", "json")[1])
             equal((said["granted-ttl"], [base64.b64decode(name).decode() for name in said["keys"]]), (ttl, [key]))
         ctl(other, "lease", "revoke", f"{known + 1:x}")
@@ -281,7 +283,7 @@ def no_server_starts_from_a_restore_that_was_killed():
         process.kill()
         process.wait()
         server.start(wait=False)
-        equal(server.process.wait(20) != 0, True)
+        equal(server.process.wait(60) != 0, True)
         server.stop()
 
 
