@@ -470,7 +470,8 @@ static FALLIBLE make_log(struct restore *r)
     struct wal *wal = NULL;
     struct buf bytes = {0};
     raftpb_metadata_put(buf_extend(&bytes, raftpb_metadata_size(&metadata)), &metadata);
-    enum err err = wal_create(r->disk, r->wal_dir, buf_slice(&bytes), segment_bytes, r->why);
+    /* wal_open() extends a short segment, and would read all the zeros of a full-sized one. */
+    enum err err = wal_create(r->disk, r->wal_dir, buf_slice(&bytes), SHORT_LOG_BYTES, r->why);
     buf_fini(&bytes);
     if (err == ERR_OK) {
         err = wal_open(&config, (struct wal_position){0}, &wal, &contents, r->why);

@@ -38,7 +38,7 @@ VALUES = (b"0", b"1")
 BUMP = 1000
 HOUR = 3600
 # The offsets are further apart than a seed runs, so each reading of the clock occurs only once.
-OFFSETS = (0, HOUR, -HOUR, 72 * HOUR, 8760 * HOUR, -8760 * HOUR)
+OFFSETS = (0, HOUR, -HOUR, 72 * HOUR, 8760 * HOUR, 17520 * HOUR, -8760 * HOUR)
 MAX_AGE = HOUR // 2
 
 # `keys` is a sorted tuple of encoded KeyValue messages.
@@ -193,7 +193,7 @@ class Model:
         if self.is_running:
             return
         self.expires = self.dice.random() < (0.2 if self.uploads == "work" else 0.6)
-        interval = self.dice.choice(("200ms", "1h"))
+        interval = self.dice.choice(("200ms", "1h", "1h"))
         self.service.flags = (
             f"--exec=test ! -e {self.dir}/fail && exec flock -sF {self.dir}/gate ln -f {{}} {self.offsite.path}/{{name}}",
             *(("--keep=1ms", "--keep-hourly=0", "--keep-daily=0", "--snapshot-interval=200ms") if self.expires else
@@ -504,6 +504,9 @@ class Model:
         back, position, is_corrupted = dice.choice((1, 1, 2, 3)), dice.uniform(0.3, 0.7), dice.random() < 0.4
         # No check can protect a file that is corrupted during its upload.
         is_corrupted = is_corrupted and self.uploads != "hang" and pattern != "status.json"
+        if pattern == "*.gz":
+            self.cluster.put()  # a restore then usually needs a change file
+            self.catch_up()
         if dice.random() < 0.4 or is_corrupted:
             self.stop_service(signal.SIGTERM)
         with self.paused_service():
