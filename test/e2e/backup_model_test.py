@@ -176,6 +176,7 @@ class Model:
         self.service = Backup(self.cluster.server.url, folder=self.local.path, env=self.clock.env)
         self.is_running = False
         self.expires = False
+        self.has_expired = False  # a run with a short retention since the service caught up
         self.timeline = None
         self.covered = 0
         self.users = []
@@ -193,6 +194,7 @@ class Model:
         if self.is_running:
             return
         self.expires = self.dice.random() < (0.2 if self.uploads == "work" else 0.6)
+        self.has_expired |= self.expires
         interval = self.dice.choice(("200ms", "1h", "1h"))
         self.service.flags = (
             f"--exec=test ! -e {self.dir}/fail && exec flock -sF {self.dir}/gate ln -f {{}} {self.offsite.path}/{{name}}",
@@ -271,7 +273,8 @@ class Model:
         promises = [Promise(timeline, state, None) for state in (cluster.recent if is_whole else [cluster.state])]
         if self.mark and is_whole:
             promises.append(Promise(timeline, *self.mark))
-        self.local.promises = promises[:0] if self.expires else self.local.promises + promises
+        self.local.promises = [] if self.has_expired else self.local.promises + promises
+        self.has_expired = self.expires
         self.unsent += promises
         if self.uploads == "work":
             self.offsite.promises += self.unsent
@@ -544,7 +547,10 @@ class Model:
         self.write()
 
     def step_clock(self):
-        if self.dice.random() < 0.5:
+        self.cluster.put()
+        self.cluster.change_users()  # this causes a snapshot, without which nothing can expire
+        self.catch_up()
+        if self.dice.random() < 0.7:
             self.stop_service()
         self.clock.set(self.dice.choice(OFFSETS[1:]) if self.clock.offset == 0 else self.dice.choice((0, 0, *OFFSETS)))
         self.log(f"clock offset {self.clock.offset}")
