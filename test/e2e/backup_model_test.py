@@ -30,7 +30,7 @@ from datadir import db_path, first, long_form, must, note, rows
 from harness import ETCD, Server, contains, equal, if_official, pick_seed, run, scratch, test
 from pbtiny import Client, delete_request, message, op, parse, put_request, range_request, txn_request
 
-CI_SEEDS = (1, 2, 3, 8, 9)
+CI_SEEDS = (1, 2, 8, 9, 22)  # 8 and 9 use upstream servers
 STEPS = 8
 PARALLEL = 5
 KEYS = (b"a", b"b", b"c")
