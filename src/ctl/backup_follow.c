@@ -17,6 +17,7 @@ struct follower {
     struct errbuf why_branch;        /* resume.why_branch may point here */
     int64_t had;                     /* the newest recorded revision when the poll was sent */
     uint64_t cluster_id;             /* of the last response */
+    mono_ns sent;                    /* when the last poll was sent */
     size_t unconfirmed;              /* further responses must have that ID before it is believed */
     struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
     bool has_changed_id;             /* the cluster ID has changed at least once */
@@ -266,7 +267,8 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     }
     backup->status.cluster_id = header->cluster_id;
     if (recorder_is_proven(backup->recorder)) {
-        recorder_compare(backup->recorder, header->revision);
+        uint64_t latency_ns = env_now_mono(backup->ctl->env) - follower->sent;
+        recorder_compare(backup->recorder, header->revision, (int64_t)(latency_ns / NS_PER_MS) + 1);
         probes_poll(backup->probes, header->revision);
     } else if (!recorder_is_running(backup->recorder) && !prover_is_busy(backup->prover)) {
         start_recording(follower, header->revision);
@@ -284,6 +286,7 @@ static void on_poll(struct timer *timer)
         return;
     }
     follower->had = newest_revision(follower);
+    follower->sent = env_now_mono(ctl->env);
     request.key = pb_binary(SLICE("\0"));
     request.count_only = true;
     follower->call =

@@ -159,8 +159,8 @@ void recorder_confirm(struct recorder *recorder);
 void recorder_doubt(struct recorder *recorder);
 /* Restarts the watch, and returns true, if the Raft term has changed. A restore starts with a new term. */
 bool recorder_check_term(struct recorder *recorder, uint64_t term);
-/* The cluster had this revision a moment ago. */
-void recorder_compare(struct recorder *recorder, int64_t revision);
+/* The cluster returned this revision to a request that was sent `latency_ms` ago. */
+void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms);
 /* Ends the watch, and writes what has arrived. */
 void recorder_stop(struct recorder *recorder);
 /* Returns true if everything that has arrived is in a file. */

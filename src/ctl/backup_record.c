@@ -54,6 +54,7 @@ struct recorder {
     int64_t latest_ms;               /* of the times in the writer */
     /* The cluster was here, the watch was not yet; revision 0: none. */
     struct changefile_point ahead;
+    int64_t ahead_latency_ms;         /* of the poll that returned it */
     struct changefile_writer *writer; /* NULL: no changes since the last file */
     int64_t begin;                    /* the writer's changes are behind it */
     bool is_late;                     /* it should be complete already */
@@ -236,7 +237,8 @@ static int64_t read_clock(struct recorder *recorder)
     return now_ms;
 }
 
-static void reach(struct recorder *recorder, struct changefile_point point)
+/* A write during the poll may be missing from its response, so coverage counts only up to the request. */
+static void reach(struct recorder *recorder, struct changefile_point point, int64_t latency_ms)
 {
     if (recorder->writer != NULL) {
         if (recorder->arrived.revision == point.revision) {
@@ -246,17 +248,20 @@ static void reach(struct recorder *recorder, struct changefile_point point)
     }
     recorder->arrived.revision = 0;
     recorder->known = point;
+    point.ms -= latency_ms;
     backup__reached(recorder->backup, point);
 }
 
-void recorder_compare(struct recorder *recorder, int64_t revision)
+void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms)
 {
     int64_t now_ms = read_clock(recorder);
     recorder->has_compared = true;
     if (revision <= recorder->last) {
-        reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms});
+        reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms},
+              latency_ms);
     } else if (recorder->ahead.revision == 0) {
         recorder->ahead = (struct changefile_point){.revision = revision, .ms = now_ms};
+        recorder->ahead_latency_ms = latency_ms;
     }
 }
 
@@ -316,7 +321,7 @@ static void end_revision(struct recorder *recorder)
     if (recorder->ahead.revision != 0 && recorder->ahead.revision <= recorder->last) {
         struct changefile_point point = recorder->ahead;
         recorder->ahead.revision = 0;
-        reach(recorder, point);
+        reach(recorder, point, recorder->ahead_latency_ms);
     }
     if (changefile_writer_len(recorder->writer) >= FILE_BYTES_MAX) {
         end_file(recorder);
