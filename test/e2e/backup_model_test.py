@@ -255,8 +255,6 @@ class Model:
         """Waits until the service has everything, and records what the backup promises from now on."""
         cluster = self.cluster
         self.start_service()
-        if self.may_branch:
-            self.wait_current()  # the first report may rest on a response from the previous cluster
         self.wait_current("uploaded" if self.uploads == "work" else "covered")
         users = cluster.users()
         self.service.wait(lambda: self.is_complete(users))

@@ -76,7 +76,7 @@ def each_change_is_in_a_file_soon():
 def the_hash_of_the_cluster_is_noted():
     server = Server().start()
     ctl(server, "put", "a", "1")
-    with Backup(address(server)) as backup:
+    with Backup(address(server), "--snapshot-interval=500ms") as backup:
         def hashes():
             ctl(server, "put", "a", "2")  # a hash goes into the next change file
             return backup.read_change_files(lambda paths: [record[HASH] for path in paths for record in records(path) if HASH in record])

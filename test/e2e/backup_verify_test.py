@@ -83,7 +83,7 @@ def what_is_wrong_is_named():
     os.unlink(impossible)
 
     snapshot = os.path.join(folder, next(name for name in sorted(os.listdir(folder)) if name.endswith(".db")))
-    for path, said in ((middle, "the file is damaged, or no change file"), (snapshot, "does not have the digest at its end")):
+    for path, said in ((middle, "the file is damaged, or no change file"), (snapshot, "the snapshot is corrupt")):
         with open(path, "r+b") as file:
             file.seek(os.path.getsize(path) // 2)
             byte = file.read(1)

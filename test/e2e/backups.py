@@ -149,8 +149,10 @@ class Backup:
 
         def is_current():
             found[0] = status = read_status(self.folder)
-            # A much later time is from before the clock was set back.
-            return status is not None and what in status and since < seconds_of(status[what]) <= now()
+            if status is None or what not in status or status[what]["revision"] < status["covered"]["revision"]:
+                return False
+            # A time in the future is from before the clock was set back.
+            return all(since < seconds_of(status[name]) <= now() for name in ("covered", what))
         self.wait(is_current)
         return found[0]
 
