@@ -23,6 +23,7 @@ import signal
 import time
 import traceback
 from concurrent import futures
+from pathlib import Path
 
 from backups import (Backup, Clock, backup_ctl, clock_library, flip_byte, read_status, restore_into, seconds_of,
                      spans)
@@ -150,10 +151,11 @@ class Copy:
         self.path = path
         self.promises = []
         self.may_have_gaps = False
-        self.corrupt = set()  # file names
+        self.corrupt = {}  # file name: contents
 
     def corrupt_files(self, path):
-        return self.corrupt & set(os.listdir(path))
+        """A new snapshot of the same revision and second replaces a corrupt one, so the name is not enough."""
+        return {name for name in self.corrupt.keys() & os.listdir(path) if Path(path, name).read_bytes() == self.corrupt[name]}
 
 
 class Model:
@@ -247,7 +249,7 @@ class Model:
         newest = max(glob.glob(f"{path}/*_{status['timeline']}.db"))
         if self.uploads == "work" and not os.path.exists(f"{self.offsite.path}/{os.path.basename(newest)}"):
             return False
-        if os.path.basename(newest) in self.local.corrupt:
+        if os.path.basename(newest) in self.local.corrupt_files(path):
             return users == self.users
         return sorted(rows(newest, "authUsers")) == users
 
@@ -519,7 +521,7 @@ class Model:
             self.log(f"{'corrupt' if is_corrupted else 'delete'} {name}")
             if is_corrupted and name not in self.local.corrupt:
                 flip_byte(path, position)
-                self.local.corrupt.add(name)
+                self.local.corrupt[name] = Path(path).read_bytes()
             else:
                 os.unlink(path)
         self.may_branch = True
