@@ -32,7 +32,7 @@ static const char backup_run_long[] =
     "The --exec command gets one file at a time, in the order in which a restore needs them. It "
     "is\n"
     "retried until it succeeds, and no file is deleted before that. A larger --flush-interval\n"
-    "produces fewer files.";
+    "produces fewer files. The files are not encrypted, and contain every value.";
 static const struct pflag_spec backup_status_flags[] = {
     {"older-than", 0, PFLAG_INTERVAL, "5m",
      "exit with 1 if the backup, or its off-site copy, is older than this", NULL},
@@ -41,7 +41,7 @@ static const struct pflag_spec backup_verify_flags[] = {
     {"cluster", 0, PFLAG_BOOL, "false",
      "compare the newest state with that of the cluster at --endpoints, too", NULL},
 };
-static const char backup_verify_long[] = "Reads all files, restores them to a temporary folder "
+static const char backup_verify_long[] = "Reads all files, restores them to a temporary directory "
                                          "($TMPDIR or /var/tmp), and compares with what\n"
                                          "the cluster answered to HashKV while the backup was "
                                          "made. Prints a line for everything that is wrong,\n"
@@ -60,8 +60,7 @@ const struct command ctl__backup_commands[CTL_BACKUP_COMMANDS] = {
      .use = "run --to=<folder> [options]",
      .summary = "Keeps a backup up to date",
      .example = "etcdctl backup run --to=/var/backups/etcd\n"
-                "etcdctl backup run --to=/var/backups/etcd --exec='rclone copyto {} "
-                "remote:etcd/{name}'",
+                "etcdctl backup run --to=/var/backups/etcd --exec='./encrypt-and-upload {}'",
      .long_text = backup_run_long,
      FLAGS(backup_run_flags),
      .run = ctl__backup_run_run},
