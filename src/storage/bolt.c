@@ -372,7 +372,8 @@ FALLIBLE bolt_rename(struct bolt *db, const char *path, uint64_t map_size, bool 
     ASSERT(bolt_readers(db) == 0);
     *has_moved_out = false;
     db->options.initial_map_size = map_size;
-    TRY(bolt__map_extend(db, map_size, why));
+    /* Any growth maps initial_map_size if the address space allows it. */
+    TRY(bolt__map_extend(db, map_size > db->map_size ? db->map_size + 1 : 0, why));
     /* The state has to know the new map: its own may be the one that was replaced. */
     struct bolt_meta meta = atomic_load(&db->current)->meta;
     bolt__view_publish(db, &meta);

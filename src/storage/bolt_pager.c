@@ -332,9 +332,16 @@ FALLIBLE bolt__map_extend(struct bolt *db, uint64_t len, struct errbuf *why)
     if (len <= db->map_size) {
         return ERR_OK;
     }
-    uint64_t map_size = map_length(db, len > db->file_size ? len : db->file_size);
+    uint64_t needed = len > db->file_size ? len : db->file_size;
+    uint64_t map_size = map_length(db, needed);
     const uint8_t *base = NULL;
     enum err err = db->options.no_map ? ERR_UNSUPPORTED : file_map(db->file, map_size, &base, why);
+    if (err != ERR_OK && err != ERR_UNSUPPORTED && db->options.initial_map_size > 0) {
+        /* The large first map only saves remapping, and may exceed RLIMIT_AS. */
+        db->options.initial_map_size = 0;
+        map_size = map_length(db, needed);
+        err = file_map(db->file, map_size, &base, why);
+    }
     if (err != ERR_OK && err != ERR_UNSUPPORTED) {
         return err;
     }
