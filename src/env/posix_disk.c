@@ -1,4 +1,7 @@
-/* Files of the real world. Stateless: one static disk serves every env and every thread. */
+/* Files of the real world. Stateless: one static disk serves every env and every thread.
+ *
+ * Every call is repeated after EINTR, which FUSE and network file systems return even for a signal
+ * with SA_RESTART. The exception is close(), which has released the descriptor by then. */
 #include "base/mem.h"
 #include "env/posix.h"
 
@@ -73,7 +76,7 @@ static enum err disk_open_file(struct disk *disk, const char *path, unsigned fla
 
 static enum err rename_path(struct disk *disk, const char *from, const char *to, struct errbuf *why)
 {
-    if (rename(from, to) == 0) {
+    if (TEMP_FAILURE_RETRY(rename(from, to)) == 0) {
         return ERR_OK;
     }
     int reason = errno;
@@ -85,17 +88,17 @@ static enum err rename_path(struct disk *disk, const char *from, const char *to,
 
 static enum err unlink_path(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return unlink(path) == 0 ? ERR_OK : fail(why, "unlink", path);
+    return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? ERR_OK : fail(why, "unlink", path);
 }
 
 static enum err make_dir(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)
 {
-    return mkdir(path, mode) == 0 ? ERR_OK : fail(why, "mkdir", path);
+    return TEMP_FAILURE_RETRY(mkdir(path, mode)) == 0 ? ERR_OK : fail(why, "mkdir", path);
 }
 
 static enum err remove_dir(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return rmdir(path) == 0 ? ERR_OK : fail(why, "rmdir", path);
+    return TEMP_FAILURE_RETRY(rmdir(path)) == 0 ? ERR_OK : fail(why, "rmdir", path);
 }
 
 static int sync_retrying(int fd, int (*sync_fn)(int))
@@ -149,7 +152,10 @@ static void names_add(struct names *list, const char *name)
 
 static enum err read_names(const char *path, struct names *out, struct errbuf *why)
 {
-    DIR *dir = opendir(path);
+    DIR *dir;
+    do {
+        dir = opendir(path);
+    } while (dir == NULL && errno == EINTR);
     if (dir == NULL) {
         return fail(why, "open", path);
     }
@@ -157,6 +163,9 @@ static enum err read_names(const char *path, struct names *out, struct errbuf *w
     for (;;) {
         errno = 0;
         struct dirent *entry = readdir(dir);
+        if (entry == NULL && errno == EINTR) {
+            continue;
+        }
         if (entry == NULL) {
             err = errno == 0 ? ERR_OK : fail(why, "readdir", path);
             break;
@@ -191,7 +200,7 @@ static enum err stat_path(struct disk *disk, const char *path, struct file_info 
                           struct errbuf *why)
 {
     struct stat info;
-    if (stat(path, &info) != 0) {
+    if (TEMP_FAILURE_RETRY(stat(path, &info)) != 0) {
         return fail(why, "stat", path);
     }
     *out = (struct file_info){
@@ -205,7 +214,7 @@ static enum err stat_path(struct disk *disk, const char *path, struct file_info 
 
 static enum err chmod_path(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)
 {
-    return chmod(path, mode) == 0 ? ERR_OK : fail(why, "chmod", path);
+    return TEMP_FAILURE_RETRY(chmod(path, mode)) == 0 ? ERR_OK : fail(why, "chmod", path);
 }
 
 /* A pipe, which a password may come from, has no offsets: it can only be read from start to end. */
@@ -274,7 +283,7 @@ static enum err truncate_file(struct file *file, uint64_t len, struct errbuf *wh
 static enum err size_of_file(struct file *file, uint64_t *out, struct errbuf *why)
 {
     struct stat info;
-    if (fstat(file_of(file)->fd, &info) != 0) {
+    if (TEMP_FAILURE_RETRY(fstat(file_of(file)->fd, &info)) != 0) {
         return fail_file(why, "stat", file);
     }
     if (S_ISDIR(info.st_mode)) { /* Linux opens it, and says so at the first read */
@@ -288,7 +297,7 @@ static enum err size_of_file(struct file *file, uint64_t *out, struct errbuf *wh
 static enum err next_data_of_file(struct file *file, uint64_t from, uint64_t *out,
                                   struct errbuf *why)
 {
-    off_t at = lseek(file_of(file)->fd, (off_t)from, SEEK_DATA);
+    off_t at = TEMP_FAILURE_RETRY(lseek(file_of(file)->fd, (off_t)from, SEEK_DATA));
     if (at >= 0) {
         *out = (uint64_t)at;
         return ERR_OK;
@@ -323,7 +332,7 @@ static enum err fill_holes(struct file *file, uint64_t len, struct errbuf *why)
     uint64_t end = 0;
     TRY(size_of_file(file, &size, why));
     while (end < size && end < len) {
-        off_t hole = lseek(file_of(file)->fd, (off_t)end, SEEK_HOLE);
+        off_t hole = TEMP_FAILURE_RETRY(lseek(file_of(file)->fd, (off_t)end, SEEK_HOLE));
         if (hole < 0 || (uint64_t)hole >= size) {
             break; /* there is none, or the file system does not know */
         }

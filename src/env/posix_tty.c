@@ -22,7 +22,8 @@ size_t posix_tty_read(void *data, size_t len)
 
 FALLIBLE posix_tty_open_input(const char *path, int *handle_out, struct errbuf *why)
 {
-    int fd = path == NULL ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int fd = path == NULL ? STDIN_FILENO
+                          : (int)TEMP_FAILURE_RETRY(open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY));
     if (fd < 0) {
         return err_from_errno(why, errno, "open", path);
     }
