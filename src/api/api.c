@@ -72,7 +72,7 @@ struct api *api_new(const struct api_options *options)
     limits_set(api);
     api->gateway = (struct gateway_host){
         .loop = options->loop,
-        .pool = options->env->pool,
+        .pool = env_pool(options->env, POOL_CODEC),
         .body_max = api->body_max,
         .reply = reply,
         .reply_begin = reply_begin,

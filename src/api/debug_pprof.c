@@ -188,7 +188,7 @@ static void run_done(struct job *job)
 static void run_begin(struct pprof_run *run)
 {
     run->job = (struct job){.run = run_work, .done = run_done};
-    executor_submit(run->web->api->options.env->pool, &run->job);
+    executor_submit(env_pool(run->web->api->options.env, POOL_CODEC), &run->job);
 }
 
 static void cpu_end(struct pprof_run *run)

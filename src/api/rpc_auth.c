@@ -43,7 +43,8 @@ struct rpc_password {
 void api__passwords_init(struct api *api)
 {
     api->passwords = NEW(struct passwords);
-    api->password_turns = password_turns_new(api->options.loop, api->options.env->pool);
+    api->password_turns =
+        password_turns_new(api->options.loop, env_pool(api->options.env, POOL_AUTH));
     env_random(api->options.env, api->passwords->key, SHA256_LEN);
 }
 

@@ -32,7 +32,7 @@ static void make_piece(struct listing *listing)
 {
     listing->is_working = true;
     listing->is_dropped = listing->is_gone;
-    executor_submit(listing->env->pool, &listing->job);
+    executor_submit(env_pool(listing->env, POOL_CODEC), &listing->job);
 }
 
 static void piece_done(struct job *job)

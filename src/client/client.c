@@ -229,6 +229,9 @@ const char *client_connection_error(const struct client *client)
         if (why[0] == 0) {
             why = client->remotes[i]->why.text;
         }
+        if (why[0] == 0 && grpc_conn_is_resolving(client->remotes[i]->conn)) {
+            why = "no response from DNS for the host name of an endpoint";
+        }
     }
     return why;
 }

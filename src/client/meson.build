@@ -40,7 +40,8 @@ client_dep = declare_dependency(link_with: client_lib, dependencies: [net_dep, c
 
 etcdclient_lib = shared_library('etcdclient', etcdclient_sources, include_directories: inc,
   dependencies: [client_dep, proto_dep, threads_dep], version: etcdclient_version, soversion: '0',
-  link_args: '-Wl,--version-script,' + etcdclient_map, link_depends: 'etcdclient.map',
+  # nodelete: an abandoned DNS look-up may return into the library after dlclose().
+  link_args: ['-Wl,--version-script,' + etcdclient_map, '-Wl,-z,nodelete'], link_depends: 'etcdclient.map',
   install: true)
 # The static one too: what it needs of all of ours as one object, in which everything else is local,
 # so that a program may have an `arena` or a `map` of its own.

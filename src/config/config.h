@@ -270,6 +270,7 @@ struct config_input {
     log_clock_fn *clock;
     void *clock_ctx;
     bool local_time; /* log stamps in the local zone, as etcd */
+    bool queues_log; /* as logging_options.is_queued */
     /* Where text and log lines go; NULL fn: the process's own standard streams. */
     struct log_sink standard_out;
     struct log_sink standard_error;
@@ -323,6 +324,9 @@ int64_t config_request_timeout_ns(const struct config *config);
 const char *config_member_dir(const struct config *config);
 const char *config_wal_dir(const struct config *config);
 const char *config_snap_dir(const struct config *config);
+/* With the feature gate SetMemberLocalAddr, returns the source address for connections to peers: the
+ * first advertised peer IP address that is neither loopback nor unspecified. Otherwise NULL. */
+const char *config_local_address(const struct config *config);
 const char *config_backend_path(const struct config *config);
 
 /* The members a new cluster starts with: --initial-cluster parsed and checked as etcd does when

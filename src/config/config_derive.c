@@ -383,3 +383,27 @@ const char *config_backend_path(const struct config *config)
 {
     return arena_printf(&config->priv->arena, "%s/member/snap/db", config->data_dir);
 }
+
+static bool is_routable_ip(const char *host)
+{
+    static const uint8_t zeros[16] = {0};
+    static const uint8_t ipv4_prefix[12] = {[10] = 0xff, [11] = 0xff};
+    uint8_t ip[16] = {0};
+    int version = ip_parse(slice_of(host, strcspn(host, "%")), ip);
+    if (version == 6 && memcmp(ip, ipv4_prefix, sizeof(ipv4_prefix)) != 0) {
+        return memcmp(ip, zeros, 15) != 0 || ip[15] > 1;
+    }
+    const uint8_t *ipv4 = version == 6 ? ip + sizeof(ipv4_prefix) : ip;
+    return version != 0 && ipv4[0] != 127 && memcmp(ipv4, zeros, 4) != 0;
+}
+
+const char *config_local_address(const struct config *config)
+{
+    const struct url_list *urls = &config->initial_advertise_peer_urls;
+    for (size_t i = 0; config->gates[CONFIG_GATE_SET_MEMBER_LOCAL_ADDR] && i < urls->count; i++) {
+        if (is_routable_ip(urls->items[i].hostname)) {
+            return urls->items[i].hostname;
+        }
+    }
+    return NULL;
+}

@@ -350,6 +350,19 @@ struct dial *net_connect(struct net *net, const char *host, const char *port, co
     return net->ops->connect(net, host, port, fn, ctx);
 }
 
+void net_connect_bind(struct dial *dial, const char *address)
+{
+    if (address != NULL && dial->net->ops->connect_bind != NULL) {
+        dial->net->ops->connect_bind(dial, address);
+    }
+}
+
+const char *net_connect_lookup(const struct dial *dial)
+{
+    bool has_dns = dial != NULL && dial->net->ops->connect_lookup != NULL;
+    return has_dns ? dial->net->ops->connect_lookup(dial) : NULL;
+}
+
 void net_connect_cancel(struct dial **dial)
 {
     struct dial *canceled = *dial;
@@ -442,6 +455,11 @@ struct executor *env_executor_new(struct env *env, const char *name, unsigned th
 {
     ASSERT(threads > 0);
     return env->ops->executor_new(env, name, threads);
+}
+
+struct executor *env_pool(const struct env *env, enum pool_kind kind)
+{
+    return env->pools[kind] != NULL ? env->pools[kind] : env->pool;
 }
 
 void env_poll(struct env *env, mono_ns until)

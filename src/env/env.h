@@ -240,6 +240,8 @@ struct net_ops {
     struct dial *(*connect)(struct net *net, const char *host, const char *port, connect_fn *fn,
                             void *ctx);
     void (*connect_cancel)(struct dial *dial);
+    void (*connect_bind)(struct dial *dial, const char *address); /* NULL: hosts have one address */
+    const char *(*connect_lookup)(const struct dial *dial);       /* NULL: there is no DNS */
     void (*set_handler)(struct sock *sock, const struct sock_handler *handler, void *ctx);
     enum err (*read)(struct sock *sock, void *data, size_t len, size_t *n_out);
     enum err (*writev)(struct sock *sock, const struct iov *iov, size_t count, size_t *n_out);
@@ -283,11 +285,19 @@ void listener_accept(struct listener *listener, accept_fn *accept, void *ctx);
 void listener_pause(struct listener *listener, bool paused);
 /* What it is bound to, with the port the system chose. */
 void listener_addr(const struct listener *listener, struct sock_addr *out);
-/* Names are resolved on the pool; each address is tried in turn. fn is called later, never from
- * inside. The result is for net_connect_cancel() and dies when fn is called; there is no deadline
+/* A name is resolved on a thread of its own, an IP address not at all. Each address is tried in
+ * turn. fn is called later, never from inside.
+ * The result is for net_connect_cancel() and dies when fn is called; there is no deadline
  * but the system's, so whoever has one keeps it and cancels. */
 struct dial *net_connect(struct net *net, const char *host, const char *port, connect_fn *fn,
                          void *ctx);
+/* Sets the source IP address of a TCP dial; call it before returning to the loop. NULL: the system
+ * chooses. */
+void net_connect_bind(struct dial *dial, const char *address);
+/* Returns the name whose DNS look-up the dial is waiting for, or NULL. Safe on NULL. */
+const char *net_connect_lookup(const struct dial *dial);
+/* The message for a dial that timed out in that state; the argument is the name. */
+#define NET_LOOKUP_TIMEOUT "dial tcp: lookup %s: i/o timeout (no response from DNS)"
 /* fn will not be called. NULLs; safe on NULL. */
 void net_connect_cancel(struct dial **dial);
 /* True if sockets take half of the descriptors that they may: time to do without optional ones. */
@@ -306,6 +316,15 @@ void sock_close(struct sock **sock);
 
 /* ---- the world --------------------------------------------------------------------------- */
 
+/* Each kind of work has threads of its own, so that a backlog of one kind delays no other. */
+enum pool_kind {
+    POOL_TLS,   /* handshakes */
+    POOL_AUTH,  /* bcrypt and JWT signatures */
+    POOL_HASH,  /* scans of the whole database */
+    POOL_CODEC, /* encoding and decoding of large messages */
+    POOL_KIND_COUNT,
+};
+
 struct env;
 struct env_ops {
     mono_ns (*now_mono)(struct env *env);
@@ -322,8 +341,9 @@ struct env {
     const struct env_ops *ops;
     struct disk *disk;
     struct net *net;       /* NULL where there are no sockets */
-    struct executor *pool; /* shared helpers: DNS, bcrypt, file deletion; may be NULL in tests */
-    const struct resolver *resolver; /* env/resolver.h; NULL: hosts have no names */
+    struct executor *pool; /* for I/O in the data directory; may be NULL in tests */
+    struct executor *pools[POOL_KIND_COUNT]; /* for env_pool(); NULL: that kind runs on `pool` */
+    const struct resolver *resolver;         /* env/resolver.h; NULL: hosts have no names */
     mono_ns woken_at; /* when the last poll() stopped waiting and began to run handlers */
     /* Turns the loop once, waiting for events; false: it has been told to stop. A poll() that does
      * work of its own lets another thread call it meanwhile, so it may come from inside of poll(),
@@ -339,6 +359,7 @@ wall_ns env_now_wall(struct env *env);
 void env_random(struct env *env, void *out, size_t len);
 uint64_t env_random_u64(struct env *env);
 struct executor *env_executor_new(struct env *env, const char *name, unsigned threads);
+struct executor *env_pool(const struct env *env, enum pool_kind kind);
 void env_poll(struct env *env, mono_ns until); /* the loop's business */
 void env_wake(struct env *env);                /* any thread */
 

@@ -87,6 +87,8 @@ static void async_woken(uv_async_t *async)
     struct posix_env *env = CONTAINER_OF(async, struct posix_env, async);
     posix__awake(env);
     posix__executors_reap(env);
+    posix__blocking_reap(env);
+    posix__dials_start(&env->net);
 }
 
 /* libuv counts in milliseconds: rounds up, so that the poll does not end before `until` and the
@@ -248,6 +250,13 @@ static const char *posix_variable(const char *name)
     return value != NULL ? value : "";
 }
 
+static const char *const pool_names[POOL_KIND_COUNT] = {
+    [POOL_TLS] = "pool-tls",
+    [POOL_AUTH] = "pool-auth",
+    [POOL_HASH] = "pool-hash",
+    [POOL_CODEC] = "pool-codec",
+};
+
 struct env *posix_env_new(void)
 {
     struct posix_env *env = NEW(struct posix_env);
@@ -260,6 +269,7 @@ struct env *posix_env_new(void)
     env->env.variable = posix_variable;
     env->pause_ns = PAUSE_COUNTED_MAX_NS;
     list_init(&env->executors);
+    list_init(&env->flights);
     int failed = uv_loop_init(&env->uv);
     if (failed != 0) {
         fatal("cannot start the event loop: %s", uv_strerror(failed));
@@ -275,6 +285,9 @@ struct env *posix_env_new(void)
     env->env.net = &env->net.net;
     env->env.resolver = &posix_resolver;
     env->env.pool = env_executor_new(&env->env, "pool", POSIX_POOL_THREADS);
+    for (size_t i = 0; i < POOL_KIND_COUNT; i++) {
+        env->env.pools[i] = env_executor_new(&env->env, pool_names[i], POSIX_POOL_THREADS);
+    }
     env->env.woken_at = posix__now();
     return &env->env;
 }
@@ -291,7 +304,11 @@ void posix_env_free(struct env **base)
     }
     struct posix_env *env = posix_of(*base);
     *base = NULL;
+    for (size_t i = 0; i < POOL_KIND_COUNT; i++) {
+        executor_close(&env->env.pools[i]);
+    }
     executor_close(&env->env.pool);
+    posix__blocking_fini(env);
     ASSERT(list_empty(&env->executors));
     posix__stand_in_fini(env);
     posix__net_fini(&env->net);

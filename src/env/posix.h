@@ -40,9 +40,9 @@ void posix_host_name(char *out, size_t cap);
 /* Processors this process may run on. */
 unsigned posix_cpu_count(void);
 
-/* Does the name lead to this address, or the address to the name (of a wildcard: to one below it)? Asks
- * the resolver, and waits for it. */
-bool posix_name_has_address(const char *name, const char *address);
+/* disk_read_file() for a file that is read more than once. If it is a pipe that has been read before
+ * and has no writer now, the result is its last content. Any thread; may block without limit. */
+FALLIBLE posix_reread_file(const char *path, size_t limit, struct buf *out, struct errbuf *why);
 
 /* Until posix_on_signal() has them, SIGTERM and SIGINT end the process at once. That is the
  * system's default, but for process 1 of a container, which would not be ended: it leaves with
@@ -75,6 +75,7 @@ struct process_info {
     uint64_t fd_max;
     double start_seconds;
     uint64_t threads;
+    uint64_t log_lines_dropped; /* posix_log.h */
 };
 void posix_process_info(struct process_info *out);
 

@@ -530,8 +530,9 @@ static void remove_stale(const union posix_addr *addr)
 {
     struct stat info;
     const char *path = addr->un.sun_path;
-    if (lstat(path, &info) == 0 && S_ISSOCK(info.st_mode) && !is_listening(addr)) {
-        unlink(path);
+    if (TEMP_FAILURE_RETRY(lstat(path, &info)) == 0 && S_ISSOCK(info.st_mode) &&
+        !is_listening(addr)) {
+        (void)TEMP_FAILURE_RETRY(unlink(path));
     }
 }
 
@@ -641,7 +642,7 @@ static void close_listener(struct listener *base)
     uv_close((uv_handle_t *)&listener->poll, listener_gone);
     close(listener->fd);
     if (listener->addr.any.sa_family == AF_UNIX) {
-        unlink(listener->addr.un.sun_path);
+        (void)TEMP_FAILURE_RETRY(unlink(listener->addr.un.sun_path));
     }
     listener->net->sock_count--;
 }
@@ -685,6 +686,8 @@ static const struct net_ops posix_net_ops = {
     .listener_addr = addr_of_listener,
     .connect = posix__connect,
     .connect_cancel = posix__connect_cancel,
+    .connect_bind = posix__connect_bind,
+    .connect_lookup = posix__connect_lookup,
     .set_handler = set_handler,
     .read = read_sock,
     .writev = writev_sock,
@@ -702,6 +705,7 @@ void posix__net_init(struct posix_net *net, struct posix_env *env)
     net->env = env;
     list_init(&net->dirty);
     list_init(&net->starved);
+    list_init(&net->starting);
     uv_timer_init(&env->uv, &net->retry);
     struct rlimit limit;
     net->fd_limit = UINT_MAX;

@@ -1,7 +1,8 @@
-/* Shared by posix_net.c, posix_dial.c and their test only. */
+/* Shared by posix_net.c, posix_dial.c, posix_names.c and their test only. */
 #ifndef ENV_POSIX_NET_H
 #define ENV_POSIX_NET_H
 
+#include "env/posix_blocking.h"
 #include "env/posix_priv.h"
 
 #include <netinet/in.h>
@@ -53,6 +54,11 @@ struct dial *posix__connect(struct net *net, const char *host, const char *port,
 struct dial *posix__connect_addresses(struct net *net, const union posix_addr *addresses,
                                       size_t count, connect_fn *fn, void *ctx);
 void posix__connect_cancel(struct dial *dial);
+void posix__connect_bind(struct dial *dial, const char *address);
+const char *posix__connect_lookup(const struct dial *dial);
+/* Resolves a name. The response is an unaligned array of union posix_addr, without ports. */
+struct blocking_call *posix__lookup_host(struct env *env, const char *name, blocking_done_fn *done,
+                                         void *ctx);
 /* The system has decided about the connection of sock->dial. */
 void posix__dial_ready(struct posix_sock *sock);
 

@@ -23,12 +23,13 @@ struct posix_signal {
 struct posix_net {
     struct net net;
     struct posix_env *env;
-    struct list dirty;   /* sockets whose interest differs from what uv_poll knows */
-    struct list starved; /* listeners that ran out of descriptors */
-    uv_timer_t retry;    /* until starved listeners accept again */
-    bool is_short;       /* of descriptors, or nearly */
-    unsigned fd_limit;   /* accept up to this descriptor number; the rest is for files */
-    unsigned sock_count; /* open sockets, dials and listeners */
+    struct list dirty;    /* sockets whose interest differs from what uv_poll knows */
+    struct list starved;  /* listeners that ran out of descriptors */
+    struct list starting; /* dials without a look-up, which start in the next poll */
+    uv_timer_t retry;     /* until starved listeners accept again */
+    bool is_short;        /* of descriptors, or nearly */
+    unsigned fd_limit;    /* accept up to this descriptor number; the rest is for files */
+    unsigned sock_count;  /* open sockets, dials and listeners */
 };
 
 struct posix_env {
@@ -37,6 +38,7 @@ struct posix_env {
     uv_timer_t deadline; /* ends a poll that waits for a timer of the loop */
     uv_async_t async;    /* wake() and job completions */
     struct list executors;
+    struct list flights;         /* posix_blocking.c */
     struct posix_executor *held; /* its only job waits for the next poll, to run on this thread */
     struct posix_stand_in *stand_in; /* NULL: not needed so far, or */
     bool has_no_stand_in;            /* there is none to be had */
@@ -73,6 +75,11 @@ void posix__executors_release(struct posix_env *env);
  * before `until`. Afterwards the job is finished, and may have been reaped. */
 void posix__executors_run_held(struct posix_env *env, mono_ns until);
 
+/* Calls done() for the blocking calls that have returned. */
+void posix__blocking_reap(struct posix_env *env);
+/* Abandons the blocking calls in flight, all of which must be canceled. */
+void posix__blocking_fini(struct posix_env *env);
+
 /* Whether somebody can mind the loop now. */
 bool posix__stand_in_ready(struct posix_env *env);
 /* Lets the stand-in turn the loop until disarm(), on an event or a little after `until`. Every
@@ -85,6 +92,8 @@ void posix__stand_in_fini(struct posix_env *env);
 void posix__net_init(struct posix_net *net, struct posix_env *env);
 /* Tells uv_poll about changed interests; before each poll. */
 void posix__net_flush(struct posix_net *net);
+/* Starts the dials in net->starting. */
+void posix__dials_start(struct posix_net *net);
 void posix__net_fini(struct posix_net *net);
 
 /* Closes what posix_process.c has made. */

@@ -41,6 +41,8 @@ struct target {
     char name[300]; /* host:port */
     struct address address;
     bool is_active;
+    struct relay *relay;
+    struct posix_thread *monitor_thread;
 };
 
 struct end {
@@ -201,16 +203,16 @@ static void try_again(struct relay *relay, struct target *target)
     LOG_INFO(relay->options.log, "activated", log_str("address", target->name));
 }
 
+/* Each target has its own thread, so that a look-up without a response delays no other target. */
 static void look_after(void *ctx)
 {
-    struct relay *relay = ctx;
+    struct target *target = ctx;
+    struct relay *relay = target->relay;
     for (;;) {
         posix_monitor_enter(relay->monitor);
         posix_monitor_wait(relay->monitor, now() + relay->options.retry_ns);
         posix_monitor_leave(relay->monitor);
-        for (size_t i = 0; i < relay->options.server_count; i++) {
-            try_again(relay, &relay->targets[i]);
-        }
+        try_again(relay, target);
     }
 }
 
@@ -561,7 +563,6 @@ FALLIBLE posix_relay_run(const struct relay_options *options, struct errbuf *why
 {
     struct relay relay = {.options = *options, .epoll = epoll_create1(EPOLL_CLOEXEC)};
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = NULL};
-    struct posix_thread *thread = NULL;
     if (relay.epoll < 0 || epoll_ctl(relay.epoll, EPOLL_CTL_ADD, options->listener, &event) != 0) {
         return errf(why, ERR_IO, "epoll: %s", strerror(errno));
     }
@@ -570,7 +571,11 @@ FALLIBLE posix_relay_run(const struct relay_options *options, struct errbuf *why
     list_init(&relay.closed);
     targets_new(&relay);
     relay.monitor = posix_monitor_new();
-    TRY(posix_thread_start("monitor", look_after, &relay, &thread, why));
+    for (size_t i = 0; i < options->server_count; i++) {
+        struct target *target = &relay.targets[i];
+        target->relay = &relay;
+        TRY(posix_thread_start("monitor", look_after, target, &target->monitor_thread, why));
+    }
     for (;;) {
         turn(&relay);
     }

@@ -7,7 +7,7 @@
  * Of several servers the ones with the lowest priority number are used, by their weights; without
  * weights one after the other (RFC 2782, as etcd's gateway does it).
  *
- * Threads: one calls posix_relay_run(), which makes another that looks after servers left out.
+ * Threads: one calls posix_relay_run(), which starts one per server to probe it while it is left out.
  * Failure: a connection that fails is closed, at both ends. */
 #ifndef ENV_POSIX_RELAY_H
 #define ENV_POSIX_RELAY_H

@@ -1,6 +1,7 @@
 #include "env/resolver.h"
 
 #include "base/coll.h"
+#include "env/posix_priv.h"
 #include "env/posix_process.h"
 
 #include <arpa/inet.h>
@@ -175,8 +176,9 @@ static FALLIBLE find_host(const char *host, struct addrinfo **out, struct errbuf
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     int code = getaddrinfo(host, NULL, &hints, out);
     return code == 0 ? ERR_OK
-                     : errf(why, code == EAI_NONAME ? ERR_NOT_FOUND : ERR_IO, "lookup %s: %s", host,
-                            code == EAI_NONAME ? "no such host" : gai_strerror(code));
+                     : errf(why, code == EAI_NONAME ? ERR_NOT_FOUND : ERR_IO, "lookup %s: %s%s",
+                            host, code == EAI_NONAME ? "no such host" : gai_strerror(code),
+                            code == EAI_NONAME ? "" : " (DNS)");
 }
 
 /* An address of version 4 is the same as one of version 6 that maps it. */
@@ -219,11 +221,15 @@ static FALLIBLE all_addresses(struct arena *arena, const char *host, unsigned *p
 {
     struct addrinfo *found = NULL;
     size_t count = 0;
+    /* A look-up without a response takes many seconds, and those count as well. */
+    mono_ns deadline = posix__now() + *patience_s * NS_PER_SEC;
     enum err err = find_host(host, &found, why);
-    for (; err != ERR_OK && *patience_s > 0; (*patience_s)--) {
+    while (err != ERR_OK && posix__now() < deadline) {
         posix_sleep_ms(1000);
         err = find_host(host, &found, why);
     }
+    mono_ns now = posix__now();
+    *patience_s = now < deadline ? (unsigned)((deadline - now + NS_PER_SEC / 2) / NS_PER_SEC) : 0;
     TRY(err);
     for (const struct addrinfo *one = found; one != NULL; one = one->ai_next) {
         count++;

@@ -282,6 +282,7 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     joining->config = config;
     joining->log = config_log(config);
     joining->client = http_client_new(env, loop);
+    http_client_use_source(joining->client, config_local_address(config));
     if (tls_to_peers(env, loop, config, &joining->log, &joining->tls, &why) == ERR_OK) {
         http_client_use_tls(joining->client, joining->tls);
     } else {

@@ -149,7 +149,6 @@ FALLIBLE tls_for_peers(struct env *env, struct loop *loop, const struct config *
     if (err == ERR_OK) {
         options.rejected = "rejected connection on peer endpoint";
         options.checks_origin = !tls->skip_client_san_verify;
-        options.resolves = posix_name_has_address;
         err = new_server(env, loop, &options, tls, out, why);
     }
     arena_fini(&arena);

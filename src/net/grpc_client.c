@@ -572,7 +572,13 @@ static void on_timer(struct timer *timer)
 {
     struct grpc_conn *conn = CONTAINER_OF(timer, struct grpc_conn, timer);
     mono_ns now = loop_now(conn->loop);
-    if (conn->state == CONN_DIALING) {
+    if (net_connect_lookup(conn->dial) != NULL) {
+        struct errbuf why;
+        errf(&why, ERR_TIMEOUT,
+             "connection error: desc = \"transport: Error while dialing: " NET_LOOKUP_TIMEOUT "\"",
+             net_connect_lookup(conn->dial));
+        conn_lost(conn, why.text);
+    } else if (conn->state == CONN_DIALING) {
         char text[700];
         snprintf(text, sizeof(text),
                  "connection error: desc = \"transport: Error while dialing: dial tcp %.500s: i/o "
@@ -702,6 +708,11 @@ void grpc_conn_close(struct grpc_conn **conn_ptr)
     mem_free(conn->user_agent);
     mem_free(conn);
     *conn_ptr = NULL;
+}
+
+bool grpc_conn_is_resolving(const struct grpc_conn *conn)
+{
+    return conn != NULL && net_connect_lookup(conn->dial) != NULL;
 }
 
 bool grpc_conn_is_lost(const struct grpc_conn *conn)

@@ -61,6 +61,7 @@ void grpc_conn_close(struct grpc_conn **conn);
  * connection. */
 void grpc_conn_drain(struct grpc_conn *conn);
 bool grpc_conn_is_lost(const struct grpc_conn *conn);
+bool grpc_conn_is_resolving(const struct grpc_conn *conn); /* waits for the DNS; safe on NULL */
 /* A call has timed out in silence, and the answer to the ping has not come: see above. */
 bool grpc_conn_is_silent(const struct grpc_conn *conn);
 

@@ -31,6 +31,7 @@ struct http_client {
     struct list idle;  /* of struct http_call, the latest first */
     size_t idle_count;
     size_t idle_max;
+    const char *source_address; /* borrowed; may be NULL */
 };
 
 enum call_state {
@@ -179,6 +180,12 @@ static void on_timer(struct timer *timer)
     }
     if (call->state == CALL_DIALING && call->dial == NULL) {
         call_end(call, ERR_INVALID, call->why.text);
+        return;
+    }
+    const char *unresolved = net_connect_lookup(call->dial);
+    if (unresolved != NULL && (now >= call->total_at || now >= silent_at(call))) {
+        errf(&why, ERR_TIMEOUT, NET_LOOKUP_TIMEOUT, unresolved);
+        call_end(call, ERR_TIMEOUT, why.text);
         return;
     }
     if (now >= call->total_at) {
@@ -348,6 +355,7 @@ static void dial(struct http_call *call, const struct http_proxy *proxy, const c
     } else {
         call->dial = net_connect(net, host, port, on_connect, call);
     }
+    net_connect_bind(call->dial, call->client->source_address);
 }
 
 /* The address that the URL names, and the request with it in Host. */
@@ -504,6 +512,11 @@ struct http_client *http_client_new(struct env *env, struct loop *loop)
     list_init(&client->idle);
     client->idle_max = IDLE_MAX;
     return client;
+}
+
+void http_client_use_source(struct http_client *client, const char *address)
+{
+    client->source_address = address;
 }
 
 void http_client_use_tls(struct http_client *client, struct tls *tls)

@@ -22,6 +22,8 @@
 
 struct http_client;
 struct http_client *http_client_new(struct env *env, struct loop *loop);
+/* Sets the source IP address of connections. Borrowed; NULL: the system chooses. */
+void http_client_use_source(struct http_client *client, const char *address);
 /* Sets the TLS for URLs with https or unixs, which fail without. Borrowed; may be NULL. */
 void http_client_use_tls(struct http_client *client, struct tls *tls);
 /* Sends all later calls through this proxy, instead of the one that the environment selects

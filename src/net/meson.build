@@ -32,6 +32,7 @@ net_lib = static_library('net', files(
   'tls_rules.c',
   'tls_self_signed.c',
   'tls_probe.c',
+  'tls_reload.c',
   'tls_sock.c',
 ), include_directories: inc, dependencies: [base_dep, env_dep, codec_dep, ssl_dep])
 net_dep = declare_dependency(link_with: net_lib, dependencies: [base_dep, env_dep, codec_dep, ssl_dep])

@@ -2,13 +2,13 @@
  *
  * A TLS socket is handed out when its handshake is over and everything about the peer's certificate
  * has been checked. What is read from it is plain; what is written leaves encrypted. Reads and
- * writes happen on the loop. Handshakes compute on env->pool, have HANDSHAKE_NS of time, and the
+ * writes happen on the loop. Handshakes compute on POOL_TLS, have HANDSHAKE_NS of time, and the
  * oldest ends when there are too many, so that half-open ones delay no other client.
  *
  * Files: certificate, key, authorities and revocation list are read anew for each handshake, as
  * etcd does with the first two, so that they can be replaced without a restart. While the new ones
  * are unusable (a certificate without its key yet), the last usable ones serve, and the log says
- * why.
+ * why. The same holds while reading them hangs. They may be pipes (posix_reread_file()).
  *
  * Ownership: a `struct tls` may be freed while sockets, listeners and dials made from it live; the
  *            environment and the loop must outlive those.
@@ -44,9 +44,8 @@ struct tls_options {
     struct tls_names allowed_cns;
     struct tls_names allowed_hosts;
     /* Server: a certificate that names hosts must name the one it comes from: by address, or by a
-     * name that resolves() to it (on a thread of the pool; NULL: names are not looked up). */
+     * name, which is looked up after the handshake (env/posix_names.h). */
     bool checks_origin;
-    bool (*resolves)(const char *name, const char *address);
     const char *min_version; /* "TLS1.2", "TLS1.3"; none: TLS 1.2 */
     const char *max_version;
     struct tls_names ciphers; /* of TLS 1.2, by their names in Go; none: the strong ones */

@@ -147,8 +147,7 @@ static bool is_for_any(X509 *cert, const struct tls_names *hosts)
     return false;
 }
 
-/* "10.0.0.1:2380", "[::1]:2380" without port and brackets. */
-static void host_of(const char *address, char *out, size_t cap)
+void tls__host_of(const char *address, char *out, size_t cap)
 {
     const char *end = strrchr(address, ':');
     const char *from = address[0] == '[' ? address + 1 : address;
@@ -159,14 +158,14 @@ static void host_of(const char *address, char *out, size_t cap)
     out[len] = 0;
 }
 
-/* A certificate without alternative names may come from anywhere. */
-static bool fits_origin(X509 *cert, const struct tls_peer *peer)
+/* A certificate without alternative names may come from anywhere. If only its DNS names can match,
+ * the result is true and the decision is left to the check of peer->unverified_names. */
+static bool fits_origin(X509 *cert, struct tls_peer *peer)
 {
-    const struct tls_options *options = &peer->tls->options;
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     char host[160];
     size_t asked = 0;
-    host_of(peer->address, host, sizeof(host));
+    tls__host_of(peer->address, host, sizeof(host));
     /* IP addresses come first, so that a cluster that is configured with them does not depend on DNS. */
     bool fits = tls__is_address(host) && tls__is_for(cert, host);
     for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
@@ -176,13 +175,15 @@ static bool fits_origin(X509 *cert, const struct tls_peer *peer)
         } else if (name->type == GEN_DNS) {
             const char *text = (const char *)ASN1_STRING_get0_data(name->d.dNSName);
             asked++;
-            fits = options->resolves != NULL &&
-                   strlen(text) == (size_t)ASN1_STRING_length(name->d.dNSName) &&
-                   options->resolves(text, host);
+            size_t len = (size_t)ASN1_STRING_length(name->d.dNSName);
+            if (tls__is_address(host) && len > 0 && memchr(text, 0, len) == NULL) {
+                buf_append(&peer->unverified_names, text, len);
+                buf_append_byte(&peer->unverified_names, 0);
+            }
         }
     }
     GENERAL_NAMES_free(names);
-    return fits || asked == 0;
+    return fits || asked == 0 || peer->unverified_names.len > 0;
 }
 
 /* After the chain has been found good. */
@@ -198,9 +199,7 @@ static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
         return errf(&peer->why, ERR_PERM, "client certificate authentication failed");
     }
     if (options->checks_origin && !fits_origin(cert, peer)) {
-        return errf(&peer->why, ERR_PERM,
-                    "tls: \"%.160s\" does not match any of the names in its certificate",
-                    peer->address);
+        return errf(&peer->why, ERR_PERM, TLS_WRONG_ORIGIN, peer->address);
     }
     for (int i = 0; i < sk_X509_num(chain); i++) {
         if (tls__is_revoked(X509_STORE_CTX_get0_store(store), sk_X509_value(chain, i))) {
@@ -436,30 +435,6 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     return ERR_OK;
 }
 
-static FALLIBLE read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT],
-                           struct errbuf *why)
-{
-    const struct tls_options *options = &tls->options;
-    const char *const paths[TLS_FILE_COUNT] = {options->cert_file, options->key_file,
-                                               options->ca_file, options->crl_file};
-    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
-        if (has(paths[i])) {
-            TRY(disk_read_file(tls->env->disk, paths[i], TLS_FILE_MAX, &files[i], why));
-        }
-    }
-    return ERR_OK;
-}
-
-static bool are_equal(const struct buf *a, const struct buf *b)
-{
-    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
-        if (!slice_eq(buf_slice(&a[i]), buf_slice(&b[i]))) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static void swap(struct buf *a, struct buf *b)
 {
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
@@ -469,23 +444,17 @@ static void swap(struct buf *a, struct buf *b)
     }
 }
 
-FALLIBLE tls__load(struct tls *tls, struct errbuf *why)
+FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct errbuf *why)
 {
-    struct buf files[TLS_FILE_COUNT] = {{0}};
-    enum err err = read_files(tls, files, why);
-    tls->next = NULL;
-    if (err == ERR_OK && (tls->context == NULL || !are_equal(files, tls->files))) {
-        SSL_CTX *context =
-            SSL_CTX_new(tls->options.is_server ? TLS_server_method() : TLS_client_method());
-        swap(files, tls->files); /* fill() reads them there */
-        ERR_clear_error();
-        err = fill(context, tls, why);
-        if (err == ERR_OK) {
-            tls->next = context;
-        } else {
-            swap(files, tls->files); /* looked at again next time */
-            SSL_CTX_free(context);
-        }
+    SSL_CTX *context =
+        SSL_CTX_new(tls->options.is_server ? TLS_server_method() : TLS_client_method());
+    swap(files, tls->files); /* fill() reads them there */
+    ERR_clear_error();
+    enum err err = fill(context, tls, why);
+    tls->next = err == ERR_OK ? context : NULL;
+    if (err != ERR_OK) {
+        swap(files, tls->files); /* looked at again next time */
+        SSL_CTX_free(context);
     }
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
         buf_fini(&files[i]);
@@ -529,7 +498,11 @@ void tls__unref(struct tls *tls)
     if (--tls->refs > 0) {
         return;
     }
-    ASSERT(tls->unfinished_count == 0 && !tls->is_refreshing);
+    ASSERT(tls->unfinished_count == 0);
+    if (tls->reading != NULL) {
+        posix_blocking_cancel(&tls->reading);
+        timer_stop(tls->loop, &tls->overdue);
+    }
     SSL_CTX_free(tls->context);
     BIO_meth_free(tls->bio);
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
@@ -556,7 +529,9 @@ FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *o
     tls->known = tls__known_new();
     tls__copy_options(tls, options);
     tls->bio = tls__bio_new();
-    enum err err = tls__load(tls, why);
+    struct buf files[TLS_FILE_COUNT] = {{0}};
+    enum err err = tls__read_files(tls, files, why);
+    err = err == ERR_OK ? tls__load(tls, files, why) : err;
     if (err != ERR_OK) {
         tls__unref(tls);
         return err;

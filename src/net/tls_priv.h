@@ -3,6 +3,7 @@
 #define NET_TLS_PRIV_H
 
 #include "base/mem.h"
+#include "env/posix_blocking.h"
 #include "net/tls.h"
 
 #include <openssl/ssl.h>
@@ -30,10 +31,13 @@ struct tls {
     SSL_CTX *context;    /* from the files as they were last usable */
     uint64_t generation; /* of `context` */
     struct tls_known *known;
-    /* Reading the files anew. */
-    struct job refresh;
+    /* Reloading (tls_reload.c): a blocking call reads the files, then a job parses them if they differ. */
     bool is_refreshing;
-    struct tls_sock *first;           /* begins its handshake in the same job; NULL: none */
+    bool is_overdue; /* reading takes too long, so handshakes do not wait for it */
+    struct blocking_call *reading;
+    struct timer overdue;
+    struct job refresh;
+    struct buf read[TLS_FILE_COUNT];  /* the job's input */
     struct list waiting;              /* tls_sock.link: handshakes that wait for it */
     struct buf files[TLS_FILE_COUNT]; /* what `context` is made from; the job's while it runs */
     SSL_CTX *next;                    /* the job's result; NULL: nothing has changed, or why_not */
@@ -53,9 +57,14 @@ BIO_METHOD *tls__bio_new(void);
 
 /* Into tls->arena. */
 void tls__copy_options(struct tls *tls, const struct tls_options *options);
-/* Any thread, one at a time: reads the files into tls->files; when they differ from before, makes
- * tls->next from them. */
-FALLIBLE tls__load(struct tls *tls, struct errbuf *why);
+/* Any thread, one at a time: makes tls->next from `files`, which it takes. They replace tls->files if
+ * they are usable. */
+FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct errbuf *why);
+/* tls_sock.c: continues the handshakes in tls->waiting. */
+void tls__resume_waiting(struct tls *tls);
+/* tls_reload.c: reads the files on the calling thread. */
+FALLIBLE tls__read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT],
+                         struct errbuf *why);
 
 /* Seconds since 1970 between which all certificates of a chain are good. */
 struct tls_validity {
@@ -71,7 +80,13 @@ struct tls_peer {
     uint64_t generation; /* of the context that judges it */
     struct tls_validity validity; /* of its certificates; zero: it has shown none */
     struct errbuf why;            /* what is wrong with its certificate */
+    /* DNS names, each followed by a zero byte, of which one must belong to `address`. Empty: the
+     * certificate needs no such check. */
+    struct buf unverified_names;
 };
+/* Copies the host of "10.0.0.1:2380" or "[::1]:2380", without brackets. */
+void tls__host_of(const char *address, char *out, size_t cap);
+#define TLS_WRONG_ORIGIN "tls: \"%.160s\" does not match any of the names in its certificate"
 
 /* tls_known.c: what need not be done again for a peer that comes back. */
 struct tls_known *tls__known_new(void);

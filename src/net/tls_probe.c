@@ -1,5 +1,6 @@
 #include "net/tls_probe.h"
 
+#include "env/posix.h"
 #include "net/tls_priv.h"
 
 #include <openssl/bio.h>
@@ -34,13 +35,30 @@ static FALLIBLE shake_hands(SSL_CTX *context, const char *host, uint16_t port, s
     return err;
 }
 
+static FALLIBLE trust_file(SSL_CTX *context, const char *path, struct errbuf *why)
+{
+    struct buf text = {0};
+    struct buf der = {0};
+    struct slice label;
+    size_t count = 0;
+    TRY(posix_reread_file(path, TLS_FILE_MAX, &text, why));
+    struct slice rest = buf_slice(&text);
+    while (tls__pem_next(&rest, &label, &der)) {
+        X509 *cert = tls__parse_certificate(buf_slice(&der));
+        count += cert != NULL && X509_STORE_add_cert(SSL_CTX_get_cert_store(context), cert) == 1;
+        X509_free(cert);
+    }
+    buf_fini(&der);
+    buf_fini(&text);
+    return count > 0 ? ERR_OK : errf(why, ERR_INVALID, "%s: no certificates in it", path);
+}
+
 FALLIBLE tls_probe(const char *host, uint16_t port, const char *ca_file, struct errbuf *why)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
-    enum err err = SSL_CTX_load_verify_locations(context, ca_file, NULL) == 1
-                       ? shake_hands(context, host, port, why)
-                       : errf(why, ERR_INVALID, "%s: no certificates in it", ca_file);
+    enum err err = trust_file(context, ca_file, why);
+    err = err == ERR_OK ? shake_hands(context, host, port, why) : err;
     SSL_CTX_free(context);
     return err;
 }

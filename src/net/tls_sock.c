@@ -2,6 +2,7 @@
  *
  *   FRESH    waits for the files to be read        tls->context is current
  *   SHAKING  bytes go to and fro, jobs compute     the handshake ends, or its time does
+ *            and the peer's DNS names are checked
  *   UP       its user has it                       close
  *
  * A job has the whole socket while it runs: the loop neither reads nor writes it then, and if it is
@@ -12,6 +13,7 @@
  * system has all of it, and the socket may be closed. The same bytes come again in the next write,
  * and are skipped. */
 #include "base/mem.h"
+#include "env/posix_names.h"
 #include "net/tls_priv.h"
 
 #include <openssl/err.h>
@@ -61,7 +63,8 @@ struct tls_sock {
     struct job job;       /* a step of the handshake */
     enum outcome outcome; /* the job's */
     struct errbuf why;
-    bool is_working; /* the job runs */
+    bool is_working;               /* the job runs */
+    struct name_check *name_check; /* of peer.unverified_names; NULL: none is in flight */
     /* Who is told of the end of the handshake: one of them. */
     struct tls_listener *listener;
     struct tls_dial *dial;
@@ -181,6 +184,7 @@ static void sock_free(struct tls_sock *sock)
     }
     SSL_free(sock->ssl);
     mem_free(sock->peer.name);
+    buf_fini(&sock->peer.unverified_names);
     buf_fini(&sock->in);
     buf_fini(&sock->out);
     tls__unref(sock->tls);
@@ -194,6 +198,7 @@ static void leave_handshake(struct tls_sock *sock)
         sock->tls->unfinished_count--;
     }
     list_del(&sock->wait);
+    posix_name_check_cancel(&sock->name_check);
     timer_stop(sock->tls->loop, &sock->timer);
 }
 
@@ -296,6 +301,28 @@ static void handshake_done(struct tls_sock *sock)
     }
 }
 
+static void on_names_checked(bool is_match, const char *why, void *ctx)
+{
+    struct tls_sock *sock = ctx;
+    sock->name_check = NULL;
+    if (is_match) {
+        handshake_done(sock);
+        return;
+    }
+    errf(&sock->why, ERR_PERM, TLS_WRONG_ORIGIN " (DNS: %.200s)", sock->peer.address,
+         why[0] != 0 ? why : "they belong to other addresses");
+    handshake_failed(sock, sock->why.text);
+}
+
+/* The socket is not read meanwhile, and the handshake's timer keeps running. */
+static void check_names(struct tls_sock *sock)
+{
+    char host[sizeof(sock->peer.address)];
+    tls__host_of(sock->peer.address, host, sizeof(host));
+    sock->name_check = posix_name_check_start(
+        sock->tls->env, host, buf_slice(&sock->peer.unverified_names), on_names_checked, sock);
+}
+
 static void shake(struct tls_sock *sock)
 {
     sock->feed = buf_slice(&sock->in);
@@ -329,6 +356,8 @@ static void after_shaking(struct tls_sock *sock)
         handshake_failed(sock, sock->why.text);
     } else if (err != ERR_OK) {
         handshake_failed(sock, "connection reset by peer");
+    } else if (sock->outcome == OUTCOME_DONE && sock->peer.unverified_names.len > 0) {
+        check_names(sock);
     } else if (sock->outcome == OUTCOME_DONE) {
         handshake_done(sock);
     } else {
@@ -353,79 +382,29 @@ static void work(struct tls_sock *sock)
     sock->stage = STAGE_SHAKING;
     sock->is_working = true;
     sock->job = (struct job){.run = on_job_run, .done = on_job_done};
-    executor_submit(sock->tls->env->pool, &sock->job);
+    executor_submit(env_pool(tls->env, POOL_TLS), &sock->job);
 }
 
-static void on_refresh_run(struct job *job)
+void tls__resume_waiting(struct tls *tls)
 {
-    struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
-    tls->why_not.text[0] = 0;
-    if (tls__load(tls, &tls->why_not) == ERR_OK) {
-        tls->why_not.text[0] = 0;
-    }
-    struct tls_sock *first = tls->first;
-    bool is_new = tls->next != NULL;
-    if (first != NULL &&
-        ssl_new(first, is_new ? tls->next : tls->context, tls->generation + is_new, "") == ERR_OK) {
-        shake(first);
-    } else if (first != NULL) {
-        first->outcome = OUTCOME_FAILED;
-        errf(&first->why, ERR_INVALID, "out of memory");
-    }
-}
-
-static void on_refresh_done(struct job *job)
-{
-    struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
     struct list waiting;
-    struct tls_sock *first = tls->first;
-    tls->first = NULL;
-    tls->is_refreshing = false;
-    if (tls->next != NULL) {
-        SSL_CTX_free(tls->context);
-        tls->context = tls->next;
-        tls->next = NULL;
-        tls->generation++;
-    }
-    if (tls->why_not.text[0] != 0 && strcmp(tls->why_not.text, tls->told.text) != 0) {
-        LOG_WARN(tls->options.log, "keeping the last usable certificates",
-                 log_error(tls->why_not.text));
-    }
-    tls->told = tls->why_not;
     list_init(&waiting);
     list_splice(&waiting, &tls->waiting);
     for (struct list *node = list_pop(&waiting); node != NULL; node = list_pop(&waiting)) {
         work(CONTAINER_OF(node, struct tls_sock, wait));
     }
-    if (first != NULL) {
-        after_shaking(first);
-    }
-    tls__unref(tls);
 }
 
-void tls_refresh(struct tls *tls)
-{
-    if (tls != NULL && !tls->is_refreshing) {
-        tls->is_refreshing = true;
-        tls->refs++;
-        tls->refresh = (struct job){.run = on_refresh_run, .done = on_refresh_done};
-        executor_submit(tls->env->pool, &tls->refresh);
-    }
-}
-
-/* With the files as they are now. A client that finds nobody reading them goes to the pool once for that and for
- * the first step of its handshake. */
+/* Each handshake uses the files as they are when it starts, unless reading them hangs. */
 static void start_when_current(struct tls_sock *sock)
 {
-    if (!sock->tls->is_refreshing && sock->dial == NULL) {
-        sock->stage = STAGE_SHAKING;
-        sock->is_working = true;
-        sock->tls->first = sock;
-        tls_refresh(sock->tls);
-        return;
+    struct tls *tls = sock->tls;
+    tls_refresh(tls);
+    if (tls->is_refreshing && !tls->is_overdue) {
+        list_add_tail(&tls->waiting, &sock->wait);
+    } else {
+        work(sock);
     }
-    list_add_tail(&sock->tls->waiting, &sock->wait);
-    tls_refresh(sock->tls);
 }
 
 static void on_shaking_readable(struct tls_sock *sock)
@@ -454,7 +433,10 @@ static void on_shaking_readable(struct tls_sock *sock)
 static void on_timer(struct timer *timer)
 {
     struct tls_sock *sock = CONTAINER_OF(timer, struct tls_sock, timer);
-    handshake_failed(sock, "TLS handshake timeout");
+    handshake_failed(
+        sock, sock->name_check == NULL
+                  ? "TLS handshake timeout"
+                  : "TLS handshake timeout: no response from DNS for the names in the certificate");
 }
 
 /* ---- the socket beneath ---------------------------------------------------------------------- */
@@ -485,7 +467,7 @@ static void on_readable(struct sock *inner, void *ctx)
     UNUSED(inner);
     if (sock->stage == STAGE_UP) {
         call_readable(sock);
-    } else if (!sock->is_working) {
+    } else if (!sock->is_working && sock->name_check == NULL) {
         on_shaking_readable(sock);
     }
 }
@@ -800,6 +782,16 @@ static void net_connect_canceled(struct dial *base)
     tls__unref(tls);
 }
 
+static void tls_dial_bind(struct dial *base, const char *address)
+{
+    net_connect_bind(CONTAINER_OF(base, struct tls_dial, dial)->inner, address);
+}
+
+static const char *tls_dial_lookup(const struct dial *base)
+{
+    return net_connect_lookup(CONTAINER_OF_CONST(base, struct tls_dial, dial)->inner);
+}
+
 struct dial *tls_connect(struct tls *tls, struct net *net, const char *host, const char *port,
                          const char *name, connect_fn *fn, void *ctx)
 {
@@ -821,6 +813,8 @@ static const struct net_ops tls_net_ops = {
     .listener_pause = net_listener_pause,
     .listener_addr = net_listener_addr,
     .connect_cancel = net_connect_canceled,
+    .connect_bind = tls_dial_bind,
+    .connect_lookup = tls_dial_lookup,
     .set_handler = net_set_handler,
     .read = net_read,
     .writev = net_writev,

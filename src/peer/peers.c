@@ -531,6 +531,7 @@ struct peers *peers_new(const struct peers_options *options)
     peers->own_urls = join(options->own_urls, options->own_url_count);
     peers->client = http_client_new(options->env, options->loop);
     http_client_use_tls(peers->client, options->tls);
+    http_client_use_source(peers->client, options->local_address);
     http_client_keep_idle(peers->client, PEERS_KEPT_CONNECTIONS_MAX);
     list_init(&peers->all);
     list_init(&peers->gone);

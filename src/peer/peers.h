@@ -68,7 +68,8 @@ struct peers_options {
     struct tls *tls;             /* for URLs with https; may be NULL; borrowed */
     const char *const *own_urls; /* advertised peer URLs; borrowed */
     size_t own_url_count;
-    const char *snapshot_dir; /* where databases of other members are received; borrowed */
+    const char *local_address; /* source IP address of dials; may be NULL; borrowed */
+    const char *snapshot_dir;  /* where databases of other members are received; borrowed */
     uint64_t election_timeout_ns;
     uint64_t read_timeout_ns;  /* --raft-read-timeout */
     uint64_t write_timeout_ns; /* --raft-write-timeout */

@@ -261,6 +261,7 @@ void server__peers_open(struct server *server)
         .cluster_id = server->machine->cluster_id,
         .own_urls = url_list_texts(&arena, &config->initial_advertise_peer_urls),
         .own_url_count = config->initial_advertise_peer_urls.count,
+        .local_address = config_local_address(config),
         .snapshot_dir = config_snap_dir(config),
         .election_timeout_ns = server__election_ns(server),
         .read_timeout_ns = (uint64_t)config->raft_read_timeout_ns,
@@ -273,6 +274,14 @@ void server__peers_open(struct server *server)
                   .removed = on_removed,
                   .is_removed = is_removed},
     };
+    if (options.local_address != NULL) {
+        LOG_INFO(&server->log, "setting member local address",
+                 log_str("LocalAddr", options.local_address));
+    } else if (config->gates[CONFIG_GATE_SET_MEMBER_LOCAL_ADDR]) {
+        LOG_WARN(&server->log,
+                 "unable to set a member local address due to lack of suitable local addresses",
+                 log_strs("advertise-peer-urls", options.own_urls, options.own_url_count));
+    }
     server->peers = peers_new(&options);
     arena_fini(&arena);
 }

@@ -3,10 +3,10 @@
 #include "base/digest.h"
 #include "base/gotext.h"
 #include "codec/jwt.h"
+#include "env/posix_files.h"
 
 #include <inttypes.h>
 
-#define KEY_MAX (64 << 10) /* bytes of a key file */
 #define TTL_DEFAULT_NS (300 * (int64_t)NS_PER_SEC)
 
 #define REFRESH_NS (5 * NS_PER_SEC)
@@ -38,6 +38,8 @@ struct signed_tokens {
     uint8_t digest[SHA256_LEN]; /* of its files */
     int64_t ttl_ns;
     struct timer timer;
+    struct blocking_call *file_read; /* NULL: none is in flight */
+    struct buf files;                /* what it has read; the job's input */
     struct job job;
     struct loaded next; /* the job's while it runs */
     struct errbuf told; /* the last trouble in the log: said once */
@@ -78,37 +80,27 @@ static FALLIBLE read_options(struct slice rest, struct arena *arena,
     return ERR_OK;
 }
 
-static FALLIBLE read_key(struct disk *disk, const char *path, struct buf *out, struct errbuf *why)
+static void encode_paths(const struct signed_tokens *tokens, struct buf *out)
 {
-    return path[0] == '\0' ? ERR_OK : disk_read_file(disk, path, KEY_MAX, out, why);
+    buf_append(out, tokens->values[PRIVATE_KEY], strlen(tokens->values[PRIVATE_KEY]) + 1);
+    buf_append(out, tokens->values[PUBLIC_KEY], strlen(tokens->values[PUBLIC_KEY]) + 1);
 }
 
-/* Makes `out->key`, unless the files are those of `digest`. Any thread. */
-static FALLIBLE load_key(struct disk *disk, const char *const values[OPTION_COUNT],
-                         const uint8_t digest[SHA256_LEN], struct loaded *out)
+/* Makes tokens->next.key from tokens->files, which it frees, unless they are those of tokens->digest.
+ * Any thread. */
+static FALLIBLE load_key(struct signed_tokens *tokens)
 {
-    struct buf private_key = {0};
-    struct buf public_key = {0};
-    struct sha256 *sha = sha256_new();
-    out->key = NULL;
-    enum err err = read_key(disk, values[PRIVATE_KEY], &private_key, &out->why);
-    if (err == ERR_OK) {
-        err = read_key(disk, values[PUBLIC_KEY], &public_key, &out->why);
+    struct loaded *out = &tokens->next;
+    struct slice files = buf_slice(&tokens->files);
+    enum err err = ERR_OK;
+    sha256(files, out->digest);
+    if (memcmp(out->digest, tokens->digest, SHA256_LEN) != 0) {
+        struct slice private_key = posix_files_next(&files);
+        struct slice public_key = posix_files_next(&files);
+        err =
+            jwt_key_new(tokens->values[SIGN_METHOD], private_key, public_key, &out->key, &out->why);
     }
-    if (err == ERR_OK) {
-        uint64_t len = private_key.len; /* so that bytes cannot pass from one file to the other */
-        sha256_update(sha, &len, sizeof(len));
-        sha256_update(sha, private_key.data, private_key.len);
-        sha256_update(sha, public_key.data, public_key.len);
-        sha256_final(sha, out->digest);
-        if (memcmp(out->digest, digest, SHA256_LEN) != 0) {
-            err = jwt_key_new(values[SIGN_METHOD], buf_slice(&private_key), buf_slice(&public_key),
-                              &out->key, &out->why);
-        }
-    }
-    sha256_free(&sha);
-    buf_fini(&private_key);
-    buf_fini(&public_key);
+    buf_fini(&tokens->files);
     return err;
 }
 
@@ -126,7 +118,12 @@ static FALLIBLE apply_options(struct signed_tokens *tokens, struct errbuf *why)
     if (ttl[0] != '\0') {
         TRY(go_parse_duration(slice_str(ttl), &tokens->ttl_ns, why));
     }
-    enum err err = load_key(tokens->env->disk, tokens->values, tokens->digest, &tokens->next);
+    struct buf paths = {0};
+    encode_paths(tokens, &paths);
+    enum err err =
+        posix_files_read(tokens->env->disk, buf_slice(&paths), &tokens->files, &tokens->next.why);
+    buf_fini(&paths);
+    err = err == ERR_OK ? load_key(tokens) : err;
     if (err != ERR_OK) {
         return errf(why, err, "%s", tokens->next.why.text);
     }
@@ -139,8 +136,7 @@ static FALLIBLE apply_options(struct signed_tokens *tokens, struct errbuf *why)
 static void on_read(struct job *job)
 {
     struct signed_tokens *tokens = CONTAINER_OF(job, struct signed_tokens, job);
-    tokens->next.why.text[0] = '\0';
-    if (load_key(tokens->env->disk, tokens->values, tokens->digest, &tokens->next) == ERR_OK) {
+    if (load_key(tokens) == ERR_OK) {
         tokens->next.why.text[0] = '\0';
     }
 }
@@ -162,12 +158,30 @@ static void on_read_done(struct job *job)
     }
 }
 
+static void on_key_files(enum err err, struct slice contents, const char *why, void *ctx)
+{
+    struct signed_tokens *tokens = ctx;
+    tokens->file_read = NULL;
+    tokens->next.key = NULL;
+    errf(&tokens->next.why, err, "%s", err == ERR_OK ? "" : why);
+    if (err != ERR_OK) {
+        on_read_done(&tokens->job);
+        return;
+    }
+    buf_append_slice(&tokens->files, contents);
+    tokens->is_reading = true;
+    tokens->job = (struct job){.run = on_read, .done = on_read_done};
+    executor_submit(env_pool(tokens->env, POOL_AUTH), &tokens->job);
+}
+
 void signed_tokens_refresh(struct signed_tokens *tokens)
 {
-    if (tokens != NULL && !tokens->is_reading && !tokens->is_stopped) {
-        tokens->is_reading = true;
-        tokens->job = (struct job){.run = on_read, .done = on_read_done};
-        executor_submit(tokens->env->pool, &tokens->job);
+    if (tokens != NULL && tokens->file_read == NULL && !tokens->is_reading && !tokens->is_stopped) {
+        struct buf paths = {0};
+        encode_paths(tokens, &paths);
+        posix_files_read_start(tokens->env, buf_slice(&paths), on_key_files, tokens,
+                               &tokens->file_read);
+        buf_fini(&paths);
     }
 }
 
@@ -180,6 +194,7 @@ void signed_tokens_stop(struct signed_tokens *tokens)
 {
     if (tokens != NULL) {
         tokens->is_stopped = true;
+        posix_blocking_cancel(&tokens->file_read);
         timer_stop(tokens->loop, &tokens->timer);
     }
 }
@@ -223,6 +238,8 @@ void signed_tokens_free(struct signed_tokens **tokens)
     if (*tokens != NULL) {
         ASSERT(!(*tokens)->is_reading);
         timer_stop((*tokens)->loop, &(*tokens)->timer);
+        posix_blocking_cancel(&(*tokens)->file_read);
+        buf_fini(&(*tokens)->files);
         jwt_key_free(&(*tokens)->key);
         arena_fini(&(*tokens)->arena);
         mem_free(*tokens);

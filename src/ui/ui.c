@@ -369,7 +369,7 @@ FALLIBLE ui_new(const struct ui_options *options, struct ui **out, struct errbuf
     }
     ui->gateway = (struct gateway_host){
         .loop = options->loop,
-        .pool = options->env->pool,
+        .pool = env_pool(options->env, POOL_CODEC),
         /* In JSON: base64 makes four bytes of three. */
         .body_max = (size_t)request_max(&options->cluster) * 2,
         .says_error_twice = true,

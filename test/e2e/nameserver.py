@@ -15,6 +15,9 @@ DOMAIN = "example.org"
 SERVICES: dict[str, list[tuple[int, int, int, str]]] = {}
 # address: its names
 POINTERS: dict[str, list[str]] = {}
+# Queries for names with one of these suffixes get no response, and are recorded as (name, type).
+SILENT: set[str] = set()
+IGNORED: list[tuple[str, int]] = []
 
 
 def enter() -> None:
@@ -43,12 +46,15 @@ def _label(name: str) -> bytes:
     return b"".join(bytes([len(part)]) + part.encode() for part in name.strip(".").split(".")) + b"\0"
 
 
-def _answer(query: bytes) -> bytes:
+def _answer(query: bytes) -> bytes | None:
     at, parts = 12, []
     while query[at]:
         parts.append(query[at + 1:at + 1 + query[at]].decode())
         at += 1 + query[at]
     name, (kind, _) = ".".join(parts).lower(), struct.unpack(">HH", query[at + 1:at + 5])
+    if name.endswith(tuple(SILENT)):
+        IGNORED.append((name, kind))
+        return None
     records = []
     if kind == 33:
         records = [struct.pack(">HHH", *one[:3]) + _label(one[3]) for one in SERVICES.get(name, [])]
@@ -69,6 +75,7 @@ def _serve() -> None:
     def work() -> None:
         while True:
             query, who = sock.recvfrom(4096)
-            sock.sendto(_answer(query), who)
+            if response := _answer(query):
+                sock.sendto(response, who)
 
     threading.Thread(target=work, daemon=True).start()

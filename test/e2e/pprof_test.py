@@ -61,7 +61,7 @@ def threads_and_memory_have_profiles():
     contains(top(f"{server.url}/debug/pprof/goroutine"), "Type: thread")
     contains(top(f"{server.url}/debug/pprof/heap"), "Type: inuse_space")
     stacks = server.get("/debug/pprof/goroutine?debug=1")[2]
-    for name in "wal", "backend", "pool":
+    for name in "wal", "backend", "pool-codec":
         contains(stacks, f"[{name}]:\n\t0x")
     contains(server.get("/debug/pprof/heap?debug=1")[2], "malloc: small blocks\n")
 

@@ -62,7 +62,7 @@ bool compact_hashes_begin(struct compact_hashes *hashes)
     hashes->revision = mvcc_compact_revision(store);
     hashes->job = (struct job){.run = hash_run, .done = hash_done};
     server->working++;
-    executor_submit(server->options.env->pool, &hashes->job);
+    executor_submit(env_pool(server->options.env, POOL_HASH), &hashes->job);
     return true;
 }
 

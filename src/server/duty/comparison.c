@@ -418,7 +418,7 @@ bool digests_take_state(struct digests *digests, struct raft_snapshot *snapshot)
         takeover_begin(&digests->takeover, server, digests->state);
         digests->read_job = (struct job){.run = read_run, .done = read_done};
         server->working++;
-        executor_submit(server->options.env->pool, &digests->read_job);
+        executor_submit(env_pool(server->options.env, POOL_HASH), &digests->read_job);
     }
     return true;
 }

@@ -97,7 +97,7 @@ static void gather(struct lease_list *list)
         make_reply(list);
         finish(list);
     } else {
-        executor_submit(list->server->options.env->pool, &list->job);
+        executor_submit(env_pool(list->server->options.env, POOL_CODEC), &list->job);
     }
 }
 

@@ -97,7 +97,7 @@ static void run_hash(struct server *server, struct server_request *request)
     hash_job->job = (struct job){.run = hash_run, .done = hash_done};
     server__move(server, request, REQUEST_WORKING);
     server->working++;
-    executor_submit(server->options.env->pool, &hash_job->job);
+    executor_submit(env_pool(server->options.env, POOL_HASH), &hash_job->job);
 }
 
 /* ---- members, status ------------------------------------------------------------------------- */
