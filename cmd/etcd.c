@@ -359,6 +359,7 @@ int main(int argc, char **argv)
         .clock = clock_now,
         .clock_ctx = p.env,
         .local_time = true,
+        .queues_log = true,
     };
     if (config_load(&input, &p.config, &status) == CONFIG_EXIT) {
         arena_fini(&p.arguments);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 static fatal_fn *fatal_hook;
+static fatal_fn *last_words_hook;
 
 static const char *const names[ERR_COUNT] = {
     [ERR_OK] = "ok",
@@ -117,6 +118,22 @@ void fatal_hook_set(fatal_fn *hook)
     fatal_hook = hook;
 }
 
+void last_words_hook_set(fatal_fn *hook)
+{
+    last_words_hook = hook;
+}
+
+static void print_last_words(const char *text)
+{
+    static __thread bool is_in_hook; /* the hook may fail an assertion itself */
+    if (last_words_hook != NULL && !is_in_hook) {
+        is_in_hook = true;
+        last_words_hook(text);
+    } else {
+        fputs(text, stderr);
+    }
+}
+
 void fatal(const char *format, ...)
 {
     char sentence[1024];
@@ -127,13 +144,18 @@ void fatal(const char *format, ...)
     if (fatal_hook != NULL) {
         fatal_hook(sentence);
     } else {
-        fprintf(stderr, "fatal: %s\n", sentence);
+        char text[sizeof(sentence) + 16];
+        snprintf(text, sizeof(text), "fatal: %s\n", sentence);
+        print_last_words(text);
     }
     exit(1);
 }
 
 void assert_failed(const char *file, int line, const char *func, const char *expr)
 {
-    fprintf(stderr, "%s:%d: %s: assertion failed: %s\n", file, line, func, expr);
+    char text[1024];
+    snprintf(text, sizeof(text), "%.200s:%d: %.100s: assertion failed: %.600s\n", file, line, func,
+             expr);
+    print_last_words(text);
     abort();
 }

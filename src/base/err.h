@@ -79,6 +79,9 @@ __attribute__((noreturn, format(printf, 1, 2))) void fatal(const char *format, .
  * to run more of the program; fatal() exits after it. Set once, before threads start. */
 typedef void fatal_fn(const char *sentence);
 void fatal_hook_set(fatal_fn *hook);
+/* Replaces the write to standard error of a failed ASSERT, and of fatal() without the hook above. The
+ * text ends with a newline. */
+void last_words_hook_set(fatal_fn *hook);
 
 __attribute__((noreturn, cold)) void assert_failed(const char *file, int line, const char *func,
                                                    const char *expr);

@@ -5,6 +5,7 @@
 #include "base/redact.h"
 
 #include "base/gotext.h"
+#include "env/posix_log.h"
 
 #include <stdio.h>
 
@@ -486,10 +487,10 @@ enum config_verdict config_load(const struct config_input *in, struct config **o
     ASSERT(in->clock != NULL);
     ASSERT(in->disk != NULL);
     if (filled.standard_out.fn == NULL) {
-        filled.standard_out.fn = logging_stdout;
+        filled.standard_out.fn = posix_log_stdout;
     }
     if (filled.standard_error.fn == NULL) {
-        filled.standard_error.fn = logging_stderr;
+        filled.standard_error.fn = posix_log_stderr;
     }
     struct config *config = config_new(&filled);
     *out = NULL;

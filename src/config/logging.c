@@ -2,7 +2,9 @@
 
 #include "base/gotext.h"
 #include "codec/json.h"
+#include "config/log_compress.h"
 #include "env/posix.h"
+#include "env/posix_log.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +25,7 @@ struct rotation {
     int64_t age_max_ns;   /* 0: any */
     uint64_t backups_max; /* 0: any */
     bool local_time;
-    bool compress;        /* asked for: not done yet */
+    bool compress;
     const char *stranger; /* a name of --log-rotation-config-json that means nothing, or NULL */
 };
 
@@ -33,6 +35,8 @@ struct output {
     uint64_t size;
     struct rotation rotation;
     struct logging *logging;
+    struct log_compressor *compressor; /* NULL without rotation.compress */
+    _Atomic int64_t rotated_at_ns;     /* for the compressor's thread */
 };
 
 struct logging {
@@ -43,31 +47,10 @@ struct logging {
     size_t sink_count;
     struct output outputs[LOG_SINKS_MAX];
     size_t output_count;
-    bool is_uncompressed; /* although compressed files were asked for */
-    const char *stranger; /* as in struct rotation */
+    struct log log;
+    struct log_queue *queue; /* NULL without options.is_queued */
+    const char *stranger;    /* as in struct rotation */
 };
-
-/* ---- standard streams
- * ---------------------------------------------------------------------------- */
-
-void logging_stdout(void *ctx, enum log_level level, struct slice line)
-{
-    UNUSED(ctx);
-    UNUSED(level);
-    if (line.len > 0) {
-        fwrite(line.data, 1, line.len, stdout);
-        fflush(stdout);
-    }
-}
-
-void logging_stderr(void *ctx, enum log_level level, struct slice line)
-{
-    UNUSED(ctx);
-    UNUSED(level);
-    if (line.len > 0) {
-        fwrite(line.data, 1, line.len, stderr);
-    }
-}
 
 /* ---- rotation
  * --------------------------------------------------------------------------------------- */
@@ -125,7 +108,7 @@ static void note_backup(const char *text, void *ctx)
     struct slice file = slice_str(text);
     const struct name *name = &backups->name;
     bool has_room = backups->count < BACKUPS_MAX;
-    if (!has_room || file.len != name->stem.len + STAMP_LEN + name->extension.len ||
+    if (!has_room || file.len < name->stem.len + STAMP_LEN + name->extension.len ||
         !slice_starts(file, name->stem)) {
         return;
     }
@@ -138,7 +121,9 @@ static void note_backup(const char *text, void *ctx)
             return;
         }
     }
-    if (slice_eq(tail, name->extension)) {
+    struct slice suffix = slice_skip(tail, name->extension.len);
+    if (slice_starts(tail, name->extension) &&
+        (suffix.len == 0 || slice_eq_str(suffix, LOG_COMPRESS_SUFFIX))) {
         backups->names[backups->count++] = arena_strndup(backups->arena, text, file.len);
     }
 }
@@ -162,21 +147,36 @@ static const char *age_limit(const struct output *output, struct arena *arena, i
     return copy;
 }
 
-static void remove_backup(struct disk *disk, struct backups *backups, const char *base)
+static const char *path_of_backup(struct backups *backups, const char *base)
 {
     const struct slice dir = backups->name.dir;
-    const char *path = arena_printf(backups->arena, "%.*s%s", (int)dir.len,
-                                    dir.len == 0 ? "" : (const char *)dir.data, base);
-    enum err err = disk_unlink(disk, path, NULL);
-    UNUSED(err); /* failing to is no reason to stop logging */
+    return arena_printf(backups->arena, "%.*s%s", (int)dir.len,
+                        dir.len == 0 ? "" : (const char *)dir.data, base);
 }
 
-/* Removes what is over the number or the age. */
-static void remove_old(struct output *output, int64_t now_ns)
+/* Returns false if the compressor is closing. */
+static bool compress_backup(struct output *output, struct log_compressor *compressor,
+                            const char *path)
+{
+    const struct logging *logging = output->logging;
+    struct errbuf why = {""};
+    enum err err = log_compress_file(compressor, path, &why);
+    if (err != ERR_OK && err != ERR_CANCELED) {
+        const struct log *warnings = &logging->options.warnings;
+        LOG_WARN(warnings->core == NULL && logging->options.is_queued ? &logging->log : warnings,
+                 "failed to compress a rotated log file; retrying after the next rotation",
+                 log_str("path", path), log_error(why.text));
+    }
+    return err != ERR_CANCELED;
+}
+
+/* Removes the rotated files that exceed the number or the age, and compresses the others if there is
+ * a compressor. */
+static void sweep_backups(struct output *output, struct log_compressor *compressor, int64_t now_ns)
 {
     const struct rotation *rotation = &output->rotation;
     struct disk *disk = output->logging->options.disk;
-    if (rotation->backups_max == 0 && rotation->age_max_ns == 0) {
+    if (rotation->backups_max == 0 && rotation->age_max_ns == 0 && compressor == NULL) {
         return;
     }
     struct arena arena;
@@ -190,13 +190,38 @@ static void remove_old(struct output *output, int64_t now_ns)
     if (disk_list(disk, folder, note_backup, backups, NULL) == ERR_OK && backups->count > 0) {
         qsort(backups->names, backups->count, sizeof(backups->names[0]), newest_first);
     }
-    for (size_t i = 0; i < backups->count; i++) {
-        bool is_surplus = rotation->backups_max > 0 && i >= rotation->backups_max;
-        if (is_surplus || strcmp(backups->names[i], limit) < 0) {
-            remove_backup(disk, backups, backups->names[i]);
+    size_t plain_len = backups->name.stem.len + STAMP_LEN + backups->name.extension.len;
+    size_t rank = 0; /* a file and its unfinished compressed copy count as one */
+    bool is_open = true;
+    for (size_t i = 0; i < backups->count && is_open; i++) {
+        const char *base = backups->names[i];
+        const char *path = path_of_backup(backups, base);
+        rank += i == 0 || strncmp(base, backups->names[i - 1], plain_len) != 0;
+        if ((rotation->backups_max > 0 && rank > rotation->backups_max) ||
+            strcmp(base, limit) < 0) {
+            enum err err = disk_unlink(disk, path, NULL);
+            UNUSED(err); /* failing to is no reason to stop logging */
+        } else if (compressor != NULL && strlen(base) == plain_len) {
+            is_open = compress_backup(output, compressor, path);
         }
     }
     arena_fini(&arena);
+}
+
+static void sweep_in_background(struct log_compressor *compressor, void *ctx)
+{
+    struct output *output = ctx;
+    sweep_backups(output, compressor, atomic_load(&output->rotated_at_ns));
+}
+
+static void start_sweep(struct output *output, int64_t now_ns)
+{
+    if (output->compressor == NULL) {
+        sweep_backups(output, NULL, now_ns);
+        return;
+    }
+    atomic_store(&output->rotated_at_ns, now_ns);
+    log_compressor_wake(output->compressor);
 }
 
 static enum err open_file(struct output *output, struct errbuf *why)
@@ -220,7 +245,7 @@ static enum err rotate(struct output *output, int64_t now_ns)
         TRY(err);
     }
     TRY(open_file(output, NULL));
-    remove_old(output, now_ns);
+    start_sweep(output, now_ns);
     return ERR_OK;
 }
 
@@ -295,6 +320,8 @@ static enum err add_file(struct logging *logging, const char *path, const struct
                          struct log_sink *out, struct errbuf *why)
 {
     struct output *output = &logging->outputs[logging->output_count++];
+    path = arena_strndup(&logging->arena, path,
+                         strlen(path)); /* a blocked thread may outlive the options */
     *output = (struct output){.path = path, .logging = logging, .rotation = *rotation};
     bool existed = disk_exists(logging->options.disk, path);
     enum err err = open_file(output, why);
@@ -303,6 +330,10 @@ static enum err add_file(struct logging *logging, const char *path, const struct
     }
     if (!existed && !rotation->on) {
         TRY(disk_chmod(logging->options.disk, path, 0644, why));
+    }
+    if (rotation->compress) {
+        TRY(log_compressor_open(logging->options.disk, sweep_in_background, output,
+                                &output->compressor, why));
     }
     *out = (struct log_sink){.fn = output_sink, .ctx = output};
     return ERR_OK;
@@ -534,7 +565,6 @@ static enum err open_sinks(struct logging *logging, struct log_options *out, str
     size_t count = 0;
     TRY(merge_outputs(logging, merged, &count, why));
     TRY(check_rotation(logging, &rotation, why));
-    logging->is_uncompressed = rotation.compress;
     logging->stranger = rotation.stranger;
     for (size_t i = 0; i < count; i++) {
         if (options->is_check) {
@@ -576,15 +606,17 @@ FALLIBLE logging_open(const struct logging_options *options, struct logging **ou
         logging_close(&logging);
         return err;
     }
+    if (options->is_queued) {
+        logging->queue = posix_log_queue_open(&log_options, &logging->log);
+    }
     memcpy(logging->sinks, log_options.sinks, sizeof(logging->sinks));
     logging->sink_count = log_options.sink_count;
     logging->core = log_core_new(&log_options);
-    if (logging->is_uncompressed) {
-        struct log log = log_handle(logging->core, NULL);
-        LOG_WARN(&log, "setting has no effect",
-                 log_str("setting", "\"compress\": true of log-rotation-config-json"),
-                 log_str("reason", "log files that are put away stay uncompressed: compressing "
-                                   "them is not built yet"));
+    logging->log = log_handle(logging->core, NULL);
+    for (size_t i = 0; i < logging->output_count; i++) {
+        if (logging->outputs[i].compressor != NULL) { /* an earlier run may have left files */
+            start_sweep(&logging->outputs[i], options->clock(options->clock_ctx));
+        }
     }
     if (logging->stranger != NULL) {
         struct log log = log_handle(logging->core, NULL);
@@ -601,8 +633,19 @@ void logging_close(struct logging **logging)
     if (*logging == NULL) {
         return;
     }
+    /* The compressors stop first because they log, and are freed last because writers wake them. */
+    bool is_idle = true;
+    for (size_t i = 0; i < (*logging)->output_count; i++) {
+        is_idle = log_compressor_stop((*logging)->outputs[i].compressor) && is_idle;
+    }
+    if (!is_idle || !posix_log_queue_close(&(*logging)->queue)) {
+        *logging =
+            NULL; /* a blocked thread still uses the memory, and the process is about to exit */
+        return;
+    }
     log_core_free(&(*logging)->core);
     for (size_t i = 0; i < (*logging)->output_count; i++) {
+        log_compressor_close(&(*logging)->outputs[i].compressor);
         file_close(&(*logging)->outputs[i].file);
     }
     arena_fini(&(*logging)->arena);

@@ -3,12 +3,13 @@
  * Outputs are "default" and "stderr" (standard error), "stdout", or paths of files, also as
  * "file:///path", which are appended to; "/dev/null" among them silences all. With rotation the one file is renamed to
  * name-<time>.ext when it would grow over its size, and old ones are removed by number and age,
- * as lumberjack does.
+ * as lumberjack does. With "compress" a thread then gzips them (log_compress.h).
  *
  * A line that a file does not take goes to standard error instead.
  *
  * Ownership: logging_close() closes files and frees the core; no handle may be used after it.
- * Threads:   as base/log.h; files belong to the loop thread.
+ * Threads:   as base/log.h; files belong to the thread that logs, or with is_queued to their writer
+ *            threads.
  * Failure:   etcd's own sentences. */
 #ifndef CONFIG_LOGGING_H
 #define CONFIG_LOGGING_H
@@ -26,6 +27,8 @@ struct logging_options {
     bool rotate;
     const char *rotation_json; /* --log-rotation-config-json */
     bool is_check;             /* every line goes to standard error; files are judged, not made */
+    bool is_queued;            /* a blocked output does not block the caller (env/posix_log.h) */
+    struct log warnings;       /* takes compression errors; no core: this log, if it is queued */
     struct disk *disk;
     log_clock_fn *clock;
     void *clock_ctx;
@@ -50,9 +53,5 @@ void logging_reopen(struct logging *logging);
 /* Puts the sentence in *why (may be NULL) in Go's words where it has a known cause: "open x: no
  * such file or directory". Returns `err`. For configuration files too. */
 enum err logging_open_error(enum err err, const char *path, struct errbuf *why);
-
-/* Sinks for the process's own standard streams. */
-void logging_stdout(void *ctx, enum log_level level, struct slice line);
-void logging_stderr(void *ctx, enum log_level level, struct slice line);
 
 #endif

@@ -15,6 +15,7 @@ config_lib = static_library('config', files(
   'config_secrets.c',
   'config_validate.c',
   'config_value.c',
+  'log_compress.c',
   'logging.c',
   'same_urls.c',
   'startup_log.c',

@@ -10,6 +10,7 @@ env_lib = static_library('env', files(
   'posix_fault.c',
   'posix_files.c',
   'posix_gate.c',
+  'posix_log.c',
   'posix_names.c',
   'posix_net.c',
   'posix_notify.c',

@@ -1,5 +1,6 @@
 /* Facts about this process from /proc (proc(5)). */
 #include "env/posix.h"
+#include "env/posix_log.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -119,7 +120,7 @@ static void read_traffic(struct process_info *out)
 
 void posix_process_info(struct process_info *out)
 {
-    *out = (struct process_info){0};
+    *out = (struct process_info){.log_lines_dropped = posix_log_dropped()};
     read_stat(out);
     read_traffic(out);
     out->fd_open = count_descriptors();

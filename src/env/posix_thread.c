@@ -1,6 +1,7 @@
 #include "env/posix_thread.h"
 
 #include "base/mem.h"
+#include "env/posix_priv.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -150,6 +151,11 @@ bool posix_monitor_wait(struct posix_monitor *monitor, mono_ns until)
     struct timespec deadline = {.tv_sec = (time_t)(until / NS_PER_SEC),
                                 .tv_nsec = (long)(until % NS_PER_SEC)};
     return pthread_cond_timedwait(&monitor->changed, &monitor->lock, &deadline) != ETIMEDOUT;
+}
+
+mono_ns posix_monitor_now(void)
+{
+    return posix__now();
 }
 
 void posix_monitor_notify(struct posix_monitor *monitor)

@@ -29,6 +29,7 @@ void posix_monitor_leave(struct posix_monitor *monitor);
 /* Inside. Leaves, waits for a notification (or nothing at all), enters. False: `until`
  * (CLOCK_MONOTONIC; UINT64_MAX for ever) has passed. */
 bool posix_monitor_wait(struct posix_monitor *monitor, mono_ns until);
+mono_ns posix_monitor_now(void);                          /* the clock of `until` */
 void posix_monitor_notify(struct posix_monitor *monitor); /* wakes all who wait */
 
 #endif

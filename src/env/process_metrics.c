@@ -15,6 +15,7 @@ struct process_metrics {
     struct metric *received;
     struct metric *sent;
     struct metric *started;
+    struct metric *log_dropped;
 };
 
 static void collect(void *ctx)
@@ -33,6 +34,7 @@ static void collect(void *ctx)
     metric_set(process->received, (double)info.received_bytes);
     metric_set(process->sent, (double)info.sent_bytes);
     metric_set(process->started, info.start_seconds);
+    metric_set(process->log_dropped, (double)info.log_lines_dropped);
 }
 
 struct process_metrics *process_metrics_new(struct metrics *metrics,
@@ -63,6 +65,9 @@ struct process_metrics *process_metrics_new(struct metrics *metrics,
                                     "Number of bytes sent by the process over the network.", "");
     process->started = metrics_gauge(metrics, "process_start_time_seconds",
                                      "Start time of the process since unix epoch in seconds.", "");
+    process->log_dropped =
+        metrics_counter(metrics, "etcdc_log_lines_dropped_total",
+                        "Log lines dropped because a log output was blocked.", "");
     metrics_on_collect(metrics, collect, process);
     return process;
 }

@@ -1,6 +1,7 @@
 #include "proxy/proxy.h"
 
 #include "base/redact.h"
+#include "env/posix_log.h"
 #include "proxy/proxy_priv.h"
 
 #include <stdio.h>
@@ -77,13 +78,6 @@ static void print_error(void *ctx, struct slice text)
     buf_fini(&redacted);
 }
 
-static void log_line(void *ctx, enum log_level level, struct slice line)
-{
-    UNUSED(ctx);
-    UNUSED(level);
-    fwrite(line.data, 1, line.len, stderr);
-}
-
 static int64_t log_clock(void *ctx)
 {
     return (int64_t)env_now_wall(ctx);
@@ -98,9 +92,11 @@ int proxy_main(int argc, const char *const *argv, struct env *env)
         .sampling = true,
         .clock = log_clock,
         .clock_ctx = env,
-        .sinks = {{.fn = log_line}},
+        .sinks = {{.fn = posix_log_stderr}},
         .sink_count = 1,
     };
+    static struct log queue_log; /* static: a blocked writer thread outlives this function */
+    struct log_queue *queue = posix_log_queue_open(&options, &queue_log);
     struct proxy proxy = {
         .argv = argv,
         .argc = (size_t)argc,
@@ -108,6 +104,7 @@ int proxy_main(int argc, const char *const *argv, struct env *env)
         .env = env,
     };
     proxy.log = log_handle(proxy.log_core, NULL);
+    queue_log = proxy.log;
     struct command_program program = {
         .root = &root,
         .version = CLI_VERSION,
@@ -117,6 +114,8 @@ int proxy_main(int argc, const char *const *argv, struct env *env)
         .ctx = &proxy,
     };
     int code = command_execute(&program, argv + 1, (size_t)argc - 1);
-    log_core_free(&proxy.log_core);
+    if (posix_log_queue_close(&queue)) {
+        log_core_free(&proxy.log_core);
+    }
     return code;
 }
