@@ -24,6 +24,16 @@ struct tunnel {
     void *ctx;
 };
 
+static void tunnel_bind(struct dial *dial, const char *address)
+{
+    net_connect_bind(CONTAINER_OF(dial, struct tunnel, dial)->inner, address);
+}
+
+static const char *tunnel_lookup(const struct dial *dial)
+{
+    return net_connect_lookup(CONTAINER_OF_CONST(dial, struct tunnel, dial)->inner);
+}
+
 static void tunnel_cancel(struct dial *dial)
 {
     struct tunnel *tunnel = CONTAINER_OF(dial, struct tunnel, dial);
@@ -128,7 +138,8 @@ static void tunnel_on_connected(struct sock *sock, const struct errbuf *why, voi
     tunnel_on_writable(sock, tunnel);
 }
 
-static const struct net_ops tunnel_ops = {.connect_cancel = tunnel_cancel};
+static const struct net_ops tunnel_ops = {
+    .connect_cancel = tunnel_cancel, .connect_bind = tunnel_bind, .connect_lookup = tunnel_lookup};
 static struct net tunnel_net = {.ops = &tunnel_ops};
 
 static struct dial *tunnel_connect(struct net *net, const char *host, const char *port,
