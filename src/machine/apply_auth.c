@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/password.h"
 #include "codec/pb.h"
+#include "storage/bolt.h"
 
 #include "auth.pb-c.h"
 
@@ -102,6 +103,9 @@ enum status machine__apply_user_add(struct machine *machine, const void *message
     Authpb__User user = AUTHPB__USER__INIT;
     if (add->name[0] == 0) {
         return STATUS_USER_EMPTY;
+    }
+    if (strlen(add->name) > BOLT_KEY_MAX) {
+        return STATUS_NAME_TOO_LONG;
     }
     if (auth_user(machine->auth, slice_str(add->name)) != NULL) {
         return STATUS_USER_EXISTS;
@@ -222,6 +226,9 @@ enum status machine__apply_role_add(struct machine *machine, const void *message
     Authpb__Role role = AUTHPB__ROLE__INIT;
     if (add->name[0] == 0) {
         return STATUS_ROLE_EMPTY;
+    }
+    if (strlen(add->name) > BOLT_KEY_MAX) {
+        return STATUS_NAME_TOO_LONG;
     }
     if (auth_role(machine->auth, slice_str(add->name)) != NULL) {
         return STATUS_ROLE_EXISTS;

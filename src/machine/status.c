@@ -48,6 +48,9 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_ROLE_NOT_FOUND] = {GRPC_FAILED_PRECONDITION, "etcdserver: role name not found"},
     [STATUS_USER_EMPTY] = {GRPC_INVALID_ARGUMENT, "etcdserver: user name is empty"},
     [STATUS_USER_EXISTS] = {GRPC_FAILED_PRECONDITION, "etcdserver: user name already exists"},
+    /* A name is a key of the database file. Upstream etcd exits on a longer one. */
+    [STATUS_NAME_TOO_LONG] = {GRPC_INVALID_ARGUMENT,
+                              "etcdserver: user or role name is longer than 32768 bytes"},
     [STATUS_ROLE_EMPTY] = {GRPC_INVALID_ARGUMENT, "etcdserver: role name is empty"},
     [STATUS_ROLE_EXISTS] = {GRPC_FAILED_PRECONDITION, "etcdserver: role name already exists"},
     [STATUS_ROLE_NOT_GRANTED] = {GRPC_FAILED_PRECONDITION,

@@ -325,4 +325,16 @@ def a_token_that_nobody_gave_out_is_refused():
     server.stop()
 
 
+@test
+def a_name_that_the_database_cannot_store_is_rejected():
+    server = Server().start()
+    for command in (("role", "add"), ("user", "add", "--no-password")):
+        contains(ctl(server, *command, "n" * 32769, check=False)[2], "name is longer than 32768 bytes")
+        ctl(server, *command, "n" * 32768)
+    server.stop()
+    server.start()
+    equal([len(ctl(server, kind, "list")[1].strip()) for kind in ("role", "user")], [32768, 32768])
+    server.stop()
+
+
 run()
