@@ -181,6 +181,31 @@ TEST(overload, of_the_links_by_clients_of_one_follower)
     expect_graceful_overload(&o);
 }
 
+/* The queue is three seconds long, and every patient client would be served within its timeout. */
+TEST(overload, is_not_assumed_because_one_client_gives_up)
+{
+    struct overload o;
+    struct tally impatient = {0};
+    open_with_slow_uplinks(&o);
+    struct cluster *c = &o.cluster;
+    struct server *leader = cluster_server(c, c->leader);
+    o.clients[c->leader] = (unsigned)(3 * o.capacity / VALUE_BYTES);
+    (void)run_clients(&o, 8);
+    cluster_put(c, c->leader, "impatient", 10, 0, &impatient);
+    struct server_request *request =
+        CONTAINER_OF(leader->requests[REQUEST_PROPOSED].prev, struct server_request, link);
+    cluster_run(c, 600 * NS_PER_MS);
+    assert_int_equal(impatient.pending, 1);
+    sim_enter(c->members[c->leader].host);
+    server_cancel(leader, request, STATUS_CANCELED);
+    sim_leave(c->members[c->leader].host);
+    (void)run_clients(&o, 15);
+    assert_int_equal(o.puts[c->leader].failed, 0);
+    o.clients[c->leader] = 0;
+    (void)run_clients(&o, CLIENT_TIMEOUT_S);
+    cluster_close(c);
+}
+
 /* The WAL and the database share a disk, so with partly filled pages every value costs three writes. */
 TEST(overload, of_the_disks)
 {

@@ -45,6 +45,7 @@ struct proposal {
     struct raft_payload *payload;
     bool is_wanted;
     bool is_deferred;   /* by defer_stale() */
+    bool is_abandoned;  /* node->outflow has counted it */
     raft_term term;     /* 0: any */
     mono_ns expires_at; /* of another member's proposal; 0: never */
     mono_ns queued_at;
@@ -55,6 +56,14 @@ struct throughput {
     mono_ns period_began;
     uint64_t bytes;
     uint64_t bytes_before; /* in the previous period */
+};
+
+/* Payload that has left the proposal queue since it was last empty. Clients time out in waves, so
+ * the sums decay slowly: by one part in OUTFLOW_PERIODS per election timeout. */
+#define OUTFLOW_PERIODS 8
+struct outflow {
+    uint64_t served;    /* raft has taken it */
+    uint64_t abandoned; /* it has timed out after a long wait */
 };
 
 struct node {
@@ -75,7 +84,7 @@ struct node {
     struct proposal *proposals; /* not seen by raft yet; oldest first unless overloaded */
     size_t proposal_count;
     size_t proposal_cap;
-    bool is_overloaded; /* a client has given up since the queue was last empty */
+    struct outflow outflow;
     struct throughput throughput;
     struct node_stats stats;
     struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
@@ -273,6 +282,8 @@ static void advance_throughput(struct node *node)
     mono_ns now = loop_now(node->options.loop);
     if (now - throughput->period_began >= node->options.stall_ns) {
         *throughput = (struct throughput){.period_began = now, .bytes_before = throughput->bytes};
+        node->outflow.served -= node->outflow.served / OUTFLOW_PERIODS;
+        node->outflow.abandoned -= node->outflow.abandoned / OUTFLOW_PERIODS;
     }
 }
 
@@ -359,19 +370,27 @@ static bool is_stale(const struct proposal *proposal, mono_ns now)
            now - proposal->queued_at >= STALE_NS;
 }
 
-/* The leader is not notified when the client of another member gives up, which most do before the
- * server's request timeout. */
-static bool is_probably_abandoned(const struct proposal *proposal, mono_ns now)
+/* The leader is not notified when the client of another member gives up. Most do before the server's
+ * request timeout, which also has to cover the replication. */
+static bool seems_abandoned(const struct proposal *proposal, mono_ns now)
 {
-    return proposal->expires_at != 0 &&
-           now - proposal->queued_at >= (proposal->expires_at - proposal->queued_at) / 2;
+    if (proposal->expires_at == 0) {
+        return is_unwanted(proposal) && is_stale(proposal, now);
+    }
+    return now - proposal->queued_at >= (proposal->expires_at - proposal->queued_at) / 3 * 2;
+}
+
+/* A few impatient clients are no overload: reordering for them would make the patient ones time out. */
+static bool is_overloaded(const struct node *node)
+{
+    return node->proposal_count > 0 && 2 * node->outflow.abandoned > node->outflow.served;
 }
 
 /* Moves the stale proposals after the others, the newest of them first.
  *
  * Once the queue is longer than its clients wait, the oldest proposal is always about to time out.
- * Serving in order would then spend all the hardware on writes that nobody sees acknowledged. Until a
- * client has given up the order stays, because it gives a burst the shortest worst-case latency. */
+ * Serving in order would then spend all the hardware on writes that nobody sees acknowledged. Otherwise
+ * the order stays, because it gives a burst the shortest worst-case latency. */
 static void defer_stale(struct node *node)
 {
     mono_ns now = loop_now(node->options.loop);
@@ -406,9 +425,9 @@ static void prune_proposals(struct node *node)
         struct proposal *proposal = &node->proposals[i];
         bool is_expired = proposal->expires_at != 0 && proposal->expires_at <= now;
         node->stats.forwarded_dropped += is_expired;
-        if ((is_unwanted(proposal) && is_stale(proposal, now)) ||
-            is_probably_abandoned(proposal, now)) {
-            node->is_overloaded = true;
+        if (!proposal->is_abandoned && seems_abandoned(proposal, now)) {
+            proposal->is_abandoned = true;
+            node->outflow.abandoned += proposal->payload->len;
         }
         if (is_expired || is_unwanted(proposal) || is_out_of_term(proposal, &raft)) {
             release_proposal(node, proposal);
@@ -417,7 +436,6 @@ static void prune_proposals(struct node *node)
         }
     }
     node->proposal_count = count;
-    node->is_overloaded = node->is_overloaded && count > 0;
 }
 
 /* The limit of unapplied payload: about what the cluster commits in an election timeout. An appended
@@ -461,6 +479,7 @@ static size_t propose_batch(struct node *node, size_t first)
         return 0;
     }
     for (size_t i = 0; i < count; i++) {
+        node->outflow.served += node->batch[i]->len;
         report_taken(node, &node->proposals[first + i]);
         release_proposal(node, &node->proposals[first + i]);
     }
@@ -476,7 +495,7 @@ static bool propose_all(struct node *node)
     size_t count = 0;
     propose_changes(node);
     prune_proposals(node);
-    if (node->is_overloaded) {
+    if (is_overloaded(node)) {
         defer_stale(node);
     }
     if (node->batch_cap < node->proposal_count) {
@@ -492,6 +511,9 @@ static bool propose_all(struct node *node)
     if (taken > 0 && node->proposal_count > 0) {
         memmove(node->proposals, node->proposals + taken,
                 node->proposal_count * sizeof(node->proposals[0]));
+    }
+    if (node->proposal_count == 0) {
+        node->outflow = (struct outflow){0};
     }
     return taken > 0 || node->change_count < changes;
 }
