@@ -27,6 +27,7 @@ server_lib = static_library('server', files(
   'duty/leases.c',
   'duty/leaving.c',
   'duty/peer_hash.c',
+  'duty/preload.c',
   'duty/publishing.c',
   'duty/roster.c',
   'duty/snapshots.c',

@@ -55,6 +55,7 @@ struct server_units {
 };
 
 struct backpressure;
+struct preload;
 struct checker;
 struct compact_hashes;
 struct compactor;
@@ -127,6 +128,7 @@ struct server {
     struct duty_turns *duty_turns; /* which duty has work in a turn: duties.c */
     /* The state of its duties. Each is changed by one file of server/duty alone. */
     struct backpressure *backpressure;
+    struct preload *preload; /* NULL unless the database file is being read ahead */
     struct checker *checker; /* NULL: before the start */
     struct compact_hashes *compact_hashes;
     struct compactor *compactor; /* NULL: compaction is left to clients */

@@ -142,6 +142,11 @@ bool backpressure_pauses_apply(const struct server *server);
 /* True if this outgoing message is an acknowledgement that has been kept, to be sent later. */
 bool backpressure_withholds(struct server *server, const struct raft_message *message);
 
+/* ---- filling the page cache: preload.c -------------------------------------------------------- */
+
+/* Starts to read the database file in the background. Call it after the file was replaced. */
+void server__preload(struct server *server);
+
 /* ---- compaction: history.c removes the rows, compact_hash.c keeps hashes of them ------------- */
 
 /* Begins to remove the rows that a compaction has left. */

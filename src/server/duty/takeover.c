@@ -103,6 +103,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
         server->has_new_urls = true;
         compact_hashes_forget(server->compact_hashes);
         checker_healed(server->checker);
+        server__preload(server);
         server__auth_installed(server, auth_revision);
         server__compact_soon(server); /* one that was under way where the database came from */
     }
