@@ -10,14 +10,30 @@
 struct listing {
     struct backup_folder *folder;
     size_t cap;
+    bool with_sent;
 };
+
+static bool parse_sent(const char *name, struct backup_file *out)
+{
+    size_t len = strlen(name);
+    size_t end = strlen(BACKUP_SENT_END);
+    if (len <= end || strcmp(name + len - end, BACKUP_SENT_END) != 0) {
+        return false;
+    }
+    char *original = mem_printf("%.*s", (int)(len - end), name);
+    bool is_valid = backup_file_parse(original, out) && !out->is_snapshot;
+    mem_free(original);
+    out->name = name;
+    out->is_sent = true;
+    return is_valid;
+}
 
 static void add_name(const char *name, void *ctx)
 {
     struct listing *listing = ctx;
     struct backup_folder *folder = listing->folder;
     struct backup_file file;
-    if (!backup_file_parse(name, &file)) {
+    if (!backup_file_parse(name, &file) && !(listing->with_sent && parse_sent(name, &file))) {
         return;
     }
     if (folder->all_count == listing->cap) {
@@ -65,10 +81,10 @@ static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
     return ERR_OK;
 }
 
-FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_folder *out,
-                            struct errbuf *why)
+static FALLIBLE open_folder(struct disk *disk, const char *path, bool with_sent,
+                            struct backup_folder *out, struct errbuf *why)
 {
-    struct listing listing = {.folder = out};
+    struct listing listing = {.folder = out, .with_sent = with_sent};
     *out = (struct backup_folder){.disk = disk};
     arena_init(&out->arena);
     out->path = arena_strndup(&out->arena, path, strlen(path));
@@ -90,6 +106,18 @@ FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_f
         backup_folder_select(out, out->all[out->all_count - 1].timeline);
     }
     return ERR_OK;
+}
+
+FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_folder *out,
+                            struct errbuf *why)
+{
+    return open_folder(disk, path, false, out, why);
+}
+
+FALLIBLE backup_folder_open_with_sent(struct disk *disk, const char *path,
+                                      struct backup_folder *out, struct errbuf *why)
+{
+    return open_folder(disk, path, true, out, why);
 }
 
 void backup_folder_fini(struct backup_folder *folder)
@@ -293,7 +321,10 @@ bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct b
             out->snapshots += file->is_snapshot;
             out->changes += !file->is_snapshot;
             out->size += file->size;
-            out->last_ms = file->ms > out->last_ms ? file->ms : out->last_ms;
+        }
+        /* An earlier file may have a later time, from a clock that was wrong. */
+        if (file->last == out->last && file->ms > out->last_ms) {
+            out->last_ms = file->ms;
         }
     }
     return true;

@@ -27,9 +27,15 @@ uint64_t backup_timeline_new(int64_t now_ms, uint64_t random, uint64_t previous)
 const char *backup_timeline_text(uint64_t timeline, char out[BACKUP_TIMELINE_LEN + 1]);
 bool backup_timeline_parse(struct slice text, uint64_t *out);
 
+/* Returns the time in the ID. */
+int64_t backup_timeline_ms(uint64_t timeline);
+
+#define BACKUP_SENT_END ".sent"
+
 struct backup_file {
     uint64_t timeline;
     bool is_snapshot;
+    bool is_sent; /* its name ends in BACKUP_SENT_END (backup/sent.h) */
     int64_t
         after; /* its changes are those behind this revision; of a snapshot the same as `last` */
     int64_t last;
@@ -62,6 +68,9 @@ struct backup_folder {
 /* Lists the directory and selects the newest timeline. Returns ERR_NOT_FOUND and other errors of the disk. */
 FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_folder *out,
                             struct errbuf *why);
+/* As backup_folder_open(), but also lists the files that --delete-sent keeps for the proof. */
+FALLIBLE backup_folder_open_with_sent(struct disk *disk, const char *path,
+                                      struct backup_folder *out, struct errbuf *why);
 void backup_folder_fini(struct backup_folder *folder);
 /* Selects a timeline. Returns false if it has no files. */
 bool backup_folder_select(struct backup_folder *folder, uint64_t timeline);

@@ -10,6 +10,7 @@ backup_lib = static_library('backup', files(
   'replay.c',
   'retention.c',
   'rows.c',
+  'sent.c',
   'snapshot.c',
   'split.c',
   'status.c',

@@ -61,6 +61,11 @@ uint64_t backup_timeline_new(int64_t now_ms, uint64_t random, uint64_t previous)
     return (seconds > earliest ? seconds : earliest) << RANDOM_BITS | (random & RANDOM_MASK);
 }
 
+int64_t backup_timeline_ms(uint64_t timeline)
+{
+    return (int64_t)(timeline >> RANDOM_BITS) * MS_PER_SEC;
+}
+
 const char *backup_timeline_text(uint64_t timeline, char out[BACKUP_TIMELINE_LEN + 1])
 {
     char stamp[STAMP_CAP];

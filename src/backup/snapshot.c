@@ -168,6 +168,8 @@ static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
     out->revision = out->compact_revision > 1 ? out->compact_revision : 1;
     TRY(get(tx, BUCKET_KEY, NULL, &value));
     raise_to(&out->revision, value);
+    TRY(get(tx, BUCKET_META, "consistent_index", &value));
+    out->index = value.len >= 8 ? get_be64(value.data) : 0;
     TRY(get(tx, BUCKET_AUTH, "authRevision", &value));
     out->auth.revision = value.len == 8 ? get_be64(value.data) : 0;
     TRY(get(tx, BUCKET_AUTH, "authEnabled", &value));

@@ -21,6 +21,7 @@ struct backup_auth {
 struct backup_snapshot_info {
     int64_t revision;         /* that a server has after it starts from the file */
     int64_t compact_revision; /* 0: the store was never compacted */
+    uint64_t index;           /* of the last Raft entry that it contains; 0: not known */
     struct backup_auth auth;
     bool has_alarms;
 };

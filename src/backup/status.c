@@ -40,6 +40,8 @@ void backup_status_write(const struct backup_status *status, struct buf *out)
     char id[BACKUP_TIMELINE_LEN + 1];
     buf_printf(out, "{\"cluster_id\":\"%" PRIx64 "\",\"timeline\":\"%s\"", status->cluster_id,
                backup_timeline_text(status->timeline, id));
+    buf_printf(out, ",\"inode\":%" PRIu64 ",\"compact_revision\":%" PRId64, status->inode,
+               status->covered.compact_revision);
     write_point("covered", status->covered, out);
     write_point("snapshot", status->snapshot, out);
     write_point("sent", status->sent, out);
@@ -143,6 +145,14 @@ FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena 
     }
     status.has_hook = read_point(json, "uploaded", &status.uploaded);
     status.has_v2_keys = json_bool_or(json_get(json, "has_v2_keys"), false);
+    if (json_to_u64(json_get(json, "inode"), &status.inode) != ERR_OK) {
+        status.inode = 0;
+    }
+    uint64_t compacted = 0;
+    if (json_to_u64(json_get(json, "compact_revision"), &compacted) == ERR_OK &&
+        compacted <= (uint64_t)status.covered.revision) {
+        status.covered.compact_revision = (int64_t)compacted;
+    }
     read_uploads(json_get(json, "uploads"), &status);
     read_troubles(json_get(json, "troubles"), &status);
     *out = status;

@@ -14,6 +14,7 @@
 struct backup_status {
     uint64_t cluster_id;              /* 0: not known yet */
     uint64_t timeline;                /* the one that is being recorded */
+    uint64_t inode;                   /* of the directory, to recognize a copy; 0: not known */
     struct changefile_point covered;  /* the directory has all writes up to this time */
     struct changefile_point snapshot; /* the newest one */
     /* The revision of the last uploaded change file, and the time of the last uploaded snapshot. Releases without

@@ -138,6 +138,12 @@ static FALLIBLE interval_set(struct pflag *flag, struct slice text, struct buf *
     return ERR_OK;
 }
 
+/* The file names of a backup pad revisions to 12 digits. Pasted from there, they must not be read as octal. */
+static bool is_padded(struct slice text)
+{
+    return text.len == 12 && strspn((const char *)text.data, "0123456789") == text.len;
+}
+
 static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char *value,
                           struct buf *why)
 {
@@ -154,7 +160,7 @@ static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char 
         flag->text = arena_strndup(&set->arena, value, text.len);
         return ERR_OK;
     case PFLAG_INT64:
-        err = go_parse_int(text, 0, 64, &flag->number, &cause);
+        err = go_parse_int(text, is_padded(text) ? 10 : 0, 64, &flag->number, &cause);
         return err == ERR_OK ? err : number_error("ParseInt", value, &cause, why);
     case PFLAG_UINT64:
         err = go_parse_uint(text, 0, 64, &flag->unsigned_number, &cause);

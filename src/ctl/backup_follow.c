@@ -17,6 +17,7 @@ struct follower {
     struct errbuf why_branch;        /* resume.why_branch may point here */
     int64_t had;                     /* the newest recorded revision when the poll was sent */
     uint64_t cluster_id;             /* of the last response */
+    uint64_t inode;                  /* of the directory */
     mono_ns sent;                    /* when the last poll was sent */
     size_t unconfirmed;              /* further responses must have that ID before it is believed */
     struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
@@ -145,6 +146,8 @@ static void start_timeline(struct follower *follower, uint64_t cluster_id)
     status->cluster_id = cluster_id;
     status->covered = status->snapshot = status->uploaded = (struct changefile_point){0};
     backup->compact_revision = 0;
+    status->inode = follower->inode;
+    backup->snapshot_index = 0;
     follower->resume = (struct backup_resume){0};
     reporter_write(backup->reporter);
 }
@@ -294,8 +297,13 @@ static void on_poll(struct timer *timer)
                          loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_revision, follower);
 }
 
-void backup__proven(struct backup *backup)
+void backup__proven(struct backup *backup, bool may_be_restored)
 {
+    /* The proof covers only keys. After a restore, the same auth revision may stand for other users. */
+    if (may_be_restored && backup->auth.revision > 1) {
+        backup->is_auth_stale = true;
+        snapshots_plan(backup->snapshots, 0);
+    }
     backup__trouble(backup, TROUBLE_PROOF, NULL);
     snapshots_resume(backup->snapshots);
     poll_now(backup->follower);
@@ -306,6 +314,7 @@ struct follower *follower_new(struct backup *backup, const struct backup_resume 
     struct follower *follower = NEW(struct follower);
     follower->backup = backup;
     follower->resume = *resume;
+    follower->inode = resume->inode;
     follower->cluster_id = backup->status.cluster_id;
     follower->unconfirmed = client_endpoint_count(backup->ctl->client);
     timer_init(&follower->poll, on_poll);

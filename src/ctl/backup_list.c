@@ -254,6 +254,12 @@ static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, str
     backup_folder_select(folder, status->timeline);
     TRY(backup_check_newest(folder, status->covered.revision, status->snapshot,
                             status->deletes_sent ? &status->uploads : NULL, why));
+    /* A service of a release without timelines reports failing uploads only as a trouble. */
+    for (size_t i = 0; i < status->trouble_count && !status->has_hook; i++) {
+        if (strstr(status->troubles[i], "--exec failed") != NULL) {
+            return errf(why, ERR_IO, "%s", status->troubles[i]);
+        }
+    }
     return status->has_hook
                ? check_age("the off-site copy", status->uploaded.ms, now_ms, limit_ms, why)
                : ERR_OK;

@@ -77,6 +77,7 @@ struct backup {
     uint64_t connects;        /* counts the watches that the cluster has created */
     int64_t compact_revision; /* a lower bound of the cluster's */
     struct backup_auth auth;  /* in the newest snapshot */
+    uint64_t snapshot_index;  /* its Raft index */
     bool is_auth_stale;       /* the cluster's users or roles differ from those */
     /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist
      * yet. 0: it exists. */
@@ -106,6 +107,7 @@ struct backup_resume {
     int64_t from;           /* the last recorded revision; 0: start at the cluster's newest */
     uint64_t checksum;      /* the history checksum at `from`; 0: not known */
     uint64_t wait_ns;       /* until the next snapshot is due */
+    uint64_t inode;         /* of the directory */
     const char *why_branch; /* the reason why a new timeline must start; NULL: there is none */
 };
 
@@ -122,8 +124,9 @@ void backup__gap(struct backup *backup, int64_t revision);
 void backup__diverged(struct backup *backup, const char *why);
 /* A response came from this cluster instead of the timeline's. Recording stops until all endpoints agree. */
 void backup__other_cluster(struct backup *backup, uint64_t cluster_id);
-/* The watch is connected to a cluster that continues the timeline. */
-void backup__proven(struct backup *backup);
+/* The watch is connected to a cluster that continues the timeline. `may_be_restored` is false if it has only had an
+ * election, or if the timeline has just begun. */
+void backup__proven(struct backup *backup, bool may_be_restored);
 /* All changes up to this point have arrived. */
 void backup__reached(struct backup *backup, struct changefile_point point);
 /* A snapshot or a change file is complete. */

@@ -121,8 +121,8 @@ static void run_hash(struct job *job)
 {
     struct prover *prover = CONTAINER_OF(job, struct prover, job);
     struct backup_folder folder;
-    prover->err = backup_folder_open(prover->backup->ctl->env->disk, prover->backup->path, &folder,
-                                     &prover->why);
+    prover->err = backup_folder_open_with_sent(prover->backup->ctl->env->disk, prover->backup->path,
+                                               &folder, &prover->why);
     if (prover->err == ERR_OK) {
         prover->err = hash_files(prover, &folder);
         backup_folder_fini(&folder);
@@ -300,8 +300,15 @@ static void prove(struct prover *prover)
 
 /* ---- lost changes ---------------------------------------------------------------------------- */
 
-/* Each revision takes a Raft entry. If the revision grew by more than the whole Raft log, no writes were missed: the
- * cluster was restored with --bump-revision. */
+/* Each revision takes a Raft entry. If the revision has grown by more than the Raft log since the newest snapshot, the
+ * log has restarted: the cluster was restored, perhaps with --bump-revision. */
+static bool was_restored(const struct backup *backup, const Etcdserverpb__StatusResponse *status)
+{
+    int64_t revisions = status->header->revision - backup->status.snapshot.revision;
+    return revisions > 0 && (status->raftindex < backup->snapshot_index ||
+                             status->raftindex - backup->snapshot_index < (uint64_t)revisions);
+}
+
 static void on_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct prover *prover = ctx;
@@ -312,9 +319,9 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
         return;
     }
     prover->task = TASK_NONE;
-    if (status != NULL && status->header->revision > prover->revision &&
-        (uint64_t)(status->header->revision - prover->revision) > status->raftindex) {
-        backup__diverged(prover->backup, "the cluster was restored with --bump-revision");
+    if (status != NULL && was_restored(prover->backup, status)) {
+        backup__diverged(prover->backup,
+                         "the cluster was restored: its Raft log is shorter than its history");
     } else {
         backup__gap(prover->backup, prover->revision);
     }

@@ -43,8 +43,10 @@ struct recorder {
     int64_t stored;     /* is in a file */
     int64_t skipped_at; /* the watch was begun again behind this one: revisions were left out */
     enum proof proof;
-    uint64_t term;    /* of the last response; 0: not known */
-    bool needs_proof; /* false for the first watch after a gap or in a new timeline */
+    uint64_t term;        /* of the last response; 0: not known */
+    uint64_t proven_term; /* at the last proof; 0: there was none */
+    bool may_be_restored; /* the term has not risen since then */
+    bool needs_proof;     /* false for the first watch after a gap or in a new timeline */
     struct changefile_origin origin; /* of the next file */
     struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
     struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
@@ -152,11 +154,16 @@ static struct changefile_point at_last(const struct recorder *recorder)
                : (struct changefile_point){.revision = recorder->last};
 }
 
+static int64_t compacted_by(const struct recorder *recorder, int64_t revision)
+{
+    int64_t compacted = recorder->backup->compact_revision;
+    return compacted < revision ? compacted : revision;
+}
+
 /* Completes a point that is about to be written. */
 static struct changefile_point stamp(struct recorder *recorder, struct changefile_point point)
 {
-    int64_t compacted = recorder->backup->compact_revision;
-    point.compact_revision = compacted < point.revision ? compacted : point.revision;
+    point.compact_revision = compacted_by(recorder, point.revision);
     if (point.ms != 0) {
         point.is_after_step = recorder->is_after_step;
         recorder->is_after_step = false;
@@ -249,6 +256,7 @@ static void reach(struct recorder *recorder, struct changefile_point point, int6
     recorder->arrived.revision = 0;
     recorder->known = point;
     point.ms -= latency_ms;
+    point.compact_revision = compacted_by(recorder, point.revision);
     backup__reached(recorder->backup, point);
 }
 
@@ -394,6 +402,8 @@ static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHe
     }
     recorder->ahead.revision = 0;
     recorder->has_compared = false;
+    recorder->may_be_restored = recorder->needs_proof && (recorder->proven_term == 0 ||
+                                                          recorder->term <= recorder->proven_term);
     if (recorder->needs_proof) {
         recorder->proof = PROOF_RUNNING;
         update_pause(recorder);
@@ -520,7 +530,8 @@ void recorder_confirm(struct recorder *recorder)
 {
     recorder->proof = PROOF_DONE;
     update_pause(recorder);
-    backup__proven(recorder->backup);
+    backup__proven(recorder->backup, recorder->may_be_restored);
+    recorder->proven_term = recorder->term;
 }
 
 void recorder_doubt(struct recorder *recorder)

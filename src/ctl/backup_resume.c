@@ -3,22 +3,28 @@
 
 #include "base/digest.h"
 
-/* Releases without a record of uploads kept only the last uploaded revision and snapshot time. */
-static void convert_sent(struct backup_status *status, const struct backup_folder *folder)
+/* Releases without a record of uploads kept only the last uploaded revision and snapshot time, and not the command.
+ * The target may be new, so the newest snapshot and the changes after it are uploaded again. */
+static void convert_sent(struct backup_status *status, struct backup_folder *folder)
 {
-    if (status->sent.revision > 0) {
-        uploads_add(&status->uploads, &(struct backup_file){.last = status->sent.revision});
+    backup_folder_select(folder, 0);
+    const struct backup_file *newest = backup_folder_newest_snapshot(folder);
+    if (newest == NULL) {
+        return;
     }
-    for (size_t i = 0; i < folder->all_count; i++) {
-        const struct backup_file *file = &folder->all[i];
-        if (file->timeline == 0 && file->is_snapshot && file->ms <= status->sent.ms) {
+    int64_t last = status->sent.revision < newest->last ? status->sent.revision : newest->last;
+    if (last > 0) {
+        uploads_add(&status->uploads, &(struct backup_file){.last = last});
+    }
+    for (const struct backup_file *file = folder->files; file < newest; file++) {
+        if (file->is_snapshot && file->ms <= status->sent.ms) {
             uploads_add(&status->uploads, file);
         }
     }
 }
 
 /* A different command may have a different target, which has none of the files. */
-static void adopt_hook(struct backup *backup, const struct backup_folder *folder)
+static void adopt_hook(struct backup *backup, struct backup_folder *folder)
 {
     struct backup_status *status = &backup->status;
     uint64_t checksum = 1 + (uint64_t)crc32c(0, backup->hook, strlen(backup->hook));
@@ -74,6 +80,7 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     struct backup_snapshot_info info;
     TRY(backup_snapshot_read_info(folder->disk, backup_folder_path(folder, snapshot), &info, why));
     backup->auth = info.auth;
+    backup->snapshot_index = info.index;
     status->snapshot = (struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms};
     /* A snapshot may be newer than the changes that were written before a crash. */
     out->from = snapshot->last;
@@ -114,14 +121,24 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
 {
     struct ctl *ctl = backup->ctl;
     struct backup_folder folder;
+    struct file_info info;
     enum err err =
         backup_status_read(ctl->env->disk, backup->path, &ctl->arena, &backup->status, why);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         LOG_WARN(&ctl->log, "ignoring the status file; all files count as not uploaded",
                  log_error(why->text));
     }
-    TRY(backup_folder_open(ctl->env->disk, backup->path, &folder, why));
+    TRY(disk_stat(ctl->env->disk, backup->path, &info, why));
+    TRY(backup_folder_open_with_sent(ctl->env->disk, backup->path, &folder, why));
     plan(backup, &folder, out);
+    /* The original may have uploaded later revisions, of a history that the cluster has since left. */
+    if (out->why_branch == NULL && backup->hook[0] != '\0' && folder.timeline != 0 &&
+        backup->status.inode != info.inode) {
+        out->why_branch = "the directory is a copy, or has lost its status file";
+    } else {
+        backup->status.inode = info.inode;
+    }
+    out->inode = info.inode;
     adopt_hook(backup, &folder);
     backup_folder_fini(&folder);
     return ERR_OK;

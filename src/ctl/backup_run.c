@@ -234,6 +234,9 @@ static FALLIBLE read_flags(const struct pflag_set *flags, struct backup *out, st
     if (pflag_narg(flags) > 0 || out->path[0] == '\0') {
         return errf(why, ERR_INVALID, "backup run takes no arguments but --to=FOLDER");
     }
+    if (out->hook[0] != '\0' && out->hook[strspn(out->hook, " \t\n")] == '\0') {
+        return errf(why, ERR_INVALID, "--exec must not be blank");
+    }
     if (pflag_bool(flags, "delete-sent") && out->hook[0] == '\0') {
         return errf(why, ERR_INVALID, "--delete-sent needs --exec");
     }

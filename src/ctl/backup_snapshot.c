@@ -33,7 +33,7 @@ struct snapshots {
     int64_t highest;
     struct changefile_point previous; /* the newest snapshot so far */
     struct backup_auth previous_auth;
-    bool is_repair; /* the file of that snapshot may be lost */
+    bool is_repair; /* the file of that snapshot may be lost or outdated */
     struct backup_snapshot_info info;
     struct backup_file file;
     enum err err;
@@ -141,6 +141,7 @@ static void adopt(struct snapshots *snapshots)
         *newest = (struct changefile_point){.revision = file->last, .ms = file->ms};
     }
     backup->auth = snapshots->info.auth;
+    backup->snapshot_index = snapshots->info.index;
     backup->is_auth_stale = false;
     backup->needed = file->last >= backup->needed ? 0 : backup->needed;
 }
@@ -194,7 +195,7 @@ void snapshots_resume(struct snapshots *snapshots)
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
     snapshots->previous_auth = backup->auth;
-    snapshots->is_repair = backup->needed != 0;
+    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale;
     snapshots->lowest =
         backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
     snapshots->highest = snapshots->limit;

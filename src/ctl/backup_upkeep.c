@@ -3,6 +3,7 @@
 #include "ctl/backup_priv.h"
 
 #include "backup/joining.h"
+#include "backup/sent.h"
 
 #define CORRUPT_END ".corrupt"
 /* A merge that fails on a full disk takes the remaining space from new change files for a moment. */
@@ -20,6 +21,7 @@ struct upkeep {
     /* The job owns the following while is_running. */
     bool has_hook;
     bool deletes_sent;
+    bool may_have_sent; /* the directory may hold files of backup/sent.h */
     bool may_expire;
     bool may_merge;
     bool may_upload;              /* the hook waits for a file, so the job validates the next one */
@@ -91,9 +93,12 @@ static FALLIBLE delete_some(const struct upkeep *upkeep, struct backup_folder *f
         const struct backup_file *file = &folder->all[i];
         bool is_in_use =
             backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file);
-        enum err err = drops[i] && !is_in_use
-                           ? disk_unlink(folder->disk, backup_folder_path(folder, file), why)
-                           : ERR_OK;
+        enum err err = ERR_OK;
+        if (drops[i] && !is_in_use) {
+            err = upkeep->deletes_sent
+                      ? backup_sent_remove(folder, file, why)
+                      : disk_unlink(folder->disk, backup_folder_path(folder, file), why);
+        }
         drops[i] = drops[i] && !is_in_use && (err == ERR_OK || err == ERR_NOT_FOUND);
         result = err == ERR_OK || err == ERR_NOT_FOUND ? result : err;
     }
@@ -195,6 +200,11 @@ static void run_job(struct job *job)
             upkeep->why = err == ERR_OK ? upkeep->why : why;
         }
     } while (upkeep->err == ERR_AGAIN);
+    if (upkeep->is_listed && (upkeep->deletes_sent || upkeep->may_have_sent)) {
+        enum err err = backup_sent_prune(upkeep->folder.disk, backup->path, &upkeep->may_have_sent,
+                                         upkeep->err == ERR_OK ? &upkeep->why : NULL);
+        upkeep->err = upkeep->err == ERR_OK ? err : upkeep->err;
+    }
 }
 
 /* ---- the result ------------------------------------------------------------------------------ */
@@ -320,6 +330,7 @@ struct upkeep *upkeep_new(struct backup *backup)
 {
     struct upkeep *upkeep = NEW(struct upkeep);
     upkeep->backup = backup;
+    upkeep->may_have_sent = true;
     upkeep->job = (struct job){.run = run_job, .done = on_done};
     timer_init(&upkeep->timer, on_timer);
     timer_start(backup->ctl->loop, &upkeep->timer, loop_now(backup->ctl->loop));

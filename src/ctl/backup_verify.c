@@ -12,6 +12,7 @@
 #include "backup/rows.h"
 #include "backup/snapshot.h"
 #include "backup/status.h"
+#include "codec/pb.h"
 #include "ctl/progress.h"
 #include "ctl/scratch.h"
 #include "ctl/utl_priv.h"
@@ -23,6 +24,13 @@
 #include <stdlib.h>
 
 #define LIST_TRIES 5
+
+/* The history checksum that one file has at the first change of a revision. */
+struct link {
+    int64_t revision;
+    uint64_t checksum;
+    const struct backup_file *file;
+};
 
 struct verification {
     struct ctl *ctl;
@@ -36,6 +44,8 @@ struct verification {
     size_t hash_count;
     size_t hash_cap;
     size_t hash_checked;
+    struct changefile_hash live; /* from --cluster; revision 0: none */
+    struct buf links;            /* of struct link, from the files that overlap others */
     const char *scratch;
     const char *database; /* the copy */
 };
@@ -77,7 +87,7 @@ static void add_hash(struct verification *v, const struct changefile_hash *hash)
 }
 
 static FALLIBLE read_changes(struct verification *v, const struct backup_file *file,
-                             const char *path, struct errbuf *why)
+                             const char *path, bool overlaps, struct errbuf *why)
 {
     struct changefile_reader *reader = NULL;
     struct changefile_record record;
@@ -92,6 +102,10 @@ static FALLIBLE read_changes(struct verification *v, const struct backup_file *f
             last = record.point.revision;
         } else if (record.kind == CHANGEFILE_HASH) {
             add_hash(v, &record.hash);
+        } else if (record.kind == CHANGEFILE_CHANGE && overlaps && record.revision.sub == 0) {
+            const struct link link = {
+                .revision = record.revision.main, .checksum = record.checksum, .file = file};
+            buf_append(&v->links, &link, sizeof(link));
         }
     }
     changefile_reader_free(&reader);
@@ -102,21 +116,65 @@ static FALLIBLE read_changes(struct verification *v, const struct backup_file *f
     return err == ERR_EOF ? ERR_OK : err;
 }
 
+/* `reached` is the last revision of the change files before this one. */
+static bool overlaps(const struct backup_folder *folder, size_t at, int64_t reached)
+{
+    size_t next = at + 1;
+    while (next < folder->count && folder->files[next].is_snapshot) {
+        next++;
+    }
+    return folder->files[at].after < reached ||
+           (next < folder->count && folder->files[next].after < folder->files[at].last);
+}
+
+static int compare_links(const void *left, const void *right)
+{
+    const struct link *a = left;
+    const struct link *b = right;
+    if (a->revision != b->revision) {
+        return a->revision < b->revision ? -1 : 1;
+    }
+    return (a->checksum > b->checksum) - (a->checksum < b->checksum);
+}
+
+/* A restore reads only one of two overlapping files, and would not notice that they disagree. */
+static void check_links(struct verification *v)
+{
+    struct link *links = (struct link *)(void *)v->links.data;
+    size_t count = v->links.len / sizeof(*links);
+    if (count > 0) {
+        qsort(links, count, sizeof(*links), compare_links);
+    }
+    for (size_t i = 1; i < count; i++) {
+        if (links[i - 1].revision == links[i].revision &&
+            changefile_checksums_conflict(links[i - 1].checksum, links[i].checksum)) {
+            found(v, "%s and %s hold different histories", links[i - 1].file->name,
+                  links[i].file->name);
+            break;
+        }
+    }
+    buf_fini(&v->links);
+}
+
 static void check_files(struct verification *v)
 {
+    int64_t reached = 0;
     for (size_t i = 0; i < v->folder.count; i++) {
         const struct backup_file *file = &v->folder.files[i];
         const char *path = backup_folder_path(&v->folder, file);
         struct errbuf why = {{0}};
-        enum err err = file->is_snapshot ? backup_snapshot_copy(v->folder.disk, path, NULL, &why)
-                                         : read_changes(v, file, path, &why);
+        enum err err = file->is_snapshot
+                           ? backup_snapshot_copy(v->folder.disk, path, NULL, &why)
+                           : read_changes(v, file, path, overlaps(&v->folder, i, reached), &why);
         /* A backup that goes on deletes files that it has joined to larger ones, and old ones. */
         if (err != ERR_OK && err != ERR_NOT_FOUND) {
             found(v, "%s", why.text);
         }
+        reached = !file->is_snapshot && file->last > reached ? file->last : reached;
         v->done += file->size;
         show_progress(v, v->done, v->total);
     }
+    check_links(v);
 }
 
 /* ---- 2. and 3.: spans ------------------------------------------------------------------------------- */
@@ -157,7 +215,14 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
     backend_close(&backend);
     TRY(err);
     if (got.compact_revision > 0 && got.compact_revision > want->compact_revision) {
-        return ERR_OK; /* the snapshot was compacted further: it cannot give that hash any more */
+        /* The snapshot was compacted further, so it cannot give that hash any more. */
+        if (want->revision == v->live.revision && want->hash == v->live.hash) {
+            found(v,
+                  "cannot compare with the cluster: the backup is compacted at revision %" PRId64
+                  ", and the cluster only at %" PRId64 ", so it may have been restored",
+                  got.compact_revision, want->compact_revision);
+        }
+        return ERR_OK;
     }
     v->hash_checked++;
     if (got.hash != want->hash) {
@@ -270,6 +335,21 @@ static void check_spans(struct verification *v, bool is_newest)
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
+/* A failure only means false here: the request for the hash reports it. */
+static bool is_current(struct ctl *ctl, int64_t revision)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(SLICE("\0"));
+    request.count_only = true;
+    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
+                          .request = &request,
+                          .reply_type = &etcdserverpb__range_response__descriptor,
+                          .is_repeatable = true,
+                          .deadline = ctl__deadline(ctl)};
+    const Etcdserverpb__RangeResponse *reply = ctl__call(ctl, ctl->client, &rpc) ? rpc.reply : NULL;
+    return reply != NULL && reply->header != NULL && reply->header->revision == revision;
+}
+
 /* What the cluster has at the newest revision of the backup becomes one more hash to compare with. */
 static int ask_cluster(struct verification *v, struct changefile_hash *out)
 {
@@ -285,14 +365,23 @@ static int ask_cluster(struct verification *v, struct changefile_hash *out)
     if (code != CTL_OK) {
         return code;
     }
-    if (!ctl__call(ctl, ctl->client, &rpc)) {
-        return ctl__fail(ctl, CTL_ERROR, "the cluster cannot tell its hash of revision %lld: %s",
-                         (long long)request.revision, rpc.error);
-    }
+    /* If the cluster is compacted at its current revision, only a request for revision 0 returns a usable hash. */
+    int64_t revision = request.revision;
+    request.revision = is_current(ctl, revision) ? 0 : revision;
+    bool is_answered = ctl__call(ctl, ctl->client, &rpc);
     const Etcdserverpb__HashKVResponse *reply = rpc.reply;
-    *out = (struct changefile_hash){.revision = request.revision,
-                                    .compact_revision = reply->compact_revision,
-                                    .hash = reply->hash};
+    if (is_answered && request.revision == 0 &&
+        (reply->header == NULL || reply->header->revision != revision)) {
+        request.revision = revision;
+        is_answered = ctl__call(ctl, ctl->client, &rpc);
+        reply = rpc.reply;
+    }
+    if (!is_answered) {
+        return ctl__fail(ctl, CTL_ERROR, "the cluster cannot tell its hash of revision %lld: %s",
+                         (long long)revision, rpc.error);
+    }
+    *out = (struct changefile_hash){
+        .revision = revision, .compact_revision = reply->compact_revision, .hash = reply->hash};
     return CTL_OK;
 }
 
@@ -313,15 +402,13 @@ static void check_status(struct verification *v)
     }
 }
 
-/* `cluster` is the cluster's hash of the newest revision; revision 0: none. */
-static void check_timeline(struct verification *v, bool is_newest,
-                           const struct changefile_hash *cluster)
+static void check_timeline(struct verification *v, bool is_newest)
 {
     unsigned before = v->findings;
     v->hash_count = 0;
     v->progress.unit = NULL;
-    if (is_newest && cluster->revision != 0) {
-        add_hash(v, cluster);
+    if (is_newest && v->live.revision != 0) {
+        add_hash(v, &v->live);
     }
     check_files(v);
     progress_end(&v->progress);
@@ -341,9 +428,8 @@ static void check_timeline(struct verification *v, bool is_newest,
 static int verify(struct verification *v, bool with_cluster)
 {
     struct errbuf why = {{0}};
-    struct changefile_hash cluster = {0};
     uint64_t newest = v->folder.timeline;
-    int code = with_cluster ? ask_cluster(v, &cluster) : CTL_OK;
+    int code = with_cluster ? ask_cluster(v, &v->live) : CTL_OK;
     if (code != CTL_OK) {
         return code;
     }
@@ -353,7 +439,7 @@ static int verify(struct verification *v, bool with_cluster)
     v->database = arena_printf(&v->ctl->arena, "%s/db", v->scratch);
     backup_folder_select_first(&v->folder);
     do {
-        check_timeline(v, v->folder.timeline == newest, &cluster);
+        check_timeline(v, v->folder.timeline == newest);
     } while (backup_folder_select_next(&v->folder));
     scratch_remove(v->ctl, v->scratch);
     return v->findings == 0 ? CTL_OK : CTL_ERROR;

@@ -7,6 +7,8 @@
 
 /* File names have a precision of one second. */
 #define PRECISION_MS 1000
+/* The clock of the backup host may be this far ahead of ours. */
+#define SKEW_MS 60000
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
 
@@ -69,17 +71,27 @@ static void warn_if_not_latest(struct ctl *ctl, const struct backup_folder *fold
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     char other[BACKUP_TIMELINE_LEN + 1];
-    const struct backup_file *own = &folder->files[folder->count - 1];
-    for (const struct backup_file *file = folder->all; file < folder->files; file++) {
-        bool is_last = file[1].timeline != file->timeline;
-        if (is_last && file->ms > own->ms + PRECISION_MS) {
-            buf_printf(&ctl->err,
-                       "Warning: using timeline %s, which started last, but timeline %s has later "
-                       "timestamps. Check `etcdctl backup list`, and choose with --timeline.\n",
-                       backup_timeline_text(folder->timeline, id),
-                       backup_timeline_text(file->timeline, other));
-            return;
+    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+    const struct backup_file *latest = NULL; /* of the files whose time is not in the future */
+    int64_t own_ms = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        if (file->ms > now_ms + SKEW_MS) {
+            continue;
         }
+        if (file->timeline == folder->timeline) {
+            own_ms = file->ms > own_ms ? file->ms : own_ms;
+        } else if (latest == NULL || file->ms > latest->ms) {
+            latest = file;
+        }
+    }
+    bool is_from_future = backup_timeline_ms(folder->timeline) > now_ms + SKEW_MS;
+    if (latest != NULL && latest->ms >= own_ms + (is_from_future ? 0 : 2 * PRECISION_MS)) {
+        buf_printf(&ctl->err,
+                   "Warning: using timeline %s, which started last, but timeline %s has later "
+                   "timestamps. Check `etcdctl backup list`, and choose with --timeline.\n",
+                   backup_timeline_text(folder->timeline, id),
+                   backup_timeline_text(latest->timeline, other));
     }
 }
 
@@ -125,6 +137,17 @@ static FALLIBLE find_time(struct ctl *ctl, const struct moment_wish *wish, struc
     uint64_t expected = out->folder.timeline;
     int64_t now = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
     TRY(when_parse(slice_str(wish->time), now, &out->ms, why));
+    /* The time in a file's name is truncated to a second, and its revision is exact. */
+    const char *slash = strrchr(wish->time, '/');
+    struct backup_file file;
+    if (backup_file_parse(slash == NULL ? wish->time : slash + 1, &file) &&
+        (wish->timeline[0] == '\0' || file.timeline == expected)) {
+        if (backup_folder_select(&out->folder, file.timeline)) {
+            out->revision = file.last;
+            return ERR_OK;
+        }
+        backup_folder_select(&out->folder, expected);
+    }
     TRY(backup_moment_at(&out->folder, out->ms, wish->timeline[0] == '\0', &found, why));
     say_unknown(ctl, &found, out->ms);
     if (found.timeline != expected) {

@@ -117,6 +117,11 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct moment *moment,
     struct backup_findings findings = {0};
     struct timeline times = {0};
     bool had_alarms = false;
+    /* A compaction after the last write is in no change file. */
+    if (moment->status.timeline == moment->folder.timeline &&
+        moment->status.covered.revision == moment->revision) {
+        findings.compact_revision = moment->status.covered.compact_revision;
+    }
     options.folder = &moment->folder;
     options.chain = &moment->chain;
     options.revision = moment->revision;
@@ -141,6 +146,20 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct moment *moment,
     return err;
 }
 
+/* The newest timeline may be that of a member that came back empty. */
+static void mention_older_timelines(struct ctl *ctl, const struct moment_wish *wish,
+                                    const struct backup_folder *folder)
+{
+    if (wish->timeline[0] == '\0' && wish->revision == 0 && wish->time[0] == '\0' &&
+        folder->count < folder->all_count) {
+        buf_append_str(&ctl->err, "Warning: restoring the newest timeline, which began at ");
+        when_print(backup_timeline_ms(folder->timeline), &ctl->err);
+        buf_append_str(
+            &ctl->err,
+            ". Earlier data may exist only in older timelines; see `etcdctl backup list`.\n");
+    }
+}
+
 static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
                           const struct restore_options *options)
 {
@@ -152,6 +171,7 @@ static int restore_folder(struct ctl *ctl, const struct command_call *call, cons
     struct moment moment;
     enum err err = moment_open(ctl, &wish, &moment, &why);
     if (err == ERR_OK) {
+        mention_older_timelines(ctl, &wish, &moment.folder);
         ctl__flush(ctl);
         do {
             err = restore_moment(ctl, &moment, options, &why);

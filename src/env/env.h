@@ -43,6 +43,7 @@ struct file_info {
     uint64_t size; /* bytes */
     uint32_t mode; /* permission bits, e.g. 0700 */
     bool is_dir;
+    uint64_t inode;      /* 0 where there is none */
     uint64_t written_ns; /* last change of the content, since 1970; 0 where that is not kept */
 };
 

@@ -207,6 +207,7 @@ static enum err stat_path(struct disk *disk, const char *path, struct file_info 
         .size = (uint64_t)info.st_size,
         .mode = info.st_mode & 07777,
         .is_dir = S_ISDIR(info.st_mode),
+        .inode = (uint64_t)info.st_ino,
         .written_ns = (uint64_t)info.st_mtim.tv_sec * NS_PER_SEC + (uint64_t)info.st_mtim.tv_nsec,
     };
     return ERR_OK;

@@ -3,6 +3,7 @@ import fcntl
 import json
 import os
 import re
+import shutil
 import subprocess
 
 import backup_files
@@ -320,13 +321,103 @@ def a_restore_behind_a_grpc_proxy_starts_a_timeline():
 
 
 @test
+def delete_sent_records_the_writes_that_a_restart_has_missed():
+    server = Server().start()
+    remote = scratch("remote")
+    backup = Backup(server.url, f"--exec=cp {{}} {remote}", "--delete-sent")
+    with backup:
+        for one in "123":
+            backup.wait_current("uploaded")
+            put(server, one)
+        backup.wait_current("uploaded")
+        backup.wait(lambda: len(backup.change_files()), 1)
+        backup.stop()
+    put(server, "missed", "last")
+    with backup:
+        backup.wait_current("uploaded")
+        backup.stop()
+    equal([span[1:] for span in spans(remote)], [(1, 6)])
+    equal(ctl(server, "get", "k", "--rev=000000000005", "--backup", remote)[1], "k\nmissed\n")
+    with Backup(server.url, *backup.flags, "--snapshot-interval=1s", folder=backup.folder) as again:
+        again.wait(lambda: [name for name in os.listdir(backup.folder) if name.endswith(".sent")], [])
+    server.stop()
+
+
+@test
+def a_stale_copy_of_the_directory_does_not_continue_the_uploaded_timeline():
+    server = Server().start()
+    remote, copy = scratch("remote"), scratch("copy") + "/backup"
+    backup = Backup(server.url, f"--exec=cp {{}} {remote}")
+    with backup:
+        backup.wait_current("uploaded")
+        backup.stop()
+    shutil.copytree(backup.folder, copy)
+    with backup:
+        put(server, "abandoned", "abandoned")
+        backup.wait_current("uploaded")
+        backup.stop()
+    server.stop()
+    restored(copy, server=server)
+    with Backup(server.url, *backup.flags, folder=copy) as again:
+        put(server, "new")
+        again.wait_current("uploaded")
+        again.stop()
+    equal(ctl(server, "get", "k", "--backup", remote)[1], "k\nnew\n")
+    backup_ctl("verify", remote)
+    server.stop()
+
+
+@test
+def users_that_differ_under_the_same_auth_revision_are_backed_up():
+    server = Server().start()
+    ctl(server, "user", "add", "bob", "--no-password")
+    before = os.path.join(scratch("before"), "backup")
+    backup = Backup(server.url)
+    with backup:
+        backup.wait_current()
+        backup.stop()
+    shutil.copytree(backup.folder, before)
+    ctl(server, "user", "add", "mistake", "--no-password")
+    with backup:
+        backup.wait_current()
+        backup.stop()
+    server.stop()
+    restored(before, server=server)
+    ctl(server, "user", "delete", "bob")
+    with backup:
+        backup.wait_current()
+        backup.stop()
+    server.stop()
+    other, _ = restored(backup.folder)
+    equal(ctl(other, "user", "list")[1], "")
+    other.stop()
+
+
+@test
+def verify_fails_if_it_cannot_compare_with_the_cluster():
+    server, stranger = Server().start(), Server().start()
+    put(server, "1", "2", "3")
+    put(stranger, "a", "b", "c")
+    ctl(server, "compact", "--physical", "3")
+    with Backup(server.url) as backup:
+        backup.wait_current()
+        backup.stop()
+    ctl(server, "backup", "verify", "--cluster", backup.folder)
+    status, out, _ = ctl(stranger, "backup", "verify", "--cluster", backup.folder, check=False)
+    equal(status, 1)
+    contains(out, "cannot compare with the cluster")
+    server.stop()
+    stranger.stop()
+
+
+@test
 def empty_and_zero_arguments_are_errors():
     directory = os.path.join(scratch("flags"), "backup")
     endpoint = Server().url  # never started
     service = [ETCDCTL, "--endpoints", endpoint, "backup", "run", "--to", directory]
     restore = [f"{BUILD}/etcdutl", "snapshot", "restore", "--data-dir", directory, "--from", scratch("empty")]
     for command, flags in (
-            (service, ("--to=", "--exec=", "--snapshot-interval=0", "--snapshot-interval=", "--exec-timeout=0", "--keep=",
+            (service, ("--to=", "--exec=", "--exec= ", "--snapshot-interval=0", "--snapshot-interval=", "--exec-timeout=0", "--keep=",
                        "--keep=-1h", "--keep-daily=", "--flush-interval=")),
             ([ETCDCTL, "backup", "status", directory], ("--older-than=0", "--older-than=")),
             ([ETCDCTL, "--endpoints", endpoint, "get", "k", "--backup", directory], ("--backup=", "--at=", "--timeline=")),
@@ -362,7 +453,8 @@ def a_directory_without_timelines_is_read_and_continued():
         backup.wait_current("uploaded")
         backup.stop()
     equal(spans(folder), [(timeline, 1, 4)])
-    equal([name[:25] for name in lines(uploaded)], [f"{4:012}-{4:012}"])
+    # The old release did not record its command, so the target may be new.
+    equal([name.partition("_")[0] for name in lines(uploaded)], [f"{1:012}", f"{2:012}-{3:012}", f"{4:012}-{4:012}"])
     backup_ctl("verify", folder)
     server.stop()
     other, _ = restored(folder)
