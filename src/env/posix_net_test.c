@@ -166,9 +166,11 @@ static void silent_open(struct silent *silent, union posix_addr address)
     }
 }
 
-/* Accepts what has queued up: there is room again. */
+/* Accepts what has queued up: there is room again. The backlog grows, because the retransmitted SYNs
+ * of the waiting clients could otherwise take the only free place. */
 static void silent_drain(struct silent *silent)
 {
+    assert_int_equal(listen(silent->listener, 16), 0);
     assert_int_equal(fcntl(silent->listener, F_SETFL, O_NONBLOCK), 0);
     for (int fd = accept(silent->listener, NULL, NULL); fd >= 0;
          fd = accept(silent->listener, NULL, NULL)) {
