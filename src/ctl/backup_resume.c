@@ -84,6 +84,11 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     status->snapshot = (struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms};
     /* A snapshot may be newer than the changes that were written before a crash. */
     out->from = snapshot->last;
+    for (const struct backup_file *file = folder->files; file < snapshot; file++) {
+        if (file->is_snapshot && file->last == status->covered.revision) {
+            out->from = file->last; /* the crash came before the first change file */
+        }
+    }
     if (changes != NULL) {
         struct changefile_record end;
         TRY(changefile_read_end(folder->disk, backup_folder_path(folder, changes), &end, why));

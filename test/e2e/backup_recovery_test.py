@@ -321,6 +321,23 @@ def a_restore_behind_a_grpc_proxy_starts_a_timeline():
 
 
 @test
+def a_kill_between_a_snapshot_and_the_first_change_file_loses_no_revision():
+    server = Server().start()
+    backup = Backup(server.url, "--flush-interval=1h")
+    with backup:
+        backup.wait_current()
+    put(server, "1", "2")
+    with Backup(server.url, "--flush-interval=1h", "--snapshot-interval=1s", folder=backup.folder) as killed:
+        killed.wait(killed.last, 3)
+    equal(backup.change_files(), [])
+    with Backup(server.url, folder=backup.folder) as again:
+        again.wait_current()
+        again.stop()
+    equal([span[1:] for span in spans(backup.folder)], [(1, 3)])
+    server.stop()
+
+
+@test
 def delete_sent_records_the_writes_that_a_restart_has_missed():
     server = Server().start()
     remote = scratch("remote")

@@ -13,7 +13,7 @@ PROGRAMS = ("etcd", "etcdctl", "etcdutl", "benchmark")
 LINES = {
     "etcdctl mem": ["member"],
     "etcdctl endpoint ": ["hashkv", "health", "status"],
-    "etcdctl get --write-out=j": ["--write-out=json"],
+    "etcdctl get --write-out=j": ["--write-out=json", "--write-out=json-hex"],
     "etcdctl get -w tab": ["table"],
     "etcdutl snapshot re": ["restore"],
     "benchmark txn-m": ["txn-mixed"],
