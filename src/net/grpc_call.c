@@ -151,6 +151,7 @@ void grpc_call__source_close(struct grpc_call *call)
         call->source.close(call->source.ctx);
         gzip_writer_free(&call->packer);
         buf_fini(&call->packed);
+        grpc_call__queued_update(call);
     }
 }
 
@@ -190,6 +191,9 @@ bool grpc_call__holds_too_much(struct http_conn *conn)
     return conn->held > CONN_HELD_MAX || conn->stalled > CONN_STALLED_MAX;
 }
 
+/* A response that is produced piece by piece has no bytes yet, but holds about this much memory. */
+#define SOURCE_STATE_BYTES 8192
+
 /* Returns what the call's output counts for in conn->queued. A bidirectional stream does not count:
  * it has its own backpressure, and holding back other calls would not shorten its queue. */
 static uint64_t queued_share(const struct grpc_call *call)
@@ -197,7 +201,8 @@ static uint64_t queued_share(const struct grpc_call *call)
     if (call->method != NULL && call->method->kind == GRPC_BIDI) {
         return 0;
     }
-    return call->body.len < CALL_QUEUED_MAX ? call->body.len : CALL_QUEUED_MAX;
+    uint64_t bytes = call->body.len + (call->has_source ? SOURCE_STATE_BYTES : 0);
+    return bytes < CALL_QUEUED_MAX ? bytes : CALL_QUEUED_MAX;
 }
 
 /* Call it after the body has grown or shrunk. */
@@ -254,6 +259,8 @@ void grpc_call__gone(struct grpc_call *call, enum grpc_status why)
     grpc_call__hold(call, 0);
     outq_clear(&call->body);
     grpc_call__queued_update(call);
+    conn->queued -= call->queued; /* its source may outlive the stream */
+    call->queued = 0;
     grpc_call__run_end(call);
     list_del(&call->wait_link);
     if (call->has_handler || call->has_source) { /* whose close() may look at it */

@@ -336,6 +336,7 @@ void grpc_call_send_source(struct grpc_call *call, const struct grpc_source *sou
     call->has_source = true;
     if (call->is_gzip && source->len <= SOURCE_GZIP_MAX) {
         call->packer = gzip_writer_new(GZIP_SMALL);
+        grpc_call__queued_update(call);
         return; /* the prefix comes with the compressed length */
     }
     uint8_t prefix[GRPC_PREFIX_LEN];

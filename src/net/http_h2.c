@@ -67,6 +67,7 @@ void http__h2_input(struct http_conn *conn, struct slice bytes)
     bool was_owed = h2_is_owed(conn->h2);
     conn->read_at = now;
     enum err err = h2_recv(conn->h2, bytes, now);
+    conn->stream.has_backlog = !list_empty(&conn->waiting);
     stream_touch(&conn->stream);
     if (err != ERR_OK) {
         http__conn_finish(conn);

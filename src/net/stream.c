@@ -55,7 +55,8 @@ void stream_group_fini(struct stream_group *group)
 static void update_reading(struct stream *stream)
 {
     bool is_exempt = stream->reads_always || (stream->is_multiplexed && stream->has_written);
-    bool is_throttled = !is_exempt && stream->is_blocked && stream->out.len >= THROTTLE_LEN;
+    bool is_throttled = stream->is_blocked &&
+                        (stream->has_backlog || (!is_exempt && stream->out.len >= THROTTLE_LEN));
     bool wanted = !stream->at_eof && (stream->is_shut || (!stream->is_paused && !is_throttled));
     if (wanted != stream->is_reading) {
         stream->is_reading = wanted;

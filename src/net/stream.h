@@ -69,9 +69,11 @@ struct stream {
     bool is_paused;    /* by the owner */
     bool reads_always; /* by the owner: input causes no output, so it is read while blocked, too */
     bool is_multiplexed; /* Set by an owner that bounds the output which its input can cause. */
-    bool has_written;    /* Bytes have been written since the last read. */
-    bool is_finishing;   /* close when the output has left */
-    bool is_shut;        /* FIN sent, lingering */
+    bool
+        has_backlog; /* Set by an owner whose requests queue up: a blocked stream is then not read. */
+    bool has_written;  /* Bytes have been written since the last read. */
+    bool is_finishing; /* close when the output has left */
+    bool is_shut;      /* FIN sent, lingering */
     bool is_dead;
     bool at_eof; /* the peer's end has been reported */
 };
