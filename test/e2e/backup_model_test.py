@@ -20,6 +20,7 @@ import random
 import re
 import shutil
 import signal
+import tempfile
 import time
 import traceback
 from concurrent import futures
@@ -483,7 +484,7 @@ class Model:
     def step_rebuild(self):
         def prepare():
             self.cluster.token += self.dice.choice(("", "+"))
-            self.cluster.server.data_dir = os.path.join(scratch("rebuilt"), "data")
+            self.cluster.server.data_dir = os.path.join(tempfile.mkdtemp(prefix="rebuilt", dir=self.dir), "data")
             return lambda: equal(self.cluster.state, State(1, ()))
         self.replace_cluster(prepare)
 

@@ -54,7 +54,8 @@ def drill(who, etcd):
     row = [cell.strip() for cell in table.splitlines()[3].split("|")[1:-1]]
     heads = [cell.strip() for cell in table.splitlines()[1].split("|")[1:-1]]
     shown = dict(zip(heads, row))
-    if not re.fullmatch(r"1[4-9] MB", shown["DB SIZE"]):
+    # The quota is checked against the last commit, so a late commit lets a few more values in.
+    if not re.fullmatch(r"(1[4-9]|2[0-4]) MB", shown["DB SIZE"]):
         raise AssertionError(f"DB SIZE {shown}")
     member = int(shown["ID"], 16)
     contains(table, "alarm:NOSPACE")
