@@ -8,7 +8,7 @@ import re
 import time
 
 from datadir import check_db, first, must, note, observe, same, serving
-from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, run, test, which
+from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, run, test, wait_until, which
 from pbtiny import (Client, compare, delete_request, message, op, parse, put_request, range_request, txn_request)
 
 QUOTA = 16 * 1024 * 1024
@@ -96,9 +96,14 @@ def way_back(server, binary, alarm, scattered=0):
     for i in range(5):  # pages are free when the transaction after the one that let go of them begins
         equal(ctl(server, "del", f"small{i}", binary=binary)[1], "1\n")
         commit(server)
-    size, in_use = size_of(server)
-    if in_use > size // 4:
-        raise AssertionError(f"compaction freed too little: {in_use} of {size} in use")
+
+    def has_shrunk():
+        """A reader on another thread retains the pages of its state until the commit after its end."""
+        ctl(server, "del", "absent", binary=binary)
+        commit(server)
+        total, used = size_of(server)
+        return used <= total // 4 and (total, used)
+    size, in_use = wait_until(has_shrunk, lambda: f"compaction frees the space: {size_of(server)}")
     before = observe(server)
     server.stop()
     server.flags = [f"--quota-backend-bytes={size + 8 * MIB + scattered}"]
