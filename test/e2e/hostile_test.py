@@ -161,7 +161,7 @@ def requests_that_wait_for_a_window_are_answered_when_it_opens():
         peer.close()
 
 
-@attack_on(server, 96)  # Requests that were read before the socket filled wait in memory.
+@attack
 def one_who_sends_and_never_reads_is_not_read_from():
     """Its answers fill 256 KiB here and the kernel's buffers; then it is its turn."""
     questions = b"".join(ask(i, range_request(b"middle")) for i in range(1, 1001, 2))

@@ -34,7 +34,7 @@ def fill(server, binary, size=MIB):
         if status != 0:
             return count, err
         equal(out, "OK\n")
-        time.sleep(0.02)
+        commit(server)  # The quota is checked against the last commit.
     raise AssertionError("the quota never came")
 
 
@@ -54,8 +54,8 @@ def drill(who, etcd):
     row = [cell.strip() for cell in table.splitlines()[3].split("|")[1:-1]]
     heads = [cell.strip() for cell in table.splitlines()[1].split("|")[1:-1]]
     shown = dict(zip(heads, row))
-    # The quota is checked against the last commit, so a late commit lets a few more values in.
-    if not re.fullmatch(r"(1[4-9]|2[0-4]) MB", shown["DB SIZE"]):
+    # The last put starts from at most 15 MiB and may rewrite a leaf of four values: 19 MiB, or 19.9 MB.
+    if not re.fullmatch(r"(1[4-9]|20) MB", shown["DB SIZE"]):
         raise AssertionError(f"DB SIZE {shown}")
     member = int(shown["ID"], 16)
     contains(table, "alarm:NOSPACE")
