@@ -74,8 +74,9 @@ FALLIBLE backup_folder_open_with_sent(struct disk *disk, const char *path,
 void backup_folder_fini(struct backup_folder *folder);
 /* Selects a timeline. Returns false if it has no files. */
 bool backup_folder_select(struct backup_folder *folder, uint64_t timeline);
-/* These select the oldest timeline, and the one after the selected one. They return false if there is none. */
+/* Selects the oldest timeline. Returns false if the directory has no files. */
 bool backup_folder_select_first(struct backup_folder *folder);
+/* Selects the timeline after the selected one. Returns false if there is none. */
 bool backup_folder_select_next(struct backup_folder *folder);
 /* Removes the files with drops[i] set from `all`, not from the disk. Pointers to files become invalid. */
 void backup_folder_forget(struct backup_folder *folder, const bool *drops);

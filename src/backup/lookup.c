@@ -157,7 +157,7 @@ static FALLIBLE visit_timeline(struct lookup *l)
     while (backup_span_behind(folder, span.last, &span)) {
         TRY(visit_span(l, &span));
     }
-    /* These change files have no snapshot. Their times must not resolve to an older state. */
+    /* Change files after the last span have no snapshot. Their times must not resolve to an older state. */
     for (size_t i = 0; i < folder->count; i++) {
         if (folder->files[i].last > span.last) {
             struct changefile_point point = point_of_name(&folder->files[i]);

@@ -202,7 +202,7 @@ static int serve(struct run *run, const struct backup_resume *resume, const char
     return backup->code;
 }
 
-/* These flags accept 0, so they are not of type PFLAG_INTERVAL. */
+/* --flush-interval and the retention flags accept 0, so they are not of type PFLAG_INTERVAL. */
 static FALLIBLE read_durations(const struct pflag_set *flags, struct backup *out,
                                struct errbuf *why)
 {

@@ -22,7 +22,7 @@ struct flight {
     const char *name;
     blocking_fn *fn;
     struct buf request;
-    /* These three belong to the thread until is_done. */
+    /* The thread owns `response`, `why` and `err` until is_done. */
     struct buf response;
     struct errbuf why;
     enum err err;

@@ -110,8 +110,9 @@ const char *tls__find_caveat(X509 *cert, bool is_own);
 /* tls_pem.c: consumes *rest up to the end of its next well-formed block. Returns false if there is none. The label
  * points into the text. */
 bool tls__pem_next(struct slice *rest, struct slice *label_out, struct buf *der_out);
-/* These return NULL for invalid input, and for an encrypted key. */
+/* Returns NULL unless `der` is exactly one certificate. */
 X509 *tls__parse_certificate(struct slice der);
+/* Returns the first private key in a PEM file, or NULL if there is no valid, unencrypted one. */
 EVP_PKEY *tls__pem_key(struct slice text);
 void tls__add_system_cas(struct disk *disk, X509_STORE *store);
 

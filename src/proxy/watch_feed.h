@@ -5,7 +5,7 @@
  * running feed has not passed is served by it; one that asks for older events gets a feed that
  * begins there, and moves to the running one as soon as nothing between the two can be missed. A
  * receiver whose client does not read is taken off, so that it holds up nobody and no memory, and
- * goes on where it stopped when there is room again. The feed that it then gets has a stream of its
+ * resumes where it stopped when its client reads again. The feed that it then gets has a stream of its
  * own, which pauses for it, so the cluster sends the history once and at the client's pace.
  *
  * No event is lost, told twice or out of order, because of these invariants:

@@ -50,8 +50,8 @@ struct node_hooks {
     /* Raft has appended or forwarded an `is_wanted` proposal; `attached` is its payload's. Called
      * in the step phase, too. May be NULL. */
     void (*taken)(void *ctx, void *attached);
-    /* These entries, which were queued for the WAL at `began`, are on disk. The hook is called when
-     * the write completes, outside the persist phase, and may be NULL. */
+    /* The node calls this hook, outside the persist phase, when `entries` are on disk. They were
+     * queued for the WAL at `began`. The hook may be NULL. */
     void (*written)(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);
     /* Leader, own state or term changed. */
     void (*changed)(void *ctx, const struct raft_soft_state *state);

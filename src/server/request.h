@@ -84,8 +84,8 @@ struct server_request {
     mono_ns handed_at;               /* raft has it; 0: not yet, or it needs none */
     mono_ns began_at;                /* when it was its turn to be applied or answered */
     mono_ns ended_at;
-    /* These times of a write's entry are recorded only while tracing is enabled; 0 is "not yet". */
-    mono_ns wal_queued_at; /* It is set together with `wal_synced_at`. */
+    /* The server records the times of a write's entry only while tracing is enabled; 0 is "not yet". */
+    mono_ns wal_queued_at; /* set together with `wal_synced_at` */
     mono_ns wal_synced_at;
     mono_ns committed_at;
 

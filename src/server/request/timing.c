@@ -1,5 +1,5 @@
-/* These functions record when the entry of a write is on disk and when it is committed, for tracing.
- * They look up the request of every entry once more, so they run only while tracing is enabled. */
+/* Timestamps for tracing: when the entry of a write is on disk, and when it is committed.
+ * Recording them costs a look-up of the request for every entry, so it happens only while tracing is enabled. */
 #include "server/server_priv.h"
 
 void server__time_written(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began)
