@@ -63,6 +63,15 @@ def lintian_has_nothing_to_say():
 
 
 @test
+def the_manual_is_packaged_and_nothing_links_into_the_checkout():
+    listing = "".join(subprocess.run(["dpkg-deb", "--contents", deb], capture_output=True, text=True, check=True).stdout
+                      for deb in glob.glob(f"{DEBS}/*.deb"))
+    equal([line for line in listing.splitlines() if f"-> {ROOT}" in line], [])
+    for name in "docs/runbooks/lost-cluster.md", "monitoring/etcd.rules.yml":
+        contains(listing, f"/usr/share/doc/etcd.c-server/{name}")
+
+
+@test
 def the_service_is_confined():
     unit = f"{scratch('unit')}/etcd.service"
     shutil.copy(f"{ROOT}/debian/etcd.c-server.etcd.service", unit)
