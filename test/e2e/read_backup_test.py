@@ -121,7 +121,9 @@ def an_interrupt_leaves_no_temporary_folder():
             pass
         time.sleep(pause)
         process.send_signal(signal.SIGINT)
-        equal(process.wait(60) in (0, 128 + signal.SIGINT), True)
+        # The signal kills a process that has already cleaned up and is exiting.
+        status = process.wait(60)
+        equal(status in (0, 128 + signal.SIGINT, -signal.SIGINT), True, status)
         equal(os.listdir(temporary), [])
 
 
