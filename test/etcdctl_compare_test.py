@@ -370,9 +370,10 @@ def start(server, directory, port, flags):
 
 def run(program, arguments, stdin, endpoint):
     if arguments == ["(settle)"]:
-        # The delete is applied after an alarm that was proposed before it, and Hash forces a backend commit.
-        for path, body in (("kv/deleterange", b'{"key":"bm9uZQ=="}'), ("maintenance/hash", b"{}")):
-            urllib.request.urlopen(f"http://{endpoint}/v3/{path}", body, timeout=60).close()
+        # The delete is applied after an alarm that was proposed before it, and a snapshot forces a backend commit.
+        for path, body in (("kv/deleterange", b'{"key":"bm9uZQ=="}'), ("maintenance/snapshot", b"{}")):
+            with urllib.request.urlopen(f"http://{endpoint}/v3/{path}", body, timeout=60) as response:
+                response.read()
         return 0, b"", b""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
     environment["ETCDCTL_ENDPOINTS"] = endpoint

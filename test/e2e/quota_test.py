@@ -8,7 +8,7 @@ import re
 import time
 
 from datadir import check_db, first, must, note, observe, same, serving
-from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, run, test, wait_until, which
+from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, run, test, which
 from pbtiny import (Client, compare, delete_request, message, op, parse, put_request, range_request, txn_request)
 
 QUOTA = 16 * 1024 * 1024
@@ -54,8 +54,7 @@ def drill(who, etcd):
     row = [cell.strip() for cell in table.splitlines()[3].split("|")[1:-1]]
     heads = [cell.strip() for cell in table.splitlines()[1].split("|")[1:-1]]
     shown = dict(zip(heads, row))
-    # The last put starts from at most 15 MiB and may rewrite a leaf of four values: 19 MiB, or 19.9 MB.
-    if not re.fullmatch(r"(1[4-9]|20) MB", shown["DB SIZE"]):
+    if not re.fullmatch(r"1[4-9] MB", shown["DB SIZE"]):
         raise AssertionError(f"DB SIZE {shown}")
     member = int(shown["ID"], 16)
     contains(table, "alarm:NOSPACE")
@@ -79,10 +78,8 @@ def size_of(server):
 
 
 def commit(server):
-    """Hash forces a backend commit."""
-    client = Client(server)
-    must(client.maintenance("Hash"))
-    client.close()
+    """A snapshot forces a backend commit."""
+    equal(server.get("/v3/maintenance/snapshot", "POST", data=b"{}")[0], 200)
 
 
 def way_back(server, binary, alarm, scattered=0):
@@ -96,14 +93,9 @@ def way_back(server, binary, alarm, scattered=0):
     for i in range(5):  # pages are free when the transaction after the one that let go of them begins
         equal(ctl(server, "del", f"small{i}", binary=binary)[1], "1\n")
         commit(server)
-
-    def has_shrunk():
-        """A reader on another thread retains the pages of its state until the commit after its end."""
-        ctl(server, "del", "absent", binary=binary)
-        commit(server)
-        total, used = size_of(server)
-        return used <= total // 4 and (total, used)
-    size, in_use = wait_until(has_shrunk, lambda: f"compaction frees the space: {size_of(server)}")
+    size, in_use = size_of(server)
+    if in_use > size // 4:
+        raise AssertionError(f"compaction freed too little: {in_use} of {size} in use")
     before = observe(server)
     server.stop()
     server.flags = [f"--quota-backend-bytes={size + 8 * MIB + scattered}"]
