@@ -248,6 +248,11 @@ struct config {
     int64_t dead_member_timeout_ns; /* 0 = never */
     uint64_t cluster_size;          /* voters that it keeps; > 0 with a timeout */
 
+    uint64_t leader_priority;
+    bool read_replica;
+
+    int64_t io_threads; /* -1: derived from the usable CPUs */
+
     /* ---- derived --------------------------------------------------------------------------- */
     uint64_t election_ticks; /* election_ms / heartbeat_ms */
     enum config_compaction_mode compaction_mode;
