@@ -58,7 +58,7 @@ endif
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build asan tsan fuzz-build run cluster test test-long check unit corpus \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
-        bench-conditions bench-instructions cover clean deps deps-test deb dist image
+        bench-conditions bench-kubernetes bench-instructions cover clean deps deps-test deb dist image
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -135,7 +135,7 @@ test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transc
 # End-to-end programs that have a long form, and those that put a cluster under load for TSan.
 LONG_E2E := certificate_forms image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease \
     client_check client_programs kubernetes patroni chaos five_members backup_storm backup_model cluster_settings sim
-TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm
+TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm bench_kubernetes
 
 test-long: test ## `make test`, end-to-end tests under sanitizers, long forms, every fuzz target for TIME seconds
 	@tools/setup long
@@ -184,6 +184,9 @@ bench-compare: deps-test release ## measure beside Go etcd into bench/results; R
 
 bench-conditions: deps-test release ## compare with upstream etcd on slow networks and disks (root, FUSE); P=edge for one profile
 	@tools/bench-conditions $(P)
+
+bench-kubernetes: deps-test release ## compare with upstream etcd under a Kubernetes load; options in ARGS=, see ARGS=--help
+	@tools/bench-kubernetes $(ARGS)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
 	$(call configure,instructions)

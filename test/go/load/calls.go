@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,8 @@ type calls struct {
 	began    time.Time
 	cpu      time.Duration // of the server until then
 	dials    int64         // until then
+	threads  []threadTimes // of each member until then
+	objects  atomic.Int64  // returned by the calls
 
 	mu     sync.Mutex
 	took   []time.Duration // by calls that succeeded
@@ -37,10 +40,14 @@ type report struct {
 	SlowestMs float64        `json:"slowest_ms"`
 	Dials     int64          `json:"dials"`               // connections that were made while the calls were
 	ServerMs  float64        `json:"server_ms,omitempty"` // processor time of -pid while the calls were made
+
+	Objects   int64                `json:"objects,omitempty"`    // that lists returned
+	ThreadsMs []map[string]float64 `json:"threads_ms,omitempty"` // CPU time of each of -member-pids, by thread name
 }
 
 func begin(caseName, name string) *calls {
-	return &calls{caseName: caseName, name: name, began: time.Now(), cpu: serverTime(), dials: dials.Load(), errors: map[string]int{}}
+	return &calls{caseName: caseName, name: name, began: time.Now(), cpu: serverTime(), dials: dials.Load(),
+		threads: memberTimes(), errors: map[string]int{}}
 }
 
 // address is what makes two errors with one cause differ.
@@ -75,7 +82,7 @@ func (c *calls) print() {
 	out := report{
 		Case: c.caseName, Call: c.name, Calls: len(c.took) + c.failed, Failed: c.failed,
 		Errors: c.errors, Seconds: time.Since(c.began).Seconds(), ServerMs: ms(serverTime() - c.cpu),
-		Dials: dials.Load() - c.dials,
+		Dials: dials.Load() - c.dials, Objects: c.objects.Load(), ThreadsMs: memberMsSince(c.threads),
 	}
 	if count := len(c.took); count > 0 {
 		sort.Slice(c.took, func(i, j int) bool { return c.took[i] < c.took[j] })

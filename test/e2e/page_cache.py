@@ -1,0 +1,46 @@
+"""Evicts a file from the page cache while a server that this process started has it mapped. Needs root."""
+import ctypes
+import mmap
+import os
+
+from harness import wait_until
+
+SYS_PROCESS_MADVISE, MADV_PAGEOUT = 440, 21  # The numbers are the same on all architectures that we build for.
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def cached_share(path: str) -> float:
+    """Returns the fraction of the file's pages that are in the page cache."""
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
+        pages = (ctypes.c_ubyte * -(-len(mapping) // mmap.PAGESIZE))()
+        address = ctypes.addressof(ctypes.c_char.from_buffer(mapping))
+        if _libc.mincore(ctypes.c_void_p(address), ctypes.c_size_t(len(mapping)), pages) != 0:
+            raise OSError(ctypes.get_errno(), f"mincore {path}")
+    return sum(page & 1 for page in bytes(pages)) / len(pages)
+
+
+def _page_out(pid: int, path: str) -> None:
+    """Unmaps the file's pages in the process, because posix_fadvise() skips mapped pages."""
+    with open(f"/proc/{pid}/maps", encoding="utf-8") as maps:
+        ranges = [line.split()[0].split("-") for line in maps if line.rstrip().endswith(path)]
+    process = os.pidfd_open(pid)
+    try:
+        for first, last in ranges:
+            start = int(first, 16)
+            end = min(int(last, 16), start + os.path.getsize(path) // mmap.PAGESIZE * mmap.PAGESIZE)
+            for at in range(start, end, 1 << 30):  # One call covers less than 2 GiB.
+                vector = (ctypes.c_size_t * 2)(at, min(1 << 30, end - at))
+                if _libc.syscall(SYS_PROCESS_MADVISE, process, vector, ctypes.c_size_t(1), MADV_PAGEOUT, 0) < 0:
+                    raise OSError(ctypes.get_errno(), f"process_madvise {path}")
+    finally:
+        os.close(process)
+
+
+def evict(pid: int, path: str) -> None:
+    """Returns when less than 2 % of the file is cached."""
+    def is_evicted() -> bool:
+        _page_out(pid, os.path.realpath(path))
+        with open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        return cached_share(path) < 0.02
+    wait_until(is_evicted, f"{path} leaves the page cache")
