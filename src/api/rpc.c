@@ -121,6 +121,7 @@ static check_fn *const checks[REQUEST_KIND_COUNT] = {
     [REQUEST_ALARM] = check_alarm,
     [REQUEST_MEMBER_LIST] = check_member_list,
     [REQUEST_MEMBER_ADD] = check_member_add,
+    [REQUEST_REPLICA_ADD] = check_member_add,
 };
 
 /* ---- methods ----------------------------------------------------------------------------------- */

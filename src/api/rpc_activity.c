@@ -172,6 +172,12 @@ static void on_status(struct errand *errand, enum status status)
     write_answers(&api->activity->writes, &writes);
     reply.status = errand_reply(errand, &etcdserverpb__status_response__descriptor);
     reply.interval = api->activity->interval_ns;
+    struct server_leadership state = server_leadership(api->server);
+    Etcdcpb__Leadership leadership = ETCDCPB__LEADERSHIP__INIT;
+    leadership.priority = state.priority;
+    leadership.hold_seconds = state.hold_s;
+    leadership.unsupported_by = state.unsupported_by;
+    reply.leadership = &leadership;
     reply.reads = &reads;
     reply.writes = &writes;
     rpc__reply(errand->call, pb_encode_arena(&reply, grpc_call_arena(errand->call)));

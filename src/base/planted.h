@@ -33,6 +33,12 @@
     X(snapshot_unrecorded, "the log does not say that another member's state has arrived")         \
     X(watch_skips_install, "watches are not told what came with another member's state")           \
     X(bootstrap_again, "a founder that lost its data takes part as if it were new")                \
+    /* Leader priorities and read replicas. */                                                     \
+    X(priority_no_backoff, "leadership returns to a member however often it has lost it")          \
+    X(priority_ignores_links, "leadership moves to a member that reaches too few voters")          \
+    X(hold_not_shared, "only the former leader knows of a manual leadership transfer")             \
+    X(replica_reads_stale, "a read replica serves linearizable reads without a read index")        \
+    X(replica_promoted, "a read replica is promoted like any learner")                             \
     /* The log. */                                                                                 \
     X(skip_sync, "the log is not synced")                                                          \
     X(skip_dir_sync, "the name of a new segment is not synced")                                    \

@@ -37,6 +37,8 @@ static const struct {
     [CLIENT_LEASE_LIST] = {METHOD(Lease, LeaseLeases, lease_leases), true},
     [CLIENT_MEMBER_LIST] = {METHOD(Cluster, MemberList, member_list), true},
     [CLIENT_MEMBER_ADD] = {METHOD(Cluster, MemberAdd, member_add), false},
+    [CLIENT_REPLICA_ADD] = {"/etcdcpb.Replicas/ReplicaAdd",
+                            &etcdserverpb__member_add_response__descriptor, false},
     [CLIENT_MEMBER_REMOVE] = {METHOD(Cluster, MemberRemove, member_remove), false},
     [CLIENT_MEMBER_UPDATE] = {METHOD(Cluster, MemberUpdate, member_update), false},
     [CLIENT_MEMBER_PROMOTE] = {METHOD(Cluster, MemberPromote, member_promote), false},

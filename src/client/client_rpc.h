@@ -30,6 +30,7 @@ enum client_method {
     CLIENT_MEMBER_REMOVE,
     CLIENT_MEMBER_UPDATE,
     CLIENT_MEMBER_PROMOTE,
+    CLIENT_REPLICA_ADD, /* of etcd.c only; has the messages of CLIENT_MEMBER_ADD */
     CLIENT_ALARM_LIST,
     CLIENT_ALARM_DISARM,
     CLIENT_STATUS,

@@ -386,7 +386,8 @@ size_t raftpb_message_size(const struct raftpb_message *message)
     return size + pbwire_uint_size(8, message->commit) +
            pbwire_bytes_size(9, raftpb_snapshot_size(&message->snapshot)) +
            pbwire_uint_size(10, message->reject) + pbwire_uint_size(11, message->reject_hint) +
-           bytes_size(12, message->context);
+           bytes_size(12, message->context) +
+           (message->vote == 0 ? 0 : pbwire_uint_size(13, message->vote));
 }
 
 uint8_t *raftpb_message_put(uint8_t *at, const struct raftpb_message *message)
@@ -406,7 +407,8 @@ uint8_t *raftpb_message_put(uint8_t *at, const struct raftpb_message *message)
     at = raftpb_snapshot_put(at, &message->snapshot);
     at = pbwire_put_uint(at, 10, message->reject);
     at = pbwire_put_uint(at, 11, message->reject_hint);
-    return put_bytes(at, 12, message->context);
+    at = put_bytes(at, 12, message->context);
+    return message->vote == 0 ? at : pbwire_put_uint(at, 13, message->vote);
 }
 
 static FALLIBLE message_snapshot(struct arena *arena, const struct pbwire_field *field,
@@ -443,6 +445,8 @@ static FALLIBLE message_field(struct arena *arena, const struct pbwire_field *fi
         return get_u64(field, &message->reject_hint);
     case 12:
         return get_bytes(field, &message->context);
+    case 13:
+        return get_u64(field, &message->vote);
     default:
         return ERR_OK;
     }

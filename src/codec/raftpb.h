@@ -96,6 +96,7 @@ struct raftpb_message {
     bool reject;
     uint64_t reject_hint;
     struct slice context;
+    uint64_t vote; /* not encoded if it is 0 */
 };
 
 /* walpb.Record */

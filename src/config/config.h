@@ -38,6 +38,11 @@
 #define CONFIG_ETCD_VERSION "3.7.0"
 #define CONFIG_ETCD_MINOR "3.7"
 #define CONFIG_OWN_VERSION "0.1.0"
+
+#define CONFIG_LEADER_PRIORITY_DEFAULT 1
+#define CONFIG_LEADER_PRIORITY_MAX 1000
+#define CONFIG_MOVE_LEADER_HOLD_MAX_S (30 * 24 * 3600)
+
 /* /version, --version and the start line name a git commit; ours is given at build time. */
 struct config;
 const char *config_git_sha(const struct config *config);
@@ -248,8 +253,9 @@ struct config {
     int64_t dead_member_timeout_ns; /* 0 = never */
     uint64_t cluster_size;          /* voters that it keeps; > 0 with a timeout */
 
-    uint64_t leader_priority;
-    bool read_replica;
+    uint64_t leader_priority;    /* at most CONFIG_LEADER_PRIORITY_MAX */
+    int64_t move_leader_hold_ns; /* at most CONFIG_MOVE_LEADER_HOLD_MAX_S */
+    bool read_replica;           /* determines the role only when the member joins */
 
     int64_t io_threads; /* -1: derived from the usable CPUs */
 

@@ -156,10 +156,41 @@ static enum err check_join(const struct config *config, struct errbuf *why)
     return check_join_password(config, why);
 }
 
+static enum err check_placement(const struct config *config, struct errbuf *why)
+{
+    const char *priority = config__typed(config, config__row("leader-priority"));
+    const char *replica = config__typed(config, config__row("read-replica"));
+    if (config->leader_priority > CONFIG_LEADER_PRIORITY_MAX) {
+        return errf(why, ERR_INVALID, "%s must be between 0 and %d", priority,
+                    CONFIG_LEADER_PRIORITY_MAX);
+    }
+    if (config->move_leader_hold_ns < 0 ||
+        config->move_leader_hold_ns > CONFIG_MOVE_LEADER_HOLD_MAX_S * (int64_t)1000000000) {
+        return errf(why, ERR_INVALID, "%s must be between 0s and %dh",
+                    config__typed(config, config__row("move-leader-hold")),
+                    CONFIG_MOVE_LEADER_HOLD_MAX_S / 3600);
+    }
+    if (config->read_replica && config->join.count == 0) {
+        return errf(why, ERR_INVALID, "%s requires --join with the client URLs of the cluster",
+                    replica);
+    }
+    if (config->read_replica && config->leader_priority > CONFIG_LEADER_PRIORITY_DEFAULT) {
+        return errf(why, ERR_INVALID, "%s and %s exclude each other: a read replica never leads",
+                    replica, priority);
+    }
+    if (config->read_replica && config->force_new_cluster) {
+        return errf(why, ERR_INVALID,
+                    "%s and %s exclude each other: the only member of a new cluster is a voter",
+                    replica, config__typed(config, config__row("force-new-cluster")));
+    }
+    return ERR_OK;
+}
+
 static enum err check_bootstrap(const struct config *config, struct errbuf *why)
 {
     const char *state = config->initial_cluster_state;
     TRY(check_join(config, why));
+    TRY(check_placement(config, why));
     int ways = (config->discovery[0] != 0) + (config->initial_cluster[0] != 0) +
                (config->discovery_srv[0] != 0) + (config->discovery_endpoints.count > 0);
     if (strcmp(state, "new") != 0 && strcmp(state, "existing") != 0) {

@@ -357,6 +357,14 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
 {
     struct join_cluster *join = ctx;
     const Etcdserverpb__MemberAddResponse *added = reply;
+    if (join->config->read_replica && result->status == GRPC_UNIMPLEMENTED) {
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join with --read-replica: every member must run a release of etcd.c that "
+             "supports read replicas (%s)",
+             result->error);
+        refuse(join);
+        return;
+    }
     if (is_answered(join, result, "add this member") && is_same_cluster(join, added->header)) {
         finish(join, added->member == NULL ? RAFT_NONE : added->member->id, added->members,
                added->n_members);
@@ -373,8 +381,9 @@ static void add_self(struct join_cluster *join)
             arena_strndup(&join->arena, urls->items[i].text, strlen(urls->items[i].text));
     }
     add.islearner = true;
-    client_rpc_start(join->client, CLIENT_MEMBER_ADD, &add, loop_now(join->loop) + ANSWER_NS,
-                     on_added, join);
+    client_rpc_start(join->client,
+                     join->config->read_replica ? CLIENT_REPLICA_ADD : CLIENT_MEMBER_ADD, &add,
+                     loop_now(join->loop) + ANSWER_NS, on_added, join);
 }
 
 static bool has_our_url(const struct join_cluster *join, const Etcdserverpb__Member *member)
@@ -467,7 +476,7 @@ static void on_members(void *ctx, const struct client_result *result, void *repl
         if (!has_our_url(join, member)) {
             continue;
         }
-        if (member->name[0] == 0 && !member->islearner) {
+        if (member->name[0] == 0 && !member->islearner && !join->config->read_replica) {
             /* Somebody has added a voter for this host with `etcdctl member add`. It may be needed for
              * the quorum already, so that it could not be removed. */
             finish(join, member->id, list->members, list->n_members);

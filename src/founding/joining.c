@@ -105,7 +105,9 @@ static bool has_too_many_learners(const struct joining *joining, const struct js
 {
     int64_t count = 0;
     for (const struct json *one = members->children.first; one != NULL; one = one->next) {
-        count += json_bool_or(json_get(one, "isLearner"), false);
+        uint64_t id = 0;
+        bool is_replica = json_to_u64(json_get(one, "id"), &id) == ERR_OK && replica_id_matches(id);
+        count += !is_replica && json_bool_or(json_get(one, "isLearner"), false);
     }
     return count > joining->config->max_learners;
 }

@@ -92,7 +92,21 @@ struct change {
     struct member member; /* of an entry without a context only the id */
     bool has_context;
     bool promotes;
+    bool exempts_replicas; /* read replicas do not count against --max-learners */
 };
+
+/* The entry determines whether replicas count, because upstream members and older releases always
+ * count them, and every member must accept the same changes. */
+static enum status judge_learner(const struct machine *machine, const struct change *change)
+{
+    size_t replicas = member_set_replica_count(machine->members);
+    if (change->exempts_replicas && member_is_replica(&change->member)) {
+        return replicas < MEMBER_REPLICAS_MAX ? STATUS_OK : STATUS_TOO_MANY_REPLICAS;
+    }
+    size_t count = learner_count(machine->members) - (change->exempts_replicas ? replicas : 0);
+    return (int64_t)count < machine->options.config->max_learners ? STATUS_OK
+                                                                  : STATUS_TOO_MANY_LEARNERS;
+}
 
 /* Judges a change when its entry is applied. Every member must come to the same result. Source:
  * etcd's ValidateConfigurationChange, with its limit for learners, which is a flag: it is to be the
@@ -120,10 +134,20 @@ static enum status judge(const struct machine *machine, const struct change *cha
     if (has_taken_url(set, &change->member)) {
         return STATUS_PEER_URL_EXISTS;
     }
-    bool is_learner = change->type == RAFT_CONF_ADD_LEARNER_NODE;
-    return is_learner && (int64_t)learner_count(set) >= machine->options.config->max_learners
-               ? STATUS_TOO_MANY_LEARNERS
-               : STATUS_OK;
+    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? judge_learner(machine, change) : STATUS_OK;
+}
+
+/* Maintains machine->exempt_index and machine->hidden_index for a change that was accepted. */
+static void track_exemption(struct machine *machine, const struct change *change, raft_index index)
+{
+    bool is_addition = !change->promotes && (change->type == RAFT_CONF_ADD_NODE ||
+                                             change->type == RAFT_CONF_ADD_LEARNER_NODE);
+    if (is_addition && change->exempts_replicas && learner_count(machine->members) > 0) {
+        machine->exempt_index = index;
+    }
+    if (is_addition && !member_is_replica(&change->member)) {
+        machine->hidden_index = machine->exempt_index;
+    }
 }
 
 static void add_member(struct machine *machine, const struct member *member)
@@ -184,6 +208,7 @@ static bool read_change(const struct raft_conf_change *conf, struct change *out)
                        member_decode_row(conf->context, &out->member, &why) == ERR_OK &&
                        out->member.id == single->node_id;
     out->promotes = out->has_context && member_decode_promotes(conf->context);
+    out->exempts_replicas = out->has_context && member_decode_exempts_replicas(conf->context);
     out->member.id = single->node_id;
     return true;
 }
@@ -213,6 +238,7 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     }
     enum err err = machine->options.hooks.conf_change(machine->options.hooks.ctx, &conf, &state);
     if (err == ERR_OK && status == STATUS_OK && is_ours) {
+        track_exemption(machine, &change, entry->index);
         change_members(machine, &change, writes);
     }
     machine->conf_state = state;

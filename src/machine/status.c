@@ -87,6 +87,15 @@ static const struct status_row rows[STATUS_COUNT] = {
                                   "with leader"},
     [STATUS_TOO_MANY_LEARNERS] = {GRPC_FAILED_PRECONDITION,
                                   "etcdserver: too many learner members in cluster"},
+    [STATUS_TOO_MANY_REPLICAS] = {GRPC_FAILED_PRECONDITION,
+                                  "etcdserver: too many read replicas in cluster"},
+    [STATUS_REPLICA_NOT_PROMOTABLE] = {GRPC_FAILED_PRECONDITION,
+                                       "etcdserver: a read replica cannot be promoted"},
+    [STATUS_REPLICAS_UNSUPPORTED] = {GRPC_UNIMPLEMENTED,
+                                     "etcdserver: a member does not support read replicas"},
+    [STATUS_DOWNGRADE_WITH_REPLICAS] = {GRPC_FAILED_PRECONDITION,
+                                        "etcdserver: cannot downgrade a cluster that has read "
+                                        "replicas; remove them first"},
     /* Not mapped to a code in etcd: it names the client's error here. */
     [STATUS_MEMBER_NOT_ENOUGH_STARTED] = {GRPC_UNKNOWN,
                                           "etcdserver: re-configuration failed due to not enough "

@@ -159,9 +159,13 @@ static void dial(struct peer_in *in)
     struct peers *peers = peer->peers;
     struct http_field fields[PEER_FIELDS_MAX];
     char path[64];
+    char priority[24];
     size_t count = peers__fields(peers, fields);
     fields[count++] = (struct http_field){SLICE("X-Raft-To"), slice_str(peer->id_text)};
     fields[count++] = (struct http_field){SLICE(PEER_PROGRAM_FIELD), SLICE(PEER_PROGRAM)};
+    snprintf(priority, sizeof(priority), "%llu",
+             (unsigned long long)peers->options.leader_priority);
+    fields[count++] = (struct http_field){SLICE(PEER_PRIORITY_FIELD), slice_str(priority)};
     snprintf(path, sizeof(path), "/raft/stream/%s/%s",
              in->kind == PEER_STREAM_MSGAPP ? "msgapp" : "message", peers->id_text);
     in->url = peer->url;

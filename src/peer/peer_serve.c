@@ -116,11 +116,14 @@ static void remember_remote(struct peers *peers, struct http_request *request, r
 static struct peer_program program_of(const struct http_request *request)
 {
     struct peer_program program = {0};
+    struct slice priority;
     struct slice name;
     enum err err = version_field(request, "X-Server-Version", &program.version);
     ASSERT(err == ERR_OK); /* is_compatible() has read it */
     program.is_etcdc =
         http_header(request, PEER_PROGRAM_FIELD, &name) && slice_eq_str(name, PEER_PROGRAM);
+    program.has_placement = http_header(request, PEER_PRIORITY_FIELD, &priority) &&
+                            slice_to_u64(priority, &program.leader_priority) == ERR_OK;
     return program;
 }
 

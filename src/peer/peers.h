@@ -70,6 +70,7 @@ struct peers_options {
     size_t own_url_count;
     const char *local_address; /* source IP address of dials; may be NULL; borrowed */
     const char *snapshot_dir;  /* where databases of other members are received; borrowed */
+    uint64_t leader_priority;  /* --leader-priority, which is announced to every peer */
     uint64_t election_timeout_ns;
     uint64_t read_timeout_ns;  /* --raft-read-timeout */
     uint64_t write_timeout_ns; /* --raft-write-timeout */
@@ -135,6 +136,9 @@ bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_ou
 struct peer_program {
     struct version version;
     bool is_etcdc; /* not Go's etcd */
+    /* True if the peer supports leader priorities and read replicas. */
+    bool has_placement;
+    uint64_t leader_priority; /* valid if `has_placement` */
 };
 /* False: it has not connected since this member's start. */
 bool peers_program(const struct peers *peers, raft_id id, struct peer_program *out);

@@ -148,11 +148,13 @@ const char *peers__stream_name(enum peer_stream_kind kind); /* as etcd's log cal
 struct peer *peers__find(const struct peers *peers, raft_id id);
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls);
 /* The fields of every request; returns how many. */
-#define PEER_FIELDS_MAX 8
+#define PEER_FIELDS_MAX 10
 size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
 /* Members of etcd.c recognize each other by this field of their requests. Go's etcd ignores it. */
 #define PEER_PROGRAM_FIELD "X-Server-Program"
 #define PEER_PROGRAM "etcd.c"
+/* This field carries --leader-priority in decimal. Its presence announces peer_program.has_placement. */
+#define PEER_PRIORITY_FIELD "X-Leader-Priority"
 uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */

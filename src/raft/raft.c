@@ -107,6 +107,7 @@ void raft__become_follower(struct raft *raft, raft_term term, raft_id lead)
     ASSERT(term >= raft->term);
     reset(raft, term);
     raft->lead = lead;
+    raft->leaderless_ticks = lead == RAFT_NONE ? raft->leaderless_ticks : 0;
     state_set(raft, RAFT_FOLLOWER);
     TRACE(raft, RAFT_INFO, "%" PX " became follower at term %" PU, raft->config.id, raft->term);
 }
@@ -133,6 +134,7 @@ void raft__become_leader(struct raft *raft)
 {
     reset(raft, raft->term);
     raft->lead = raft->config.id;
+    raft->leaderless_ticks = 0;
     state_set(raft, RAFT_LEADER);
     struct progress *self = tracker_find(&raft->tracker, raft->config.id);
     ASSERT(self != NULL);
@@ -288,7 +290,13 @@ static void step_local(struct raft *raft, struct raft_message m)
 static void tick_election(struct raft *raft)
 {
     raft->election_elapsed++;
-    if (raft__is_promotable(raft) && raft->election_elapsed >= raft->election_timeout) {
+    raft->leaderless_ticks += raft->leaderless_ticks < UINT32_MAX;
+    /* The delay does not lengthen every timeout: without PreVote, the failed campaigns of members with
+     * shorter logs would then restart the timeout forever. */
+    bool is_delayed = raft->campaign_delay > 0 &&
+                      raft->leaderless_ticks < raft->campaign_delay + raft->election_timeout;
+    if (raft__is_promotable(raft) && !is_delayed &&
+        raft->election_elapsed >= raft->election_timeout) {
         raft->election_elapsed = 0;
         step_local(raft, (struct raft_message){.type = RAFT_MSG_HUP, .from = raft->config.id});
     }
@@ -376,6 +384,11 @@ void raft_transfer_leader(struct raft *raft, raft_id target)
     if (target != RAFT_NONE) {
         step_local(raft, (struct raft_message){.type = RAFT_MSG_TRANSFER_LEADER, .from = target});
     }
+}
+
+void raft_set_campaign_delay(struct raft *raft, uint32_t ticks)
+{
+    raft->campaign_delay = ticks;
 }
 
 void raft_set_barred(struct raft *raft, bool is_barred)
@@ -719,6 +732,11 @@ raft_term raft_current_term(const struct raft *raft)
 raft_id raft_leader(const struct raft *raft)
 {
     return raft->lead;
+}
+
+uint32_t raft_leaderless_ticks(const struct raft *raft)
+{
+    return raft->leaderless_ticks;
 }
 
 enum raft_state raft_get_state(const struct raft *raft)

@@ -197,6 +197,10 @@ void raft_transfer_leader(struct raft *raft, raft_id target);
 /* While it is barred, a member does not campaign, also when asked to; it votes as ever. */
 void raft_set_barred(struct raft *raft, bool is_barred);
 
+/* Postpones this member's first campaign after the loss of a leader by `ticks`, so that others win.
+ * Later campaigns, transfers and votes are not affected. */
+void raft_set_campaign_delay(struct raft *raft, uint32_t ticks);
+
 /* A follower acts as if it had no leader, so that it will vote; nothing on a leader. */
 void raft_forget_leader(struct raft *raft);
 
@@ -316,6 +320,8 @@ struct raft_status {
 void raft_status(const struct raft *raft, struct raft_status *out);
 raft_term raft_current_term(const struct raft *raft);
 raft_id raft_leader(const struct raft *raft);
+/* Returns the ticks since this member last heard from a leader; 0 on the leader. */
+uint32_t raft_leaderless_ticks(const struct raft *raft);
 enum raft_state raft_get_state(const struct raft *raft);
 void raft_conf_state(const struct raft *raft, struct raft_conf_state *out);
 /* It leads and is the only voter: an entry that is durable here is committed. */

@@ -167,6 +167,7 @@ static void forget_leader(struct raft *raft)
 static void hear_leader(struct raft *raft, raft_id from)
 {
     raft->election_elapsed = 0;
+    raft->leaderless_ticks = 0;
     raft->lead = from;
 }
 

@@ -99,6 +99,9 @@ struct raft {
     uint32_t
         election_elapsed; /* ticks since the leader was heard, or (leader) the quorum checked */
     uint32_t heartbeat_elapsed;
+    uint32_t campaign_delay; /* raft_set_campaign_delay() */
+    uint32_t
+        leaderless_ticks; /* since a leader was heard; unlike election_elapsed, not reset by terms */
     uint32_t election_timeout; /* drawn anew from [election_ticks, 2*election_ticks) */
 
     struct raftlog log;

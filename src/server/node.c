@@ -836,7 +836,9 @@ static bool may_succeed(const struct node *node, const struct raft_peer_status *
 
 raft_id node_successor(const struct node *node)
 {
+    const struct node_hooks *hooks = &node->options.hooks;
     struct raft_peer_status best = {0};
+    uint64_t best_rank = 0;
     struct raft_peer_status peer;
     uint32_t freshest = 0;
     if (raft_get_state(node->raft) != RAFT_LEADER) {
@@ -850,9 +852,12 @@ raft_id node_successor(const struct node *node)
     }
     for (size_t i = 0; i < raft_peer_count(node->raft); i++) {
         raft_peer(node->raft, i, &peer);
+        uint64_t rank = hooks->rank == NULL ? 0 : hooks->rank(hooks->ctx, peer.id);
+        bool is_better = rank > best_rank || (rank == best_rank && peer.match > best.match);
         if (may_succeed(node, &peer) && peer.freshness + SILENT_TICKS > freshest &&
-            (best.id == RAFT_NONE || peer.match > best.match)) {
+            (best.id == RAFT_NONE || is_better)) {
             best = peer;
+            best_rank = rank;
         }
     }
     return best.id;

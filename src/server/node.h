@@ -60,6 +60,8 @@ struct node_hooks {
     bool (*may_forward)(void *ctx, raft_id leader);
     /* False if the connections to this member are known to be down. NULL: always true. */
     bool (*reaches)(void *ctx, raft_id member);
+    /* Ranks a voter for node_successor(), which prefers higher ranks. NULL ranks all equally. */
+    uint64_t (*rank)(void *ctx, raft_id member);
     /* Sends messages to other members, in order; they are borrowed until it returns. NULL: there
      * are none. */
     void (*send)(void *ctx, const struct raft_message *messages, size_t count);
@@ -125,8 +127,8 @@ void node_applied(struct node *node, raft_index index);
 void node_save_snapshot(struct node *node, const struct wal_snapshot *snapshot,
                         void (*done)(void *ctx), void *ctx);
 
-/* The voter to hand leadership to: the most advanced of those that are connected and have responded
- * about as recently as any. RAFT_NONE: there is none, or this member does not lead. */
+/* The voter to hand leadership to: of those that are connected and have responded about as recently as
+ * any, the most advanced of the highest rank. RAFT_NONE: there is none, or this member does not lead. */
 raft_id node_successor(const struct node *node);
 
 /* The time of raft's next tick. What is due as often is done in the same turn, so that an idle

@@ -2,6 +2,8 @@
  * due in each turn of the loop. Requests come in through server/request/submit.c. */
 #include "server/server_priv.h"
 
+#include "server/duty/priority.h"
+
 #include "founding/bootstrapped.h"
 #include "server/signed_tokens.h"
 #include "server/tokens.h"
@@ -196,6 +198,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .taken = on_proposal_taken,
         .changed = on_changed,
         .reaches = server__reaches,
+        .rank = priority_rank,
         .may_forward = server__may_forward,
         .send = server__send,
         .save_snapshot = server__save_snapshot,

@@ -124,7 +124,15 @@ bool server_lacks_leader(const struct server *server);
  * find no leader, what it knows to be committed. */
 bool server_is_current(const struct server *server);
 bool server_is_leader(const struct server *server);
+/* Returns true for a learner that waits for promotion. A read replica serves clients, and is none. */
 bool server_is_learner(const struct server *server);
+/* This is the state of leader priorities at this member: etcdcpb.Leadership. */
+struct server_leadership {
+    uint64_t priority;
+    uint64_t hold_s;
+    uint64_t unsupported_by;
+};
+struct server_leadership server_leadership(const struct server *server);
 /* Its data differ from those of the majority: it answers no client until it has taken them over. */
 bool server_is_fenced(const struct server *server);
 /* How long the disk has not finished a write to the log, in ns, once that is longer than an

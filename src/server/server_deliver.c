@@ -16,6 +16,7 @@
 #include "server/server_priv.h"
 
 #include "base/planted.h"
+#include "server/duty/replicas.h"
 #include "storage/bolt.h"
 
 /* The log is no longer kept for a member that has its snapshot and makes no progress for so long. */
@@ -194,14 +195,15 @@ static bool track_catch_up(struct delivery *delivery, raft_index wanted)
            (is_installing || now - delivery->progressed_at < KEPT_NS);
 }
 
-raft_index server__delivered_from(struct server *server, raft_index wanted)
+raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas)
 {
     raft_index from = UINT64_MAX;
     LIST_FOR_EACH (&server->deliveries, link) {
         struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
         if (delivery->pin == NULL && !track_catch_up(delivery, wanted)) {
             delivery_free(delivery);
-        } else if (delivery->needs_after < from) {
+        } else if (delivery->needs_after < from &&
+                   (with_replicas || !server__is_replica(server, delivery->message.to))) {
             from = delivery->needs_after;
         }
     }

@@ -78,7 +78,7 @@ bool server_is_learner(const struct server *server)
 {
     const struct member *self =
         member_set_find(server->machine->members, server->machine->member_id);
-    return self != NULL && self->is_learner;
+    return self != NULL && self->is_learner && !member_is_replica(self);
 }
 
 size_t server_alarm_count(const struct server *server)

@@ -3,6 +3,8 @@
 #include "server/duty/duties.h"
 
 #include "founding/joining.h"
+#include "server/duty/priority.h"
+#include "server/duty/replicas.h"
 
 #include <inttypes.h>
 
@@ -17,10 +19,16 @@ static void on_message(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     server_stats_received(server, message);
+    if (replicas_ignores_message(server, message)) {
+        return;
+    }
     if (message->type != RAFT_MSG_SNAP) { /* without a database it is worth nothing */
         struct raft_message own = *message;
         if (is_heartbeat(message)) {
             digests_read(server->digests, &own);
+        }
+        if (is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW) {
+            priority_read(server, &own);
         }
         enum err err = node_step(server->node, &own);
         UNUSED(err); /* dropped; who sent it sends again what matters */
@@ -32,6 +40,9 @@ static void on_message(void *ctx, const struct raft_message *message)
 static void on_snapshot(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
+    if (replicas_ignores_message(server, message)) {
+        return;
+    }
     if (digests_take_state(server->digests, message->snapshot)) {
         server__kick(server);
         return;
@@ -125,14 +136,21 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
             continue;
         }
         bool is_snapshot = messages[i].type == RAFT_MSG_SNAP;
-        if (!is_snapshot && !is_heartbeat(&messages[i])) {
+        if (!is_snapshot && !is_heartbeat(&messages[i]) &&
+            messages[i].type != RAFT_MSG_TIMEOUT_NOW) {
             continue;
         }
         struct raft_message own = messages[i];
         peers_send(server->peers, messages + sent, i - sent);
         sent = i + 1;
+        if (replicas_withholds_message(server, &own)) {
+            continue;
+        }
         if (!is_snapshot) {
-            digests_write(server->digests, &own);
+            if (is_heartbeat(&own)) {
+                digests_write(server->digests, &own);
+            }
+            priority_write(server, &own);
             peers_send(server->peers, &own, 1);
         } else if (!digests_is_fenced(server->digests)) { /* else the next leader sends its own */
             server__deliver(server, &own);
@@ -236,7 +254,8 @@ bool server__has_company(const struct server *server)
 {
     mono_ns since = 0;
     for (size_t i = 0; i < server->connected.count; i++) {
-        if (peers_active_since(server->peers, server->connected.ids[i], &since)) {
+        raft_id id = server->connected.ids[i];
+        if (!server__is_replica(server, id) && peers_active_since(server->peers, id, &since)) {
             return true;
         }
     }
@@ -263,6 +282,7 @@ void server__peers_open(struct server *server)
         .own_url_count = config->initial_advertise_peer_urls.count,
         .local_address = config_local_address(config),
         .snapshot_dir = config_snap_dir(config),
+        .leader_priority = config->leader_priority,
         .election_timeout_ns = server__election_ns(server),
         .read_timeout_ns = (uint64_t)config->raft_read_timeout_ns,
         .write_timeout_ns = (uint64_t)config->raft_write_timeout_ns,

@@ -67,7 +67,9 @@ struct history;
 struct installer;
 struct leaving;
 struct lease_desk;
+struct priorities;
 struct publisher;
+struct replicas;
 struct roster;
 struct server_metrics;
 struct server_stats;
@@ -138,7 +140,9 @@ struct server {
     struct installer *installer;
     struct leaving *leaving;
     struct lease_desk *leases;
+    struct priorities *priorities;
     struct publisher *publisher;
+    struct replicas *replicas;
     struct roster *roster;
     struct snapshotter *snapshotter;
     struct space *space;
@@ -221,7 +225,7 @@ void server__peers_open(struct server *server);
 const struct member_set *server__known_members(const struct server *server);
 /* Connects to those of `members` that are new. */
 void server__connect(struct server *server, const struct member_set *members);
-/* Is any other member there? */
+/* Is any other member there that is no read replica? */
 bool server__has_company(const struct server *server);
 bool server__reaches(void *ctx, raft_id leader);
 bool server__may_forward(void *ctx, raft_id leader);                             /* node_hooks */
@@ -234,8 +238,9 @@ void server__tell_leader(const struct server *server, raft_id leader);
 void server__deliver(struct server *server, const struct raft_message *message);
 bool server__is_delivering(const struct server *server, raft_id to);
 /* Members that get a snapshot, or catch up after one, need the entries after the returned index;
- * UINT64_MAX: none does. One that has the log up to `wanted` has caught up. */
-raft_index server__delivered_from(struct server *server, raft_index wanted);
+ * UINT64_MAX: none does. One that has the log up to `wanted` has caught up. Read replicas count only
+ * `with_replicas`. */
+raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas);
 /* Frees the deliveries. Call it after peers_free(). */
 void server__drop_deliveries(struct server *server);
 

@@ -208,6 +208,15 @@ size_t member_set_count(const struct member_set *set)
     return set->count;
 }
 
+size_t member_set_replica_count(const struct member_set *set)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < set->count; i++) {
+        count += member_is_replica(&set->members[i]);
+    }
+    return count;
+}
+
 const struct member *member_set_at(const struct member_set *set, size_t at)
 {
     ASSERT(at < set->count);
@@ -374,15 +383,32 @@ void member_encode_promotion(member_id id, struct buf *out)
     buf_printf(out, "{\"id\":%" PRIu64 ",\"peerURLs\":null,\"isPromote\":true}", id);
 }
 
-bool member_decode_promotes(struct slice text)
+static bool decode_flag(struct slice text, const char *name)
 {
     struct arena arena;
     struct json *json = NULL;
     arena_init(&arena);
-    bool promotes = json_parse(&arena, text, &json, NULL) == ERR_OK &&
-                    json_bool_or(json_get(json, "isPromote"), false);
+    bool is_set = json_parse(&arena, text, &json, NULL) == ERR_OK &&
+                  json_bool_or(json_get(json, name), false);
     arena_fini(&arena);
-    return promotes;
+    return is_set;
+}
+
+bool member_decode_promotes(struct slice text)
+{
+    return decode_flag(text, "isPromote");
+}
+
+void member_encode_exempt_addition(const struct member *member, struct buf *out)
+{
+    buf_printf(out, "{\"id\":%" PRIu64 ",", member->id);
+    raft_attributes_fields(member, out);
+    buf_append_str(out, ",\"exemptsReplicas\":true}");
+}
+
+bool member_decode_exempts_replicas(struct slice text)
+{
+    return decode_flag(text, "exemptsReplicas");
 }
 
 FALLIBLE member_decode_attributes(struct slice text, struct member *out, struct errbuf *why)

@@ -16,6 +16,7 @@
 #define STATE_MEMBER_H
 
 #include "base/bytes.h"
+#include "base/replica_id.h"
 
 typedef uint64_t member_id;
 
@@ -37,6 +38,17 @@ struct member {
     bool is_learner;
 };
 
+/* A cluster accepts no more read replicas than this, so that they cannot use up RAFT_MEMBERS_MAX and
+ * block the replacement of a voter. */
+#define MEMBER_REPLICAS_MAX 32
+
+/* A read replica is a learner that serves clients, is never promoted and does not count against
+ * --max-learners. `is_learner` is true for it. */
+static inline bool member_is_replica(const struct member *member)
+{
+    return member->is_learner && replica_id_matches(member->id);
+}
+
 struct member_set;
 
 struct member_set *member_set_new(uint64_t cluster_id);
@@ -56,6 +68,7 @@ void member_set_version(struct member_set *set, struct slice version);
 
 const char *member_set_cluster_version(const struct member_set *set);
 size_t member_set_count(const struct member_set *set);
+size_t member_set_replica_count(const struct member_set *set);
 /* The member at a position, in ascending order of ids. */
 const struct member *member_set_at(const struct member_set *set, size_t at);
 const struct member *member_set_find(const struct member_set *set, member_id id); /* or NULL */
@@ -73,6 +86,10 @@ FALLIBLE member_decode_row(struct slice text, struct member *out, struct errbuf 
 /* The context of a ConfChange that makes a voter of a learner; such a one has no URLs. */
 void member_encode_promotion(member_id id, struct buf *out);
 bool member_decode_promotes(struct slice text);
+/* Encodes the context of a ConfChange that adds a learner without counting read replicas against
+ * --max-learners. The context is the member's row with one more field, which is not stored. */
+void member_encode_exempt_addition(const struct member *member, struct buf *out);
+bool member_decode_exempts_replicas(struct slice text);
 FALLIBLE member_decode_attributes(struct slice text, struct member *out, struct errbuf *why);
 void member_fini(struct member *member);
 void member_urls_add(struct member_urls *list, struct slice url);

@@ -67,6 +67,7 @@ struct raftpb_message raftconv_message(const struct raft_message *message,
         .reject = message->reject,
         .reject_hint = message->reject_hint,
         .context = message->context,
+        .vote = message->vote,
     };
     for (size_t i = 0; i < message->entry_count; i++) {
         entries[i] = raftconv_entry(&message->entries[i]);
@@ -121,6 +122,7 @@ FALLIBLE raftconv_message_from(struct arena *arena, const struct raftpb_message 
         .reject = in->reject,
         .reject_hint = in->reject_hint,
         .context = in->context,
+        .vote = in->vote,
     };
     enum err err = ERR_OK;
     while (err == ERR_OK && message.entry_count < in->entry_count) {

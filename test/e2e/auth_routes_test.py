@@ -63,6 +63,7 @@ RPCS = {
     "Maintenance/Snapshot": (PERMITTED,),
     "Maintenance/MoveLeader": (PERMITTED,),
     "Maintenance/Downgrade": (PERMITTED,),
+    "Replicas/ReplicaAdd": (PERMITTED, message(f1=f"http://127.0.0.1:{free_port()}"), None),
     "Timeline/Points": (ANY_USER,),
     "Activity/Report": (ANY_USER,),
     "Health/Check": (ANYONE,),

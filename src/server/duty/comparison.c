@@ -16,12 +16,15 @@
  *   - it votes, because its log is sound, but does not lead
  *   - the leader sends its database, which takes the place of this member's
  *
+ * The leader does not wait for read replicas. Each compares itself with a verdict when it reaches that entry.
+ *
  * Without a verdict no member is fenced off: two of two that differ do not know who is right.
  *
  * Etcd leaves these fields of heartbeats empty and ignores them; its members are not even sent them. What
  * a disk changes behind our back is found by others: page checksums and --corrupt-check-time. */
 #include "server/duty/duties.h"
 
+#include "server/duty/replicas.h"
 #include "storage/bolt.h"
 
 #include <inttypes.h>
@@ -51,6 +54,10 @@ struct digests {
     raft_index asked;
     bool is_reached;
     struct backend_digest own;
+
+    /* A read replica keeps the verdict about `asked` until it has applied that entry. */
+    bool has_pending_verdict;
+    uint64_t pending_verdict;
 
     /* The leader's. */
     raft_term term;
@@ -241,7 +248,8 @@ static bool is_complete(const struct digests *digests)
     size_t count = 0;
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
-        count += is_ours(server, id) && server__reaches((void *)(uintptr_t)server, id);
+        count += is_ours(server, id) && !server__is_replica(server, id) &&
+                 server__reaches((void *)(uintptr_t)server, id);
     }
     return digests->answer_count >= count;
 }
@@ -317,6 +325,9 @@ static void heal(struct digests *digests, raft_id id)
         .from = server->machine->member_id,
         .term = raft_current_term(node_raft(server->node)),
     };
+    if (replicas_withholds_message(server, &message)) {
+        return;
+    }
     digests->healed = id;
     digests->healed_at = now;
     LOG_WARN(&server->log, "a member whose data differ gets the database",
@@ -328,6 +339,12 @@ static void take_answer(struct digests *digests, const struct raft_message *mess
 {
     if (message->log_term != 0) {
         heal(digests, message->from);
+    }
+    if (server__is_replica(digests->server, message->from)) {
+        if (digests->is_open && is_complete(digests)) { /* the leader is the only voter */
+            end_round(digests);
+        }
+        return;
     }
     if (!digests->is_open || message->index != digests->asked) {
         return;
@@ -350,6 +367,22 @@ static void take_answer(struct digests *digests, const struct raft_message *mess
     }
 }
 
+static void follow_verdicts(struct digests *digests, const struct raft_message *heartbeat)
+{
+    if (!digests->has_pending_verdict && heartbeat->reject) {
+        set_question(digests, heartbeat->log_term);
+        digests->has_pending_verdict = true;
+        digests->pending_verdict = heartbeat->reject_hint;
+    }
+    if (digests->has_pending_verdict && digests->last >= digests->asked) {
+        digests->has_pending_verdict = false;
+        if (digests->is_reached &&
+            digests->asked != 0) { /* a snapshot may have skipped the entry */
+            judge(digests, digests->pending_verdict);
+        }
+    }
+}
+
 void digests_read(struct digests *digests, struct raft_message *message)
 {
     const struct server *server = digests->server;
@@ -357,8 +390,11 @@ void digests_read(struct digests *digests, struct raft_message *message)
     if (message->type == RAFT_MSG_HEARTBEAT_RESP && server->is_leader && message->term == term) {
         take_answer(digests, message);
     }
-    if (message->type == RAFT_MSG_HEARTBEAT && message->from == server->leader &&
-        message->term == term) {
+    bool is_from_leader = message->type == RAFT_MSG_HEARTBEAT && message->from == server->leader &&
+                          message->term == term;
+    if (is_from_leader && server__runs_as_replica(server)) {
+        follow_verdicts(digests, message);
+    } else if (is_from_leader) {
         if (message->reject && message->log_term == digests->asked && digests->is_reached) {
             judge(digests, message->reject_hint);
         }

@@ -9,6 +9,8 @@
  *   alarmed    while there is a CORRUPT alarm each member compares itself with the others. One that differs
  *              from the majority takes the leader's database over (server/duty/comparison.c); then the alarm is
  *              wrong, and the member disarms it
+ *   replica    no member asks a read replica, whose alarm would stop the writes of the cluster. Every
+ *              --corrupt-check-time it compares itself with the others, and resynchronizes if it differs
  *
  * A member whose data differ gets a CORRUPT alarm, under which writes are refused. A lone member has no other to
  * compare with; that its own data stay the same is still looked at, and the pages' checksums are read
@@ -16,6 +18,7 @@
 #include "server/duty/duties.h"
 
 #include "codec/pb.h"
+#include "server/duty/replicas.h"
 
 #include "rpc.pb-c.h"
 
@@ -26,6 +29,7 @@ enum check {
     CHECK_SECOND,
     CHECK_COMPACTED,
     CHECK_ALARMED,
+    CHECK_REPLICA,
 };
 /* Between a CORRUPT alarm and the first comparison, and between two. Compatibility: monitoring, and upstream's
  * tests, expect to find the alarm after the check that has raised it. */
@@ -324,6 +328,29 @@ static void check_alarmed(struct checker *checker)
     }
 }
 
+static void check_replica(struct checker *checker)
+{
+    struct server *server = checker->server;
+    struct peer_hashes *peers = checker->peers;
+    bool is_outvoted = false;
+    for (size_t i = 0; i < peers->count; i++) {
+        peers->of[i].is_there &= peers->of[i].compact_revision == checker->own.compact_revision;
+    }
+    for (size_t i = 0; i < peers->count; i++) {
+        const struct peer_hash *peer = &peers->of[i];
+        is_outvoted |= peer->is_there && peer->hash != checker->own.hash &&
+                       count_of(checker, peer->hash) > peers->count / 2;
+    }
+    if (is_outvoted) {
+        LOG_ERROR(&server->log,
+                  "data inconsistency detected on this read replica; rejecting client requests "
+                  "until resynchronized from the leader",
+                  log_i64("revision", checker->own.hash_revision),
+                  log_u64("hash", checker->own.hash));
+        digests_fence(server->digests);
+    }
+}
+
 void checker_healed(struct checker *checker)
 {
     if (checker != NULL) {
@@ -334,7 +361,7 @@ void checker_healed(struct checker *checker)
 static void tick(struct server *server)
 {
     struct checker *checker = server->checker;
-    if (checker->step != CHECK_NONE || server->is_stopping) {
+    if (checker->step != CHECK_NONE || server->is_stopping || server__runs_as_replica(server)) {
         return;
     }
     mono_ns now = loop_now(server->loop);
@@ -364,6 +391,8 @@ static void on_peers(void *ctx)
         ask(checker, CHECK_SECOND, 0);
     } else if (step == CHECK_ALARMED) {
         check_alarmed(checker);
+    } else if (step == CHECK_REPLICA) {
+        check_replica(checker);
     } else if (step == CHECK_INITIAL) {
         check_initial(checker);
         checker->holds_clients = false;
@@ -434,6 +463,9 @@ static void on_periodic(struct timer *timer)
                 loop_now(server->loop) + (uint64_t)server->config->corrupt_check_time_ns);
     if (server->is_leader && checker->step == CHECK_NONE) {
         ask(checker, CHECK_FIRST, 0);
+    } else if (server__runs_as_replica(server) && checker->step == CHECK_NONE &&
+               !digests_is_fenced(server->digests)) {
+        ask(checker, CHECK_REPLICA, 0);
     }
 }
 

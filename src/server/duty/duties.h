@@ -15,7 +15,9 @@ extern const struct duty lease_duty;        /* leases.c */
 extern const struct duty leaving_duty;      /* leaving.c */
 extern const struct duty peers_duty;        /* ../server_peers.c */
 extern const struct duty preload_duty;      /* preload.c */
+extern const struct duty priority_duty;     /* priority.c */
 extern const struct duty publish_duty;      /* publishing.c */
+extern const struct duty replicas_duty;     /* replicas.c */
 extern const struct duty roster_duty;       /* roster.c */
 extern const struct duty snapshot_duty;     /* snapshots.c */
 extern const struct duty space_duty;        /* space.c */

@@ -130,7 +130,7 @@ struct peer_hashes {
 };
 struct peer_hashes *peer_hashes_new(struct server *server);
 void peer_hashes_free(struct peer_hashes **hashes);
-/* done() comes when all have answered, or at once when there are no others. */
+/* done() comes when all have answered, or at once when there are no others. Read replicas are not asked. */
 void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
                      void *ctx);
 void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
@@ -179,6 +179,10 @@ void server__leave(struct server *server);
 void server__move_leader(struct server *server, struct server_request *request);
 /* Makes a leader hand over to another member, because its own state is not fit to lead. */
 void server__yield(struct server *server);
+/* Starts a leadership transfer to the voter `target`. */
+void server__transfer(struct server *server, raft_id target);
+/* Returns true once server_hand_over() has been called, which precedes a stop. */
+bool server__is_handing_over(const struct server *server);
 
 /* ---- the version of the cluster: versions.c --------------------------------------------------- */
 
@@ -239,12 +243,14 @@ struct space {
     bool is_logged_full;    /* The last log line about space has reported a full disk. */
     bool is_alarm_proposed; /* this member's alarm is in the log, or on its way there */
     mono_ns alarm_proposed_at;
-    unsigned alarm_put_off; /* for so many retries: a defragmentation gives space back; 0: not */
+    mono_ns replica_warned_at; /* when a read replica last logged its lack of space; 0: never */
+    unsigned alarm_put_off;    /* for so many retries: a defragmentation gives space back; 0: not */
     struct timer retry;
     mono_ns disarmed_at; /* when this member has proposed that its alarm goes; 0: never */
     struct server *server;
 };
-/* Proposes this member's NOSPACE alarm, unless that has been done. */
+/* Proposes this member's NOSPACE alarm, unless that has been done. A read replica only logs: the alarm
+ * would stop the writes of the whole cluster. */
 void server__raise_nospace(struct server *server);
 /* An alarm request for this member's NOSPACE has been applied. */
 void server_space_alarm_applied(struct server *server, bool is_raised);
@@ -254,6 +260,8 @@ void server_space_backend(void *ctx, enum backend_space space, const char *why);
 void server_space_snapshot(struct server *server, bool is_short, const char *why);
 /* Tries again to get space for the log: segments were removed, or time has passed. */
 void server_space_retry_wal(struct server *server);
+/* Returns true while the disk is too full for this member's reserves. */
+bool server_space_is_low(const struct server *server);
 /* May a client's write go on that costs so much of the quota? */
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost);
 

@@ -11,6 +11,7 @@
 #include "server/duty/duties.h"
 
 #include "base/planted.h"
+#include "server/duty/replicas.h"
 
 struct elections {
     bool has_campaigned; /* as the only voter, at start */
@@ -51,7 +52,8 @@ static void hasten_first(struct server *server)
         elections->started_at = loop_now(server->loop);
     }
     for (size_t i = 0; i < server->connected.count; i++) {
-        active += server__reaches(server, server->connected.ids[i]);
+        raft_id id = server->connected.ids[i];
+        active += server__reaches(server, id) && !server__is_replica(server, id);
     }
     if (active > 1) {
         log_first(server, active);
@@ -86,7 +88,7 @@ static void hasten_without_leader(struct server *server)
 
 static void tick(struct server *server)
 {
-    if (machine_is_alone(server->machine) || server->is_leader) {
+    if (machine_is_alone(server->machine) || server->is_leader || server__runs_as_replica(server)) {
         return;
     }
     if (!server->elections->is_past_first && server->config->initial_election_tick_advance) {

@@ -97,7 +97,8 @@ void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(
     hashes->ctx = ctx;
     for (size_t i = 0; i < member_set_count(members); i++) {
         raft_id id = member_set_at(members, i)->id;
-        if (id != server->machine->member_id && hashes->count < ARRAY_LEN(hashes->of)) {
+        if (id != server->machine->member_id && !member_is_replica(member_set_at(members, i)) &&
+            hashes->count < ARRAY_LEN(hashes->of)) {
             struct peer_hash *hash = &hashes->of[hashes->count++];
             *hash = (struct peer_hash){.hashes = hashes, .member = id};
             hashes->waiting++;

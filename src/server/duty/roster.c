@@ -188,8 +188,8 @@ static void tick(struct server *server)
     }
     if (server->is_leader) {
         lead(roster);
-    } else if (self->is_learner && server->config->join.count > 0 && server->has_published &&
-               !server__is_replacing(server)) {
+    } else if (self->is_learner && !member_is_replica(self) && server->config->join.count > 0 &&
+               server->has_published && !server__is_replacing(server)) {
         /* What it has published came back through the log: so it has caught up. */
         promote(roster, self->id);
     }

@@ -20,12 +20,16 @@
 #include "base/failpoint.h"
 #include "base/knob.h"
 #include "base/planted.h"
+#include "server/duty/replicas.h"
 
 #include <inttypes.h>
 
 /* Bytes of entries that are kept for members which a snapshot is on its way to: without the entries
  * behind it they would need another one. */
 #define KEPT_DELIVERED_MAX ((uint64_t)1 << 30)
+/* This is the same limit for read replicas, and --max-memory-bytes lowers it. A replica that exceeds it
+ * needs another snapshot. */
+#define KEPT_REPLICA_MAX ((uint64_t)256 << 20)
 /* With --max-memory-bytes, entries behind the newest snapshot take up to this part of it, and so do those
  * that are kept before it. */
 #define MEMORY_PARTS 16
@@ -80,18 +84,23 @@ static uint64_t bytes_of(const struct raft *raft, raft_index after, raft_index t
 
 /* Up to which index every member has the log, as far as this one can tell: while one is away, any
  * of the others may have to lead it on. */
-static raft_index held_by_all(const struct server *server)
+static raft_index held_by_all(const struct server *server, bool with_replicas)
 {
     const struct raft *raft = node_raft(server->node);
     raft_index held = UINT64_MAX;
     for (size_t i = 0; server->is_leader && i < raft_peer_count(raft); i++) {
         struct raft_peer_status peer;
         raft_peer(raft, i, &peer);
-        held = peer.match < held ? peer.match : held;
+        if (with_replicas || !server__is_replica(server, peer.id)) {
+            held = peer.match < held ? peer.match : held;
+        }
     }
     for (size_t i = 0; !server->is_leader && i < server->connected.count; i++) {
         mono_ns since;
-        held = peers_active_since(server->peers, server->connected.ids[i], &since) ? held : 0;
+        raft_id id = server->connected.ids[i];
+        if (!server__is_replica(server, id) && !peers_active_since(server->peers, id, &since)) {
+            held = 0;
+        }
     }
     return held;
 }
@@ -142,6 +151,25 @@ static void compact_step(struct server *server)
     LOG_INFO(&server->log, "compacted Raft logs", log_u64("compact-index", to));
 }
 
+/* Returns the index of the last entry that the Raft log has dropped. */
+static raft_index compacted_index(const struct server *server)
+{
+    struct raft_status status;
+    raft_status(node_raft(server->node), &status);
+    return status.first_index - 1;
+}
+
+/* Drops the entries up to machine->hidden_index once a snapshot covers them, and continues a compaction. */
+static void compact_in_turn(struct server *server)
+{
+    struct snapshotter *s = server->snapshotter;
+    raft_index hidden = server->machine->hidden_index;
+    if (hidden > s->compact_to && hidden <= s->last_index && hidden > compacted_index(server)) {
+        s->compact_to = hidden;
+    }
+    compact_step(server);
+}
+
 static void compact_log(struct snapshotter *s)
 {
     struct server *server = s->server;
@@ -154,10 +182,18 @@ static void compact_log(struct snapshotter *s)
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
     to = forget_to(server, to, s->record.index);
     if (!machine_is_alone(server->machine)) {
-        raft_index held = held_by_all(server);
         s->kept_bytes += bytes_of(raft, s->last_index, s->record.index);
-        raft_index delivered = server__delivered_from(server, to);
-        to = kept_max > 0 && s->kept_bytes <= kept_max && held < to ? held : to;
+        raft_index held = held_by_all(server, s->kept_bytes <= kept_max);
+        raft_index first = compacted_index(server);
+        uint64_t held_bytes = s->kept_bytes;
+        if (held_bytes > kept_max && held < to &&
+            member_set_replica_count(server->machine->members) > 0) {
+            /* A replica may have used up the limit, which must not cost a voter its entries. */
+            held_bytes = bytes_of(raft, held > first ? held : first, s->record.index);
+        }
+        uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, entry_bytes_max(server));
+        raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
+        to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= KEPT_DELIVERED_MAX && delivered < to ? delivered : to;
     }
     s->compact_to = to;
@@ -239,7 +275,9 @@ static void recorded(void *ctx)
     if (server->space->wal != WAL_SPACE_OK) {
         purge(s, 1);
     }
-    if (s->is_forced) { /* since this one was begun; perhaps no further entry comes */
+    if (s->is_forced ||
+        server->machine->exempt_index >
+            s->last_index) { /* since this one was begun; perhaps no further entry comes */
         snapshotter_applied(s);
     }
 }
@@ -334,7 +372,7 @@ void snapshotter_applied(struct snapshotter *s)
     const struct machine *machine = s->server->machine;
     ASSERT(machine->applied >= s->last_index);
     uint64_t count = machine->applied - s->last_index;
-    bool is_forced = is_heavy(s) || s->is_forced;
+    bool is_forced = is_heavy(s) || s->is_forced || machine->exempt_index > s->last_index;
     if (!s->is_busy && !s->is_short && !s->server->is_stopping &&
         (count > s->server->config->snapshot_count || (is_forced && count > 0))) {
         prepare(s, machine->applied, machine->applied_term, is_forced);
@@ -434,4 +472,4 @@ static void free_snapshotter(struct server *server)
 }
 
 const struct duty snapshot_duty = {
-    .turn = compact_step, .is_stopped = is_stopped, .free = free_snapshotter};
+    .turn = compact_in_turn, .is_stopped = is_stopped, .free = free_snapshotter};

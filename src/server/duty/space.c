@@ -24,6 +24,8 @@
  * lacks space, which keeps all from writing anyway. */
 #include "server/duty/duties.h"
 
+#include "server/duty/replicas.h"
+
 #define RETRY_NS NS_PER_SEC
 /* The first one asks for the space that is back, the second has the answer. */
 #define PUT_OFF_RETRIES 2
@@ -32,8 +34,28 @@
 /* More than a .snap file has, which is a list of the members. */
 #define SNAPSHOT_BYTES ((uint64_t)1 << 20)
 
+/* A read replica logs its lack of space at this interval. */
+#define REPLICA_WARN_NS (60 * NS_PER_SEC)
+
+static void warn_as_replica(struct server *server)
+{
+    mono_ns now = loop_now(server->loop);
+    mono_ns *warned_at = &server->space->replica_warned_at;
+    if (*warned_at == 0 || now - *warned_at >= REPLICA_WARN_NS) {
+        *warned_at = now;
+        LOG_WARN(&server->log,
+                 "this read replica is out of disk space or over its quota; it rejects writes of "
+                 "its own clients and raises no NOSPACE alarm",
+                 log_i64("quota-size-bytes", config_quota(server->config)));
+    }
+}
+
 void server__raise_nospace(struct server *server)
 {
+    if (server__runs_as_replica(server)) {
+        warn_as_replica(server);
+        return;
+    }
     if (server->space->is_alarm_proposed || server->is_stopping) {
         return;
     }
@@ -238,6 +260,11 @@ static void on_retry(struct timer *timer)
     server_space_retry_wal(server);
     backend_retry(server->machine->backend);
     snapshotter_make_room(server->snapshotter);
+}
+
+bool server_space_is_low(const struct server *server)
+{
+    return is_low(server->space);
 }
 
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost)

@@ -1,9 +1,10 @@
 /* Leadership goes from one member to another on purpose: because somebody asks for it (MoveLeader),
- * because the leader stops, or because its disk does not answer. */
+ * because the leader stops, because its disk does not answer, or because of priorities (priority.c). */
 #include "server/duty/duties.h"
 
 #include "base/planted.h"
 #include "rpc.pb-c.h"
+#include "server/duty/priority.h"
 
 struct transfers {
     struct server *server;
@@ -21,7 +22,7 @@ struct transfers {
     void *ctx;
 };
 
-static void begin(struct server *server, raft_id target)
+void server__transfer(struct server *server, raft_id target)
 {
     ASSERT(target != RAFT_NONE);
     LOG_INFO(&server->log, "leadership transfer starting",
@@ -66,8 +67,9 @@ void server__move_leader(struct server *server, struct server_request *request)
         server__finish(server, request, STATUS_BAD_TRANSFEREE);
     } else {
         request->index = server->leader;
+        priority_hold(server, target->id);
         if (target->id != server->leader) {
-            begin(server, target->id);
+            server__transfer(server, target->id);
         }
         server__move(server, request, REQUEST_MOVING);
         answer_moved(server);
@@ -91,7 +93,7 @@ void server__yield(struct server *server)
     raft_status(node_raft(server->node), &raft);
     raft_id successor = node_successor(server->node);
     if (raft.lead_transferee == RAFT_NONE && successor != RAFT_NONE) {
-        begin(server, successor);
+        server__transfer(server, successor);
     }
 }
 
@@ -179,7 +181,7 @@ static void on_hand_over(struct timer *timer)
         raft_id successor = node_successor(server->node);
         is_over = successor == RAFT_NONE; /* nobody is there */
         if (!is_over) {
-            begin(server, successor);
+            server__transfer(server, successor);
         }
     }
     if (is_over) {
@@ -187,6 +189,11 @@ static void on_hand_over(struct timer *timer)
     } else {
         timer_start(server->loop, timer, now + server->config->heartbeat_ms * NS_PER_MS / 10);
     }
+}
+
+bool server__is_handing_over(const struct server *server)
+{
+    return server->transfers->done != NULL;
 }
 
 void server_hand_over(struct server *server, void (*done)(void *ctx), void *ctx)

@@ -84,7 +84,8 @@ static struct survey survey_of(const struct server *server)
             continue;
         }
         if (!peers_program(server->peers, id, &program)) {
-            survey.is_whole = false;
+            /* A replica that is down delays no decision: it ignores the leaders of older versions. */
+            survey.is_whole &= member_is_replica(member_set_at(members, i));
             continue;
         }
         survey.lowest = older(survey.lowest, program.version);
@@ -312,6 +313,9 @@ static enum status judge(const struct server *server, struct version target)
 {
     struct version current = version_of(server->versions->told);
     struct version files = version_of(SERVER_FILES_VERSION);
+    if (member_set_replica_count(server->machine->members) > 0) {
+        return STATUS_DOWNGRADE_WITH_REPLICAS;
+    }
     /* An etcd 3.4 ends at an entry about a downgrade: who has not said its version could be one,
      * unless the cluster has had a higher one since. */
     if (!is_set(current) ||

@@ -75,8 +75,9 @@ bool server_hides_tokens(const struct server *server)
 {
     for (size_t i = 0; i < server->connected.count; i++) {
         struct peer_program program;
-        if (!peers_program(server->peers, server->connected.ids[i], &program) ||
-            !program.is_etcdc) {
+        raft_id id = server->connected.ids[i];
+        bool is_known = peers_program(server->peers, id, &program);
+        if (is_known ? !program.is_etcdc : !replica_id_matches(id)) {
             return false;
         }
     }

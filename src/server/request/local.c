@@ -3,6 +3,7 @@
 
 #include "codec/pb.h"
 #include "codec/pbwire.h"
+#include "server/duty/replicas.h"
 
 #include <stdio.h>
 
@@ -150,7 +151,8 @@ static struct slice member_list(struct server *server, struct arena *arena, memb
 
 struct slice server__members_reply(struct server *server, struct server_request *request)
 {
-    member_id added = request->kind == REQUEST_MEMBER_ADD ? request->index : 0;
+    bool adds = request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD;
+    member_id added = adds ? request->index : 0;
     member_id removed = request->kind == REQUEST_MEMBER_REMOVE ? request->index : 0;
     return member_list(server, request->arena, added, removed);
 }
@@ -198,10 +200,14 @@ static void run_status(struct server *server, struct server_request *request)
         version_write(server->machine->downgrade, out->downgradeinfo->targetversion);
     }
     size_t alarms = alarms_count(server->machine->alarms);
-    out->errors = arena_alloc(arena, (alarms + 1) * sizeof(char *));
+    out->errors = arena_alloc(arena, (alarms + 2) * sizeof(char *));
     if (raft.lead == RAFT_NONE) {
         out->errors[out->n_errors++] =
             arena_printf(arena, "%s", status_row(STATUS_NO_LEADER)->text);
+    }
+    if (server__runs_as_replica(server) && /* which raises no alarm */
+        (server_space_is_low(server) || !apply_has_room(server->machine->apply, 1))) {
+        out->errors[out->n_errors++] = arena_printf(arena, "%s", status_row(STATUS_NO_SPACE)->text);
     }
     for (size_t i = 0; i < alarms; i++) {
         out->errors[out->n_errors++] = alarm_text(arena, alarms_at(server->machine->alarms, i));

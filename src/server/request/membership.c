@@ -5,8 +5,10 @@
  * few members have ever started, or are connected. */
 #include "server/server_priv.h"
 
+#include "base/planted.h"
 #include "codec/pb.h"
 #include "codec/raftpb.h"
+#include "server/duty/replicas.h"
 
 /* A connection that is younger may be lost again. Source: etcd's HealthInterval. */
 #define CONNECTED_NS (5 * NS_PER_SEC)
@@ -119,6 +121,9 @@ static enum status may_promote(struct server *server, member_id id)
         learner = peer.id == id ? peer : learner;
         self = peer.id == server->machine->member_id ? peer : self;
     }
+    if (learner.id != 0 && server__is_replica(server, id) && !PLANTED(replica_promoted)) {
+        return STATUS_REPLICA_NOT_PROMOTABLE;
+    }
     if (!server->is_leader) {
         return STATUS_NOT_LEADER;
     }
@@ -165,14 +170,18 @@ static enum status change_add(struct server *server, struct server_request *requ
 {
     const Etcdserverpb__MemberAddRequest *add = request->message;
     int64_t now_s = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC;
-    struct member member = {.name = mem_strdup(""), .is_learner = add->islearner};
+    bool is_replica = request->kind == REQUEST_REPLICA_ADD;
+    bool is_learner = add->islearner || is_replica;
+    struct member member = {.name = mem_strdup(""), .is_learner = is_learner};
     member.id = ids_member_added((const char *const *)add->peerurls, add->n_peerurls, now_s);
+    member.id = is_replica ? replica_id_from(member.id) : member.id;
     add_urls(&member, add->peerurls, add->n_peerurls);
-    member_encode_row(&member, context);
-    change->type = add->islearner ? RAFTPB_ADD_LEARNER_NODE : RAFTPB_ADD_NODE;
+    replicas_encode_addition(server, &member, context);
+    change->type = is_learner ? RAFTPB_ADD_LEARNER_NODE : RAFTPB_ADD_NODE;
     change->node_id = member.id;
     member_fini(&member);
-    return may_add(server, add->islearner);
+    enum status status = is_replica ? replicas_may_add(server, request) : STATUS_OK;
+    return status == STATUS_OK ? may_add(server, is_learner) : status;
 }
 
 static enum status change_update(struct server *server, struct server_request *request,
@@ -192,7 +201,7 @@ static enum status change_update(struct server *server, struct server_request *r
 static enum status make_change(struct server *server, struct server_request *request,
                                struct raftpb_conf_change *change, struct buf *context)
 {
-    if (request->kind == REQUEST_MEMBER_ADD) {
+    if (request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD) {
         return change_add(server, request, change, context);
     }
     if (request->kind == REQUEST_MEMBER_UPDATE) {
@@ -259,7 +268,7 @@ void server__change_members(struct server *server, struct server_request *reques
                  log_str("request", request_kind_name(request->kind)),
                  log_hex("local-member-id", server->machine->member_id),
                  log_hex("requested-member-id", change.node_id),
-                 log_error(status_row(status)->text));
+                 log_error(request->text != NULL ? request->text : status_row(status)->text));
         server__finish(server, request, status);
     }
     buf_fini(&context);

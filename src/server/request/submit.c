@@ -110,7 +110,10 @@ static void begin(struct server *server, struct server_request *request)
         request->index = raft_commit(server);
         server__move(server, request, REQUEST_CONFIRMED);
     } else {
-        server__move(server, request, request->is_serializable ? REQUEST_LOCAL : REQUEST_ASKING);
+        bool is_local =
+            request->is_serializable ||
+            (PLANTED(replica_reads_stale) && replica_id_matches(server->machine->member_id));
+        server__move(server, request, is_local ? REQUEST_LOCAL : REQUEST_ASKING);
     }
 }
 

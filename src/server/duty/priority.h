@@ -1,0 +1,24 @@
+/* Leader priority (docs/leader-priority.md): the leader hands over to a healthy voter with a higher
+ * --leader-priority.
+ *
+ * Priorities only start ordinary leadership transfers and postpone campaigns. They never influence
+ * a vote, so they cannot affect safety or keep the only eligible member from winning.
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_DUTY_PRIORITY_H
+#define SERVER_DUTY_PRIORITY_H
+
+#include "server/server_priv.h"
+
+/* Adds this member's health and hold to an outgoing heartbeat, heartbeat response or MsgTimeoutNow. */
+void priority_write(const struct server *server, struct raft_message *message);
+/* Takes them out of an incoming message of these types, before Raft sees it. */
+void priority_read(struct server *server, struct raft_message *message);
+
+/* Suspends priorities for --move-leader-hold, because an operator moves leadership to `target`. */
+void priority_hold(struct server *server, member_id target);
+
+/* Implements node_hooks.rank. Returns the same for all members unless their priorities differ. */
+uint64_t priority_rank(void *ctx, raft_id member);
+
+#endif
