@@ -95,16 +95,16 @@ struct boot {
     unsigned host;
 };
 
-/* Connects a client of the program on a host, or of a user in it. */
-struct client *clients_connect(struct clients *clients, const char *username)
+/* The client has the endpoints of the hosts from `first` on. */
+static struct client *connect_from(struct clients *clients, const char *username, unsigned first)
 {
     const struct world *world = clients->world;
     char names[MEMBERS_MAX][32];
     const char *endpoints[MEMBERS_MAX];
     struct client *client = NULL;
     struct client_options options = {
-        .endpoints = endpoints,
-        .endpoint_count = world->options.hosts,
+        .endpoints = endpoints + first,
+        .endpoint_count = world->options.hosts - first,
         .keepalive_ns = 5 * NS_PER_SEC,
         .keepalive_timeout_ns = 2 * NS_PER_SEC,
         .username = username,
@@ -119,6 +119,14 @@ struct client *clients_connect(struct clients *clients, const char *username)
         fatal("%s", why.text);
     }
     return client;
+}
+
+/* Connects a client of the program on a host, or of a user in it. */
+struct client *clients_connect(struct clients *clients, const char *username)
+{
+    const struct options *options = &clients->world->options;
+    bool uses_replica = options->has_replica && clients->number == options->replica_clients;
+    return connect_from(clients, username, uses_replica ? options->hosts - 1 : 0);
 }
 
 static bool run_clients(struct sim_host *host, void *ctx)
@@ -138,7 +146,9 @@ static bool run_clients(struct sim_host *host, void *ctx)
         operator_start(clients);
     }
     if (boot->host == 1 && world->options.hosts > world->options.members) {
-        members_operator_start(clients);
+        const char *user = world->options.has_users ? "root" : NULL;
+        members_operator_start(clients, world->options.has_replica ? connect_from(clients, user, 0)
+                                                                   : clients->client);
     }
     if (boot->host == 0 && world->options.has_users) {
         rights_operator_start(clients);

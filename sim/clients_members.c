@@ -1,5 +1,6 @@
 /* An operator who changes the members of the running cluster, with the requests that etcdctl sends. A
- * member whose disk is lost is removed before anything else; when faults are over, only that. */
+ * member whose disk is lost is removed before anything else; when faults are over, only that.
+ * A missing read replica is added at any time, because some clients have no other endpoint. */
 #include "clients_priv.h"
 
 #include <stdio.h>
@@ -9,6 +10,7 @@
 
 struct changer {
     struct clients *clients;
+    struct client *client;
     struct timer timer;
     struct client_call call;
     struct buf request;
@@ -45,7 +47,7 @@ static void send(struct changer *self, const char *path, const char *what, const
         .done = on_done,
         .ctx = self,
     };
-    client_call_start(self->clients->client, &self->call);
+    client_call_start(self->client, &self->call);
 }
 
 static void add(struct changer *self, unsigned host, bool is_learner)
@@ -57,6 +59,11 @@ static void add(struct changer *self, unsigned host, bool is_learner)
     request.peerurls = urls;
     request.n_peerurls = 1;
     request.islearner = is_learner;
+    if (world_is_replica_host(self->clients->world, host)) {
+        SAY(self->clients->world, "oper", "add m%u as a read replica", host + 1);
+        send(self, "/etcdcpb.Replicas/ReplicaAdd", "add", &request);
+        return;
+    }
     SAY(self->clients->world, "oper", "add m%u%s", host + 1, is_learner ? " as a learner" : "");
     send(self, "/etcdserverpb.Cluster/MemberAdd", "add", &request);
 }
@@ -97,7 +104,9 @@ static void change(struct timer *timer)
     unsigned host = (unsigned)sim_rng_below(&world->rng, hosts);
     const struct place *place = &world->places[host];
     bool is_even = sim_rng_chance(&world->rng, 50);
-    if (world->phase != PHASE_FAULTS) {
+    if (world->options.has_replica && world->places[hosts - 1].id == 0) {
+        add(self, hosts - 1, true);
+    } else if (world->phase != PHASE_FAULTS) {
         change_later(self);
     } else if (place->id == 0) {
         add(self, host, is_even);
@@ -111,10 +120,11 @@ static void change(struct timer *timer)
     }
 }
 
-void members_operator_start(struct clients *clients)
+void members_operator_start(struct clients *clients, struct client *client)
 {
     struct changer *self = NEW(struct changer);
     self->clients = clients;
+    self->client = client;
     timer_init(&self->timer, change);
     change_later(self);
 }

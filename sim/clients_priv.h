@@ -73,7 +73,7 @@ void operator_start(struct clients *clients);
 #define USERS_PASSWORD "secret"
 void rights_operator_start(struct clients *clients);
 void user_start(struct clients *clients);
-void members_operator_start(struct clients *clients);
+void members_operator_start(struct clients *clients, struct client *client);
 void request_worker_start(struct worker *worker);
 void watch_worker_start(struct worker *worker);
 void lease_worker_start(struct worker *worker);

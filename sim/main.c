@@ -1,7 +1,7 @@
 /* sim [--trace] SEED [COUNT]: runs worlds (world.h), a line each, and ends at the first that goes
  * wrong, with status 1. tools/sim runs many. In the environment: SIM_BUG, a planted bug
  * (base/planted.h); SIM_FAULTS, the only faults there are; SIM_HEALTHY, which makes every seed slow
- * but healthy. */
+ * but healthy; SIM_PLACEMENT, which gives every seed leader priorities and a read replica. */
 #include "world.h"
 
 #include "base/planted.h"
@@ -15,6 +15,7 @@ int main(int argc, char **argv)
         .trace = argc > 1 && strcmp(argv[1], "--trace") == 0,
         .faults = getenv("SIM_FAULTS"),
         .is_healthy = getenv("SIM_HEALTHY") != NULL,
+        .is_placement = getenv("SIM_PLACEMENT") != NULL,
     };
     argc -= wish.trace;
     argv += wish.trace;

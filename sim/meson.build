@@ -21,6 +21,7 @@ if cmocka_dep.found()
     'faults.c',
     'faults_election.c',
     'history.c',
+    'placement.c',
     'places.c',
     'slow.c',
     'slow_checks.c',

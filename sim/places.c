@@ -39,6 +39,10 @@ void places_witness(struct world *world, const struct server *server)
                          (unsigned long long)member->id);
             return;
         }
+        if (member_is_replica(member) != world_is_replica_host(world, host)) {
+            verdict_fail(world->verdict, "m%u is %s", host + 1,
+                         member_is_replica(member) ? "a read replica" : "no longer a read replica");
+        }
         world->places[host] = (struct place){
             .id = member->id,
             .is_learner = member->is_learner,

@@ -53,7 +53,8 @@ static void on_log(void *ctx, const struct sim_member *member, struct slice line
     }
     SAY(world, sim_host_name(member->host), "%.*s", (int)len, text + skip);
     /* Members compare what they have applied, and heal one that differs: here none may. */
-    if (memmem(line.data, line.len, "\"the data of ", 13) != NULL) {
+    if (memmem(line.data, line.len, "\"the data of ", 13) != NULL ||
+        memmem(line.data, line.len, "data inconsistency", 18) != NULL) {
         verdict_fail(world->verdict, "%s says: %.*s", sim_host_name(member->host), (int)len,
                      text + skip);
     }
@@ -107,7 +108,7 @@ static void draw_constraints(struct sim_rng *rng, struct options *options)
     options->link_bytes_per_second = (1 + sim_rng_below(rng, 20)) << 20;
 }
 
-static void draw_options(struct world *world, const char *faults)
+static void draw_options(struct world *world, uint64_t seed, const struct world_wish *wish)
 {
     struct sim_rng *rng = &world->rng;
     struct options *options = &world->options;
@@ -143,16 +144,17 @@ static void draw_options(struct world *world, const char *faults)
     if (sim_rng_chance(rng, 35)) {
         draw_constraints(rng, options);
     }
-    if (faults != NULL) {
-        options->faults = chosen_faults(faults);
+    if (wish->faults != NULL) {
+        options->faults = chosen_faults(wish->faults);
     }
+    placement_draw(world, seed, wish->is_placement);
     char *text = world->result->options;
     size_t size = sizeof(world->result->options);
     size_t len = (size_t)snprintf(
         text, size,
         "members=%u/%u workers=%u keys=%u think=%llums disk=%lluus link=%lluus heartbeat=%u "
         "election=%u snapshot-count=%u pre-vote=%d users=%d time=%llus pause=%llums "
-        "window=%llu pool=%u faults=",
+        "window=%llu pool=%u priorities=%d replica=%d faults=",
         options->members, options->hosts, options->workers * CLIENT_HOSTS, options->keys,
         (unsigned long long)(options->think_ns / NS_PER_MS),
         (unsigned long long)(options->disk_ns / NS_PER_US),
@@ -160,7 +162,8 @@ static void draw_options(struct world *world, const char *faults)
         options->election_ms, options->snapshot_count, options->pre_vote, options->has_users,
         (unsigned long long)(options->faults_ns / NS_PER_SEC),
         (unsigned long long)(options->pause_ns / NS_PER_MS),
-        (unsigned long long)options->knobs.inflight_bytes, options->hardware.pool_threads);
+        (unsigned long long)options->knobs.inflight_bytes, options->hardware.pool_threads,
+        options->has_priorities, options->has_replica);
     for (unsigned i = 0; i < FAULT_COUNT; i++) {
         if ((options->faults >> i) & 1) {
             len += (size_t)snprintf(text + len, size - len, "%s,", fault_names[i]);
@@ -259,6 +262,7 @@ static void member_init(struct world *world, unsigned at)
         slow_configure(world->slow, &member->member);
     } else {
         configure_for_faults(options, member);
+        placement_configure(world, member);
     }
     sim_member_flag(&member->member, "--bcrypt-cost=4"); /* the least */
     sim_member_flag(&member->member, "--log-level=%s", world->trace ? "info" : "error");
@@ -656,13 +660,14 @@ static void compare_users(struct world *world)
 static void world_open(struct world *world, uint64_t seed, const struct world_wish *wish)
 {
     bool has_knobs = knobs_set(&(struct knobs){0});
-    bool is_healthy = wish->is_healthy || (wish->faults == NULL && seed % HEALTHY_EVERY == 0);
+    bool is_healthy = wish->is_healthy ||
+                      (wish->faults == NULL && !wish->is_placement && seed % HEALTHY_EVERY == 0);
     sim_rng_init(&world->rng, seed);
     if (is_healthy && has_knobs) { /* its checks assume the limits that it has drawn */
         world->slow = slow_new(world);
         world->phase = PHASE_HEALING;
     } else {
-        draw_options(world, wish->faults);
+        draw_options(world, seed, wish);
     }
     knobs_set(&world->options.knobs);
     world->sim = sim_new(seed);
@@ -694,6 +699,9 @@ static void run_with_faults(struct world *world)
     }
     if (!world->verdict->is_bad) {
         run_to_rest(world);
+    }
+    if (!world->verdict->is_bad) {
+        placement_check(world);
     }
 }
 

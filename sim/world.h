@@ -32,6 +32,8 @@ struct world_wish {
     bool trace;         /* tells on standard output what happens */
     const char *faults; /* "kill,cut": these alone, to find out what matters; NULL: as drawn */
     bool is_healthy;    /* whatever the seed */
+    bool
+        is_placement; /* a short run with leader priorities and a read replica, whatever the seed */
 };
 void world_run(uint64_t seed, const struct world_wish *wish, struct world_result *out);
 

@@ -60,6 +60,10 @@ struct options {
     bool pre_vote;
     bool is_strict; /* --strict-reconfig-check */
     bool has_users; /* rights are checked, and change */
+    bool has_priorities;
+    unsigned priorities[MEMBERS_MAX];
+    bool has_replica;         /* on the last host */
+    unsigned replica_clients; /* the client host that has no other endpoint */
     struct knobs knobs;
     struct sim_hardware hardware;
     uint64_t link_bytes_per_second; /* 0: unlimited */
@@ -166,6 +170,18 @@ static inline struct server *world_server(const struct world_member *member)
 static inline bool world_is_lost(const struct world *world, unsigned host)
 {
     return world->places[host].id != 0 && world->places[host].id == world->members[host].lost;
+}
+
+/* placement.c: leader priorities and read replicas */
+/* Adds them to the options that were drawn. `is_focused`: the seed has both, and is short. */
+void placement_draw(struct world *world, uint64_t seed, bool is_focused);
+void placement_configure(const struct world *world, struct world_member *member);
+/* Checks where leadership settles, once the world is at rest. */
+void placement_check(struct world *world);
+
+static inline bool world_is_replica_host(const struct world *world, unsigned host)
+{
+    return world->options.has_replica && host == world->options.hosts - 1;
 }
 
 /* places.c */
