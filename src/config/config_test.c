@@ -254,6 +254,14 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
         {"--join http://ann:s3cret@a:1", "a URL of --join has a user: give it as --join-user"},
         {"--dead-member-timeout 1h", "--dead-member-timeout needs --cluster-size, the number of "
                                      "voters below which it removes none"},
+        {"--leader-priority 1001", "--leader-priority must be between 0 and 1000"},
+        {"--move-leader-hold 721h", "--move-leader-hold must be between 0s and 720h"},
+        {"--read-replica", "--read-replica requires --join with the client URLs of the cluster"},
+        {"--join a:1 --read-replica --leader-priority 2",
+         "--read-replica and --leader-priority exclude each other: a read replica never leads"},
+        {"--join a:1 --read-replica --force-new-cluster",
+         "--read-replica and --force-new-cluster exclude each other: the only member of a new "
+         "cluster is a voter"},
         {"--discovery-fallback proxy",
          "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\""},
         {"--proxy maybe", "--proxy must be off, readonly or on (set to \"maybe\")"},
