@@ -51,6 +51,7 @@ RPCS = {
     "Lease/LeaseLeases": (PERMITTED,),
     "Lease/LeaseRevoke": (PERMITTED, message(f1=6), {"ID": 6}),
     "Cluster/MemberList": (ANY_USER,),
+    "Replicas/ReplicaAdd": (PERMITTED, message(f1=f"http://127.0.0.1:{free_port()}"), None),  # before a learner that never connects
     "Cluster/MemberAdd": (PERMITTED, message(f1=LEARNER_URL, f2=True), {"peerURLs": [LEARNER_URL], "isLearner": True}),
     "Cluster/MemberRemove": (PERMITTED,),
     "Cluster/MemberUpdate": (PERMITTED,),
@@ -63,7 +64,6 @@ RPCS = {
     "Maintenance/Snapshot": (PERMITTED,),
     "Maintenance/MoveLeader": (PERMITTED,),
     "Maintenance/Downgrade": (PERMITTED,),
-    "Replicas/ReplicaAdd": (PERMITTED, message(f1=f"http://127.0.0.1:{free_port()}"), None),
     "Timeline/Points": (ANY_USER,),
     "Activity/Report": (ANY_USER,),
     "Health/Check": (ANYONE,),
