@@ -8,6 +8,8 @@
 #include "config/startup_log.h"
 #include "embed/embed.h"
 #include "env/posix.h"
+#include "env/posix_cpus.h"
+#include "env/posix_offload.h"
 #include "env/posix_process.h"
 #include "env/posix_tty.h"
 #include "env/profiler.h"
@@ -243,6 +245,17 @@ static enum err discover(void *ctx, struct errbuf *why)
     return p->is_discovered ? ERR_OK : ERR_CANCELED;
 }
 
+static FALLIBLE start_io_threads(const struct process *p, struct errbuf *why)
+{
+    int64_t chosen = p->config->io_threads;
+    struct offload_options options = {
+        .threads =
+            chosen < 0 ? posix_offload_default_threads(posix_usable_cpus()) : (unsigned)chosen,
+        .is_forced = strcmp(p->env->variable("ETCDC_FORCE_OFFLOAD"), "1") == 0,
+    };
+    return posix_offload_open(p->env, &options, why);
+}
+
 static FALLIBLE start(struct process *p, struct errbuf *why)
 {
 #ifdef FAILPOINTS
@@ -250,11 +263,13 @@ static FALLIBLE start(struct process *p, struct errbuf *why)
 #endif
     TRY(config_discover(p->config, p->env->disk, &posix_resolver, why));
     TRY(join(p, why));
+    TRY(start_io_threads(p, why));
     struct embed_options options = {
         .env = p->env,
         .loop = p->loop,
         .config = p->config,
         .process_info = posix_process_info,
+        .env_metrics = posix_offload_metrics,
         .memory = posix_memory_used,
         .profiler = &posix_profiler,
         .cpu_count = posix_cpu_count(),

@@ -216,6 +216,13 @@ size_t outq_peek(const struct outq *queue, struct slice *out, size_t max)
     return count;
 }
 
+struct slice outq_piece(const struct outq *queue, size_t index)
+{
+    ASSERT(index < queue->count);
+    const struct outq_segment *segment = segment_at(queue, index);
+    return slice_of(segment->data, segment->len);
+}
+
 void outq_consume(struct outq *queue, size_t len)
 {
     ASSERT(len <= queue->len);

@@ -76,7 +76,8 @@ void outq_move(struct outq *target, struct outq *source, size_t len, struct outq
 
 /* The first pieces, up to `max` of them; returns how many. Valid until the queue changes. */
 size_t outq_peek(const struct outq *queue, struct slice *out, size_t max);
-void outq_consume(struct outq *queue, size_t len); /* len <= queue->len */
+struct slice outq_piece(const struct outq *queue, size_t index); /* index < queue->count */
+void outq_consume(struct outq *queue, size_t len);               /* len <= queue->len */
 void outq_check(const struct outq *queue);
 
 #endif

@@ -3,6 +3,7 @@
 #include "config/config_priv.h"
 
 #include "base/redact.h"
+#include "env/posix_offload.h"
 
 #define TRACES_PER_MILLION_MAX 1000000
 
@@ -261,6 +262,16 @@ static enum err check_memory(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
+static enum err check_io_threads(const struct config *config, struct errbuf *why)
+{
+    if (config->io_threads < -1 || config->io_threads > OFFLOAD_THREADS_MAX) {
+        return errf(why, ERR_INVALID,
+                    "--io-threads must be -1 (automatic) or between 0 and %d (set to %lld)",
+                    OFFLOAD_THREADS_MAX, (long long)config->io_threads);
+    }
+    return ERR_OK;
+}
+
 static enum err check_disarm(const struct config *config, struct errbuf *why)
 {
     if (config->nospace_disarm_threshold_percent >= 100) {
@@ -441,6 +452,7 @@ FALLIBLE config__validate(struct config *config, struct errbuf *why)
     TRY(check_bootstrap(config, why));
     TRY(check_ticks(config, why));
     TRY(check_memory(config, why));
+    TRY(check_io_threads(config, why));
     TRY(check_disarm(config, why));
     TRY(check_size(config, why));
     TRY(check_v2(config, why));

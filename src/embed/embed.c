@@ -426,6 +426,9 @@ FALLIBLE embed_start(const struct embed_options *options, struct embed **out, st
     if (options->process_info != NULL) {
         member->process = process_metrics_new(member->metrics, options->process_info);
     }
+    if (options->env_metrics != NULL) {
+        options->env_metrics(options->env, member->metrics);
+    }
     member->admission = admission_of(member);
     enum err err = open_member(member, why);
     if (err != ERR_OK) {

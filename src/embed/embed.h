@@ -28,6 +28,7 @@
 
 struct embed;
 struct joined;
+struct metrics;
 struct process_info;
 struct profiler;
 struct server;
@@ -39,6 +40,8 @@ struct embed_options {
     const struct config *config;
     /* Facts of the process for /metrics and /debug/vars; NULL: they are left out. */
     void (*process_info)(struct process_info *out);
+    /* Registers the environment's own metrics; may be NULL. */
+    void (*env_metrics)(struct env *env, struct metrics *metrics);
     /* Bytes that the process has to itself, for --max-memory-bytes; NULL: no ceiling. */
     uint64_t (*memory)(void);
     const struct profiler *profiler; /* for /debug/pprof/; NULL: no profiles */

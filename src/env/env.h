@@ -252,6 +252,9 @@ struct net_ops {
     void (*local_addr)(const struct sock *sock, struct sock_addr *out); /* NULL: not known */
     void (*close)(struct sock *sock);
     bool (*is_crowded)(const struct net *net); /* NULL: never */
+    /* Returns the socket that this one wraps, or NULL while it cannot be offloaded (posix_offload.h).
+     * A wrapper that has this function must read and write without touching the loop's state. */
+    struct sock *(*wrapped)(struct sock *sock);
 };
 struct net {
     const struct net_ops *ops;

@@ -219,13 +219,14 @@ static void posix_poll(struct env *base, mono_ns until)
     mono_ns start = posix__now();
     uint64_t worked_ns = start - env->env.woken_at;
     env->is_awake = false;
-    if (until <= start) {
+    if (!posix__offload_submit(env, until > start)) {
         posix__executors_release(env);
         uv_run(&env->uv, UV_RUN_NOWAIT);
     } else {
         wait_for_event(env, start, until);
     }
     posix__awake(env);
+    posix__offload_reap(env);
     count_wait(env, worked_ns, env->env.woken_at - start);
 }
 
@@ -311,6 +312,7 @@ void posix_env_free(struct env **base)
     posix__blocking_fini(env);
     ASSERT(list_empty(&env->executors));
     posix__stand_in_fini(env);
+    posix__offload_fini(env);
     posix__net_fini(&env->net);
     posix__process_fini(env);
     for (unsigned i = 0; i < env->signal_count; i++) {

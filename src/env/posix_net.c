@@ -212,6 +212,14 @@ void posix__sock_watch(struct posix_sock *sock)
     mark_dirty(sock);
 }
 
+struct posix_sock *posix__sock_below(struct sock *sock)
+{
+    while (sock != NULL && sock->net->ops != &posix_net_ops) {
+        sock = sock->net->ops->wrapped == NULL ? NULL : sock->net->ops->wrapped(sock);
+    }
+    return sock == NULL ? NULL : sock_of(sock);
+}
+
 static void sock_gone(uv_handle_t *handle)
 {
     mem_free(CONTAINER_OF((uv_poll_t *)handle, struct posix_sock, poll));
@@ -222,6 +230,7 @@ static void resume_starved(struct posix_net *net);
 void posix__sock_close(struct posix_sock *sock)
 {
     ASSERT(!sock->is_closed);
+    ASSERT(!sock->is_offloaded);
     sock->is_closed = true;
     list_del(&sock->dirty);
     uv_close((uv_handle_t *)&sock->poll, sock_gone);
@@ -292,6 +301,9 @@ static void want_read(struct sock *base, bool wanted)
 static void want_write(struct sock *base, bool wanted)
 {
     struct posix_sock *sock = sock_of(base);
+    if (sock->is_offloaded) {
+        return; /* TLS asks from an I/O thread, which waits for space in its own epoll set. */
+    }
     ASSERT(!wanted || sock->handler == NULL || sock->handler->writable != NULL);
     sock->want_write = wanted;
     mark_dirty(sock);

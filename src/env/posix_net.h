@@ -1,4 +1,4 @@
-/* Shared by posix_net.c, posix_dial.c, posix_names.c and their test only. */
+/* Shared by posix_net.c, posix_dial.c, posix_names.c, posix_offload.c and their tests only. */
 #ifndef ENV_POSIX_NET_H
 #define ENV_POSIX_NET_H
 
@@ -31,12 +31,15 @@ struct posix_sock {
     int armed;         /* what uv_poll watches now */
     bool want_read;
     bool want_write;
-    bool is_closed; /* freed when libuv lets go of it */
+    bool is_offloaded; /* I/O threads read and write it, and the loop does not poll it. */
+    bool is_closed;    /* freed when libuv lets go of it */
 };
 
 struct posix_sock *posix__sock_new(struct posix_net *net, int fd, int family);
 /* Has the next poll watch for what is wanted. */
 void posix__sock_watch(struct posix_sock *sock);
+/* Returns the system's socket at the bottom of `sock`, or NULL if there is none to offload. */
+struct posix_sock *posix__sock_below(struct sock *sock);
 void posix__sock_close(struct posix_sock *sock);
 
 enum err posix__net_err(int errnum);

@@ -42,6 +42,7 @@ struct posix_env {
     struct posix_executor *held; /* its only job waits for the next poll, to run on this thread */
     struct posix_stand_in *stand_in; /* NULL: not needed so far, or */
     bool has_no_stand_in;            /* there is none to be had */
+    struct posix_offload *offload;   /* NULL without I/O threads. */
     uint64_t input_count;            /* how often a socket had input */
     struct posix_signal signals[POSIX_SIGNALS_MAX];
     unsigned signal_count;
@@ -88,6 +89,13 @@ void posix__stand_in_arm(struct posix_env *env, mono_ns until);
 /* The loop is the caller's again; waits for the end of the stand-in's turn. */
 void posix__stand_in_disarm(struct posix_env *env);
 void posix__stand_in_fini(struct posix_env *env);
+
+/* Hands this iteration's requests to the I/O threads, before each poll. Returns `may_wait`, or false
+ * if results are waiting. */
+bool posix__offload_submit(struct posix_env *env, bool may_wait);
+/* Calls the owners of the offloaded sockets that have results, after each poll. */
+void posix__offload_reap(struct posix_env *env);
+void posix__offload_fini(struct posix_env *env);
 
 void posix__net_init(struct posix_net *net, struct posix_env *env);
 /* Tells uv_poll about changed interests; before each poll. */

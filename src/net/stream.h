@@ -6,7 +6,9 @@
  * that does not read, unless its input can cause no output. A multiplexed connection is read once
  * after each write, so a long response on a slow link does not hold back other requests.
  *
- * TLS would stand between the socket and both directions here, as a filter of bytes.
+ * While a stream is busy and the process has I/O threads, they read and write its socket
+ * (env/posix_offload.h). Its handlers still run on the loop. The write in flight is then no longer
+ * part of `out`, so up to twice STREAM_OUT_MAX bytes are queued.
  *
  * Ownership: a stream is embedded in its connection. stream_kill() closes the socket at once and
  * calls dispose() in the close phase: only there may the memory go.
@@ -26,6 +28,7 @@
 #define STREAM_LINGER_NS (500 * NS_PER_MS)
 
 struct stream;
+struct stream_offload;
 struct stream_handler {
     /* Bytes came; borrowed. May kill or finish the stream. */
     void (*input)(struct stream *stream, struct slice bytes);
@@ -64,7 +67,10 @@ struct stream {
     mono_ns drained_at;     /* The latest time at which a full socket accepted bytes again, or 0. */
     uint64_t bytes_in;
     uint64_t bytes_out;
-    bool is_blocked; /* the socket takes no more */
+    struct stream_offload *offload; /* NULL while the loop reads and writes the socket. */
+    mono_ns heavy_at;    /* The time of the last transfer that was worth an I/O thread. */
+    uint8_t heavy_count; /* The number of such transfers in quick succession. */
+    bool is_blocked;     /* the socket takes no more */
     bool is_reading;
     bool is_paused;    /* by the owner */
     bool reads_always; /* by the owner: input causes no output, so it is read while blocked, too */

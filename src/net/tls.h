@@ -2,8 +2,9 @@
  *
  * A TLS socket is handed out when its handshake is over and everything about the peer's certificate
  * has been checked. What is read from it is plain; what is written leaves encrypted. Reads and
- * writes happen on the loop. Handshakes compute on POOL_TLS, have HANDSHAKE_NS of time, and the
- * oldest ends when there are too many, so that half-open ones delay no other client.
+ * writes happen on the loop or on an I/O thread (env/posix_offload.h). Handshakes compute on
+ * POOL_TLS, have HANDSHAKE_NS of time, and the oldest ends when there are too many, so that
+ * half-open ones delay no other client.
  *
  * Files: certificate, key, authorities and revocation list are read anew for each handshake, as
  * etcd does with the first two, so that they can be replaced without a restart. While the new ones
@@ -12,7 +13,7 @@
  *
  * Ownership: a `struct tls` may be freed while sockets, listeners and dials made from it live; the
  *            environment and the loop must outlive those.
- * Threads:   loop thread only.
+ * Threads:   loop thread only, except the reads and writes of an offloaded socket.
  * Sentences are those of Go's crypto/tls and crypto/x509, which scripts and people look for. */
 #ifndef NET_TLS_H
 #define NET_TLS_H

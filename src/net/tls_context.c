@@ -401,6 +401,11 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     /* What is shown is what its file has, as in Go. Else OpenSSL looks for more among the authorities, and
      * verifies the chain that it finds, in every handshake. */
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    /* This is Go's order of the TLS 1.3 suites. OpenSSL prefers AES-256, which takes more CPU per byte. */
+    if (SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
+                                          "TLS_CHACHA20_POLY1305_SHA256") != 1) {
+        return errf(why, ERR_INVALID, "tls: OpenSSL supports no TLS 1.3 cipher suite");
+    }
     SSL_CTX_set_min_proto_version(context, version_of(options->min_version, TLS1_2_VERSION));
     SSL_CTX_set_max_proto_version(context, version_of(options->max_version, 0));
     if (options->ciphers.count > 0) {
@@ -509,8 +514,6 @@ void tls__unref(struct tls *tls)
         buf_fini(&tls->files[i]);
     }
     tls__known_free(&tls->known);
-    buf_fini(&tls->cipher);
-    mem_free(tls->scratch);
     arena_fini(&tls->arena);
     mem_free(tls);
 }
@@ -522,7 +525,6 @@ FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *o
     tls->env = env;
     tls->loop = loop;
     tls->refs = 1;
-    tls->scratch = mem_alloc(TLS_SCRATCH_LEN);
     arena_init(&tls->arena);
     list_init(&tls->waiting);
     list_init(&tls->unfinished);

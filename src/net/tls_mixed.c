@@ -204,6 +204,12 @@ static void opened_shutdown(struct sock *base)
     sock_shutdown(opened_of(base)->inner);
 }
 
+static struct sock *opened_wrapped(struct sock *base)
+{
+    struct opened *opened = opened_of(base);
+    return opened->has_first ? NULL : opened->inner;
+}
+
 static void opened_end(struct sock *base)
 {
     opened_close(opened_of(base));
@@ -289,6 +295,7 @@ static const struct net_ops opened_ops = {
     .want_write = opened_want_write,
     .shutdown = opened_shutdown,
     .close = opened_end,
+    .wrapped = opened_wrapped,
 };
 static struct net opened_net = {.ops = &opened_ops};
 

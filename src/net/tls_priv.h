@@ -19,7 +19,6 @@ enum tls_file {
 #define TLS_FILE_MAX ((size_t)4 * 1024 * 1024) /* a system's CA bundle has 0.2 MiB */
 /* OpenSSL's level with Go's rules: RSA from 1,024 bits on, no MD5, no SHA-1 in signatures. */
 #define TLS_SECURITY_LEVEL 1
-#define TLS_SCRATCH_LEN ((size_t)64 * 1024)
 
 struct tls {
     struct env *env;
@@ -46,9 +45,6 @@ struct tls {
     /* Unfinished handshakes, the oldest first. */
     struct list unfinished;
     size_t unfinished_count;
-    /* For the loop's reads and writes: one at a time. */
-    struct buf cipher;
-    uint8_t *scratch; /* TLS_SCRATCH_LEN */
 };
 
 void tls__unref(struct tls *tls);

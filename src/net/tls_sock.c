@@ -1,4 +1,4 @@
-/* TLS sockets: handshakes on the pool, then a filter of bytes on the loop.
+/* TLS sockets: handshakes on the pool, then a filter of bytes.
  *
  *   FRESH    waits for the files to be read        tls->context is current
  *   SHAKING  bytes go to and fro, jobs compute     the handshake ends, or its time does
@@ -11,7 +11,9 @@
  * Writes: a socket that takes only a part of what was encrypted keeps the rest in `out`, and the
  * plain bytes count as not written until the rest has left (`owed`). So when all is written the
  * system has all of it, and the socket may be closed. The same bytes come again in the next write,
- * and are skipped. */
+ * and are skipped.
+ *
+ * net_read() and net_writev() may run on an I/O thread, so their buffers are on the stack. */
 #include "base/mem.h"
 #include "env/posix_names.h"
 #include "net/tls_priv.h"
@@ -29,6 +31,8 @@
 #define RECORD_LEN ((size_t)16384)
 /* Encrypted in one go before it is handed to the socket. */
 #define BATCH_LEN ((size_t)64 * 1024)
+#define BATCH_OVERHEAD 512 /* The headers and tags of a batch; any excess goes to `out`. */
+#define READ_LEN ((size_t)64 * 1024)
 
 /* A connection that closes without a word (a port check) has no line in the log, as in etcd. */
 #define CLOSED "EOF"
@@ -45,6 +49,11 @@ enum outcome {
     OUTCOME_FAILED,
 };
 
+struct batch {
+    size_t len;
+    uint8_t data[BATCH_LEN + BATCH_OVERHEAD];
+};
+
 struct tls_sock {
     struct sock sock;
     struct sock *inner; /* NULL: closed */
@@ -55,7 +64,7 @@ struct tls_sock {
     struct buf in;        /* from the peer, not yet read by OpenSSL */
     struct buf out;       /* for the peer, not yet taken by the socket */
     struct slice feed;    /* during an operation: what OpenSSL reads */
-    struct buf *sink;     /* and where it writes to */
+    struct batch *batch;  /* During a write, OpenSSL's output goes here before `out`. */
     size_t owed;          /* plain bytes whose encrypted form is in `out` */
     struct list link;     /* tls->unfinished */
     struct list wait;     /* tls->waiting */
@@ -124,7 +133,13 @@ static int bio_write(BIO *bio, const char *data, int len)
 {
     struct tls_sock *sock = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
-    buf_append(sock->sink, data, (size_t)len);
+    struct batch *batch = sock->batch;
+    if (batch != NULL && sock->out.len == 0 && (size_t)len <= sizeof(batch->data) - batch->len) {
+        memcpy(batch->data + batch->len, data, (size_t)len);
+        batch->len += (size_t)len;
+    } else {
+        buf_append(&sock->out, data, (size_t)len);
+    }
     return len;
 }
 
@@ -212,41 +227,34 @@ static void sock_kill(struct tls_sock *sock)
     }
 }
 
-/* Hands what is encrypted to the socket. False: a part stays, or (with *err_out) it is lost. */
-static bool push(struct tls_sock *sock, enum err *err_out)
+/* Writes `first` and then `out`, and keeps the rest in `out`. Returns false if a part stays or, with
+ * *err_out, is lost. */
+static bool push(struct tls_sock *sock, struct slice first, enum err *err_out)
 {
-    struct buf *out = sock->sink;
-    size_t done = 0;
+    struct slice second = buf_slice(&sock->out);
     *err_out = ERR_OK;
-    while (done < out->len && *err_out == ERR_OK) {
-        struct iov iov = {.data = out->data + done, .len = out->len - done};
+    while (first.len + second.len > 0 && *err_out == ERR_OK) {
+        struct slice *next = first.len > 0 ? &first : &second;
         size_t len = 0;
-        *err_out = sock_writev(sock->inner, &iov, 1, &len);
-        done += len;
+        *err_out = sock_writev(sock->inner, &(struct iov){next->data, next->len}, 1, &len);
+        *next = slice_skip(*next, len);
     }
-    bool is_all = done == out->len;
-    if (out == &sock->out) {
-        buf_consume(out, done);
-        if (is_all) {
-            buf_fini(out);
-        }
-    } else {
-        buf_append(&sock->out, out->data + done, out->len - done);
-        buf_reset(out);
-    }
+    struct buf rest = {0};
+    buf_append_slice(&rest, first);
+    buf_append_slice(&rest, second);
+    buf_fini(&sock->out);
+    sock->out = rest;
     *err_out = *err_out == ERR_AGAIN ? ERR_OK : *err_out;
-    if (!is_all && *err_out == ERR_OK) {
+    if (rest.len > 0 && *err_out == ERR_OK) {
         sock_want_write(sock->inner, true);
     }
-    return is_all;
+    return rest.len == 0;
 }
 
-/* What had to stay before. */
 static bool push_rest(struct tls_sock *sock, enum err *err_out)
 {
     *err_out = ERR_OK;
-    sock->sink = &sock->out;
-    return sock->out.len == 0 || push(sock, err_out);
+    return sock->out.len == 0 || push(sock, SLICE_EMPTY, err_out);
 }
 
 /* ---- handshakes ------------------------------------------------------------------------------ */
@@ -326,7 +334,6 @@ static void check_names(struct tls_sock *sock)
 static void shake(struct tls_sock *sock)
 {
     sock->feed = buf_slice(&sock->in);
-    sock->sink = &sock->out;
     ERR_clear_error();
     int done = SSL_do_handshake(sock->ssl);
     bool has_more = done != 1 && SSL_get_error(sock->ssl, done) == SSL_ERROR_WANT_READ;
@@ -409,9 +416,9 @@ static void start_when_current(struct tls_sock *sock)
 
 static void on_shaking_readable(struct tls_sock *sock)
 {
-    struct tls *tls = sock->tls;
+    uint8_t bytes[READ_LEN];
     size_t len = 0;
-    enum err err = sock_read(sock->inner, tls->scratch, TLS_SCRATCH_LEN, &len);
+    enum err err = sock_read(sock->inner, bytes, sizeof(bytes), &len);
     if (err == ERR_AGAIN) {
         return;
     }
@@ -421,7 +428,7 @@ static void on_shaking_readable(struct tls_sock *sock)
                                                : "connection reset by peer");
         return;
     }
-    buf_append(&sock->in, tls->scratch, len);
+    buf_append(&sock->in, bytes, len);
     sock_want_read(sock->inner, false);
     if (sock->stage == STAGE_FRESH) {
         start_when_current(sock);
@@ -534,29 +541,25 @@ static void net_set_handler(struct sock *base, const struct sock_handler *handle
     }
 }
 
-/* More bytes for OpenSSL. Never more than there is room for plain ones, which are fewer, so that
- * hardly anything is left over. */
-static enum err feed_more(struct tls_sock *sock, size_t room)
+/* Reads no more ciphertext than there is space for plaintext, so that hardly anything is left over. */
+static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint8_t *data,
+                           size_t len, size_t *got)
 {
-    size_t len = 0;
-    enum err err = sock_read(sock->inner, sock->tls->scratch,
-                             room < TLS_SCRATCH_LEN ? room : TLS_SCRATCH_LEN, &len);
-    if (err == ERR_OK) {
-        sock->feed = slice_of(sock->tls->scratch, len);
-    }
-    return err;
-}
-
-static enum err read_plain(struct tls_sock *sock, uint8_t *data, size_t len, size_t *got)
-{
+    bool is_drained = false;
+    ERR_clear_error();
     while (*got < len) {
         size_t part = 0;
-        ERR_clear_error();
         int done = SSL_read_ex(sock->ssl, data + *got, len - *got, &part);
         int failure = done == 1 ? SSL_ERROR_NONE : SSL_get_error(sock->ssl, 0);
         *got += part;
+        if (failure == SSL_ERROR_WANT_READ && is_drained && *got > 0) {
+            break; /* Another read would only return EAGAIN. */
+        }
         if (failure == SSL_ERROR_WANT_READ) {
-            TRY(feed_more(sock, len - *got));
+            size_t asked = len - *got < READ_LEN ? len - *got : READ_LEN;
+            TRY(sock_read(sock->inner, cipher, asked, &part));
+            sock->feed = slice_of(cipher, part);
+            is_drained = part < asked;
         } else if (failure == SSL_ERROR_ZERO_RETURN) {
             return ERR_EOF;
         } else if (failure != SSL_ERROR_NONE) {
@@ -570,7 +573,9 @@ static enum err read_plain(struct tls_sock *sock, uint8_t *data, size_t len, siz
 static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_out)
 {
     struct tls_sock *sock = sock_of(base);
+    uint8_t cipher[READ_LEN];
     size_t got = 0;
+    size_t unsent = sock->out.len;
     enum err write_err;
     if (sock->at_eof) {
         return ERR_EOF;
@@ -578,72 +583,95 @@ static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_ou
     struct buf held = sock->in; /* came with the end of the handshake, or was left over */
     sock->in = (struct buf){0};
     sock->feed = buf_slice(&held);
-    sock->sink = &sock->tls->cipher;
-    enum err err = read_plain(sock, data, len, &got);
+    enum err err = read_plain(sock, cipher, data, len, &got);
     buf_append_slice(&sock->in, sock->feed);
     sock->feed = SLICE_EMPTY;
     buf_fini(&held);
-    if (sock->tls->cipher.len > 0) {
-        push(sock, &write_err); /* an answer of the protocol's own; a dead socket tells itself */
+    if (unsent == 0) {
+        push_rest(sock, &write_err); /* This sends an alert; the next call reports a dead socket. */
     }
     sock->at_eof = err == ERR_EOF;
     *n_out = got;
     return got > 0 ? ERR_OK : err;
 }
 
-/* Copies up to one record of what follows `skip` bytes. */
-static size_t gather(const struct iov *iov, size_t count, size_t skip, uint8_t *out)
+/* The part of a vector that has not been encrypted yet. */
+struct cursor {
+    const struct iov *iov;
+    const struct iov *end;
+    size_t skip; /* Bytes from the start of `iov`; they may span several elements. */
+};
+
+/* Copies up to one record, and advances the cursor. */
+static size_t gather(struct cursor *from, uint8_t *out)
 {
     size_t len = 0;
-    for (size_t i = 0; i < count && len < RECORD_LEN; i++) {
-        if (skip >= iov[i].len) {
-            skip -= iov[i].len;
+    while (from->iov < from->end && len < RECORD_LEN) {
+        if (from->skip >= from->iov->len) {
+            from->skip -= from->iov->len;
+            from->iov++;
             continue;
         }
-        size_t part = iov[i].len - skip;
+        size_t part = from->iov->len - from->skip;
         part = part < RECORD_LEN - len ? part : RECORD_LEN - len;
-        memcpy(out + len, (const uint8_t *)iov[i].data + skip, part);
+        memcpy(out + len, (const uint8_t *)from->iov->data + from->skip, part);
         len += part;
-        skip = 0;
+        from->skip += part;
     }
     return len;
+}
+
+/* Encrypts up to BATCH_LEN bytes; *len_out is their number. Returns false if OpenSSL fails. */
+static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct batch *batch,
+                          size_t *len_out)
+{
+    uint8_t record[RECORD_LEN];
+    size_t len = 0;
+    bool is_ok = true;
+    batch->len = 0;
+    sock->batch = batch;
+    while (is_ok && *len_out < BATCH_LEN && (len = gather(from, record)) > 0) {
+        size_t put = 0;
+        is_ok = SSL_write_ex(sock->ssl, record, len, &put) == 1 && put == len;
+        *len_out += len;
+    }
+    sock->batch = NULL;
+    return is_ok;
 }
 
 static enum err net_writev(struct sock *base, const struct iov *iov, size_t count, size_t *n_out)
 {
     struct tls_sock *sock = sock_of(base);
-    struct buf *cipher = &sock->tls->cipher;
+    struct batch batch;
     enum err err;
     if (!push_rest(sock, &err)) {
         return err == ERR_OK ? ERR_AGAIN : err;
     }
     size_t taken = sock->owed;
+    struct cursor from = {.iov = iov, .end = iov + count, .skip = taken};
     sock->owed = 0;
-    sock->sink = cipher;
     for (;;) {
-        size_t batch = 0;
-        size_t len = gather(iov, count, taken, sock->tls->scratch);
-        while (len > 0 && batch < BATCH_LEN) {
-            size_t put = 0;
+        size_t len = 0;
+        if (!encrypt_batch(sock, &from, &batch, &len)) {
             ERR_clear_error();
-            if (SSL_write_ex(sock->ssl, sock->tls->scratch, len, &put) != 1 || put != len) {
-                buf_reset(cipher);
-                return ERR_CLOSED;
-            }
-            batch += len;
-            len = gather(iov, count, taken + batch, sock->tls->scratch);
+            return ERR_CLOSED;
         }
-        if (batch == 0) {
+        if (len == 0) {
             break;
         }
-        if (!push(sock, &err)) {
-            sock->owed = batch;
+        if (!push(sock, slice_of(batch.data, batch.len), &err)) {
+            sock->owed = len;
             break;
         }
-        taken += batch;
+        taken += len;
     }
     *n_out = taken;
     return err != ERR_OK ? err : taken == 0 ? ERR_AGAIN : ERR_OK;
+}
+
+static struct sock *net_wrapped(struct sock *base)
+{
+    return sock_of(base)->inner;
 }
 
 static void net_want_read(struct sock *base, bool wanted)
@@ -668,7 +696,6 @@ static bool say_end(struct tls_sock *sock)
 {
     enum err err;
     ERR_clear_error();
-    sock->sink = &sock->out;
     SSL_shutdown(sock->ssl);
     return push_rest(sock, &err);
 }
@@ -822,6 +849,7 @@ static const struct net_ops tls_net_ops = {
     .want_write = net_want_write,
     .shutdown = net_shutdown,
     .close = net_close,
+    .wrapped = net_wrapped,
 };
 /* Listening and dialing are tls_listener() and tls_connect(). */
 static struct net tls_net = {.ops = &tls_net_ops};

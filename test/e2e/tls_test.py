@@ -39,6 +39,7 @@ def every_client_finds_its_protocol():
     ours = ["-connect", server.url[8:], "-cert", alice[0], "-key", alice[1], "-CAfile", authority.ca]
     said = output("openssl", "s_client", *ours, "-alpn", "h2", stdin="Q\n")
     contains(said, "ALPN protocol: h2")
+    contains(said, "Cipher is TLS_AES_128_GCM_SHA256")  # Upstream chooses the same.
     contains(said, "Verify return code: 0 (ok)")
     said = output("openssl", "s_client", *ours, "-tls1_1", stdin="Q\n")
     contains(said, "no peer certificate available")
