@@ -1,6 +1,7 @@
 server_lib = static_library('server', files(
   'node.c',
   'observer.c',
+  'pacer.c',
   'received_index.c',
   'request.c',
   'server.c',
@@ -63,6 +64,7 @@ server_dep = declare_dependency(link_with: server_lib,
 units += [
   ['node', files('node_test.c'), server_dep],
   ['node_cluster', files('node_cluster_test.c'), server_dep],
+  ['pacer', files('pacer_test.c'), server_dep],
   ['request', files('request_test.c'), server_dep],
   ['server_compactor', files('server_compactor_test.c'), server_dep],
   ['server_give_up', files('server_give_up_test.c'), server_dep],

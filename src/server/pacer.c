@@ -1,0 +1,75 @@
+#include "server/pacer.h"
+
+#define LAG_MIN (PACER_SAMPLES_PER_TIMEOUT / 2)
+#define LAG_MAX (PACER_SAMPLES - 1)
+#define RATE_SAMPLES PACER_SAMPLES_PER_TIMEOUT
+/* Clients in a closed loop forward nothing while they wait, which is up to the request timeout. */
+#define FORWARDED_SAMPLES (7 * PACER_SAMPLES_PER_TIMEOUT)
+
+void pacer_forwarded(struct pacer *pacer, raft_id from)
+{
+    size_t i = 0;
+    while (i < pacer->follower_count && pacer->followers[i].id != from) {
+        i++;
+    }
+    if (i == ARRAY_LEN(pacer->followers)) {
+        return;
+    }
+    if (i == pacer->follower_count) {
+        pacer->followers[pacer->follower_count++] =
+            (struct pacer_follower){.id = from, .first_sample = pacer->samples + 1};
+    }
+    pacer->followers[i].forwarded_at = pacer->samples;
+}
+
+/* The value `age` samples ago, or the oldest one since `first`. */
+static raft_index earlier(const struct pacer *pacer, const raft_index *ring, uint64_t first,
+                          uint64_t age)
+{
+    return ring[(pacer->samples - first < age ? first : pacer->samples - age) % PACER_SAMPLES];
+}
+
+static bool is_starving(const struct pacer *pacer, const struct pacer_follower *follower)
+{
+    if (pacer->samples - follower->first_sample < RATE_SAMPLES) {
+        return false;
+    }
+    raft_index match = earlier(pacer, follower->match, follower->first_sample, 0);
+    raft_index before = earlier(pacer, follower->match, follower->first_sample, RATE_SAMPLES);
+    raft_index committed =
+        earlier(pacer, pacer->commit, 1, 0) - earlier(pacer, pacer->commit, 1, RATE_SAMPLES);
+    return match < earlier(pacer, pacer->commit, 1, LAG_MIN) &&
+           match >= earlier(pacer, pacer->commit, 1, LAG_MAX) && match > before &&
+           3 * (match - before) >= committed;
+}
+
+static const struct raft_peer_status *find(const struct raft_peer_status *voters, size_t count,
+                                           raft_id id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (voters[i].id == id) {
+            return &voters[i];
+        }
+    }
+    return NULL;
+}
+
+bool pacer_sample(struct pacer *pacer, raft_index commit, const struct raft_peer_status *voters,
+                  size_t count, bool is_saturated)
+{
+    bool is_any_starving = false;
+    pacer->samples++;
+    pacer->commit[pacer->samples % PACER_SAMPLES] = commit;
+    pacer->saturated_samples = is_saturated ? pacer->saturated_samples + 1 : 0;
+    for (size_t i = pacer->follower_count; i-- > 0;) {
+        struct pacer_follower *follower = &pacer->followers[i];
+        const struct raft_peer_status *voter = find(voters, count, follower->id);
+        if (voter == NULL || pacer->samples - follower->forwarded_at > FORWARDED_SAMPLES) {
+            *follower = pacer->followers[--pacer->follower_count];
+            continue;
+        }
+        follower->match[pacer->samples % PACER_SAMPLES] = voter->match;
+        is_any_starving = is_any_starving || is_starving(pacer, follower);
+    }
+    return is_any_starving && pacer->saturated_samples >= PACER_SAMPLES_PER_TIMEOUT;
+}
