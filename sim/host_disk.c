@@ -197,6 +197,17 @@ static void host_drop_cache(struct file *file)
     end(file->disk, ERR_OK);
 }
 
+/* There is no page cache here. The answer is only advice, so any has to be safe: a cold disk
+ * reports a quarter of the file as missing, and another quarter each time. */
+static uint64_t host_cached(struct file *file, struct slice map, uint64_t offset)
+{
+    struct host_disk *disk = CONTAINER_OF(file->disk, struct host_disk, disk);
+    UNUSED(map);
+    UNUSED(offset);
+    return !disk->is_cold ? UINT64_MAX
+                          : sim_rng_u64(&disk->cache_rng) | sim_rng_u64(&disk->cache_rng);
+}
+
 static enum err host_size(struct file *file, uint64_t *out, struct errbuf *why)
 {
     return end(file->disk, file_size(begin_file(file), out, why));
@@ -246,6 +257,7 @@ static const struct disk_ops host_disk_ops = {
     .sync = host_sync,
     .sync_data = host_sync_data,
     .drop_cache = host_drop_cache,
+    .cached = host_cached,
     .size = host_size,
     .lock = host_lock,
     .map = host_map, /* unsupported: so unmap and map_forget are never called */
@@ -256,6 +268,7 @@ void host_disk_init(struct host_disk *disk, struct disk *real, void (*die)(void 
 {
     *disk =
         (struct host_disk){.disk = {.ops = &host_disk_ops}, .real = real, .die = die, .ctx = ctx};
+    sim_rng_init(&disk->cache_rng, 1);
     list_init(&disk->files);
 }
 

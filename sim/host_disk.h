@@ -5,7 +5,7 @@
 #ifndef SIM_HOST_DISK_H
 #define SIM_HOST_DISK_H
 
-#include "env/env.h"
+#include "env/sim.h"
 
 enum host_device { HOST_DEVICE_DATA, HOST_DEVICE_WAL, HOST_DEVICE_COUNT };
 
@@ -26,6 +26,8 @@ struct host_disk {
     void *ctx;
     struct mem_scope *scope;                         /* the program's, during an operation */
     struct host_disk_usage usage[HOST_DEVICE_COUNT]; /* the owner resets it */
+    bool is_cold;                                    /* the owner sets it */
+    struct sim_rng cache_rng;
 };
 
 void host_disk_init(struct host_disk *disk, struct disk *real, void (*die)(void *ctx), void *ctx);

@@ -142,6 +142,7 @@ void sim_host_hardware(struct sim_host *host, const struct sim_hardware *hardwar
 {
     ASSERT(hardware->pool_threads > 0 || host->hardware.pool_threads == 0);
     host->hardware = *hardware;
+    host->view.is_cold = hardware->is_cold;
     if (sim_is_up(host)) {
         use_hardware(host);
     }
@@ -154,6 +155,7 @@ static void insert_disk(struct sim_host *host)
     host->disk = sim_disk_new();
     sim_disk_set_block(host->disk, 4096);
     host_disk_init(&host->view, host->disk, die, host);
+    host->view.is_cold = host->hardware.is_cold;
 }
 
 void sim_host_wipe(struct sim_host *host)

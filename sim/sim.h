@@ -44,6 +44,7 @@ struct sim_hardware {
     struct sim_device wal; /* all 0: the WAL shares the device of the data */
     uint64_t job_ns;       /* CPU time of every job */
     unsigned pool_threads; /* up to SIM_THREADS_MAX; 0: jobs take no time and never queue */
+    bool is_cold;          /* Parts of the database are reported as missing from the page cache. */
 };
 
 struct sim *sim_new(uint64_t seed);

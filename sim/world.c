@@ -98,11 +98,13 @@ static void draw_constraints(struct sim_rng *rng, struct options *options)
         .compaction_debt = 1 + sim_rng_below(rng, 20),
         .retained_bytes = 1 + sim_rng_below(rng, 200000),
     };
+    options->knobs.read_ahead_bytes = 2 * options->knobs.retained_bytes;
     options->hardware = (struct sim_hardware){
         .data = {.bytes_per_second = (5 + sim_rng_below(rng, 120)) << 20,
                  .sync_ns = sim_rng_below(rng, 5 * NS_PER_MS),
                  .read_ns = NS_PER_MS},
         .job_ns = sim_rng_below(rng, NS_PER_MS),
+        .is_cold = true,
         .pool_threads = 1 + (unsigned)sim_rng_below(rng, SIM_THREADS_MAX),
     };
     options->link_bytes_per_second = (1 + sim_rng_below(rng, 20)) << 20;

@@ -322,19 +322,24 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
 /* ---- large replies --------------------------------------------------------------------------- */
 
 /* A piece of a reply on its way out: some kilobytes, as much as one DATA frame takes. */
+static void source_wake(void *ctx)
+{
+    grpc_call_source_ready(((struct rpc_call *)ctx)->call);
+}
+
 static FALLIBLE source_next(void *ctx, size_t want, struct grpc_chunk *out)
 {
     const struct reply_source *source = &((struct rpc_call *)ctx)->request.source;
-    uint8_t *bytes = mem_alloc(want);
-    size_t len = 0;
-    enum err err = source->fill(source->ctx, bytes, want, &len);
-    if (err != ERR_OK) {
-        mem_free(bytes);
-        return err;
-    }
-    ASSERT(len > 0 && len <= want);
-    *out = (struct grpc_chunk){.bytes = slice_of(bytes, len), .release = mem_free, .ctx = bytes};
+    struct reply_piece piece;
+    TRY(source->next(source->ctx, want, &piece));
+    *out = (struct grpc_chunk){.bytes = piece.bytes, .release = piece.release, .ctx = piece.ctx};
     return ERR_OK;
+}
+
+static bool source_sleeps(void *ctx)
+{
+    const struct reply_source *source = &((struct rpc_call *)ctx)->request.source;
+    return source->wait(source->ctx, source_wake, ctx);
 }
 
 /* The last piece is in the socket's queue, or nobody wants it. */
@@ -362,8 +367,11 @@ static void reply_source(struct rpc_call *rpc)
 {
     struct grpc_call *call = rpc->call;
     const struct reply_source *source = &rpc->request.source;
-    struct grpc_source pulled = {
-        .len = source->len, .next = source_next, .close = source_close, .ctx = rpc};
+    struct grpc_source pulled = {.len = source->len,
+                                 .next = source_next,
+                                 .sleeps = source_sleeps,
+                                 .close = source_close,
+                                 .ctx = rpc};
     if (source->len > REPLY_MAX) {
         source->close(source->ctx);
         finish_too_large(call, source->len);

@@ -166,10 +166,16 @@ static void range_stream_revoked(struct rpc_guard *guard)
     rpc__finish_status(stream->call, guard->status);
 }
 
+static void pump_soon(void *ctx)
+{
+    struct range_stream *stream = ctx;
+    struct loop *loop = rpc__api(stream->call)->options.loop;
+    timer_start(loop, &stream->again, loop_now(loop));
+}
+
 static void pump(struct range_stream *stream)
 {
     const struct reply_source *source = &stream->request.source;
-    struct loop *loop = rpc__api(stream->call)->options.loop;
     if (stream->guard.status != STATUS_OK) {
         return; /* range_stream_revoked() is due */
     }
@@ -179,7 +185,9 @@ static void pump(struct range_stream *stream)
         enum err err = source->fill(source->ctx, stream->bytes + stream->to,
                                     room < stream->left ? room : (size_t)stream->left, &len);
         if (err == ERR_AGAIN) {
-            timer_start(loop, &stream->again, loop_now(loop));
+            if (!source->wait(source->ctx, pump_soon, stream)) {
+                pump_soon(stream);
+            }
             return;
         }
         if (err != ERR_OK) {

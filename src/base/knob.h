@@ -25,6 +25,7 @@ struct knobs {
     uint64_t log_compaction_step;
     uint64_t compaction_debt;
     uint64_t retained_bytes;
+    uint64_t read_ahead_bytes;
 };
 
 #ifdef PLANTED_BUGS

@@ -266,6 +266,13 @@ void file_map_forget(struct file *file, const uint8_t *base, uint64_t len)
     file->disk->ops->map_forget(file, base, len);
 }
 
+uint64_t file_cached(struct file *file, struct slice map, uint64_t offset)
+{
+    const struct disk_ops *ops = file->disk->ops;
+    ASSERT(offset % (64 * FILE_CACHE_UNIT) == 0);
+    return ops->cached == NULL ? UINT64_MAX : ops->cached(file, map, offset);
+}
+
 void file_map_fetch(struct file *file, const uint8_t *base, uint64_t len)
 {
     const struct disk_ops *ops = file->disk->ops;

@@ -7,7 +7,7 @@
  * Threads: `struct env` belongs to the loop thread: the one that called loop_run(), or one that
  * stands in for it while it works inside of a poll; never two at a time. Disk calls may be made
  * from jobs on executors too, as long as no two threads use one `struct file` at a time, except
- * file_pread() of bytes that no truncation cuts off. */
+ * file_cached(), and file_pread() of bytes that no truncation cuts off. */
 #ifndef ENV_ENV_H
 #define ENV_ENV_H
 
@@ -46,6 +46,8 @@ struct file_info {
     uint64_t inode;      /* 0 where there is none */
     uint64_t written_ns; /* last change of the content, since 1970; 0 where that is not kept */
 };
+
+#define FILE_CACHE_UNIT ((uint64_t)4096)
 
 struct disk;
 struct file;
@@ -99,6 +101,10 @@ struct disk_ops {
     /* Fetches pages of a mapping from the disk, these and no others, without waiting for them. Only
      * advice. NULL: cannot. */
     void (*map_fetch)(struct file *file, const uint8_t *base, uint64_t len);
+    /* Returns which parts of a file are in the page cache: bit i stands for the FILE_CACHE_UNIT bytes
+     * from offset + i * FILE_CACHE_UNIT on. `offset` is a multiple of 64 units; `map` is the file's
+     * mapping, or empty. It does not wait for the disk. NULL: every part counts as cached. */
+    uint64_t (*cached)(struct file *file, struct slice map, uint64_t offset);
     /* Keeps pages of a mapping in memory from when they are first touched, as many from its
      * beginning as the process may lock. Returns how many bytes that are. NULL: cannot. */
     uint64_t (*map_lock)(struct file *file, const uint8_t *base, uint64_t len);
@@ -161,6 +167,7 @@ void file_unmap(struct file *file, const uint8_t *base, uint64_t len);
 void file_map_forget(struct file *file, const uint8_t *base, uint64_t len);
 void file_map_fetch(struct file *file, const uint8_t *base, uint64_t len);
 uint64_t file_map_lock(struct file *file, const uint8_t *base, uint64_t len);
+uint64_t file_cached(struct file *file, struct slice map, uint64_t offset);
 void file_close(struct file **file); /* NULLs; safe on NULL */
 
 /* ---- threads --------------------------------------------------------------------------- */

@@ -442,6 +442,28 @@ static void fetch_map(struct file *file, const uint8_t *base, uint64_t len)
     (void)madvise((void *)(uintptr_t)base, len, MADV_WILLNEED);
 }
 
+/* Unlike a read with RWF_NOWAIT, mincore() works on every file system, FUSE included. If it fails,
+ * the caller just reads on its own thread. */
+static uint64_t cached_units(struct file *file, struct slice map, uint64_t offset)
+{
+    unsigned char pages[64] = {0};
+    uint64_t units_per_page = (uint64_t)getpagesize() / FILE_CACHE_UNIT;
+    uint64_t bits = 0;
+    UNUSED(file);
+    if (offset >= map.len) {
+        return UINT64_MAX;
+    }
+    uint64_t len =
+        map.len - offset < 64 * FILE_CACHE_UNIT ? map.len - offset : 64 * FILE_CACHE_UNIT;
+    if (mincore((void *)(uintptr_t)(map.data + offset), len, pages) != 0) {
+        return UINT64_MAX;
+    }
+    for (unsigned unit = 0; unit < 64; unit++) {
+        bits |= (uint64_t)(pages[units_per_page == 1 ? unit : unit / units_per_page] & 1) << unit;
+    }
+    return bits;
+}
+
 /* Locked when touched (MLOCK_ONFAULT): the mapping may reach past the end of the file, and a start
  * does not read all of it. What is locked counts at once against the limit, which is halved until
  * it is granted: other memory may be locked already. */
@@ -486,6 +508,7 @@ static const struct disk_ops posix_disk_ops = {
     .unmap = unmap_file,
     .map_forget = forget_map,
     .map_fetch = fetch_map,
+    .cached = cached_units,
     .map_lock = lock_map,
     .close = close_file,
 };

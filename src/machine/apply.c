@@ -13,6 +13,9 @@ struct apply *apply_new(const struct apply_options *options)
 {
     struct apply *apply = NEW(struct apply);
     apply->options = *options;
+    if (options->lessor != NULL) {
+        mvcc_use_leases(options->mvcc, lessor_lease_of, options->lessor);
+    }
     return apply;
 }
 

@@ -13,7 +13,8 @@
  *   kind     ...
  *   state    the fingerprint, the newest revision (8): first in the file
  *   keys     a part of the index (state/keyindex_image.c)
- *   leases   of each key that has one, the lease (8), length of the key (4), key
+ *   leases   of each key that has one, the lease (8; 0: one that does not exist), length of the key
+ *            (4), key
  *   end      nothing: last in the file
  *
  * Numbers are little-endian. */
@@ -26,10 +27,11 @@
 #define STATE_LEN (BACKEND_FINGERPRINT_LEN + 8)
 
 enum block_kind {
-    BLOCK_STATE = 1, /* another number: another format */
-    BLOCK_KEYS,
+    BLOCK_KEYS = 2,
     BLOCK_LEASES,
     BLOCK_END,
+    /* Another number: another format. Files with 1 lack the keys of leases that do not exist. */
+    BLOCK_STATE,
 };
 
 static char *path_of(const struct machine *machine, const char *end)
@@ -120,6 +122,8 @@ static void write_leases(struct index_writer *writer)
     for (size_t part = 0; part < LEASE_PARTS && writer->err == ERR_OK; part++) {
         lessor_each(writer->machine->lessor, part, write_lease, writer);
     }
+    writer->lease = 0;
+    lessor_strays(writer->machine->lessor, write_lease_key, writer);
     block_write(writer);
 }
 
@@ -216,7 +220,11 @@ static FALLIBLE read_leases(struct machine *machine, struct slice content)
         if (reader.err != ERR_OK || key.len == 0) {
             return ERR_CORRUPT;
         }
-        lessor_attach(machine->lessor, key, lease);
+        if (lease == 0) {
+            lessor_attach_stray(machine->lessor, key);
+        } else {
+            lessor_attach(machine->lessor, key, lease);
+        }
     }
     return ERR_OK;
 }

@@ -14,6 +14,7 @@ machine_lib = static_library('machine', files(
   'machine.c',
   'membership.c',
   'permit.c',
+  'prefetch.c',
   'range.c',
   'reply.c',
   'reply_stream.c',

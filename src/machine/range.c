@@ -101,15 +101,18 @@ static struct kv_row bare_of(const struct mvcc_row *row)
     };
 }
 
-/* What a row takes in the reply without tag and length. The index knows no leases, so to leave the
- * value out the row has to be seen. */
+/* What a row takes in the reply without tag and length. */
 static uint32_t body_len(struct range *range, const struct key_version *version, uint64_t *budget)
 {
     struct mvcc_row row;
     if (!range->request->keys_only) {
         return version->row_len;
     }
-    row_load(range, version->mod, version->row_len, &row, budget);
+    if (mvcc_read_bare(&range->read, version, &row)) {
+        budget_spend(budget, RANGE_BARE_UNITS);
+    } else {
+        row_load(range, version->mod, version->row_len, &row, budget);
+    }
     struct kv_row bare = bare_of(&row);
     return (uint32_t)kv_row_size(&bare);
 }
@@ -409,10 +412,18 @@ uint64_t range_rows(const struct range *range)
 
 /* ---- giving ---------------------------------------------------------------------------------- */
 
+static void bare_set(struct range *range, const struct mvcc_row *row)
+{
+    struct kv_row bare = bare_of(row);
+    kv_row_encode(&bare, &range->bare);
+}
+
 /* Finds the next row of the reply. False: the budget is used up. */
 static bool row_find(struct range *range, uint64_t *budget)
 {
     struct key_version version;
+    struct mvcc_row row;
+    buf_reset(&range->bare);
     if (range->is_sorted) {
         const struct range_ref *ref = &range->refs[range->ref_count - 1 - range->given];
         range->row = (struct revision){.main = ref->mod_main, .sub = ref->mod_sub};
@@ -425,23 +436,34 @@ static bool row_find(struct range *range, uint64_t *budget)
     }
     range->row = version.mod;
     range->row_len = version.row_len;
+    if (range->request->keys_only && mvcc_read_bare(&range->read, &version, &row)) {
+        budget_spend(budget, RANGE_BARE_UNITS);
+        bare_set(range, &row);
+    }
     return true;
 }
 
-/* The body of the row under way. */
-static struct slice row_body(struct range *range, uint64_t *budget)
+/* The body of the row under way. Its data is NULL if it is left to the reader threads. */
+static struct slice row_body(struct range *range, struct range_deferred *deferred, uint64_t *budget)
 {
-    if (!range->request->keys_only) {
+    struct slice body = {.len = range->row_len};
+    if (range->request->keys_only) {
+        if (range->bare.len == 0) {
+            struct mvcc_row row;
+            row_load(range, range->row, range->row_len, &row, budget);
+            bare_set(range, &row);
+        }
+        return buf_slice(&range->bare);
+    }
+    if (deferred == NULL) {
         return row_read(range, range->row, range->row_len, budget);
     }
-    if (range->item_at == 0) {
-        struct mvcc_row row;
-        row_load(range, range->row, range->row_len, &row, budget);
-        struct kv_row bare = bare_of(&row);
-        buf_reset(&range->bare);
-        kv_row_encode(&bare, &range->bare);
+    if (!deferred->takes_all &&
+        !mvcc_read_try_row(&range->read, range->row, range->row_len, &body)) {
+        deferred->list.is_cold = true;
+        body = (struct slice){.len = range->row_len};
     }
-    return buf_slice(&range->bare);
+    return body;
 }
 
 /* Copies what fits of bytes[skip...]. */
@@ -454,8 +476,32 @@ static size_t copy_from(struct slice bytes, size_t skip, uint8_t *at, size_t roo
     return len;
 }
 
+/* Leaves to the reader threads what fits of the row under way, from `skip` on. */
+static size_t defer_from(struct range *range, size_t skip, uint8_t *at, size_t room,
+                         struct read_list *list, uint64_t *budget)
+{
+    size_t count = list->count;
+    struct row_read row = {
+        .rev = range->row,
+        .row_len = range->row_len,
+        .skip = (uint32_t)skip,
+        .len = (uint32_t)budget_least(range->row_len - skip, room),
+    };
+    row.to = at;
+    if (row.len > 0) {
+        mvcc_read_defer(&range->read, &row, list);
+    }
+    if (list->count == count) { /* It was in memory, and has been copied. */
+        budget_spend(budget, RANGE_ROW_UNITS + row.len / RANGE_UNIT_BYTES);
+    } else {
+        budget_spend(budget, RANGE_DEFER_UNITS);
+    }
+    return row.len;
+}
+
 /* Gives of the row under way, or of the next one, what fits. 0: the budget is used up. */
-static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget)
+static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget,
+                       struct range_deferred *deferred)
 {
     uint8_t head[2 * PBWIRE_VARINT_MAX];
     size_t done = 0;
@@ -465,16 +511,21 @@ static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *
         }
         range->item_at = 0;
     }
-    struct slice body = row_body(range, budget);
+    struct slice body = row_body(range, deferred, budget);
     size_t head_len = (size_t)(pbwire_put_head(head, range->row_field, body.len) - head);
     range->item_len = head_len + body.len;
     if (range->item_at < head_len) {
         done = copy_from(slice_of(head, head_len), range->item_at, at, room);
     }
     if (range->item_at + done >= head_len) {
-        done += copy_from(body, range->item_at + done - head_len, at + done, room - done);
+        size_t skip = range->item_at + done - head_len;
+        if (deferred != NULL && body.data == NULL) {
+            done += defer_from(range, skip, at + done, room - done, &deferred->list, budget);
+        } else {
+            done += copy_from(body, skip, at + done, room - done);
+            budget_spend(budget, done / RANGE_UNIT_BYTES);
+        }
     }
-    budget_spend(budget, done / RANGE_UNIT_BYTES);
     range->item_at += done;
     if (range->item_at == range->item_len) {
         range->item_len = 0;
@@ -496,6 +547,12 @@ static size_t edge_fill(struct range *range, struct slice edge, uint8_t *at, siz
 
 size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget)
 {
+    return range_fill_deferring(range, at, room, budget, NULL);
+}
+
+size_t range_fill_deferring(struct range *range, uint8_t *at, size_t room, uint64_t *budget,
+                            struct range_deferred *deferred)
+{
     size_t done = 0;
     ASSERT(range->stage >= RANGE_HEAD);
     while (*budget > 0 && done < room && range->stage != RANGE_END) {
@@ -508,7 +565,7 @@ size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budge
             mvcc_read_detach(&range->read, MVCC_NEED_NOTHING);
             range->stage = RANGE_TAIL;
         } else {
-            done += row_fill(range, at + done, room - done, budget);
+            done += row_fill(range, at + done, room - done, budget, deferred);
         }
     }
     return done;

@@ -29,6 +29,10 @@
 
 /* Units of looking a row up. A key that is only passed in the index costs one. */
 #define RANGE_ROW_UNITS ((uint64_t)12)
+/* Units of leaving a row to the reader threads. */
+#define RANGE_DEFER_UNITS ((uint64_t)2)
+/* Units of a key that is given without its value, from the index. */
+#define RANGE_BARE_UNITS ((uint64_t)1)
 /* Units of reading a page for a row, in addition. */
 #define RANGE_PAGE_UNITS ((uint64_t)12)
 /* Bytes that are copied for one unit. */
@@ -57,6 +61,13 @@ struct range_ref {
 };
 _Static_assert(sizeof(struct range_ref) == 32, "what a sorted Range keeps of a row");
 
+/* Rows that range_fill() leaves to the reader threads. Their bytes in the reply stay unwritten until the
+ * list has been read. */
+struct range_deferred {
+    struct read_list list;
+    bool takes_all; /* every row that is in the file, and not only those that are not in memory */
+};
+
 /* Embed; all is private. */
 struct range {
     struct mvcc_read read;
@@ -84,7 +95,7 @@ struct range {
     uint32_t row_len;
     size_t item_len; /* of the row under way, with tag and length; 0: none is */
     size_t item_at;
-    struct buf bare; /* a row without its value */
+    struct buf bare; /* the row under way without its value; empty: it has to be read */
     struct buf left; /* a value that is compared */
     uint8_t head[96];
     size_t head_len;
@@ -115,6 +126,9 @@ uint64_t range_rows(const struct range *range);
 /* Writes the next bytes of the reply: up to `room` of them, fewer when the budget ends; none is
  * given without a unit. They are range_len() in all. */
 size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget);
+/* The same without waiting for the disk. `deferred` may be NULL: then it waits. */
+size_t range_fill_deferring(struct range *range, uint8_t *at, size_t room, uint64_t *budget,
+                            struct range_deferred *deferred);
 /* Has all of it been given? */
 bool range_is_given(const struct range *range);
 /* From now on compaction does not wait for the Range: mvcc_read_detach(). Call it when the Range is

@@ -61,12 +61,18 @@ static size_t bytes_fill(struct reply_stream *stream, struct slice bytes, uint8_
 
 size_t reply_stream_fill(struct reply_stream *stream, uint8_t *at, size_t room, uint64_t *budget)
 {
+    return reply_stream_fill_deferring(stream, at, room, budget, NULL);
+}
+
+size_t reply_stream_fill_deferring(struct reply_stream *stream, uint8_t *at, size_t room,
+                                   uint64_t *budget, struct range_deferred *deferred)
+{
     size_t done = 0;
     while (*budget > 0 && done < room && stream->next < stream->count) {
         const struct reply_part *piece = &stream->items[stream->next];
         bool is_through = false;
         if (piece->range != NULL) {
-            done += range_fill(piece->range, at + done, room - done, budget);
+            done += range_fill_deferring(piece->range, at + done, room - done, budget, deferred);
             is_through = range_is_given(piece->range);
         } else {
             done += bytes_fill(stream, piece->bytes, at + done, room - done, budget);
@@ -82,10 +88,16 @@ size_t reply_stream_fill(struct reply_stream *stream, uint8_t *at, size_t room, 
 
 struct slice reply_stream_take(struct reply_stream *stream, struct arena *arena)
 {
+    return reply_stream_take_deferring(stream, arena, NULL);
+}
+
+struct slice reply_stream_take_deferring(struct reply_stream *stream, struct arena *arena,
+                                         struct range_deferred *deferred)
+{
     size_t len = (size_t)stream->len;
     uint8_t *bytes = arena_alloc(arena, len);
     uint64_t budget = UINT64_MAX;
-    size_t filled = reply_stream_fill(stream, bytes, len, &budget);
+    size_t filled = reply_stream_fill_deferring(stream, bytes, len, &budget, deferred);
     ASSERT(filled == len);
     reply_stream_close(stream);
     return slice_of(bytes, len);

@@ -33,8 +33,7 @@ typedef Etcdserverpb__DeleteRangeRequest DeleteRangeRequest;
 #define CHECK_UNITS ((uint64_t)1)
 #define PUT_UNITS ((uint64_t)10)
 
-/* A Range of more rows, or with more bytes, is left open instead of copied. */
-#define COPY_ROWS_MAX 64
+/* A Range with more bytes is left open instead of copied. */
 #define COPY_BYTES_MAX ((uint64_t)32 * 1024)
 /* The small answers grow in one place up to this; larger ones, or more of them, have places of
  * their own: doubling what is large is a long copy. */
@@ -290,7 +289,7 @@ static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
     struct range *rows = exec->rows;
     uint64_t len = range_len(rows);
     exec->is_ranging = false;
-    if (range_rows(rows) <= COPY_ROWS_MAX && len <= COPY_BYTES_MAX) {
+    if (range_rows(rows) <= TXN_EXEC_COPY_ROWS_MAX && len <= COPY_BYTES_MAX) {
         uint64_t all = UINT64_MAX;
         size_t filled = range_fill(rows, body_place(exec, op, (size_t)len), (size_t)len, &all);
         ASSERT(filled == len);

@@ -70,7 +70,7 @@ static bool holds_for_none(const Compare *compare)
            holds_for(compare, &none);
 }
 
-static bool needs_row(const Compare *compare)
+bool txn_exec__needs_row(const Compare *compare)
 {
     return compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE ||
            compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE;
@@ -80,6 +80,19 @@ static struct mvcc_row row_of_version(const struct key_version *version)
 {
     return (struct mvcc_row){
         .create = version->create, .mod = version->mod.main, .version = version->version};
+}
+
+enum compare_guess txn_exec__guess(struct mvcc *mvcc, const Compare *compare)
+{
+    struct key_version version;
+    if (compare->range_end.len > 0 || txn_exec__needs_row(compare)) {
+        return COMPARE_NOT_KNOWN;
+    }
+    if (!mvcc_peek_version(mvcc, pb_bytes(compare->key), &version)) {
+        return holds_for_none(compare) ? COMPARE_HOLDS : COMPARE_FAILS;
+    }
+    struct mvcc_row row = row_of_version(&version);
+    return holds_for(compare, &row) ? COMPARE_HOLDS : COMPARE_FAILS;
 }
 
 /* What the index does not tell is in the row. One that only reads may meet another's transaction
@@ -93,7 +106,7 @@ static bool holds_for_one(struct txn_exec *exec, const Compare *compare)
     bool is_there;
     if (exec->is_anchored) {
         is_there = mvcc_read_get(exec->anchor, key, &row);
-    } else if (exec->kind == TXN_EXEC_TXN && !needs_row(compare)) {
+    } else if (exec->kind == TXN_EXEC_TXN && !txn_exec__needs_row(compare)) {
         is_there = mvcc_get_version(mvcc, key, &version);
         row = is_there ? row_of_version(&version) : (struct mvcc_row){0};
     } else {
@@ -124,7 +137,7 @@ static bool holds_for_version(struct txn_exec *exec, const Compare *compare,
                               const struct key_version *version, uint64_t *budget)
 {
     struct mvcc_row row = row_of_version(version);
-    if (needs_row(compare) || !version->is_newest) {
+    if (txn_exec__needs_row(compare) || !version->is_newest) {
         uint64_t pages = exec->compared->pages;
         struct slice raw = mvcc_read_row(exec->compared, version->mod, version->row_len);
         budget_spend(budget, RANGE_ROW_UNITS + RANGE_PAGE_UNITS * (exec->compared->pages - pages) +

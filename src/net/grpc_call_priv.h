@@ -157,6 +157,8 @@ void grpc_call__chunks_release(const struct grpc_chunk *chunks, size_t count);
 FALLIBLE grpc_call__source_next(struct grpc_call *call, size_t want, struct grpc_chunk *out);
 /* ERR_AGAIN came: the source is asked again in a later turn of the loop. */
 void grpc_call__source_wait(struct grpc_call *call);
+/* The same, unless the source sleeps. */
+void grpc_call__source_again(struct grpc_call *call);
 /* Asks the source until `want` bytes are queued, or it has had enough. False: it failed. */
 bool grpc_call__source_fill(struct grpc_call *call, size_t want);
 

@@ -141,7 +141,7 @@ static void fill_whole(struct grpc_call *call)
         }
     }
     if (err == ERR_AGAIN) {
-        grpc_call__source_wait(call);
+        grpc_call__source_again(call);
     } else {
         source_done(call, err);
     }
@@ -171,7 +171,7 @@ static void fill_pieces(struct grpc_call *call, uint64_t *budget)
     if (err != ERR_AGAIN) {
         source_done(call, err);
     } else if (has_room) {
-        grpc_call__source_wait(call);
+        grpc_call__source_again(call);
     } /* else grpc_local_writable() comes */
 }
 

@@ -235,6 +235,21 @@ void grpc_call__source_wait(struct grpc_call *call)
     loop_task_add(server->loop, LOOP_OUTPUT, &server->sources_task);
 }
 
+void grpc_call__source_again(struct grpc_call *call)
+{
+    if (call->source.sleeps == NULL || !call->source.sleeps(call->source.ctx)) {
+        grpc_call__source_wait(call);
+    }
+}
+
+void grpc_call_source_ready(struct grpc_call *call)
+{
+    ASSERT(call->has_source);
+    if (grpc_call__is_local(call) || call->conn != NULL) {
+        grpc_call__source_wait(call);
+    }
+}
+
 static bool must_queue(const struct grpc_call *call)
 {
     return call->server->served != call && !list_empty(&call->server->sources);
@@ -309,7 +324,7 @@ bool grpc_call__source_fill(struct grpc_call *call, size_t want)
     }
     grpc_call__queued_update(call);
     if (err == ERR_AGAIN) {
-        grpc_call__source_wait(call);
+        grpc_call__source_again(call);
         return true;
     }
     if (call->source_left == 0 || err != ERR_OK) {

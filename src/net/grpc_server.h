@@ -117,9 +117,12 @@ struct grpc_source {
     /* ERR_AGAIN: enough for this turn of the loop; asked again in the next. Any other error resets
      * the stream (the message can no longer be completed). */
     enum err (*next)(void *ctx, size_t want, struct grpc_chunk *out);
+    /* Asked after ERR_AGAIN. True: do not ask again before grpc_call_source_ready(). May be NULL. */
+    bool (*sleeps)(void *ctx);
     void (*close)(void *ctx);
     void *ctx;
 };
+void grpc_call_source_ready(struct grpc_call *call);
 
 /* Sends one message. Response headers go out with the first.
  * _copy: the bytes are copied; _chunks: taken as they are, in order; _source: pulled. A call with

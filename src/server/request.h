@@ -21,6 +21,13 @@ struct server_request;
 struct txn_summary;
 typedef void request_done_fn(struct server_request *request);
 
+/* Bytes that stay until release(ctx), on the loop thread. They may outlive their source. */
+struct reply_piece {
+    struct slice bytes;
+    void (*release)(void *ctx);
+    void *ctx;
+};
+
 /* A large reply that is made while it is sent: `len` bytes in all, and never all of them in memory.
  *
  * The receiver of a source closes it, exactly once and before the request's arena goes; until then
@@ -31,6 +38,11 @@ struct reply_source {
     /* Up to `room` bytes, at least one. ERR_AGAIN: no more in this turn of the loop. ERR_CANCELED:
      * given up. */
     enum err (*fill)(void *ctx, uint8_t *at, size_t room, size_t *len_out);
+    /* The same without a copy. */
+    enum err (*next)(void *ctx, size_t want, struct reply_piece *out);
+    /* After ERR_AGAIN. True: the bytes are being read from the disk, and wake(arg) is called when it is
+     * worth asking again, unless the source is closed before. */
+    bool (*wait)(void *ctx, void (*wake)(void *arg), void *arg);
     void (*close)(void *ctx);
     void *ctx;
 };
@@ -78,6 +90,7 @@ struct server_request {
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */
     uint64_t committed;       /* when a renewal did not find its lease: up to here it may come */
+    bool is_prefetched;       /* a read's rows have been looked for */
     struct server_read *read; /* while it is RANGING */
     struct lease_question *question; /* to the leader, while it is WAITING */
     struct peer_call *call;          /* the same while it is PROMOTING */

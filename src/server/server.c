@@ -3,6 +3,7 @@
 #include "server/server_priv.h"
 
 #include "server/duty/priority.h"
+#include "server/request/read_ahead.h"
 
 #include "founding/bootstrapped.h"
 #include "server/signed_tokens.h"
@@ -160,6 +161,7 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
     }
     list_init(&server->lease_questions);
     list_init(&server->sources);
+    server->read_ahead = read_ahead_pool_new();
     list_init(&server->pins);
     list_init(&server->deliveries);
     duties_open(server);
@@ -318,6 +320,7 @@ void server_free(struct server **server)
         machine_save_index(s->machine);
     }
     machine_free(&s->machine);
+    read_ahead_pool_free(&s->read_ahead);
     server_metrics_free(&s->metrics);
     duties_free(s); /* last: what was closed above may have reported to them */
     map_fini(&s->proposed);

@@ -151,6 +151,11 @@ void server__continue_entries(struct server *server)
     raft_index handed = 0;
     while (backlog->count > 0 && server->left.apply > 0 && may_apply_now(server)) {
         struct raft_entry entry = backlog->entries[backlog->first];
+        if (!server->machine->entry.is_on &&
+            server__prefetch_entries(server, backlog->entries + backlog->first,
+                                     backlog->count - backlog->first)) {
+            break;
+        }
         bool is_applied = server->machine->entry.is_on ? continue_entry(server, false)
                                                        : apply_entry(server, &entry);
         if (!is_applied) {
@@ -177,7 +182,8 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
     ASSERT(count > 0);
     while (i < count && server->backlog.count == 0 && server->left.apply > 0 &&
            may_apply_now(server)) {
-        if (!apply_entry(server, &entries[i])) {
+        if (server__prefetch_entries(server, entries + i, count - i) ||
+            !apply_entry(server, &entries[i])) {
             break;
         }
         digests_applied(server->digests);

@@ -1,6 +1,8 @@
 /* The server's own series, with etcd's names, help and buckets. */
 #include "server/server_priv.h"
 
+#include "server/request/read_ahead.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -61,6 +63,9 @@ struct server_metrics {
     struct histogram *snap_save;
     struct histogram *defrag;
     struct metric *defrag_inflight;
+    struct metric *reader_rows;
+    struct metric *blocking_rows;
+    struct metric *read_ahead_bytes;
     struct metric *retained_bytes;
     struct metric *pending_bytes;
     struct metric *scrub_pages;
@@ -147,6 +152,9 @@ static void collect_store(struct server_metrics *m)
     metric_set(m->open_reads, (double)mvcc.open_reads);
     metric_set(m->retained_bytes, (double)mvcc.retained_bytes);
     metric_set(m->pending_bytes, (double)backend.pending_bytes);
+    metric_set(m->reader_rows, (double)backend.reader_rows);
+    metric_set(m->blocking_rows, (double)backend.blocking_rows);
+    metric_set(m->read_ahead_bytes, (double)read_ahead_pool_bytes(server->read_ahead));
     metric_set(m->db_size, (double)backend.size);
     metric_set(m->db_in_use, (double)backend.size_in_use);
 }
@@ -297,6 +305,12 @@ static void add_disk(struct server_metrics *m)
                               "Memory of compacted rows that responses in progress still need.");
     m->pending_bytes = gauge(s, "etcdc_backend_pending_bytes",
                              "Applied writes that the database has not committed yet.");
+    m->reader_rows = counter(s, "etcdc_backend_reader_rows_total",
+                             "Rows that the reader threads have read from the database.");
+    m->blocking_rows = counter(s, "etcdc_backend_blocking_reads_total",
+                               "Rows for which the event loop has waited for the disk.");
+    m->read_ahead_bytes = gauge(s, "etcdc_server_read_ahead_bytes",
+                                "Memory of large responses that have been read and not sent yet.");
     m->scrub_pages = counter(s, "etcdc_scrub_pages_total",
                              "Pages of the database read again in search of damage.");
     m->scrub_passes =

@@ -70,6 +70,7 @@ struct lease_desk;
 struct priorities;
 struct publisher;
 struct replicas;
+struct read_ahead_pool;
 struct roster;
 struct server_metrics;
 struct server_stats;
@@ -174,8 +175,9 @@ struct server {
     struct list lease_questions;               /* for the leader, not asked yet */
     struct lease_window lease_window;
     struct list sources;                /* struct server_source: replies on their way out */
+    struct read_ahead_pool *read_ahead; /* their memory */
     struct list pins;                   /* struct server_pin: those that wait for a commit */
-    size_t working;                     /* hash jobs and commits under way */
+    size_t working;                     /* hash jobs, commits and reads of rows in flight */
     mono_ns asked_at;                   /* when the last request came */
     struct read_attempts read_attempts; /* for the requests that are READING */
 
@@ -186,7 +188,9 @@ struct server {
     uint64_t units_max;           /* the most that a turn has spent */
     mono_ns sources_until;        /* for so long this turn works for sources */
     struct server_backlog backlog;
-    uint64_t entry_turn; /* in which the large entry under way was worked on last */
+    uint64_t entry_turn;   /* in which the large entry under way was worked on last */
+    raft_index prefetched; /* entries up to this one have been searched for cold rows */
+    bool is_prefetching;   /* no entry may begin */
     struct hook step_hook;
     struct hook persist_hook;
     struct timer tick;
@@ -260,6 +264,12 @@ bool server__is_applying(const struct server *server);
 /* The same, and backpressure does not pause it. */
 bool server__can_continue_entries(const struct server *server);
 void server__backlog_free(struct server *server);
+
+/* server_prefetch.c. Both return true if rows are being fetched: the entries or the read have to wait,
+ * and a later turn continues with them. */
+bool server__prefetch_entries(struct server *server, const struct raft_entry *entries,
+                              size_t count);
+bool server__prefetch_read(struct server *server, struct server_request *request);
 
 /* server_applied.c */
 /* machine_hooks.done: metrics, warnings, what the member has to do itself, and the answer. */

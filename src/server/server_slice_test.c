@@ -503,9 +503,9 @@ TEST(server_slice, a_source_stops_in_time_and_sooner_while_others_ask)
     fill(&w, MANY);
     struct call *source = open_source(&w);
     loop_turn(w.loop, false);
-    slow_begin(&w, 10 * NS_PER_US);
+    slow_begin(&w, 60 * NS_PER_US);
     size_t shared = source_take(source, &got);
-    assert_in_range(shared, 1, 20 * 1000); /* 15 looks, each before a piece of 1000 bytes */
+    assert_in_range(shared, 1, 20 * 1000); /* 3 looks, each before a step of 20 rows */
     assert_int_equal(source_take(source, &got), 0);
     sim_env_advance(w.env, 20 * NS_PER_MS); /* nobody asks any more */
     loop_turn(w.loop, false);

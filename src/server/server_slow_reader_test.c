@@ -277,7 +277,7 @@ TEST(server_slow_reader, at_the_memory_limit_compaction_waits_and_only_a_stalled
         pass(&w, 1);
         assert_in_range(store_stats(&w).retained_bytes, 0, LIMIT);
     }
-    assert_in_range(seconds, KEYS / 2, KEYS + 30);
+    assert_in_range(seconds, KEYS / 4, KEYS + 30); /* Up to 128 rows are read ahead. */
     call_end(&w, compaction, STATUS_OK);
     assert_int_equal(download_take(&w, &stalled, 1), ERR_CANCELED);
     download_close(&stalled);

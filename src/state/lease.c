@@ -138,6 +138,7 @@ void lessor_close(struct lessor **out)
     if (lessor == NULL) {
         return;
     }
+    lease__keys_free(lessor, &lessor->strays);
     for (size_t i = 0; i < LEASE_PARTS; i++) {
         struct map *map = &lessor->leases.map[i];
         while (map->count > 0) {
@@ -503,7 +504,7 @@ void lessor_stats(const struct lessor *lessor, struct lessor_stats *out)
 {
     *out = lessor->stats;
     out->leases = lessor->leases.count;
-    out->keys = lessor->keys.count;
+    out->keys = lessor->keys.count - lessor->strays.key_count;
     out->bytes = sizeof(*lessor) + parts_bytes(&lessor->leases) + parts_bytes(&lessor->keys) +
                  lessor->leases.count * sizeof(struct lease) +
                  lessor->keys.count * sizeof(struct lease_key) + lessor->key_bytes;
@@ -570,7 +571,8 @@ void lessor_check(const struct lessor *lessor)
         }
     }
     ASSERT(sums.leases == lessor->leases.count);
-    ASSERT(sums.keys == lessor->keys.count);
+    lease__keys_check(lessor, &lessor->strays);
+    ASSERT(sums.keys + lessor->strays.key_count == lessor->keys.count);
     ASSERT(sums.ending == lessor->stats.ending);
     ASSERT(sums.ending_keys == lessor->ending_keys);
     ASSERT(sums.of_reign == lessor->due[DUE_END].count);

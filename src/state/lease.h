@@ -72,6 +72,11 @@ void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left, bool pe
 /* `key` now belongs to `lease`, or to none (0). One that does not exist is as good as none: etcd
  * leaves such keys behind. Has the form of mvcc_hooks.attach. */
 void lessor_attach(void *lessor, struct slice key, lease_id lease);
+/* The lease that `key` was attached to last, or 0. False if that lease did not exist: the key is a
+ * stray, and only its row has the id. Has the form of mvcc_lease_fn. */
+bool lessor_lease_of(void *lessor, struct slice key, lease_id *out);
+/* Records `key` as a stray. */
+void lessor_attach_stray(struct lessor *lessor, struct slice key);
 
 /* ---- the primary ----------------------------------------------------------------------------- */
 
@@ -128,6 +133,7 @@ int64_t lessor_remaining_s(const struct lessor *lessor, const struct lease_info 
 typedef bool lease_key_fn(void *ctx, struct slice key);
 void lessor_keys(const struct lessor *lessor, lease_id id, struct slice after, lease_key_fn *each,
                  void *ctx);
+void lessor_strays(const struct lessor *lessor, lease_key_fn *each, void *ctx);
 /* All leases, in no order that may be seen: one part of `LEASE_PARTS` a call. */
 #define LEASE_PARTS 1024
 typedef void lease_fn(void *ctx, lease_id id, uint64_t deadline);

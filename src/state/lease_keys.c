@@ -128,16 +128,16 @@ static struct lease_key *key_new(struct lessor *lessor, struct slice bytes, uint
     return key;
 }
 
-void lessor_attach(void *ctx, struct slice bytes, lease_id id)
+static struct lease_key *key_find(struct lessor *lessor, struct slice bytes, uint64_t hash)
 {
-    struct lessor *lessor = ctx;
-    if (id == 0 && lessor->keys.count == 0) {
-        return; /* the way of every put in a store without leases */
-    }
-    uint64_t hash = hash64(lessor->options.seed, bytes);
     struct map_node *node = map_find(parts__map(&lessor->keys, hash), hash, is_key, &bytes);
-    struct lease_key *key = node == NULL ? NULL : CONTAINER_OF(node, struct lease_key, node);
-    struct lease *lease = id == 0 ? NULL : lease__find(lessor, id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct lease_key, node);
+}
+
+static void attach(struct lessor *lessor, struct slice bytes, struct lease *lease)
+{
+    uint64_t hash = hash64(lessor->options.seed, bytes);
+    struct lease_key *key = key_find(lessor, bytes, hash);
     if ((key == NULL ? NULL : key->lease) == lease) {
         return;
     }
@@ -149,6 +149,31 @@ void lessor_attach(void *ctx, struct slice bytes, lease_id id)
         return;
     }
     tree_insert(lessor, lease, key != NULL ? key : key_new(lessor, bytes, hash));
+}
+
+void lessor_attach(void *ctx, struct slice bytes, lease_id id)
+{
+    struct lessor *lessor = ctx;
+    if (id == 0 && lessor->keys.count == 0) {
+        return; /* the way of every put in a store without leases */
+    }
+    struct lease *lease = id == 0 ? NULL : lease__find(lessor, id);
+    attach(lessor, bytes, id != 0 && lease == NULL ? &lessor->strays : lease);
+}
+
+void lessor_attach_stray(struct lessor *lessor, struct slice key)
+{
+    attach(lessor, key, &lessor->strays);
+}
+
+bool lessor_lease_of(void *ctx, struct slice bytes, lease_id *out)
+{
+    struct lessor *lessor = ctx;
+    const struct lease_key *key =
+        lessor->keys.count == 0 ? NULL
+                                : key_find(lessor, bytes, hash64(lessor->options.seed, bytes));
+    *out = key == NULL ? 0 : key->lease->id;
+    return key == NULL || key->lease != &lessor->strays;
 }
 
 bool lessor_first_key(const struct lessor *lessor, lease_id id, struct slice *out)
@@ -192,6 +217,11 @@ void lessor_keys(const struct lessor *lessor, lease_id id, struct slice after, l
     if (lease != NULL) {
         (void)visit(lease->keys, after, each, ctx);
     }
+}
+
+void lessor_strays(const struct lessor *lessor, lease_key_fn *each, void *ctx)
+{
+    (void)visit(lessor->strays.keys, SLICE_EMPTY, each, ctx);
 }
 
 /* ---- check ----------------------------------------------------------------------------------- */

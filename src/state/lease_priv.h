@@ -65,6 +65,7 @@ struct lessor {
     uint64_t now;
     struct parts leases;
     struct parts keys;
+    struct lease strays; /* holds the keys whose lease does not exist; it is not among `leases` */
     bool is_primary;
     uint32_t reign; /* counts promotions and demotions; no lease has it before it is touched */
     uint64_t promoted_at;

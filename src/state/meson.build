@@ -13,6 +13,7 @@ state_lib = static_library('state', files(
   'mvcc.c',
   'mvcc_compact.c',
   'mvcc_hash.c',
+  'mvcc_history.c',
   'mvcc_retain.c',
   'timeline.c',
   'v2store.c',
@@ -24,6 +25,7 @@ state_lib = static_library('state', files(
   'v2store_walk.c',
   'watch.c',
   'watch_body.c',
+  'watch_prefetch.c',
   'watch_step.c',
   'watch_window.c',
 ), include_directories: inc, dependencies: [base_dep, codec_dep, storage_dep])

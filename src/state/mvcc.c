@@ -30,8 +30,7 @@ FALLIBLE mvcc_row_parse(struct slice raw, struct mvcc_row *out)
     return ERR_OK;
 }
 
-__attribute__((noreturn)) static void damaged(const struct mvcc *store, struct revision rev,
-                                              const char *what)
+void mvcc__damaged(const struct mvcc *store, struct revision rev, const char *what)
 {
     backend_damaged(store->backend, "the row of revision %lld.%u %s", (long long)rev.main, rev.sub,
                     what);
@@ -41,15 +40,15 @@ void mvcc__parse(const struct mvcc *store, struct revision rev, struct slice raw
                  struct mvcc_row *out)
 {
     if (mvcc_row_parse(raw, out) != ERR_OK || out->key.len == 0) {
-        damaged(store, rev, "is no key-value");
+        mvcc__damaged(store, rev, "is no key-value");
     }
 }
 
-static struct slice row_at(struct mvcc *store, struct revision rev)
+struct slice mvcc__row_at(struct mvcc *store, struct revision rev)
 {
     struct slice raw;
     if (!backend_get_row(store->backend, rev, &raw)) {
-        damaged(store, rev, "is missing");
+        mvcc__damaged(store, rev, "is missing");
     }
     return raw;
 }
@@ -292,6 +291,12 @@ void mvcc_close(struct mvcc **out)
     *out = NULL;
 }
 
+void mvcc_use_leases(struct mvcc *store, mvcc_lease_fn *lease_of, void *ctx)
+{
+    store->lease_of = lease_of;
+    store->lease_ctx = ctx;
+}
+
 int64_t mvcc_revision(const struct mvcc *store)
 {
     bool has_written = store->is_writing && !store->is_suspended && store->change_count > 0;
@@ -501,6 +506,11 @@ int64_t mvcc_end(struct mvcc *store)
 bool mvcc_get_version(struct mvcc *store, struct slice key, struct key_version *out)
 {
     ASSERT(!store->is_suspended);
+    return mvcc_peek_version(store, key, out);
+}
+
+bool mvcc_peek_version(const struct mvcc *store, struct slice key, struct key_version *out)
+{
     return keyindex_get(store->index, key, INT64_MAX, out);
 }
 
@@ -511,7 +521,7 @@ bool mvcc_get(struct mvcc *store, struct slice key, struct mvcc_row *out)
     if (!keyindex_get(store->index, key, visible_at(store), &version)) {
         return false;
     }
-    mvcc__parse(store, version.mod, row_at(store, version.mod), out);
+    mvcc__parse(store, version.mod, mvcc__row_at(store, version.mod), out);
     return true;
 }
 
@@ -522,7 +532,14 @@ bool mvcc_read_one(struct mvcc *store, struct slice key, size_t len_max, struct 
     if (is_live && version.row_len > len_max) {
         return false;
     }
-    *raw_out = is_live ? row_at(store, version.mod) : SLICE_EMPTY;
+    *raw_out = SLICE_EMPTY;
+    enum err err = is_live ? backend_try_row(store->backend, version.mod, raw_out) : ERR_OK;
+    if (err == ERR_AGAIN) {
+        return false;
+    }
+    if (err != ERR_OK) {
+        mvcc__damaged(store, version.mod, "is missing");
+    }
     store->stats.ranges++;
     return true;
 }
@@ -543,7 +560,7 @@ bool mvcc_get_as_of(struct mvcc *store, struct slice key, int64_t at, struct mvc
     if (at < store->compact || !keyindex_get(store->index, key, at, &version)) {
         return false;
     }
-    mvcc__parse(store, version.mod, row_at(store, version.mod), out);
+    mvcc__parse(store, version.mod, mvcc__row_at(store, version.mod), out);
     return true;
 }
 
@@ -603,7 +620,7 @@ bool mvcc_read_get(const struct mvcc_read *read, struct slice key, struct mvcc_r
     if (!keyindex_get(read->store->index, key, read->at, &version)) {
         return false;
     }
-    mvcc__parse(read->store, version.mod, row_at(read->store, version.mod), out);
+    mvcc__parse(read->store, version.mod, mvcc__row_at(read->store, version.mod), out);
     return true;
 }
 
@@ -669,21 +686,72 @@ void mvcc_read_expect(struct mvcc_read *read, uint64_t rows)
     read->rows += rows;
 }
 
+static bool read_row(struct mvcc_read *read, struct revision mod, uint32_t row_len, bool may_wait,
+                     struct slice *out)
+{
+    struct backend *backend = read->store->backend;
+    bool is_long = read->rows >= LONG_ROWS;
+    uint64_t before = backend_pages_read(backend);
+    enum err err = ERR_OK;
+    if (read->need == MVCC_NEED_ALL || !mvcc__retained_row(read->store, mod, out)) {
+        err = !may_wait ? backend_try_row_near(backend, mod, is_long, out)
+              : backend_get_row_near(backend, mod, is_long, out) ? ERR_OK
+                                                                 : ERR_NOT_FOUND;
+    }
+    read->pages += backend_pages_read(backend) - before;
+    read->rows++;
+    if (err == ERR_NOT_FOUND) {
+        mvcc__damaged(read->store, mod, "is missing");
+    }
+    if (err == ERR_OK && out->len != row_len) {
+        mvcc__damaged(read->store, mod,
+                      "has changed its length"); /* a reply may have promised it */
+    }
+    return err == ERR_OK;
+}
+
 struct slice mvcc_read_row(struct mvcc_read *read, struct revision mod, uint32_t row_len)
 {
-    struct slice raw;
-    bool is_long = read->rows >= LONG_ROWS;
-    uint64_t before = backend_pages_read(read->store->backend);
-    bool is_retained = read->need != MVCC_NEED_ALL && mvcc__retained_row(read->store, mod, &raw);
-    if (!is_retained && !backend_get_row_near(read->store->backend, mod, is_long, &raw)) {
-        damaged(read->store, mod, "is missing");
-    }
-    read->pages += backend_pages_read(read->store->backend) - before;
-    read->rows++;
-    if (raw.len != row_len) {
-        damaged(read->store, mod, "has changed its length"); /* a reply may have promised it */
-    }
+    struct slice raw = SLICE_EMPTY;
+    bool is_read = read_row(read, mod, row_len, true, &raw);
+    ASSERT(is_read);
     return raw;
+}
+
+bool mvcc_read_try_row(struct mvcc_read *read, struct revision mod, uint32_t row_len,
+                       struct slice *out)
+{
+    return read_row(read, mod, row_len, false, out);
+}
+
+void mvcc_read_defer(struct mvcc_read *read, const struct row_read *row, struct read_list *list)
+{
+    struct slice raw;
+    if (read->need != MVCC_NEED_ALL && mvcc__retained_row(read->store, row->rev, &raw)) {
+        ASSERT(raw.len == row->row_len);
+        memcpy(row->to, raw.data + row->skip, row->len);
+    } else {
+        read_list_copy(list, read->store->backend, row);
+    }
+}
+
+static bool bare_row(const struct mvcc *store, const struct key_version *version,
+                     struct mvcc_row *out)
+{
+    *out = (struct mvcc_row){
+        .key = version->key,
+        .create = version->create,
+        .mod = version->mod.main,
+        .version = version->version,
+    };
+    return version->is_newest && store->lease_of != NULL &&
+           store->lease_of(store->lease_ctx, version->key, &out->lease);
+}
+
+bool mvcc_read_bare(const struct mvcc_read *read, const struct key_version *version,
+                    struct mvcc_row *out)
+{
+    return bare_row(read->store, version, out);
 }
 
 bool mvcc_read_next(struct mvcc_read *read, struct slice *raw_out)
@@ -707,58 +775,28 @@ void mvcc_read_pause(struct mvcc_read *read)
     keyindex_iter_pause(&read->iter);
 }
 
-struct history {
-    const struct mvcc *store;
-    mvcc_history_fn *each;
-    void *ctx;
-};
+/* ---- prefetching ---------------------------------------------------------------------------- */
 
-static bool history_row(void *ctx, struct slice key, struct slice value)
+bool mvcc_is_cold(const struct mvcc *store)
 {
-    struct history *history = ctx;
-    struct revision rev = {0};
-    bool is_tombstone;
-    if (revision_decode(key, &rev, &is_tombstone) != ERR_OK) {
-        damaged(history->store, rev, "has a key that is no revision");
+    return backend_is_cold(store->backend);
+}
+
+void mvcc_prefetch(struct mvcc *store, const struct mvcc_prefetch *rows, uint64_t *budget,
+                   struct read_list *cold)
+{
+    struct keyindex_iter iter;
+    struct key_version version;
+    struct mvcc_row bare;
+    keyindex_iter_init(&iter, store->index, &rows->range,
+                       rows->revision > 0 ? rows->revision : visible_at(store));
+    iter.is_reverse = rows->is_reverse;
+    for (uint64_t n = 0; n < rows->limit && keyindex_iter_next(&iter, &version, budget); n++) {
+        if (!rows->is_bare || !bare_row(store, &version, &bare)) {
+            read_list_prefetch(cold, store->backend, version.mod, version.row_len);
+        }
     }
-    if (rev.main > history->store->revision) {
-        return false; /* of a transaction that has not ended */
-    }
-    return history->each(history->ctx, rev, is_tombstone, value);
-}
-
-void mvcc_history_from(struct mvcc *store, struct revision from, mvcc_history_fn *each, void *ctx)
-{
-    struct history history = {.store = store, .each = each, .ctx = ctx};
-    backend_scan_rows(store->backend, from, history_row, &history);
-}
-
-void mvcc_history(struct mvcc *store, int64_t from, mvcc_history_fn *each, void *ctx)
-{
-    mvcc_history_from(store, (struct revision){.main = from < 0 ? 0 : from}, each, ctx);
-}
-
-struct key_history {
-    struct mvcc *store;
-    mvcc_history_fn *each;
-    void *ctx;
-};
-
-static bool key_history_rev(void *ctx, struct revision rev, bool is_tombstone)
-{
-    struct key_history *history = ctx;
-    if (rev.main > history->store->revision) {
-        return false; /* of a transaction that has not ended */
-    }
-    struct slice row = is_tombstone ? SLICE_EMPTY : row_at(history->store, rev);
-    return history->each(history->ctx, rev, is_tombstone, row);
-}
-
-void mvcc_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_history_fn *each,
-                      void *ctx)
-{
-    struct key_history history = {.store = store, .each = each, .ctx = ctx};
-    keyindex_revisions(store->index, key, from, key_history_rev, &history);
+    keyindex_iter_fini(&iter);
 }
 
 /* ---- observers ------------------------------------------------------------------------------ */

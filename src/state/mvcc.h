@@ -20,6 +20,7 @@
 #include "base/coll.h"
 #include "state/keyindex.h"
 #include "storage/backend.h"
+#include "storage/backend_read.h"
 
 struct mvcc;
 typedef int64_t lease_id; /* 0: none */
@@ -74,6 +75,11 @@ bool mvcc_write_image(const struct mvcc *store, struct buf *last, size_t enough,
 FALLIBLE mvcc_read_image(struct mvcc *store, struct slice part, int64_t revision);
 /* A read or a hash is open. */
 bool mvcc_is_in_use(const struct mvcc *store);
+
+/* Names who knows the lease of each key's newest row, for mvcc_read_bare(). The function returns false
+ * for a key of which it does not. */
+typedef bool mvcc_lease_fn(void *ctx, struct slice key, lease_id *out);
+void mvcc_use_leases(struct mvcc *store, mvcc_lease_fn *lease_of, void *ctx);
 
 /* The newest revision; inside a transaction that has written (and is not suspended), that
  * transaction's. An empty store has 1. */
@@ -136,10 +142,12 @@ const struct mvcc_change *mvcc_changes(const struct mvcc *store, size_t *count_o
  * turns the loop. For compares, ignore_value, ignore_lease. */
 bool mvcc_get(struct mvcc *store, struct slice key, struct mvcc_row *out);
 /* A read of one key at the current revision, in one step: its row as stored, or nothing when it
- * does not live. False: the row is longer than len_max, and nothing was read. */
+ * does not live. False: the row is longer than len_max or not in memory, and nothing was read. */
 bool mvcc_read_one(struct mvcc *store, struct slice key, size_t len_max, struct slice *raw_out);
 /* The same without touching the row: create, mod and version. */
 bool mvcc_get_version(struct mvcc *store, struct slice key, struct key_version *out);
+/* The same for a guess: it also sees a transaction that is suspended. */
+bool mvcc_peek_version(const struct mvcc *store, struct slice key, struct key_version *out);
 /* The row of a put at exactly `rev`, for prev_kv. False when compaction has taken it. */
 bool mvcc_get_at(struct mvcc *store, struct revision rev, struct mvcc_row *out);
 
@@ -215,6 +223,14 @@ bool mvcc_read_next(struct mvcc_read *read, struct slice *raw_out);
 void mvcc_read_expect(struct mvcc_read *read, uint64_t rows);
 /* The row of a key given, also after a pause: it is there until the read is closed. */
 struct slice mvcc_read_row(struct mvcc_read *read, struct revision mod, uint32_t row_len);
+/* The same without waiting for the disk. False: the row is not in memory. */
+bool mvcc_read_try_row(struct mvcc_read *read, struct revision mod, uint32_t row_len,
+                       struct slice *out);
+/* Leaves the copying of a row to the reader threads, unless it is not in the file. */
+void mvcc_read_defer(struct mvcc_read *read, const struct row_read *row, struct read_list *list);
+/* All but the value of a key that was just given, without touching its row. False: the row is needed. */
+bool mvcc_read_bare(const struct mvcc_read *read, const struct key_version *version,
+                    struct mvcc_row *out);
 /* Pauses the read. Call it before anything is written and before the loop turns. The next call goes
  * on after the last row given. */
 void mvcc_read_pause(struct mvcc_read *read);
@@ -231,6 +247,28 @@ void mvcc_history_from(struct mvcc *store, struct revision from, mvcc_history_fn
 /* The changes of one key only, found through the index. The row of a delete is empty. */
 void mvcc_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_history_fn *each,
                       void *ctx);
+
+/* These two stop at a row that is not in memory, and add what to prefetch to `cold`. */
+void mvcc_try_history(struct mvcc *store, struct revision from, mvcc_history_fn *each, void *ctx,
+                      struct read_list *cold);
+void mvcc_try_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_history_fn *each,
+                          void *ctx, struct read_list *cold);
+
+/* ---- prefetching ---------------------------------------------------------------------------- */
+
+/* backend_is_cold() */
+bool mvcc_is_cold(const struct mvcc *store);
+
+struct mvcc_prefetch {
+    struct key_range range;
+    int64_t revision; /* <= 0: the newest */
+    uint64_t limit;   /* of keys, from the front */
+    bool is_reverse;
+    bool is_bare; /* only the rows for which mvcc_read_bare() would fail */
+};
+/* Adds those rows that are not in memory to `cold`. *budget is how many keys may still be looked at. */
+void mvcc_prefetch(struct mvcc *store, const struct mvcc_prefetch *rows, uint64_t *budget,
+                   struct read_list *cold);
 
 /* ---- compaction ----------------------------------------------------------------------------- */
 

@@ -1,4 +1,4 @@
-/* Inside the store: mvcc.c (life, transactions, reads), mvcc_compact.c, mvcc_retain.c, mvcc_hash.c. */
+/* Inside the store: mvcc.c (life, transactions, reads), mvcc_history.c, mvcc_compact.c, mvcc_retain.c, mvcc_hash.c. */
 #ifndef STATE_MVCC_PRIV_H
 #define STATE_MVCC_PRIV_H
 
@@ -53,6 +53,8 @@ struct mvcc {
     struct mvcc_options options;
     struct backend *backend;
     struct keyindex *index;
+    mvcc_lease_fn *lease_of; /* may be NULL */
+    void *lease_ctx;
     int64_t revision; /* of the last transaction that ended */
     int64_t compact;  /* -1: nothing was ever compacted */
 
@@ -100,6 +102,10 @@ static inline bool mvcc__is_bump(struct slice raw, bool is_tombstone)
 }
 void mvcc__parse(const struct mvcc *store, struct revision rev, struct slice raw,
                  struct mvcc_row *out);
+__attribute__((noreturn)) void mvcc__damaged(const struct mvcc *store, struct revision rev,
+                                             const char *what);
+/* The row of a put that the index has. */
+struct slice mvcc__row_at(struct mvcc *store, struct revision rev);
 /* Goes on with a compaction that was cut short. Call it after mvcc_open() has read the two
  * markers. */
 void mvcc__compact_resume(struct mvcc *store, int64_t scheduled);

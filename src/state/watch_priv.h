@@ -1,5 +1,6 @@
 /* Inside the hub: watch.c (streams, watchers, groups), watch_body.c (encoding), watch_window.c
- * (events of some revisions, and whom they hit), watch_step.c (delivery).
+ * (events of some revisions, and whom they hit), watch_step.c (delivery), watch_prefetch.c (waiting
+ * for rows that are not in memory).
  *
  * Words:
  *   group    the watchers of one and the same range; it is in `exact` or in `spans`
@@ -221,7 +222,10 @@ struct watch_hub {
     struct revision resume;   /* where filling goes on */
     struct list members;
     size_t member_count;
-    struct chunk_pool pool; /* for rows of history */
+    struct chunk_pool pool;        /* for rows of history */
+    struct backend_read *prefetch; /* that the window of history waits for; NULL: none */
+    unsigned prefetches;           /* since the window has last got a row */
+    bool has_prefetched_prev;      /* for the whole window */
 
     struct body_cache cache[WINDOW_COUNT][VARIANT_MASK + 1];
     uint64_t serial;
@@ -269,6 +273,14 @@ struct window_group *watch__window_add(struct watch_window *window, struct watch
 void watch__look(struct watch_hub *hub);
 /* Takes up to `budget` units' worth of history. True when the window is whole. */
 bool watch__window_fill(struct watch_hub *hub);
+
+/* watch_prefetch.c */
+/* Takes the list. Unless it is empty, the window of history waits for its rows, and true is returned. */
+bool watch__prefetch(struct watch_hub *hub, struct read_list *cold);
+/* The same for the prev_kvs of the window of history, which is whole, if a member wants them. */
+bool watch__prefetch_prev(struct watch_hub *hub);
+/* True if a prev_kv of the group's events in this turn is not in memory. */
+bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group);
 
 /* watch_step.c */
 /* A watcher of the stream has caught up, or gone: answers a progress request that waits. */

@@ -203,6 +203,8 @@ void watch__fall_behind(struct watch_group *group, int64_t revision)
 static void flush_group(struct watch_hub *hub, struct watch_group *group)
 {
     struct list left;
+    bool has_looked = false;
+    bool is_prev_cold = false;
     list_init(&left);
     list_splice(&left, &group->synced);
     for (struct list *link = list_pop(&left); link != NULL; link = list_pop(&left)) {
@@ -211,7 +213,12 @@ static void flush_group(struct watch_hub *hub, struct watch_group *group)
         if (watcher->stream->is_closed || watcher->next > hub->revision) {
             continue;
         }
-        if (hub->cost_left <= 0 || !is_writable(watcher->stream)) {
+        bool wants_prev = (watcher->flags & WATCH_PREV_KV) != 0;
+        if (wants_prev && !has_looked) {
+            has_looked = true;
+            is_prev_cold = watch__is_prev_cold(hub, group);
+        }
+        if (hub->cost_left <= 0 || !is_writable(watcher->stream) || (wants_prev && is_prev_cold)) {
             fall_behind(watcher, hub->turn.first);
         } else {
             deliver(watcher, &hub->turn, watcher->next, WATCHER_SYNCED);
@@ -334,6 +341,9 @@ static bool open_window(struct watch_hub *hub)
 static void close_window(struct watch_hub *hub)
 {
     ASSERT(list_empty(&hub->members));
+    backend_read_cancel(&hub->prefetch);
+    hub->prefetches = 0;
+    hub->has_prefetched_prev = false;
     watch__cache_drop(hub, WINDOW_HISTORY);
     watch__window_end(hub, &hub->history);
     chunk_pool_cut(&hub->pool);
@@ -384,9 +394,17 @@ static void serve_members(struct watch_hub *hub)
     }
 }
 
+static bool waits_for_disk(const struct watch_hub *hub)
+{
+    return hub->prefetch != NULL && !list_empty(&hub->members);
+}
+
 static void catch_up(struct watch_hub *hub)
 {
-    while (hub->cost_left > 0) {
+    while (hub->cost_left > 0 && !waits_for_disk(hub)) {
+        if (hub->prefetch != NULL) {
+            close_window(hub); /* its watchers have gone */
+        }
         bool is_whole = hub->is_open && hub->history.last != 0;
         if (hub->is_open && !is_whole && mvcc_compact_revision(hub->store) > hub->history.first) {
             watch__give_up_window(hub); /* rows of it may be gone */
@@ -397,7 +415,7 @@ static void catch_up(struct watch_hub *hub)
         if (!is_whole && hub->cost_left > 0) {
             is_whole = watch__window_fill(hub);
         }
-        if (is_whole) {
+        if (is_whole && !watch__prefetch_prev(hub)) {
             serve_members(hub);
         }
         if (hub->is_open && list_empty(&hub->members)) {
@@ -439,6 +457,7 @@ bool watch_hub_step(struct watch_hub *hub)
     give_answers(hub);
     give_ticks(hub);
     catch_up(hub);
-    return hub->is_looking || hub->is_open || !list_empty(&hub->closing) ||
-           !list_empty(&hub->answers) || !list_empty(&hub->ticking) || !list_empty(&hub->behind);
+    bool catches_up = (hub->is_open || !list_empty(&hub->behind)) && !waits_for_disk(hub);
+    return hub->is_looking || catches_up || !list_empty(&hub->closing) ||
+           !list_empty(&hub->answers) || !list_empty(&hub->ticking);
 }

@@ -388,20 +388,33 @@ static bool key_row(void *ctx, struct revision rev, bool is_delete, struct slice
 
 bool watch__window_fill(struct watch_hub *hub)
 {
-    struct fill fill = {.hub = hub};
+    /* Rows that are evicted faster than they are prefetched are read by the loop, one at a time. */
+    enum { PREFETCHES_MAX = 2 };
+    struct read_list cold = {0};
+    bool must_wait = hub->prefetches >= PREFETCHES_MAX;
+    int row_cost = hub->only != NULL ? ROW_COST : SCAN_COST;
+    struct fill fill = {.hub = hub,
+                        .rows_left = (unsigned)((hub->cost_left + row_cost - 1) / row_cost)};
     ASSERT(hub->is_open);
     ASSERT(hub->cost_left > 0);
-    if (hub->only != NULL) {
-        fill.rows_left = (unsigned)(hub->cost_left + ROW_COST - 1) / ROW_COST;
-        mvcc_key_history(hub->store, watch__group_range(hub->only).from, hub->resume.main, key_row,
-                         &fill);
-        hub->cost_left -= (int)fill.rows * ROW_COST + 1;
-    } else {
-        fill.rows_left = (unsigned)(hub->cost_left + SCAN_COST - 1) / SCAN_COST;
-        mvcc_history_from(hub->store, hub->resume, scan_row, &fill);
-        hub->cost_left -= (int)fill.rows * SCAN_COST + 1;
+    if (must_wait) {
+        fill.rows_left = 1;
     }
+    if (hub->only != NULL) {
+        mvcc_try_key_history(hub->store, watch__group_range(hub->only).from, hub->resume.main,
+                             key_row, &fill, must_wait ? NULL : &cold);
+    } else if (must_wait) {
+        mvcc_history_from(hub->store, hub->resume, scan_row, &fill);
+    } else {
+        mvcc_try_history(hub->store, hub->resume, scan_row, &fill, &cold);
+    }
+    hub->cost_left -= (int)fill.rows * row_cost + 1;
     hub->row_count += fill.rows;
+    hub->prefetches = fill.rows > 0 ? 0 : hub->prefetches;
+    if (watch__prefetch(hub, &cold)) {
+        hub->prefetches++;
+        return false;
+    }
     if (!fill.is_cut) {
         hub->history.last = hub->revision;
     }

@@ -54,6 +54,8 @@ const char *backend_path(const struct backend *backend)
 
 void backend__tree_pin(struct backend *backend)
 {
+    backend->pin_count++;
+    backend__readers_trim(backend);
     bolt_walk_enter(backend->walk, NULL);
     if (backend->tree != NULL && bolt_tx_leave_scanned(backend->tree)) {
         backend->is_scan_mapped = true;
@@ -250,6 +252,7 @@ static void backend_free(struct backend *backend)
     if (backend->options.loop != NULL) {
         loop_task_remove(&backend->free_task);
     }
+    backend__readers_close(backend); /* a finished backend may have been read */
     bolt_walk_free(&backend->walk);
     bolt_read_end(&backend->tree);
     backend__scrub_close(backend);
@@ -476,6 +479,8 @@ void backend_stats(const struct backend *backend, struct backend_stats *out)
         .commits = backend->commit_count,
         .pending_bytes = backend->sealed_weight + backend->open->weight,
         .open_views = backend->view_count,
+        .reader_rows = backend->reader_rows,
+        .blocking_rows = backend->blocking_rows,
     };
     LIST_FOR_EACH (&backend->batches, link) {
         out->pending_ops += CONTAINER_OF(link, struct batch, link)->ops;

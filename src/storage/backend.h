@@ -173,6 +173,14 @@ bool backend_get_row(struct backend *backend, struct revision rev, struct slice 
  * not make the file resident (bolt_walk_find). */
 bool backend_get_row_near(struct backend *backend, struct revision rev, bool is_long,
                           struct slice *out);
+/* The two above without waiting for the disk. ERR_NOT_FOUND: there is no such row. ERR_AGAIN: it is
+ * not in memory; storage/backend_read.h reads it on another thread. */
+FALLIBLE backend_try_row(struct backend *backend, struct revision rev, struct slice *out);
+FALLIBLE backend_try_row_near(struct backend *backend, struct revision rev, bool is_long,
+                              struct slice *out);
+/* True if a row has been missing from memory in the last minutes. Only then is it worth looking ahead
+ * for the rows that some work will need. */
+bool backend_is_cold(const struct backend *backend);
 /* Pages that such reads have fetched so far: a measure of work. */
 uint64_t backend_pages_read(const struct backend *backend);
 
@@ -196,6 +204,10 @@ FALLIBLE backend_view_hash(struct backend_view *view, uint32_t *out, struct errb
  * each(ctx, key, row) until it returns false. `each` must not write. */
 void backend_scan_rows(struct backend *backend, struct revision from, backend_each_fn *each,
                        void *ctx);
+/* The same, but it stops where it would have to wait for the disk, and then returns false. `each`
+ * must not use the backend. */
+bool backend_try_scan_rows(struct backend *backend, struct revision from, backend_each_fn *each,
+                           void *ctx);
 
 /* ---- committing ----------------------------------------------------------------------------- */
 
@@ -269,6 +281,8 @@ struct backend_stats {
     uint64_t pending_ops;   /* not committed yet */
     uint64_t pending_bytes; /* their memory, and an estimate of the pages that deletes rewrite */
     uint64_t open_views;
+    uint64_t reader_rows;   /* read by the reader threads, since opening */
+    uint64_t blocking_rows; /* for which the loop itself has waited for the disk */
 };
 void backend_stats(const struct backend *backend, struct backend_stats *out);
 /* Right after opening: how much of the database's address space lock_memory keeps in memory, and

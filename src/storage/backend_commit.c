@@ -396,6 +396,7 @@ void backend__commit_rest(struct backend *backend)
         timer_stop(backend->options.loop, &backend->timer);
     }
     backend->is_closing = true;
+    backend__readers_close(backend);
     backend__scrub_stop(backend);
     backend__shrink_stop(backend);
     executor_close(&backend->executor);

@@ -1,6 +1,6 @@
 /* Inside the backend: batches (backend_batch.c), commits (backend_commit.c), merged scans and views (backend_view.c),
  * defragmentation (backend_defrag.c), the scrub (backend_scrub.c), a file that becomes shorter
- * (backend_shrink.c) and the rest (backend.c). */
+ * (backend_shrink.c), the reader threads (backend_read.c) and the rest (backend.c). */
 #ifndef STORAGE_BACKEND_PRIV_H
 #define STORAGE_BACKEND_PRIV_H
 
@@ -151,6 +151,13 @@ struct backend {
     uint64_t commit_count;
     uint64_t committed_bytes; /* of rows of bucket `key`, since opening */
 
+    uint64_t pin_count;   /* of `tree`, since opening */
+    mono_ns cached_until; /* when bolt_forget_cached() is due */
+    mono_ns cold_until;   /* backend_is_cold() */
+    uint64_t reader_rows; /* as in backend_stats */
+    uint64_t blocking_rows;
+    struct readers *readers; /* backend_read.c's; NULL before the first read */
+
     struct defrag *defrag; /* backend_defrag.c's */
     struct scrub *scrub;   /* backend_scrub.c's */
     struct shrink *shrink; /* backend_shrink.c's */
@@ -180,6 +187,13 @@ void backend__tree_pin(struct backend *backend);
 /* A row of the pinned tree alone; damage ends the member. */
 bool backend__tree_get(struct backend *backend, enum backend_bucket bucket, struct slice key,
                        struct slice *out);
+/* Looks the row up in the pending set. True when that decides: *found_out says how. */
+bool backend__pending_row(struct backend *backend, struct revision rev, struct slice *out,
+                          bool *found_out);
+/* Frees the caches of the reader threads that have been idle since the last call. */
+void backend__readers_trim(struct backend *backend);
+/* Waits for the reads in progress, and ends the threads. */
+void backend__readers_close(struct backend *backend);
 /* Starts a commit if one is due. Call it after every write. */
 void backend__wrote(struct backend *backend);
 /* The sequence of the newest batch that holds anything, or will when the entry being applied ends. */

@@ -4,6 +4,10 @@
 #include "storage/backend_priv.h"
 
 #define SMALL_FILE ((uint64_t)16 << 20) /* may be resident as a whole */
+/* A page that was in the page cache is assumed to stay there for this long. */
+#define CACHED_NS (2 * NS_PER_SEC)
+/* After this long without a miss, looking ahead stops, and the next miss may block the loop once. */
+#define COLD_NS (600 * NS_PER_SEC)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
@@ -111,9 +115,8 @@ void backend_delete_row(struct backend *backend, struct revision rev, bool is_to
     backend__wrote(backend);
 }
 
-/* Looks the row up in the pending set. True when that decides: *found_out says how. */
-static bool pending_row(struct backend *backend, struct revision rev, struct slice *out,
-                        bool *found_out)
+bool backend__pending_row(struct backend *backend, struct revision rev, struct slice *out,
+                          bool *found_out)
 {
     for (struct batch *batch = backend->open; batch != NULL; batch = older_batch(backend, batch)) {
         if (!batch->is_sealed) {
@@ -133,29 +136,96 @@ static bool pending_row(struct backend *backend, struct revision rev, struct sli
     return false;
 }
 
+/* ---- rows that may be on the disk only -------------------------------------------------------- */
+
+/* Without a loop time stands still: there is nobody whom a wait would delay. */
+static mono_ns now_of(const struct backend *backend)
+{
+    return backend->options.loop == NULL ? 0 : loop_now(backend->options.loop);
+}
+
+bool backend_is_cold(const struct backend *backend)
+{
+    return backend->options.loop != NULL && now_of(backend) < backend->cold_until;
+}
+
+static void no_wait_begin(struct backend *backend)
+{
+    if (now_of(backend) >= backend->cached_until) {
+        backend->cached_until = now_of(backend) + CACHED_NS;
+        bolt_forget_cached(backend->db);
+    }
+    bolt_tx_set_no_wait(backend->tree, backend->options.loop != NULL);
+}
+
+static FALLIBLE no_wait_end(struct backend *backend, enum err err)
+{
+    bolt_tx_set_no_wait(backend->tree, false);
+    if (err == ERR_AGAIN) {
+        backend->cold_until = now_of(backend) + COLD_NS;
+    }
+    return err;
+}
+
+enum lookup { LOOKUP_ONE, LOOKUP_NEAR, LOOKUP_LONG };
+
+static FALLIBLE tree_row(struct backend *backend, struct revision rev, enum lookup how,
+                         struct slice *out)
+{
+    uint8_t bytes[TOMBSTONE_LEN];
+    struct slice key = revision_encode(rev, false, bytes);
+    bool is_long = how == LOOKUP_LONG && bolt_tx_size(backend->tree) > SMALL_FILE;
+    enum err err = how == LOOKUP_ONE ? bolt_get(backend->bucket[BUCKET_KEY], key, out)
+                                     : bolt_walk_find(backend->walk, key, is_long, out);
+    if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_AGAIN) {
+        backend_damaged(backend, "%s", bolt_tx_why(backend->tree));
+    }
+    return err;
+}
+
+static FALLIBLE try_row(struct backend *backend, struct revision rev, enum lookup how,
+                        struct slice *out)
+{
+    bool is_found = false;
+    if (backend__pending_row(backend, rev, out, &is_found)) {
+        return is_found ? ERR_OK : ERR_NOT_FOUND;
+    }
+    no_wait_begin(backend);
+    return no_wait_end(backend, tree_row(backend, rev, how, out));
+}
+
+/* The first attempt does not wait, so that a miss is noticed and later work looks ahead. */
+static bool get_row(struct backend *backend, struct revision rev, enum lookup how,
+                    struct slice *out)
+{
+    enum err err = try_row(backend, rev, how, out);
+    if (err == ERR_AGAIN) {
+        backend->blocking_rows++;
+        err = tree_row(backend, rev, how, out);
+    }
+    return err == ERR_OK;
+}
+
+FALLIBLE backend_try_row(struct backend *backend, struct revision rev, struct slice *out)
+{
+    return try_row(backend, rev, LOOKUP_ONE, out);
+}
+
+FALLIBLE backend_try_row_near(struct backend *backend, struct revision rev, bool is_long,
+                              struct slice *out)
+{
+    return try_row(backend, rev, is_long ? LOOKUP_LONG : LOOKUP_NEAR, out);
+}
+
 bool backend_get_row(struct backend *backend, struct revision rev, struct slice *out)
 {
-    uint8_t key[TOMBSTONE_LEN];
-    bool is_found = false;
-    return pending_row(backend, rev, out, &is_found)
-               ? is_found
-               : backend__tree_get(backend, BUCKET_KEY, revision_encode(rev, false, key), out);
+    return get_row(backend, rev, LOOKUP_ONE, out);
 }
 
 bool backend_get_row_near(struct backend *backend, struct revision rev, bool is_long,
                           struct slice *out)
 {
-    uint8_t key[TOMBSTONE_LEN];
-    bool is_found = false;
-    if (pending_row(backend, rev, out, &is_found)) {
-        return is_found;
-    }
-    is_long = is_long && bolt_tx_size(backend->tree) > SMALL_FILE;
-    enum err err = bolt_walk_find(backend->walk, revision_encode(rev, false, key), is_long, out);
-    if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        backend_damaged(backend, "%s", bolt_tx_why(backend->tree));
-    }
-    return err == ERR_OK;
+    return get_row(backend, rev, is_long ? LOOKUP_LONG : LOOKUP_NEAR, out);
 }
 
 uint64_t backend_pages_read(const struct backend *backend)
@@ -165,8 +235,9 @@ uint64_t backend_pages_read(const struct backend *backend)
 
 /* ---- scans ---------------------------------------------------------------------------------- */
 
-void backend_scan(struct backend *backend, enum backend_bucket bucket, struct slice from,
-                  struct slice end, backend_each_fn *each, void *ctx)
+/* ERR_AGAIN: the tree does not wait, and a page is not in memory. */
+static FALLIBLE scan(struct backend *backend, enum backend_bucket bucket, struct slice from,
+                     struct slice end, backend_each_fn *each, void *ctx)
 {
     struct errbuf why;
     size_t count = 0;
@@ -185,9 +256,27 @@ void backend_scan(struct backend *backend, enum backend_bucket bucket, struct sl
     if (batches != few) {
         mem_free(batches);
     }
-    if (err != ERR_OK) {
+    if (err != ERR_OK && err != ERR_AGAIN) {
         backend_damaged(backend, "%s", why.text);
     }
+    return err;
+}
+
+void backend_scan(struct backend *backend, enum backend_bucket bucket, struct slice from,
+                  struct slice end, backend_each_fn *each, void *ctx)
+{
+    enum err err = scan(backend, bucket, from, end, each, ctx);
+    ASSERT(err == ERR_OK);
+}
+
+bool backend_try_scan_rows(struct backend *backend, struct revision from, backend_each_fn *each,
+                           void *ctx)
+{
+    uint8_t key[TOMBSTONE_LEN];
+    no_wait_begin(backend);
+    enum err err =
+        scan(backend, BUCKET_KEY, revision_encode(from, false, key), SLICE_EMPTY, each, ctx);
+    return no_wait_end(backend, err) == ERR_OK;
 }
 
 void backend_scan_rows(struct backend *backend, struct revision from, backend_each_fn *each,

@@ -345,6 +345,7 @@ void bolt_close(struct bolt **db)
     file_close(&done->file);
     bolt__free_fini(&done->free);
     bolt__chunks_free(done);
+    mem_free(done->cached);
     bolt__looked_free(&done->looked);
     mem_free(done->path);
     mem_free(done);

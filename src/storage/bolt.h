@@ -188,8 +188,26 @@ void bolt_walk_enter(struct bolt_walk *walk, struct bolt_bucket *bucket);
  * but read into memory of the walk's own, a few of them at a time. Mapping what lies scattered over
  * a large file costs a page fault a row, and makes sixteen pages resident for each. */
 FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, struct slice *out);
+/* A walk for rows that are looked up in ascending order. It caches less: about 1 MiB. */
+struct bolt_walk *bolt_walk_new_ascending(void);
+/* As bolt_walk_enter(), for a bucket of the very state that the walk was in last: keeps its cache. */
+void bolt_walk_resume(struct bolt_walk *walk, struct bolt_bucket *bucket);
+/* Announces the length of the next value, so that a long walk can get its leaf with one read. */
+void bolt_walk_expect(struct bolt_walk *walk, size_t value_len);
+/* Brings all of the leaf of the last successful find into the page cache. */
+void bolt_walk_touch(const struct bolt_walk *walk);
 /* Pages that long walks have read so far: a measure of work. */
 uint64_t bolt_walk_pages(const struct bolt_walk *walk);
+
+/* ---- reading without waiting for the disk -------------------------------------------------- */
+
+/* While this is on, a call that needs a page which is not in the page cache fails with ERR_AGAIN and
+ * leaves the transaction usable. Only one thread may use this on a database. */
+void bolt_tx_set_no_wait(struct bolt_tx *tx, bool is_on);
+/* A page that was seen in the page cache is assumed to stay there until this call. Same thread. */
+void bolt_forget_cached(struct bolt *db);
+/* Brings the bytes of a key or value into the page cache, if they are mapped. */
+void bolt_touch(struct slice bytes);
 
 /* ---- observers ----------------------------------------------------------------------------- */
 

@@ -64,12 +64,14 @@ static FALLIBLE page_read(struct bolt_tx *tx, uint64_t pgno, struct slice *out)
     uint64_t offset = pgno << db->page_shift;
     uint8_t header[PAGE_HEADER_LEN];
     struct errbuf why = {0};
+    TRY(bolt__check_cached(tx, pgno, sizeof(header)));
     enum err err = file_pread_all(db->file, header, sizeof(header), offset, &why);
     if (err != ERR_OK) {
         return bolt__tx_error(tx, err, "%s", why.text);
     }
     size_t len = 0;
     TRY(page_length(tx, pgno, header, &len));
+    TRY(bolt__check_cached(tx, pgno, len));
     struct page_copy *copy = mem_alloc(sizeof(*copy) + len);
     err = file_pread_all(db->file, copy->data, len, offset, &why);
     if (err != ERR_OK) {
@@ -196,7 +198,11 @@ FALLIBLE bolt__page_bytes(struct bolt_tx *tx, uint64_t pgno, struct slice *out)
     }
     const uint8_t *data = view->map->base + (pgno << tx->db->page_shift);
     size_t len = 0;
+    TRY(bolt__check_cached(tx, pgno, tx->db->page_size));
     TRY(page_length(tx, pgno, data, &len));
+    if (len > tx->db->page_size) {
+        TRY(bolt__check_cached(tx, pgno, len));
+    }
     *out = slice_of(data, len);
     if (tx->is_scanning) {
         scan_over(tx, data, len);
@@ -251,6 +257,7 @@ static FALLIBLE copy_bytes(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, 
                            size_t had, size_t len)
 {
     struct errbuf why = {0};
+    TRY(bolt__check_cached(tx, pgno, had + len));
     if (*cap < had + len) {
         *buffer = mem_realloc(*buffer, had + len);
         *cap = had + len;
@@ -260,13 +267,21 @@ static FALLIBLE copy_bytes(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, 
     return err == ERR_OK ? ERR_OK : bolt__tx_error(tx, err, "%s", why.text);
 }
 
-FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, size_t *cap,
-                         struct bolt_page *out)
+/* What the first read of a page takes: whole pages below the high-water mark. */
+static size_t first_read_len(const struct bolt_tx *tx, uint64_t pgno, size_t guess)
+{
+    uint64_t count = (guess + tx->db->page_size - 1) >> tx->db->page_shift;
+    bool is_possible = count > 0 && guess <= BOLT_COPY_MAX && count <= tx->view->meta.hwm - pgno;
+    return (size_t)(is_possible ? count : 1) << tx->db->page_shift;
+}
+
+FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, size_t guess, uint8_t **buffer,
+                         size_t *cap, struct bolt_page *out)
 {
     const char *problem = NULL;
-    size_t had = tx->db->page_size;
     size_t len = 0;
     TRY(check_bounds(tx, pgno));
+    size_t had = first_read_len(tx, pgno, guess);
     TRY(copy_bytes(tx, pgno, buffer, cap, 0, had));
     TRY(page_length(tx, pgno, *buffer, &len));
     if (len > BOLT_COPY_MAX && tx->view->map != NULL) {

@@ -5,6 +5,7 @@
  *         bolt_page.c    bytes of pages in and out, nothing else
  *         bolt_checksum.c    checksums of pages, and which pages have been looked at
  *         bolt_pager.c   pages from the map or from pread; growth; writing dirty pages
+ *         bolt_cached.c  which pages are in the page cache
  *         bolt_free.c    which pages may be allocated
  *         bolt_fetch.c   pages that rows to be removed lie in, read ahead
  *         bolt_shrink.c  pages from the file's end to its front, and the end cut off
@@ -271,6 +272,8 @@ struct bolt {
     struct bolt_chunk *spare;   /* chunks kept between commits */
     size_t spare_count;
     struct bolt_stats stats;
+    uint64_t *cached; /* a bit for each FILE_CACHE_UNIT; owned by the thread that does not wait */
+    size_t cached_words;
 };
 
 /* ---- transactions -------------------------------------------------------------------------- */
@@ -299,6 +302,7 @@ struct bolt_tx {
     _Atomic(struct bolt_view *) *slot; /* of a reader; NULL for the writer */
     bool is_writable;
     bool is_scanning;
+    bool is_no_wait;
     bool is_shrinking;      /* its commit lowers the high-water mark over free pages */
     struct bolt_scan *scan; /* in the arena, once it has scanned */
     bool is_scrub;          /* looks at the checksum of every page, again */
@@ -341,10 +345,17 @@ FALLIBLE bolt__page_bytes(struct bolt_tx *tx, uint64_t pgno, struct slice *out);
 FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, struct bolt_page *out);
 void bolt__pages_drop(struct bolt_tx *tx);
 /* The page, read into *buffer of *cap bytes, which grows; one that is longer than BOLT_COPY_MAX is
- * taken from the map, if there is one. */
+ * taken from the map, if there is one. `guess` is its probable length in bytes, or 0. */
 #define BOLT_COPY_MAX ((size_t)64 << 10)
-FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, size_t *cap,
-                         struct bolt_page *out);
+FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, size_t guess, uint8_t **buffer,
+                         size_t *cap, struct bolt_page *out);
+bool bolt__is_cached(struct bolt_tx *tx, uint64_t offset, uint64_t len);
+/* ERR_AGAIN: the transaction does not wait, and `len` bytes from the page on are not all cached. */
+static inline FALLIBLE bolt__check_cached(struct bolt_tx *tx, uint64_t pgno, uint64_t len)
+{
+    return !tx->is_no_wait || bolt__is_cached(tx, pgno << tx->db->page_shift, len) ? ERR_OK
+                                                                                   : ERR_AGAIN;
+}
 /* Lets go of what the transaction has scanned so far, and of what a long page has mapped. */
 void bolt__scan_forget(struct bolt_tx *tx);
 void bolt__page_forget(struct bolt_tx *tx, const struct bolt_page *page);

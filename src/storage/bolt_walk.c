@@ -21,17 +21,15 @@
 #define BRANCH_SLOTS 2048
 /* Few, so that the next page is read to where the processor's cache still is. */
 #define LEAF_SLOTS 32
+/* An ascending walk never returns to a leaf, and there is one such walk for each reader thread. */
+#define ASCENDING_BRANCH_SLOTS 256
+#define ASCENDING_LEAF_SLOTS 1
 
 struct walk_slot {
     uint64_t pgno; /* 0: nothing */
     struct bolt_page page;
     uint8_t *buffer;
     size_t cap;
-};
-
-struct walk_cache {
-    struct walk_slot branch[BRANCH_SLOTS];
-    struct walk_slot leaf[LEAF_SLOTS];
 };
 
 struct walk_level {
@@ -48,14 +46,28 @@ struct bolt_walk {
     unsigned depth;  /* levels in use; the last one is a leaf, or there is none */
     unsigned height; /* of the tree, as the last find met it: only decides on the cache */
     struct walk_level level[BOLT_DEPTH_MAX];
-    struct walk_cache *cache; /* of pages of the bucket's state; NULL: no long walk for a while */
-    bool is_cache_used;       /* since that state was entered */
+    struct walk_slot *cache; /* of pages of the bucket's state; NULL: no long walk for a while */
+    size_t branch_slots;     /* at its front; a power of two, as is the next */
+    size_t leaf_slots;
+    bool is_cache_used; /* since that state was entered */
+    size_t leaf_guess;  /* bytes; 0: one page */
     uint64_t pages_read;
 };
 
 struct bolt_walk *bolt_walk_new(void)
 {
-    return NEW(struct bolt_walk);
+    struct bolt_walk *walk = NEW(struct bolt_walk);
+    walk->branch_slots = BRANCH_SLOTS;
+    walk->leaf_slots = LEAF_SLOTS;
+    return walk;
+}
+
+struct bolt_walk *bolt_walk_new_ascending(void)
+{
+    struct bolt_walk *walk = NEW(struct bolt_walk);
+    walk->branch_slots = ASCENDING_BRANCH_SLOTS;
+    walk->leaf_slots = ASCENDING_LEAF_SLOTS;
+    return walk;
 }
 
 static void leave(struct bolt_walk *walk)
@@ -90,8 +102,7 @@ static void cache_drop(struct bolt_walk *walk, bool is_kept)
     if (walk->cache == NULL) {
         return;
     }
-    slots_drop(walk->cache->branch, BRANCH_SLOTS, is_kept);
-    slots_drop(walk->cache->leaf, LEAF_SLOTS, is_kept);
+    slots_drop(walk->cache, walk->branch_slots + walk->leaf_slots, is_kept);
     if (!is_kept) {
         mem_free(walk->cache);
         walk->cache = NULL;
@@ -106,6 +117,13 @@ void bolt_walk_enter(struct bolt_walk *walk, struct bolt_bucket *bucket)
     if (bucket != NULL) {
         cache_drop(walk, walk->is_cache_used);
     }
+    walk->bucket = bucket;
+}
+
+void bolt_walk_resume(struct bolt_walk *walk, struct bolt_bucket *bucket)
+{
+    ASSERT(walk->bucket == NULL);
+    ASSERT(!bucket->tx->is_writable);
     walk->bucket = bucket;
 }
 
@@ -142,13 +160,14 @@ static struct walk_level *top(struct bolt_walk *walk)
 static struct walk_slot *slot_of(struct bolt_walk *walk, uint64_t pgno)
 {
     if (walk->cache == NULL) {
-        walk->cache = NEW(struct walk_cache);
+        walk->cache = mem_array(walk->branch_slots + walk->leaf_slots, sizeof(walk->cache[0]));
     }
     walk->is_cache_used = true;
     bool is_leaf = walk->depth + 1 == walk->height;
     uint64_t mixed = pgno * UINT64_C(0x9E3779B97F4A7C15) >> 32;
-    struct walk_slot *slot = is_leaf ? &walk->cache->leaf[mixed % LEAF_SLOTS]
-                                     : &walk->cache->branch[mixed % BRANCH_SLOTS];
+    struct walk_slot *slot =
+        is_leaf ? &walk->cache[walk->branch_slots + (mixed & (walk->leaf_slots - 1))]
+                : &walk->cache[mixed & (walk->branch_slots - 1)];
     for (unsigned i = 0; i < walk->depth; i++) {
         if (walk->level[i].slot == slot) {
             return NULL;
@@ -162,16 +181,17 @@ static FALLIBLE read_page(struct bolt_walk *walk, struct walk_level *level, uint
 {
     struct bolt_tx *tx = walk->bucket->tx;
     struct walk_slot *slot = slot_of(walk, pgno);
+    size_t guess = walk->depth + 1 == walk->height ? walk->leaf_guess : 0;
     if (slot == NULL) {
         walk->pages_read++;
-        TRY(bolt__page_copy(tx, pgno, &level->buffer, &level->cap, &level->page));
+        TRY(bolt__page_copy(tx, pgno, guess, &level->buffer, &level->cap, &level->page));
         level->is_long_page = level->page.data != level->buffer;
         return ERR_OK;
     }
     if (slot->pgno != pgno || pgno == 0) { /* a damaged page may refer to 0, which is refused */
         slot->pgno = 0;
         walk->pages_read++;
-        TRY(bolt__page_copy(tx, pgno, &slot->buffer, &slot->cap, &slot->page));
+        TRY(bolt__page_copy(tx, pgno, guess, &slot->buffer, &slot->cap, &slot->page));
         level->is_long_page = slot->page.data != slot->buffer;
         if (slot->page.len == tx->db->page_size) {
             slot->pgno = pgno;
@@ -316,6 +336,21 @@ FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, 
     }
     *out = elem.value;
     return ERR_OK;
+}
+
+/* A leaf is split only between rows and keeps at least two, so long values come in pairs. */
+void bolt_walk_expect(struct bolt_walk *walk, size_t value_len)
+{
+    walk->leaf_guess = KEYS_PER_PAGE_MIN * (value_len + 4 * ELEM_LEN);
+}
+
+void bolt_walk_touch(const struct bolt_walk *walk)
+{
+    ASSERT(walk->depth > 0);
+    const struct walk_level *leaf = &walk->level[walk->depth - 1];
+    if (leaf->is_long_page) {
+        bolt_touch(slice_of(leaf->page.data, leaf->page.len));
+    }
 }
 
 uint64_t bolt_walk_pages(const struct bolt_walk *walk)

@@ -1,5 +1,5 @@
 /* Backpressure from storage: what a member does when its database, or the removal of compacted
- * rows, is slower than its WAL.
+ * rows, is slower than its WAL. Entries that wait for cold rows (server_prefetch.c) count as well.
  *
  *   1. Applying pauses between two entries, which bounds the pending set. Writes are answered when they
  *      are applied, so this member's clients slow down.
@@ -26,7 +26,7 @@ struct backpressure {
 bool backpressure_pauses_apply(const struct server *server)
 {
     return (backend_is_congested(server->machine->backend) && !PLANTED(apply_never_pauses)) ||
-           server__compaction_lags(server);
+           server__compaction_lags(server) || server->is_prefetching;
 }
 
 bool backpressure_withholds(struct server *server, const struct raft_message *message)
@@ -65,7 +65,7 @@ static void turn(struct server *server)
     if (!state->is_paused && !state->is_withholding) {
         return;
     }
-    /* Pauses for compaction are frequent and take a turn or two: no reason to delay the quorum. */
+    /* Pauses for compaction and cold rows are frequent and take a turn or two: no reason to delay the quorum. */
     if (!state->is_withholding && !backend_is_congested(server->machine->backend) &&
         unapplied_entries(server) <= SERVER_APPLY_GAP_MAX) {
         return;

@@ -5,6 +5,8 @@
  *   ASKING -> READING -> CONFIRMED -> the same ------------> DONE   linearizable reads
  *   PROPOSED ------------------> WORKING, REMOVING --------> DONE   writes
  *
+ * A request that waits for cold rows is WORKING. If they were only prefetched, it is LOCAL afterwards.
+ *
  * done() of what is DONE is called at the end of the persist phase, before the output of this turn
  * leaves, and never from inside another function. */
 #include "server/server_priv.h"
@@ -21,13 +23,13 @@ static const unsigned next[REQUEST_STATE_COUNT] = {
     [REQUEST_READING] = BIT(REQUEST_CONFIRMED) | BIT(REQUEST_DONE),
     [REQUEST_CONFIRMED] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
                           BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
-    [REQUEST_RANGING] = BIT(REQUEST_RANGING) | BIT(REQUEST_DONE), /* behind the others */
+    [REQUEST_RANGING] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_DONE),
     [REQUEST_WAITING] = BIT(REQUEST_DONE),
     [REQUEST_PROMOTING] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_ASKING) | BIT(REQUEST_DONE),
     [REQUEST_MOVING] = BIT(REQUEST_DONE),
     [REQUEST_PROPOSED] = BIT(REQUEST_WORKING) | BIT(REQUEST_REMOVING) | BIT(REQUEST_DONE),
     [REQUEST_REMOVING] = BIT(REQUEST_DONE),
-    [REQUEST_WORKING] = BIT(REQUEST_DONE),
+    [REQUEST_WORKING] = BIT(REQUEST_WORKING) | BIT(REQUEST_LOCAL) | BIT(REQUEST_DONE),
     [REQUEST_DONE] = 0,
 };
 

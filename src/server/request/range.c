@@ -114,6 +114,9 @@ void server__run_range(struct server *server, struct server_request *request)
         server__finish(server, request, STATUS_OK);
         return;
     }
+    if (server__prefetch_read(server, request)) {
+        return;
+    }
     struct server_read *read = ARENA_NEW(request->arena, struct server_read);
     read->range = arena_alloc(request->arena, sizeof(*read->range));
     enum status status = apply_range_open(server->machine->apply, request->message, read->range);
@@ -126,6 +129,9 @@ void server__run_range(struct server *server, struct server_request *request)
 
 void server__run_txn(struct server *server, struct server_request *request)
 {
+    if (server__prefetch_read(server, request)) {
+        return;
+    }
     struct server_read *read = ARENA_NEW(request->arena, struct server_read);
     read->exec = arena_alloc(request->arena, sizeof(*read->exec));
     enum status status = txn_exec_open(read->exec, server->machine->apply, TXN_EXEC_TXN_READ,

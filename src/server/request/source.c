@@ -1,6 +1,7 @@
 /* Large replies, of reads and of writes, that are given out while the socket takes them.
  *
- * A source costs what its socket's window holds, however large the reply is, and a client may take
+ * The reader threads copy the rows (server/request/read_ahead.h). A source costs its read-ahead and what
+ * its socket's window holds, however large the reply is, and a client may take
  * its time: compaction does not wait for it, but copies the rows that it still needs into memory
  * (state/mvcc_retain.c). Only when that memory is used up does compaction wait. Then a source that
  * has not moved for SOURCE_STALL_NS, or is not finished after SOURCE_HOLD_NS, is given up, and the
@@ -13,6 +14,7 @@
 
 #include "base/budget.h"
 #include "base/planted.h"
+#include "server/request/read_ahead.h"
 
 /* A reply up to this long is made whole: it takes less than a source's way through the layers. */
 #define WHOLE_MAX ((uint64_t)64 * 1024)
@@ -30,8 +32,10 @@
 struct server_source {
     struct server *server;
     struct reply_stream *stream; /* once they are measured */
-    struct list link;            /* server->sources */
-    bool is_lost;                /* given up: the pieces are closed already */
+    struct read_ahead ahead;
+    uint64_t left;    /* bytes that are not laid out yet */
+    struct list link; /* server->sources */
+    bool is_lost;     /* given up: the pieces are closed already */
     /* While compaction waits for it. */
     bool is_waited_for;
     mono_ns waited_since;
@@ -61,17 +65,16 @@ static uint64_t step_units(struct server *server)
     return may_go_on ? budget_least(server->left.sources, STEP_UNITS) : 0;
 }
 
-static enum err source_fill(void *ctx, uint8_t *at, size_t room, size_t *len_out)
+/* Lays out as much as fits, and as the turn has work for. */
+static size_t lay_out(struct server_source *job, uint8_t *at, size_t room,
+                      struct range_deferred *deferred)
 {
-    struct server_source *job = ctx;
     struct server *server = job->server;
     size_t len = 0;
-    if (job->is_lost) {
-        return ERR_CANCELED;
-    }
     for (uint64_t units = step_units(server); units > 0 && len < room; units = step_units(server)) {
         uint64_t left = units;
-        size_t got = reply_stream_fill(job->stream, at + len, room - len, &left);
+        size_t got =
+            reply_stream_fill_deferring(job->stream, at + len, room - len, &left, deferred);
         ASSERT(left <= units);
         ASSERT(got <= room - len);
         server->left.sources -= units - left;
@@ -81,9 +84,68 @@ static enum err source_fill(void *ctx, uint8_t *at, size_t room, size_t *len_out
         }
     }
     reply_stream_pause(job->stream);
-    job->has_moved = job->has_moved || len > 0;
-    *len_out = len;
-    return len == 0 ? ERR_AGAIN : ERR_OK;
+    job->left -= len;
+    return len;
+}
+
+static void read_ahead(struct server_source *job)
+{
+    while (job->left > 0 && step_units(job->server) > 0) {
+        struct range_deferred deferred = {.takes_all = true};
+        size_t room = 0;
+        uint8_t *at = read_ahead_begin(&job->ahead, job->left, &room);
+        if (at == NULL) {
+            return;
+        }
+        size_t len = lay_out(job, at, room, &deferred);
+        read_ahead_end(&job->ahead, len, &deferred.list);
+        if (len < room) {
+            return;
+        }
+    }
+}
+
+/* For when many stalled clients hold all the memory for reading ahead. */
+static bool read_on_loop(struct server_source *job, size_t want, struct reply_piece *out)
+{
+    uint8_t *bytes = mem_alloc(want);
+    size_t len = lay_out(job, bytes, want, NULL);
+    if (len == 0) {
+        mem_free(bytes);
+        return false;
+    }
+    *out = (struct reply_piece){.bytes = slice_of(bytes, len), .release = mem_free, .ctx = bytes};
+    return true;
+}
+
+static enum err source_next(void *ctx, size_t want, struct reply_piece *out)
+{
+    struct server_source *job = ctx;
+    if (job->is_lost) {
+        return ERR_CANCELED;
+    }
+    read_ahead(job);
+    bool has_piece = read_ahead_is_empty(&job->ahead) ? read_on_loop(job, want, out)
+                                                      : read_ahead_take(&job->ahead, want, out);
+    job->has_moved = job->has_moved || has_piece;
+    return has_piece ? ERR_OK : ERR_AGAIN;
+}
+
+static enum err source_fill(void *ctx, uint8_t *at, size_t room, size_t *len_out)
+{
+    struct reply_piece piece;
+    *len_out = 0;
+    TRY(source_next(ctx, room, &piece));
+    memcpy(at, piece.bytes.data, piece.bytes.len);
+    *len_out = piece.bytes.len;
+    piece.release(piece.ctx);
+    return ERR_OK;
+}
+
+static bool source_wait(void *ctx, void (*wake)(void *arg), void *arg)
+{
+    struct server_source *job = ctx;
+    return read_ahead_wait(&job->ahead, wake, arg);
 }
 
 static void source_close(void *ctx)
@@ -92,6 +154,7 @@ static void source_close(void *ctx)
     if (!job->is_lost) {
         reply_stream_close(job->stream);
     }
+    read_ahead_fini(&job->ahead);
     list_del(&job->link);
 }
 
@@ -101,6 +164,8 @@ static void give_up(struct server_source *job)
     reply_stream_close(job->stream);
     list_del(&job->link);
     job->is_lost = true;
+    read_ahead_wake(&job->ahead); /* The receiver has to learn of it. */
+    read_ahead_fini(&job->ahead);
 }
 
 static void give_up_slow(struct server_source *job, const char *why)
@@ -114,6 +179,7 @@ static void give_up_slow(struct server_source *job, const char *why)
 void server__give_up_sources(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
+    read_ahead_pool_tick(server->read_ahead);
     LIST_FOR_EACH (&server->sources, link) {
         struct server_source *job = CONTAINER_OF(link, struct server_source, link);
         if (!reply_stream_are_waited_for(job->stream)) {
@@ -143,6 +209,37 @@ void server__stop_sources(struct server *server)
     }
 }
 
+struct whole_reply {
+    struct server *server;
+    struct server_request *request;
+};
+
+static void on_whole_read(void *ctx)
+{
+    const struct whole_reply *whole = ctx;
+    whole->server->working--;
+    server__finish(whole->server, whole->request, STATUS_OK);
+    server__kick(whole->server);
+}
+
+static void answer_whole(struct server *server, struct server_request *request,
+                         struct reply_stream *stream)
+{
+    struct range_deferred deferred = {0};
+    budget_spend(&server->left.reads, RANGE_ROW_UNITS * (1 + reply_stream_rows(stream)) +
+                                          reply_stream_len(stream) / RANGE_UNIT_BYTES);
+    request->reply = reply_stream_take_deferring(stream, request->arena, &deferred);
+    if (read_list_is_empty(&deferred.list)) {
+        server__finish(server, request, STATUS_OK);
+        return;
+    }
+    struct whole_reply *whole = ARENA_NEW(request->arena, struct whole_reply);
+    *whole = (struct whole_reply){.server = server, .request = request};
+    server__move(server, request, REQUEST_WORKING);
+    server->working++;
+    (void)backend_read_start(&deferred.list, on_whole_read, whole);
+}
+
 void server__answer_stream(struct server *server, struct server_request *request,
                            struct reply_stream *stream)
 {
@@ -152,19 +249,25 @@ void server__answer_stream(struct server *server, struct server_request *request
         struct server_source *job = ARENA_NEW(request->arena, struct server_source);
         job->server = server;
         job->stream = stream;
+        job->left = len;
+        read_ahead_init(&job->ahead, server->read_ahead);
         list_init(&job->link);
         request->source = (struct reply_source){
-            .len = len, .fill = source_fill, .close = source_close, .ctx = job};
+            .len = len,
+            .fill = source_fill,
+            .next = source_next,
+            .wait = source_wait,
+            .close = source_close,
+            .ctx = job,
+        };
         list_add_tail(&server->sources, &job->link);
         if (!PLANTED(reader_holds_history)) {
             reply_stream_detach(stream);
         }
         reply_stream_pause(stream);
         request->ended_at = env_now_mono(server->options.env);
+        server__finish(server, request, STATUS_OK);
     } else {
-        budget_spend(&server->left.reads,
-                     RANGE_ROW_UNITS * (1 + reply_stream_rows(stream)) + len / RANGE_UNIT_BYTES);
-        request->reply = reply_stream_take(stream, request->arena);
+        answer_whole(server, request, stream);
     }
-    server__finish(server, request, STATUS_OK);
 }

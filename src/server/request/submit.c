@@ -125,6 +125,7 @@ void server_submit(struct server *server, struct server_request *request)
     request->attachment = NULL;
     request->by_id.hash = 0;
     request->read = NULL;
+    request->is_prefetched = false;
     request->question = NULL;
     request->call = NULL;
     request->handed_at = request->began_at = request->ended_at = 0;

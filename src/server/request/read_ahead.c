@@ -1,0 +1,237 @@
+#include "server/request/read_ahead.h"
+
+#include "base/budget.h"
+#include "base/mem.h"
+
+/* A batch is half a window, so that one is read while the other is sent. Handing it to a reader costs
+ * the loop a few microseconds. */
+#define WINDOW_MIN ((size_t)32 << 10)
+#define WINDOW_FIRST ((size_t)128 << 10)
+#define WINDOW_MAX ((size_t)1 << 20)
+#define BATCH_MAX ((size_t)256 << 10)
+/* The allocator would return buffers of BATCH_MAX to the system, and fault them in again. */
+#define SPARES_MAX 8
+
+struct read_ahead_pool {
+    size_t refs; /* the owner's and the batches' */
+    uint64_t bytes;
+    struct list spares;
+    size_t spare_count;
+    bool is_used; /* since the last tick */
+    bool is_closed;
+};
+
+struct batch {
+    struct list link;
+    struct read_ahead_pool *pool;
+    struct read_ahead *owner; /* NULL: it has let go */
+    uint32_t refs;            /* the owner's, the readers' and the pieces' */
+    bool is_read;
+    size_t len;
+    size_t cap;
+    uint8_t bytes[];
+};
+
+/* ---- the pool -------------------------------------------------------------------------------- */
+
+struct read_ahead_pool *read_ahead_pool_new(void)
+{
+    struct read_ahead_pool *pool = NEW(struct read_ahead_pool);
+    pool->refs = 1;
+    list_init(&pool->spares);
+    return pool;
+}
+
+static void free_spares(struct read_ahead_pool *pool)
+{
+    for (; pool->spare_count > 0; pool->spare_count--) {
+        mem_free(CONTAINER_OF(list_pop(&pool->spares), struct batch, link));
+    }
+}
+
+static void pool_unref(struct read_ahead_pool *pool)
+{
+    if (--pool->refs == 0) {
+        mem_free(pool);
+    }
+}
+
+void read_ahead_pool_free(struct read_ahead_pool **pool)
+{
+    if (*pool != NULL) {
+        (*pool)->is_closed = true;
+        free_spares(*pool);
+        pool_unref(*pool);
+        *pool = NULL;
+    }
+}
+
+uint64_t read_ahead_pool_bytes(const struct read_ahead_pool *pool)
+{
+    return pool->bytes;
+}
+
+void read_ahead_pool_tick(struct read_ahead_pool *pool)
+{
+    if (!pool->is_used) {
+        free_spares(pool);
+    }
+    pool->is_used = false;
+}
+
+static struct batch *batch_new(struct read_ahead_pool *pool, size_t cap)
+{
+    struct batch *batch = NULL;
+    if (cap == BATCH_MAX && pool->spare_count > 0) {
+        batch = CONTAINER_OF(list_pop(&pool->spares), struct batch, link);
+        pool->spare_count--;
+    } else {
+        batch = mem_alloc(sizeof(*batch) + cap);
+    }
+    *batch = (struct batch){.pool = pool, .refs = 1, .cap = cap};
+    pool->refs++;
+    pool->bytes += cap;
+    pool->is_used = true;
+    return batch;
+}
+
+static void batch_unref(void *ctx)
+{
+    struct batch *batch = ctx;
+    struct read_ahead_pool *pool = batch->pool;
+    if (--batch->refs > 0) {
+        return;
+    }
+    pool->bytes -= batch->cap;
+    if (batch->cap == BATCH_MAX && pool->spare_count < SPARES_MAX && !pool->is_closed) {
+        list_add_head(&pool->spares, &batch->link);
+        pool->spare_count++;
+    } else {
+        mem_free(batch);
+    }
+    pool_unref(pool);
+}
+
+/* ---- one response ---------------------------------------------------------------------------- */
+
+void read_ahead_init(struct read_ahead *ahead, struct read_ahead_pool *pool)
+{
+    *ahead = (struct read_ahead){.pool = pool, .window = WINDOW_FIRST};
+    list_init(&ahead->batches);
+}
+
+static struct batch *first_batch(const struct read_ahead *ahead)
+{
+    return list_empty(&ahead->batches) ? NULL
+                                       : CONTAINER_OF(ahead->batches.next, struct batch, link);
+}
+
+static void let_go(struct read_ahead *ahead, struct batch *batch)
+{
+    list_del(&batch->link);
+    ahead->bytes -= batch->cap;
+    batch->owner = NULL;
+    batch_unref(batch);
+}
+
+void read_ahead_fini(struct read_ahead *ahead)
+{
+    LIST_FOR_EACH (&ahead->batches, link) {
+        let_go(ahead, CONTAINER_OF(link, struct batch, link));
+    }
+    ahead->wake = NULL;
+}
+
+uint8_t *read_ahead_begin(struct read_ahead *ahead, uint64_t left, size_t *room_out)
+{
+    bool is_short = ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 2;
+    size_t window = is_short ? WINDOW_MIN : ahead->window;
+    size_t cap = (size_t)budget_least(budget_least(window / 2, BATCH_MAX), left);
+    if (cap == 0 || ahead->bytes + cap > window ||
+        ahead->pool->bytes + cap > READ_AHEAD_BYTES_MAX) {
+        return NULL;
+    }
+    struct batch *batch = batch_new(ahead->pool, cap);
+    batch->owner = ahead;
+    list_add_tail(&ahead->batches, &batch->link);
+    ahead->bytes += cap;
+    *room_out = cap;
+    return batch->bytes;
+}
+
+void read_ahead_wake(struct read_ahead *ahead)
+{
+    void (*wake)(void *arg) = ahead->wake;
+    ahead->wake = NULL;
+    if (wake != NULL) {
+        wake(ahead->wake_arg);
+    }
+}
+
+static void on_batch_read(void *ctx)
+{
+    struct batch *batch = ctx;
+    batch->is_read = true;
+    if (batch->owner != NULL && batch == first_batch(batch->owner)) {
+        read_ahead_wake(batch->owner);
+    }
+    batch_unref(batch);
+}
+
+void read_ahead_end(struct read_ahead *ahead, size_t len, struct read_list *list)
+{
+    struct batch *batch = CONTAINER_OF(ahead->batches.prev, struct batch, link);
+    ASSERT(len <= batch->cap);
+    batch->len = len;
+    batch->is_read = read_list_is_empty(list);
+    if (len == 0) {
+        ASSERT(batch->is_read);
+        let_go(ahead, batch);
+    } else if (!batch->is_read) {
+        batch->refs++;
+        (void)backend_read_start(list, on_batch_read, batch);
+    }
+}
+
+bool read_ahead_is_empty(const struct read_ahead *ahead)
+{
+    return list_empty(&ahead->batches);
+}
+
+bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *out)
+{
+    struct batch *batch = first_batch(ahead);
+    if (batch == NULL || !batch->is_read) {
+        return false;
+    }
+    size_t len = (size_t)budget_least(want, batch->len - ahead->taken);
+    *out = (struct reply_piece){
+        .bytes = slice_of(batch->bytes + ahead->taken, len), .release = batch_unref, .ctx = batch};
+    batch->refs++;
+    ahead->taken += len;
+    if (ahead->taken == batch->len) {
+        ahead->taken = 0;
+        let_go(ahead, batch);
+        bool is_receiver_slow = !list_empty(&ahead->batches) &&
+                                CONTAINER_OF(ahead->batches.prev, struct batch, link)->is_read;
+        if (is_receiver_slow && ahead->window > WINDOW_FIRST &&
+            ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 4) {
+            ahead->window /= 2;
+        }
+    }
+    return true;
+}
+
+bool read_ahead_wait(struct read_ahead *ahead, void (*wake)(void *arg), void *arg)
+{
+    const struct batch *batch = first_batch(ahead);
+    if (batch == NULL || batch->is_read) {
+        return false;
+    }
+    if (ahead->wake == NULL && ahead->window < WINDOW_MAX) {
+        ahead->window *= 2;
+    }
+    ahead->wake = wake;
+    ahead->wake_arg = arg;
+    return true;
+}

@@ -1,0 +1,56 @@
+/* The part of a large response that is being read, or has been read and is not sent yet.
+ *
+ * The loop lays out a batch of the response and leaves its rows to the reader threads. Finished batches
+ * are handed out in order, in pieces that refer to them. A response has a window of such bytes. It
+ * grows while the receiver waits for the readers. When memory is in demand it shrinks while the readers
+ * wait for the receiver, so a slow client holds little.
+ *
+ * All responses of a member share a pool of READ_AHEAD_BYTES_MAX. When half of it is in use, each gets
+ * only the smallest window; when all of it is, the owner has to read on the loop.
+ *
+ * Ownership: batches in flight, and pieces, may outlive both their read_ahead and the pool.
+ * Threads:   loop thread only. */
+#ifndef SERVER_REQUEST_READ_AHEAD_H
+#define SERVER_REQUEST_READ_AHEAD_H
+
+#include "base/knob.h"
+#include "server/request.h"
+#include "storage/backend_read.h"
+
+#define READ_AHEAD_BYTES_MAX KNOB(read_ahead_bytes, (uint64_t)16 << 20)
+
+struct read_ahead_pool *read_ahead_pool_new(void);
+void read_ahead_pool_free(struct read_ahead_pool **pool); /* safe on NULL */
+uint64_t read_ahead_pool_bytes(const struct read_ahead_pool *pool);
+/* Frees the spare buffers if none was needed since the last call. */
+void read_ahead_pool_tick(struct read_ahead_pool *pool);
+
+/* Embed; all is private. */
+struct read_ahead {
+    struct read_ahead_pool *pool;
+    struct list batches; /* oldest first */
+    size_t taken;        /* bytes of the first */
+    size_t bytes;        /* of the buffers of all */
+    size_t window;
+    void (*wake)(void *arg); /* NULL: nobody waits */
+    void *wake_arg;
+};
+
+void read_ahead_init(struct read_ahead *ahead, struct read_ahead_pool *pool);
+/* Drops the batches and wakes nobody. It may be called again. */
+void read_ahead_fini(struct read_ahead *ahead);
+
+/* Room for the next batch, of at most `left` bytes. NULL: the window or the pool is full. */
+uint8_t *read_ahead_begin(struct read_ahead *ahead, uint64_t left, size_t *room_out);
+/* The first `len` bytes of it are laid out, but for the rows in `list`, which is taken. */
+void read_ahead_end(struct read_ahead *ahead, size_t len, struct read_list *list);
+
+bool read_ahead_is_empty(const struct read_ahead *ahead);
+/* Up to `want` bytes. False: there is no batch, or the first is still being read. */
+bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *out);
+/* As reply_source.wait. */
+bool read_ahead_wait(struct read_ahead *ahead, void (*wake)(void *arg), void *arg);
+/* Calls whoever waits. */
+void read_ahead_wake(struct read_ahead *ahead);
+
+#endif
