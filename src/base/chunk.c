@@ -28,7 +28,7 @@ void chunk_pool_fini(struct chunk_pool *pool)
 
 uint8_t *chunk_alloc(struct chunk_pool *pool, size_t len, struct chunk **out)
 {
-    if (len > CHUNK_LEN / 4) {
+    if (len > CHUNK_SHARED_MAX) {
         *out = chunk_new(len, 0);
         return (*out)->data;
     }

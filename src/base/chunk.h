@@ -12,9 +12,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Strings of up to a quarter of this share a chunk; a longer one gets a chunk of its own, so that
- * no chunk is more than a quarter waste. */
 #define CHUNK_LEN 65536
+/* Strings up to this long share a chunk. A longer one gets a chunk of its own, so a reference to it keeps
+ * nothing else in memory: that is cheaper than a copy from about this length on. */
+#define CHUNK_SHARED_MAX 4096
 
 struct chunk {
     uint32_t refs;

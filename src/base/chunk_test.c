@@ -33,7 +33,7 @@ TEST(chunk, a_string_outlives_its_pool)
     memcpy(text, "abc", 3);
     for (int i = 0; i < 100; i++) {
         struct chunk *other;
-        memset(chunk_alloc(&pool, CHUNK_LEN / 4, &other), 0xff, CHUNK_LEN / 4);
+        memset(chunk_alloc(&pool, CHUNK_SHARED_MAX, &other), 0xff, CHUNK_SHARED_MAX);
         chunk_unref(other);
     }
     chunk_pool_fini(&pool);

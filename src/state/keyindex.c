@@ -565,6 +565,10 @@ static void iter_prefetch(const struct keyindex_iter *iter)
     } else if (iter->is_reverse && slot >= AHEAD) {
         __builtin_prefetch(node->record[slot - AHEAD]);
     }
+    /* A record that was requested earlier has arrived, and says where its history is. */
+    if (!iter->is_reverse && slot + AHEAD / 2 < node->count) {
+        __builtin_prefetch(node->record[slot + AHEAD / 2]->history);
+    }
 }
 
 bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uint64_t *budget)

@@ -182,6 +182,20 @@ static void cache_finish(struct watch_hub *hub, struct body_cache *cache)
     hub->body_count++;
 }
 
+/* Makes room for the prev_kvs, which are about as long as the values after them. Growing step by step
+ * would copy each of them again. */
+static void cache_reserve(struct body_cache *cache, const struct watch_window *window)
+{
+    size_t len = 0;
+    for (uint32_t hit = cache->first; hit != NO_HIT && len < WINDOW_BYTES;
+         hit = window->hits[hit].next) {
+        const struct window_event *event = &window->events[window->hits[hit].event];
+        len += HEADS_MAX + (event->is_create ? 0 : event->kv.len) +
+               (event->kv.len < REFER_MIN ? event->kv.len : 0);
+    }
+    (void)buf_reserve(&cache->body->bytes, len);
+}
+
 /* Goes on encoding, for `limit` units at most and one event at least. */
 static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
                        const struct watch_window *window, unsigned flags, int64_t limit)
@@ -215,6 +229,9 @@ static struct body_cache *cache_get(struct watch_hub *hub, const struct watch_wi
     }
     if (cache->group != watcher->group || cache->serial != window->serial || cache->first != hit) {
         cache_begin(cache, window, watcher->group, hit);
+        if (variant == WATCH_PREV_KV) {
+            cache_reserve(cache, window);
+        }
     }
     if (cache->next != NO_HIT) {
         cache_fill(hub, cache, window, variant, limit);

@@ -70,7 +70,7 @@
 #define TURN_BYTES_MAX ((size_t)32 * 1024 * 1024)
 /* From here on a value has a chunk of its own (base/chunk.h), and to refer to it pins nothing else;
  * below, it is copied into the body. */
-#define REFER_MIN ((size_t)CHUNK_LEN / 4 + 1)
+#define REFER_MIN ((size_t)CHUNK_SHARED_MAX + 1)
 
 #define NO_HIT UINT32_MAX
 
