@@ -223,3 +223,22 @@ TEST(server_corruption, periodic_checks_go_on_without_an_alarm)
     assert_int_equal(server_alarm_count(w.server), 0);
     close_all(&w);
 }
+
+TEST(server_corruption, compactions_of_a_large_database_are_hashed_only_for_the_check)
+{
+    static const char *const flags[] = {"--feature-gates=CompactHashCheck=true"};
+    for (size_t has_check = 0; has_check < 2; has_check++) {
+        struct world w;
+        open_with(&w, flags, has_check);
+        for (unsigned is_large = 0; is_large < 2; is_large++) {
+            w.server->compaction_hash_bytes_max = is_large ? 1 : SERVER_COMPACTION_HASH_BYTES_MAX;
+            put_for(&w, 1);
+            call_end(&w,
+                     call_submit(&w, call_compact(mvcc_revision(w.server->machine->mvcc), true)),
+                     STATUS_OK);
+            run_for(&w, MINUTE);
+        }
+        assert_int_equal(times("storing new hash"), 1 + has_check);
+        close_all(&w);
+    }
+}

@@ -48,6 +48,11 @@
  * alarm's own row on a full disk. */
 #define SERVER_DB_RESERVE_BYTES ((uint64_t)4 << 20)
 
+/* Compactions of a larger database leave no hash, unless CompactHashCheck needs it: reading a file that
+ * may not fit into memory would take longer than Kubernetes' interval between compactions. This is the
+ * largest quota that upstream etcd suggests. */
+#define SERVER_COMPACTION_HASH_BYTES_MAX ((uint64_t)8 << 30)
+
 struct server_units {
     uint64_t apply;
     uint64_t reads;
@@ -134,7 +139,8 @@ struct server {
     struct preload *preload; /* NULL unless the database file is being read ahead */
     struct checker *checker; /* NULL: before the start */
     struct compact_hashes *compact_hashes;
-    struct compactor *compactor; /* NULL: compaction is left to clients */
+    uint64_t compaction_hash_bytes_max; /* tests lower it */
+    struct compactor *compactor;        /* NULL: compaction is left to clients */
     struct digests *digests;
     struct elections *elections;
     struct history *history;

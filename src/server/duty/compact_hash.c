@@ -48,11 +48,21 @@ static void hash_done(struct job *job)
     server__kick(server); /* questions for this hash wait */
 }
 
+/* The hash reads the whole file. Members that compare hashes skip one without it, because it reports
+ * another compact revision. */
+static bool is_too_costly(const struct server *server)
+{
+    struct backend_stats stats;
+    backend_stats(server->machine->backend, &stats);
+    return stats.size_in_use > server->compaction_hash_bytes_max &&
+           !server->config->gates[CONFIG_GATE_COMPACT_HASH_CHECK];
+}
+
 bool compact_hashes_begin(struct compact_hashes *hashes)
 {
     struct server *server = hashes->server;
     struct mvcc *store = server->machine->mvcc;
-    if (!mvcc_hash_compaction_is_due(store)) {
+    if (!mvcc_hash_compaction_is_due(store) || is_too_costly(server)) {
         return true;
     }
     if (hashes->hash != NULL) {
