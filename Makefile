@@ -58,7 +58,7 @@ endif
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build asan tsan fuzz-build run cluster test test-long check unit corpus \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
-        bench-conditions bench-kubernetes bench-instructions cover clean deps deps-test deb dist image
+        bench-conditions bench-kubernetes bench-replicas bench-instructions cover clean deps deps-test deb dist image
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -187,6 +187,9 @@ bench-conditions: deps-test release ## compare with upstream etcd on slow networ
 
 bench-kubernetes: deps-test release ## compare with upstream etcd under a Kubernetes load; options in ARGS=, see ARGS=--help
 	@tools/bench-kubernetes $(ARGS)
+
+bench-replicas: deps-test release ## measure the CPU time that read replicas take off the voters
+	@tools/bench-replicas $(ARGS)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
 	$(call configure,instructions)

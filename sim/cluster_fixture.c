@@ -46,7 +46,25 @@ void cluster_run(struct cluster *cluster, uint64_t ns)
     sim_run_for(cluster->sim, ns);
 }
 
+static void boot_with_flags(struct cluster *cluster, unsigned at, const char *const *flags)
+{
+    struct sim_member *member = &cluster->members[at];
+    for (size_t k = 0; flags != NULL && flags[k] != NULL; k++) {
+        sim_member_flag(member, "%s", flags[k]);
+    }
+    member->log = cluster_on_log;
+    member->log_ctx = cluster;
+    sim_host_delay(member->host, NS_PER_MS);
+    cluster_boot(cluster, at);
+}
+
 void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const char *const *flags)
+{
+    cluster_open_ranked(cluster, seed, count, flags, NULL);
+}
+
+void cluster_open_ranked(struct cluster *cluster, uint64_t seed, unsigned count,
+                         const char *const *flags, const unsigned *priorities)
 {
     ASSERT(count <= CLUSTER_MEMBERS_MAX);
     *cluster = (struct cluster){.sim = sim_new(seed), .count = count};
@@ -56,18 +74,32 @@ void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const 
     for (unsigned i = 0; i < count; i++) {
         struct sim_member *member = &cluster->members[i];
         sim_member_init(member, cluster->sim, i + 1, count);
-        for (size_t k = 0; flags != NULL && flags[k] != NULL; k++) {
-            sim_member_flag(member, "%s", flags[k]);
+        if (priorities != NULL) {
+            sim_member_flag(member, "--leader-priority=%u", priorities[i]);
         }
-        member->log = cluster_on_log;
-        member->log_ctx = cluster;
-        sim_host_delay(member->host, NS_PER_MS);
-        cluster_boot(cluster, i);
+        boot_with_flags(cluster, i, flags);
         /* Real members do not tick in step. */
         cluster_run(cluster, sim_rng_below(sim_rng(cluster->sim), 100 * NS_PER_MS));
     }
     cluster_wait_leader(cluster);
     cluster_run(cluster, NS_PER_SEC); /* members publish their attributes */
+}
+
+unsigned cluster_add_replica(struct cluster *cluster, const char *const *flags)
+{
+    ASSERT(cluster->count < CLUSTER_MEMBERS_MAX);
+    unsigned at = cluster->count++;
+    struct sim_member *member = &cluster->members[at];
+    sim_member_init(member, cluster->sim, at + 1, 0);
+    sim_member_join_itself(member, "http://10.0.0.1:2379");
+    sim_member_flag(member, "--read-replica");
+    boot_with_flags(cluster, at, flags);
+    for (unsigned ms = 0; member->embed == NULL || !cluster_server(cluster, at)->has_published;
+         ms += 10) {
+        assert_true(ms < WAIT_MS);
+        cluster_run(cluster, 10 * NS_PER_MS);
+    }
+    return at;
 }
 
 void cluster_close(struct cluster *cluster)

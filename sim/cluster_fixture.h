@@ -37,6 +37,11 @@ struct tally {
 
 /* Starts `count` members and waits for a leader. `flags` ends with NULL, or is NULL. */
 void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const char *const *flags);
+/* The same, with one --leader-priority for each member; `priorities` may be NULL. */
+void cluster_open_ranked(struct cluster *cluster, uint64_t seed, unsigned count,
+                         const char *const *flags, const unsigned *priorities);
+/* Starts a read replica with --join, waits until it serves clients, and returns its index. */
+unsigned cluster_add_replica(struct cluster *cluster, const char *const *flags);
 /* Stops the members that run, and checks that they have freed their memory. */
 void cluster_close(struct cluster *cluster);
 /* Runs for `ns`. Unlike sim_run_for(), it does not continue to the next event of a member. */

@@ -40,6 +40,8 @@ if cmocka_dep.found()
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
     ['overload', files('overload_test.c', 'cluster_fixture.c'), sim_dep],
+    ['priority', files('priority_test.c', 'cluster_fixture.c'), sim_dep],
+    ['replica', files('replica_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_database', files('slow_database_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_network', files('slow_network_test.c', 'cluster_fixture.c'), sim_dep],
     ['three_members', files('three_members_test.c'), sim_dep],

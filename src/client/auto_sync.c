@@ -1,6 +1,7 @@
 #include "client/auto_sync.h"
 
 #include "base/mem.h"
+#include "base/replica_id.h"
 #include "client/client_priv.h"
 #include "client/client_rpc.h"
 #include "rpc.pb-c.h"
@@ -20,16 +21,34 @@ static void start_timer(struct client_auto_sync *sync)
     timer_start(loop, &sync->timer, loop_now(loop) + sync->interval_ns);
 }
 
+static bool is_replica(const Etcdserverpb__Member *member)
+{
+    return member->islearner && replica_id_matches(member->id);
+}
+
+static bool is_from_replica(const Etcdserverpb__MemberListResponse *list)
+{
+    for (size_t i = 0; i < list->n_members && list->header != NULL; i++) {
+        if (list->members[i]->id == list->header->member_id) {
+            return is_replica(list->members[i]);
+        }
+    }
+    return false;
+}
+
+/* A client of a read replica follows the replicas: at the voters it would bring back the load that the
+ * operator has moved. */
 static FALLIBLE take_members(struct client *client, const Etcdserverpb__MemberListResponse *list,
                              struct errbuf *why)
 {
     const char **urls = NULL;
     size_t count = 0;
+    bool wants_replicas = is_from_replica(list);
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *member = list->members[i];
-        bool is_voter =
-            member->name[0] != 0 && !member->islearner; /* one without a name has not started */
-        size_t added = is_voter ? member->n_clienturls : 0;
+        bool is_wanted = wants_replicas ? is_replica(member) : !member->islearner;
+        bool is_started = member->name[0] != 0;
+        size_t added = is_wanted && is_started ? member->n_clienturls : 0;
         urls = mem_realloc(urls, (count + added + 1) * sizeof(*urls));
         for (size_t j = 0; j < added; j++) {
             urls[count++] = member->clienturls[j];

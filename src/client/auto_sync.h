@@ -1,7 +1,7 @@
 /* Keeps a client's endpoints those of the cluster: asks for the members every so often.
  *
- * The endpoints become the client URLs of all members that have started and vote. A question that fails within 5 s is
- * logged, and changes nothing.
+ * The endpoints become the client URLs of all members that have started and vote, or those of the read replicas if
+ * one has responded. A question that fails within 5 s is logged, and changes nothing.
  *
  * Threads: loop thread only.
  * Source:  clientv3, AutoSyncInterval. */

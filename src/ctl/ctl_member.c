@@ -2,8 +2,11 @@
 #include "ctl/ctl_priv.h"
 
 #include "base/gotext.h"
+#include "base/replica_id.h"
 #include "base/url.h"
 #include "ctl/goscan.h"
+
+#include "etcdc.pb-c.h"
 
 #include <stdlib.h>
 
@@ -41,14 +44,68 @@ static const char *role_of(const Etcdserverpb__Member *member,
 {
     return status == NULL                 ? member->name[0] == '\0' ? "not started" : "no answer"
            : status->leader == member->id ? "leader"
-           : member->islearner            ? "learner"
+           : member->islearner            ? replica_id_matches(member->id) ? "replica" : "learner"
                                           : "follower";
 }
 
 struct standing {
     const Etcdserverpb__Member *member;
     const Etcdserverpb__StatusResponse *status; /* NULL: it has not answered */
+    const Etcdcpb__Leadership *leadership; /* NULL unless it is a voter that supports priorities */
 };
+
+static int ask_leadership(struct ctl *ctl, struct standing *row)
+{
+    const Etcdserverpb__Member *member = row->member;
+    bool is_due = row->status != NULL && !member->islearner;
+    int code = CTL_OK;
+    for (size_t i = 0; is_due && code == CTL_OK && i < member->n_clienturls; i++) {
+        Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
+        struct ctl_rpc rpc = {.path = "/etcdcpb.Activity/Report",
+                              .request = &request,
+                              .reply_type = &etcdcpb__report_response__descriptor,
+                              .is_repeatable = true};
+        code = ctl__ask(ctl, member->clienturls[i], &rpc);
+        const Etcdcpb__ReportResponse *report = rpc.reply;
+        row->leadership = report == NULL ? NULL : report->leadership;
+        is_due = report == NULL && rpc.status != GRPC_UNIMPLEMENTED;
+    }
+    return code;
+}
+
+/* Priorities are shown once a voter has another one than this default of --leader-priority. */
+#define DEFAULT_PRIORITY 1
+
+static bool uses_priorities(const struct standing *rows, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].leadership != NULL && rows[i].leadership->priority != DEFAULT_PRIORITY) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Prints why priorities have no effect, if that is so. */
+static void print_priority_state(struct ctl *ctl, const struct standing *rows, size_t count)
+{
+    uint64_t unsupported_by = 0;
+    uint64_t hold_s = 0;
+    for (size_t i = 0; i < count; i++) {
+        const Etcdcpb__Leadership *state = rows[i].leadership;
+        if (state != NULL) {
+            unsupported_by = state->unsupported_by != 0 ? state->unsupported_by : unsupported_by;
+            hold_s = state->hold_seconds > hold_s ? state->hold_seconds : hold_s;
+        }
+    }
+    if (unsupported_by != 0) {
+        buf_printf(&ctl->out, "leader priorities are disabled: member %llx does not support them\n",
+                   (unsigned long long)unsupported_by);
+    } else if (hold_s > 0) {
+        buf_printf(&ctl->out, "leader priorities are suspended for %llu s after move-leader\n",
+                   (unsigned long long)hold_s);
+    }
+}
 
 static int by_name(const void *a, const void *b)
 {
@@ -58,7 +115,8 @@ static int by_name(const void *a, const void *b)
     return order != 0 ? order : (left->id > right->id) - (left->id < right->id);
 }
 
-static void print_standing(struct ctl *ctl, const struct standing *standing, uint64_t newest)
+static void print_standing(struct ctl *ctl, const struct standing *standing, uint64_t newest,
+                           bool shows_priority)
 {
     const Etcdserverpb__Member *member = standing->member;
     buf_printf(&ctl->out, "%llx, %s, ", (unsigned long long)member->id, member->name);
@@ -70,6 +128,10 @@ static void print_standing(struct ctl *ctl, const struct standing *standing, uin
         uint64_t applied = standing->status->raftappliedindex;
         buf_printf(&ctl->out, ", %llu behind",
                    (unsigned long long)(applied < newest ? newest - applied : 0));
+    }
+    if (shows_priority && standing->leadership != NULL) {
+        buf_printf(&ctl->out, ", priority %llu",
+                   (unsigned long long)standing->leadership->priority);
     }
     buf_append_byte(&ctl->out, '\n');
 }
@@ -85,6 +147,7 @@ static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *
     for (size_t i = 0; i < list->n_members; i++) {
         rows[i].member = list->members[i];
         int code = ask_member(ctl, rows[i].member, &rows[i].status);
+        code = code == CTL_OK ? ask_leadership(ctl, &rows[i]) : code;
         if (code != CTL_OK) {
             return code;
         }
@@ -94,8 +157,9 @@ static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *
     }
     qsort(rows, list->n_members, sizeof(*rows), by_name);
     for (size_t i = 0; i < list->n_members; i++) {
-        print_standing(ctl, &rows[i], newest);
+        print_standing(ctl, &rows[i], newest, uses_priorities(rows, list->n_members));
     }
+    print_priority_state(ctl, rows, list->n_members);
     return CTL_OK;
 }
 

@@ -1,6 +1,7 @@
 /* top: how the members of a cluster are doing, and which clients ask and which keys change most.
  *
  * A watch counts the changes between two rounds of questions to the members. */
+#include "base/replica_id.h"
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
 #include "client/watcher.h"
@@ -90,7 +91,7 @@ static struct slice watch_problem(const struct top *top)
 static const char *role_of(const struct member *member)
 {
     return !member->has_answered          ? "away"
-           : member->is_learner           ? "learner"
+           : member->is_learner           ? replica_id_matches(member->id) ? "replica" : "learner"
            : member->leader == member->id ? "leader"
            : member->leader == 0          ? "no leader"
                                           : "follower";

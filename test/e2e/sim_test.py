@@ -39,6 +39,17 @@ def all_seeds_go_well() -> None:
 
 
 @test
+def seeds_with_priorities_and_a_replica_go_well() -> None:
+    count = 5000 if long_form() else 100
+    status, text = simulate("--placement", "--count", str(count))
+    equal(status, 0, text)
+    contains(text, f"{count} seeds went well, 0 wrong")
+    for bug in ("priority_no_backoff", "replica_reads_stale"):
+        status, text = simulate("--placement", "--bug", bug, "--count", str(BUG_SEEDS))
+        equal(status, 0, text)
+
+
+@test
 def a_seed_does_the_same_twice() -> None:
     status, text = simulate("--twice", "20")
     equal(status, 0, text)

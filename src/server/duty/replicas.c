@@ -108,8 +108,11 @@ void replicas_encode_addition(const struct server *server, const struct member *
 bool replicas_ignores_message(const struct server *server, const struct raft_message *message)
 {
     struct peer_program program;
-    return server__runs_as_replica(server) &&
-           !(peers_program(server->peers, message->from, &program) && program.has_placement);
+    if (!server__runs_as_replica(server)) {
+        return false;
+    }
+    return server_space_is_low(server) || !peers_program(server->peers, message->from, &program) ||
+           !program.has_placement;
 }
 
 /* ---- what the leader sends ------------------------------------------------------------------- */
@@ -232,7 +235,8 @@ static void warn(struct server *server, const struct member *unsupported)
         replicas->warn_at = now + WARN_NS;
         LOG_WARN(&server->log, "this read replica has no leader",
                  log_duration("for", (int64_t)(now - replicas->leader_seen_at)),
-                 log_str("remedy", "check the voters; if they were restored from a backup, delete "
+                 log_str("remedy", "check the voters and this member's disk; if the voters were "
+                                   "restored from a backup, delete "
                                    "this member's data directory and join again"));
     }
 }

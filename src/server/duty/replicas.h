@@ -25,8 +25,11 @@ enum status replicas_may_add(const struct server *server, struct server_request 
 void replicas_encode_addition(const struct server *server, const struct member *member,
                               struct buf *out);
 
-/* Returns true if this member is a replica and must ignore the message. A leader promotes only a
- * learner that has acknowledged its log, so an unsupported leader can never promote a replica. */
+/* Returns true if this member is a replica and must ignore the message, which leaves it without a leader:
+ *
+ *   - The sender is unsupported. A leader promotes only a learner that has acknowledged its log, so an
+ *     unsupported one can never promote a replica.
+ *   - The disk is full. No alarm stops the cluster's writes, which would exhaust the WAL's reserve. */
 bool replicas_ignores_message(const struct server *server, const struct raft_message *message);
 /* Returns true if this outgoing heartbeat or MsgSnap is for a replica and must not be sent now. Raft
  * is later made to repeat a MsgSnap. */

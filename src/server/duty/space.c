@@ -43,10 +43,12 @@ static void warn_as_replica(struct server *server)
     mono_ns *warned_at = &server->space->replica_warned_at;
     if (*warned_at == 0 || now - *warned_at >= REPLICA_WARN_NS) {
         *warned_at = now;
-        LOG_WARN(&server->log,
-                 "this read replica is out of disk space or over its quota; it rejects writes of "
-                 "its own clients and raises no NOSPACE alarm",
-                 log_i64("quota-size-bytes", config_quota(server->config)));
+        LOG_WARN(
+            &server->log,
+            server_space_is_low(server)
+                ? "the disk of this read replica is full; replication pauses until space is freed"
+                : "this read replica exceeds --quota-backend-bytes; rejecting its clients' writes",
+            log_i64("quota-size-bytes", config_quota(server->config)));
     }
 }
 

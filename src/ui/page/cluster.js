@@ -10,6 +10,13 @@ import { lagOf, leaderOf, nameOf, signsOf } from './signs.js';
 /** @typedef {import('./api.js').Members} Members */
 /** @typedef {import('./metrics.js').Sample} Sample */
 
+/**
+ * Recognizes a read replica by its ID, as src/base/replica_id.h does.
+ * @param {Member} member
+ * @returns {string}
+ */
+const learnerRole = (member) => /^7e911ca0[0-9a-f]{8}$/.test(member.id) ? 'replica' : 'learner';
+
 const STATUS_MS = 3000;
 const METRICS_MS = 5000;
 const SPAN_SECONDS = 600;
@@ -125,7 +132,7 @@ export class ClusterView {
     const leader = leaderOf(cluster);
     replace(this.members, table(['Member', 'Role', 'Lag', 'Term', 'Applied', 'Database', 'Version', 'Address'], cluster.members.map((member) => {
       const { status } = member;
-      const role = !status ? 'away' : member === leader ? 'leader' : member.isLearner ? 'learner' : 'follower';
+      const role = !status ? 'away' : member === leader ? 'leader' : member.isLearner ? learnerRole(member) : 'follower';
       return [[h('b', {}, nameOf(member)), ' ', h('code', { class: 'quiet' }, member.id)], h('span', { class: `role ${role}` }, role),
         ...status ? [count(lagOf(member, leader) ?? 0), status.raftTerm, count(Number(status.raftAppliedIndex ?? 0)), sizeCell(member), status.version]
           : ['–', '–', '–', '–', '–'], member.endpoint];
