@@ -22,6 +22,24 @@ tests:
           - exp_labels: {severity: critical, job: etcd}
             exp_annotations: {summary: "etcd: only 1 members run, too few to write or read"}
 
+  # Read replicas neither make up for lost voters, nor count as lost ones.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="etcd-lost", instance="a"}', values: 0x10}
+      - {series: 'up{job="etcd-lost", instance="r1"}', values: 1x10}
+      - {series: 'up{job="etcd-lost", instance="r2"}', values: 1x10}
+      - {series: 'etcdc_server_is_read_replica{job="etcd-lost", instance="r1"}', values: 1x10}
+      - {series: 'etcdc_server_is_read_replica{job="etcd-lost", instance="r2"}', values: 1x10}
+      - {series: 'up{job="etcd-well", instance="a"}', values: 1x10}
+      - {series: 'up{job="etcd-well", instance="r1"}', values: 1 0x9}
+      - {series: 'etcdc_server_is_read_replica{job="etcd-well", instance="r1"}', values: 1 stale}
+    alert_rule_test:
+      - alertname: EtcdQuorumLost
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd-lost}
+            exp_annotations: {summary: "etcd-lost: only 0 members run, too few to write or read"}
+
   # Two of four are no majority; a lone member that runs is one.
   - interval: 1m
     input_series:

@@ -5,7 +5,10 @@ groups:
     rules:
       # ---- the cluster does not answer, or is about to
       - alert: EtcdQuorumLost
-        expr: sum by (job) (up{job=~".*etcd.*"}) <= count by (job) (up{job=~".*etcd.*"}) / 2
+        # Read replicas do not vote. One that is down is recognized by its last sample.
+        expr: >-
+          sum by (job) (up{job=~".*etcd.*"} unless on (job, instance) last_over_time(etcdc_server_is_read_replica[1d]) == 1)
+          <= count by (job) (up{job=~".*etcd.*"} unless on (job, instance) last_over_time(etcdc_server_is_read_replica[1d]) == 1) / 2
         for: 1m
         labels: {severity: critical}
         annotations:

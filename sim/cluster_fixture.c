@@ -292,6 +292,13 @@ void cluster_renew(struct cluster *cluster, unsigned at, int64_t lease, struct t
     submit_tallied(cluster, at, REQUEST_LEASE_RENEW, &renew.base, tally);
 }
 
+void cluster_remove(struct cluster *cluster, unsigned at, member_id id, struct tally *tally)
+{
+    Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    remove.id = id;
+    submit_tallied(cluster, at, REQUEST_MEMBER_REMOVE, &remove.base, tally);
+}
+
 void cluster_wait(struct cluster *cluster, const struct tally *tally)
 {
     for (unsigned ms = 0; ms < WAIT_MS && tally->pending > 0; ms++) {

@@ -66,6 +66,7 @@ void cluster_get(struct cluster *cluster, unsigned at, const char *key, struct t
 void cluster_grant(struct cluster *cluster, unsigned at, int64_t lease, int64_t ttl,
                    struct tally *tally);
 void cluster_renew(struct cluster *cluster, unsigned at, int64_t lease, struct tally *tally);
+void cluster_remove(struct cluster *cluster, unsigned at, member_id id, struct tally *tally);
 /* Runs until no request of `tally` is pending. */
 void cluster_wait(struct cluster *cluster, const struct tally *tally);
 /* The same, and fails the test if a request has failed. */

@@ -176,3 +176,19 @@ TEST(replica, a_partitioned_replica_fails_requests_that_require_a_leader)
     cluster_wait_ok(&c, &gets);
     cluster_close(&c);
 }
+
+TEST(replica, the_leader_hands_over_before_a_client_of_a_replica_removes_it)
+{
+    struct cluster c;
+    struct tally removal = {0};
+    cluster_open(&c, 1, 3, NULL);
+    unsigned replica = cluster_add_replica(&c, NULL);
+    unsigned old = c.leader;
+    cluster_run(&c, 6 * NS_PER_SEC); /* --strict-reconfig-check wants connections of 5 s */
+    cluster_remove(&c, replica, cluster_server(&c, old)->machine->member_id, &removal);
+    cluster_wait_ok(&c, &removal);
+    assert_false(cluster_server(&c, old)->is_leader);
+    assert_true(removal.slowest_ns < 500 * NS_PER_MS);
+    sim_kill(c.members[old].host, SIM_DEATH_KILL);
+    cluster_close(&c);
+}

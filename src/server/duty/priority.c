@@ -392,6 +392,25 @@ uint64_t priority_rank(void *ctx, raft_id member)
                                                            : RANK_DOUBTFUL + priority;
 }
 
+raft_id priority_successor(struct server *server)
+{
+    const struct raft_id_set *ids = voter_ids(server);
+    if (server->is_leader) {
+        return node_successor(server->node);
+    }
+    raft_id self = server->machine->member_id;
+    raft_id best = raft_id_set_has(ids, self) ? self : RAFT_NONE;
+    for (size_t i = 0; i < ids->count; i++) {
+        raft_id id = ids->ids[i];
+        bool is_better = best == RAFT_NONE || (server->priorities->is_active &&
+                                               priority_of(server, id) > priority_of(server, best));
+        if (is_better && id != server->leader && server__reaches(server, id)) {
+            best = id;
+        }
+    }
+    return best;
+}
+
 /* Updates the rating of a voter. Returns true if it has been fit for its waiting time. */
 static bool track_fitness(struct server *server, struct voter *voter, raft_index match)
 {

@@ -18,6 +18,10 @@ void priority_read(struct server *server, struct raft_message *message);
 /* Suspends priorities for --move-leader-hold, because an operator moves leadership to `target`. */
 void priority_hold(struct server *server, member_id target);
 
+/* Returns the voter that this member proposes as the next leader, or RAFT_NONE. A follower proposes itself,
+ * unless it is no voter or reaches one with a higher priority. */
+raft_id priority_successor(struct server *server);
+
 /* Implements node_hooks.rank. Returns the same for all members unless their priorities differ. */
 uint64_t priority_rank(void *ctx, raft_id member);
 

@@ -8,6 +8,7 @@
 #include "base/planted.h"
 #include "codec/pb.h"
 #include "codec/raftpb.h"
+#include "server/duty/priority.h"
 #include "server/duty/replicas.h"
 
 /* A connection that is younger may be lost again. Source: etcd's HealthInterval. */
@@ -233,8 +234,7 @@ static bool yields_first(struct server *server, struct server_request *request, 
     if (request->state != REQUEST_PROMOTING) {
         LOG_INFO(&server->log, "another member is to lead before the leader is removed",
                  log_hex("requested-member-id", removed));
-        raft_id successor =
-            server->is_leader ? node_successor(server->node) : server->machine->member_id;
+        raft_id successor = priority_successor(server);
         raft_transfer_leader(node_raft(server->node), successor);
         server__move(server, request, REQUEST_PROMOTING);
         server__kick(server);
