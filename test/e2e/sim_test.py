@@ -15,7 +15,9 @@ WEEK = "build/sim/test/week_test"
 SEEDS = 5000 if long_form() else 300
 # Found within a few seeds each; the long form looks for all of them.
 QUICK_BUGS = ["skip_sync", "replay_twice", "followers_check_less", "compact_one_less",
-              "unbounded_inflight", "unbounded_log"]
+              "unbounded_inflight", "unbounded_log", "hold_not_shared", "replica_reads_stale"]
+# These are looked for in seeds that all have priorities and a replica.
+PLACEMENT_BUGS = ["priority_no_backoff", "priority_ignores_links", "hold_not_shared", "replica_reads_stale", "replica_promoted"]
 BUG_SEEDS = 2000
 
 
@@ -44,9 +46,6 @@ def seeds_with_priorities_and_a_replica_go_well() -> None:
     status, text = simulate("--placement", "--count", str(count))
     equal(status, 0, text)
     contains(text, f"{count} seeds went well, 0 wrong")
-    for bug in ("priority_no_backoff", "replica_reads_stale"):
-        status, text = simulate("--placement", "--bug", bug, "--count", str(BUG_SEEDS))
-        equal(status, 0, text)
 
 
 @test
@@ -66,7 +65,7 @@ def a_day_needs_no_hand_the_long_form_a_week() -> None:
 def planted_bugs_are_found() -> None:
     missed = []
     for bug in planted() if long_form() else QUICK_BUGS:
-        status, text = simulate("--bug", bug, "--count", str(BUG_SEEDS))
+        status, text = simulate("--bug", bug, "--count", str(BUG_SEEDS), *(["--placement"] if bug in PLACEMENT_BUGS else []))
         print(f"# {text.strip()}", flush=True)
         if status != 0:
             missed.append(bug)
