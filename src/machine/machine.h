@@ -111,12 +111,9 @@ struct machine {
     raft_index v2_changed; /* the last entry that changed the v2 store, at most */
     uint64_t v2_index;     /* the store's behind it */
     /* The last entry that added a learner which upstream etcd may reject, because it counts read
-     * replicas against --max-learners; 0 if there is none. A snapshot has to cover it, so that upstream
-     * does not replay it after a rollback. */
+     * replicas against --max-learners; 0 if there is none. Upstream must never replay that entry, after
+     * a rollback or as a new member, so a snapshot is forced (server/duty/snapshots.c). */
     raft_index exempt_index;
-    /* The value of `exempt_index` when a member was last added that may run upstream etcd. The Raft log
-     * has to be compacted up to here, so that this member receives a snapshot. */
-    raft_index hidden_index;
 
     /* The entry under way, if it takes more than one step: nothing of it can be seen, and its rows
      * are not sealed, before its end. */

@@ -137,19 +137,6 @@ static enum status judge(const struct machine *machine, const struct change *cha
     return change->type == RAFT_CONF_ADD_LEARNER_NODE ? judge_learner(machine, change) : STATUS_OK;
 }
 
-/* Maintains machine->exempt_index and machine->hidden_index for a change that was accepted. */
-static void track_exemption(struct machine *machine, const struct change *change, raft_index index)
-{
-    bool is_addition = !change->promotes && (change->type == RAFT_CONF_ADD_NODE ||
-                                             change->type == RAFT_CONF_ADD_LEARNER_NODE);
-    if (is_addition && change->exempts_replicas && learner_count(machine->members) > 0) {
-        machine->exempt_index = index;
-    }
-    if (is_addition && !member_is_replica(&change->member)) {
-        machine->hidden_index = machine->exempt_index;
-    }
-}
-
 static void add_member(struct machine *machine, const struct member *member)
 {
     if (member_set_add(machine->members, member) == ERR_OK) {
@@ -238,7 +225,9 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     }
     enum err err = machine->options.hooks.conf_change(machine->options.hooks.ctx, &conf, &state);
     if (err == ERR_OK && status == STATUS_OK && is_ours) {
-        track_exemption(machine, &change, entry->index);
+        if (change.exempts_replicas && learner_count(machine->members) > 0) {
+            machine->exempt_index = entry->index;
+        }
         change_members(machine, &change, writes);
     }
     machine->conf_state = state;

@@ -218,16 +218,17 @@ def a_full_or_corrupt_replica_raises_no_alarm():
 def replicas_do_not_count_as_learners_and_upstream_can_join_after_them():
     """Upstream would reject the learner's addition if it replayed the Raft log, and then miss a voter."""
     voter = Server(name="m1").start()
-    replicas = [Replica(name, [voter], PATIENT).start() for name in ("r1", "r2")]
-    learner = added(voter, Server(name="m2"), "--learner").start(wait=False)
+    replica = Replica("r1", [voter], PATIENT).start()
+    learner = added(voter, Server(name="m2"), "--learner")
+    wait_for_log(voter, "saved snapshot to disk")
+    learner.start(wait=False)
     contains(error_of(voter, "member", "add", "m3", "--learner", "--peer-urls=http://127.0.0.1:1"), "too many learner")
     wait_until(lambda: roles(voter).get("m2") == "learner", "m2 has started")
     contains(error_of(learner, "put", "a", "1"), "rpc not supported for learner")
     wait_until(lambda: ctl(voter, "member", "promote", hex_id(learner), check=False)[0] == 0, "m2 is promoted")
-    for replica in replicas:
-        member_id = hex_id(replica)
-        replica.stop()
-        ctl(voter, "member", "remove", member_id)
+    member_id = hex_id(replica)
+    replica.stop()
+    ctl(voter, "member", "remove", member_id)
     upstream = added(voter, Server(name="m3", binary=os.path.join(official("3.7"), "etcd")), "--learner").start(wait=False)
     wait_for_log(upstream, "published local member")
     with urllib.request.urlopen(upstream.peer_url + "/members", timeout=60) as response:

@@ -159,17 +159,6 @@ static raft_index compacted_index(const struct server *server)
     return status.first_index - 1;
 }
 
-/* Drops the entries up to machine->hidden_index once a snapshot covers them, and continues a compaction. */
-static void compact_in_turn(struct server *server)
-{
-    struct snapshotter *s = server->snapshotter;
-    raft_index hidden = server->machine->hidden_index;
-    if (hidden > s->compact_to && hidden <= s->last_index && hidden > compacted_index(server)) {
-        s->compact_to = hidden;
-    }
-    compact_step(server);
-}
-
 static void compact_log(struct snapshotter *s)
 {
     struct server *server = s->server;
@@ -195,6 +184,9 @@ static void compact_log(struct snapshotter *s)
         raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= KEPT_DELIVERED_MAX && delivered < to ? delivered : to;
+    }
+    if (to == 0 && server->machine->exempt_index != 0) {
+        to = 1; /* without the first entry, a new member gets a snapshot and replays nothing */
     }
     s->compact_to = to;
     compact_step(server);
@@ -472,4 +464,4 @@ static void free_snapshotter(struct server *server)
 }
 
 const struct duty snapshot_duty = {
-    .turn = compact_in_turn, .is_stopped = is_stopped, .free = free_snapshotter};
+    .turn = compact_step, .is_stopped = is_stopped, .free = free_snapshotter};
