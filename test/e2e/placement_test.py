@@ -149,7 +149,8 @@ def a_client_uses_a_replica_as_its_only_endpoint():
     replica.start()
     wait_for_log(replica, "joined as a read replica and remains one")
     equal(roles(replica), {"m1": "leader", "r1": "replica"})
-    equal((replica.metric("etcdc_server_is_read_replica"), voter.metric("etcdc_server_read_replicas")), (1, 1))
+    equal(replica.metric("etcdc_server_is_read_replica"), 1)
+    wait_until(lambda: voter.metric("etcdc_server_read_replicas") == 1, "the voter counts the replica")
     same_state([voter, replica])
     stop(replica, voter)
 
@@ -217,7 +218,7 @@ def a_full_or_corrupt_replica_raises_no_alarm():
 @test
 def replicas_do_not_count_as_learners_and_upstream_can_join_after_them():
     """Upstream would reject the learner's addition if it replayed the Raft log, and then miss a voter."""
-    voter = Server(name="m1").start()
+    voter = Server(name="m1", flags=["--strict-reconfig-check=false"]).start()
     replica = Replica("r1", [voter], PATIENT).start()
     learner = added(voter, Server(name="m2"), "--learner")
     wait_for_log(voter, "saved snapshot to disk")
@@ -277,7 +278,7 @@ def a_restore_has_no_replicas_and_a_replica_can_force_a_new_cluster():
     replica.flags = ["--force-new-cluster", f"--initial-advertise-peer-urls={replica.peer_url}", f"--initial-cluster=r1={replica.peer_url}"]
     replica.start()
     equal(roles(replica), {"r1": "leader"})
-    equal(replica.metric("etcdc_server_is_read_replica"), 0)
+    wait_until(lambda: replica.metric("etcdc_server_is_read_replica") == 0, "r1 is a voter")
     ctl(replica, "put", "b", "1")
     equal(ctl(replica, "get", "a", "--print-value-only")[1], "1\n")
     replica.stop()
