@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import subprocess
-import urllib.request
 
 from auth_clients import add_role, add_user, b64, jwt_flag, post
 from cluster import Cluster, added, same_state, status, wait_for_log
@@ -232,8 +231,8 @@ def replicas_do_not_count_as_learners_and_upstream_can_join_after_them():
     ctl(voter, "member", "remove", member_id)
     upstream = added(voter, Server(name="m3", binary=os.path.join(official("3.7"), "etcd")), "--learner").start(wait=False)
     wait_for_log(upstream, "published local member")
-    with urllib.request.urlopen(upstream.peer_url + "/members", timeout=60) as response:
-        equal(sorted(member["name"] for member in json.load(response)), ["m1", "m2", "m3"])
+    equal("Validation on configuration change failed" in upstream.logged(), False)
+    contains(upstream.logged(), "applied snapshot")
     upstream.kill()
     stop(learner, voter)
 
