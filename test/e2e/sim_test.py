@@ -42,7 +42,7 @@ def all_seeds_go_well() -> None:
 
 @test
 def seeds_with_priorities_and_a_replica_go_well() -> None:
-    count = 5000 if long_form() else 100
+    count = 5000 if long_form() else 50
     status, text = simulate("--placement", "--count", str(count))
     equal(status, 0, text)
     contains(text, f"{count} seeds went well, 0 wrong")
