@@ -2,6 +2,7 @@
  * it. They renew by themselves instead of by client/keeper, to know exactly when. */
 #include "clients_priv.h"
 
+#include "codec/methods.h"
 #include "codec/pb.h"
 
 #include <stdio.h>
@@ -117,7 +118,7 @@ static void renew(struct worker *worker)
         return;
     }
     if (!client_stream_is_open(&self->stream)) {
-        self->stream.path = "/etcdserverpb.Lease/LeaseKeepAlive";
+        self->stream.path = method_path(METHOD_LEASE_KEEP_ALIVE);
         self->stream.handler = &stream_events;
         self->stream.deadline = UINT64_MAX;
         self->stream.ctx = worker;

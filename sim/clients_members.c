@@ -3,6 +3,8 @@
  * A missing read replica is added at any time, because some clients have no other endpoint. */
 #include "clients_priv.h"
 
+#include "codec/methods.h"
+
 #include <stdio.h>
 
 #define CALL_NS (4 * NS_PER_SEC)
@@ -61,11 +63,11 @@ static void add(struct changer *self, unsigned host, bool is_learner)
     request.islearner = is_learner;
     if (world_is_replica_host(self->clients->world, host)) {
         SAY(self->clients->world, "oper", "add m%u as a read replica", host + 1);
-        send(self, "/etcdcpb.Replicas/ReplicaAdd", "add", &request);
+        send(self, method_path(METHOD_REPLICA_ADD), "add", &request);
         return;
     }
     SAY(self->clients->world, "oper", "add m%u%s", host + 1, is_learner ? " as a learner" : "");
-    send(self, "/etcdserverpb.Cluster/MemberAdd", "add", &request);
+    send(self, method_path(METHOD_MEMBER_ADD), "add", &request);
 }
 
 static void remove_member(struct changer *self, unsigned host)
@@ -74,7 +76,7 @@ static void remove_member(struct changer *self, unsigned host)
     request.id = self->clients->world->places[host].id;
     self->clients->world->members[host].unwanted = request.id;
     SAY(self->clients->world, "oper", "remove m%u", host + 1);
-    send(self, "/etcdserverpb.Cluster/MemberRemove", "remove", &request);
+    send(self, method_path(METHOD_MEMBER_REMOVE), "remove", &request);
 }
 
 static void promote(struct changer *self, unsigned host)
@@ -82,7 +84,7 @@ static void promote(struct changer *self, unsigned host)
     Etcdserverpb__MemberPromoteRequest request = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
     request.id = self->clients->world->places[host].id;
     SAY(self->clients->world, "oper", "promote m%u", host + 1);
-    send(self, "/etcdserverpb.Cluster/MemberPromote", "promote", &request);
+    send(self, method_path(METHOD_MEMBER_PROMOTE), "promote", &request);
 }
 
 static void change(struct timer *timer)

@@ -2,6 +2,7 @@
  * Nothing else does; until then the cluster refuses writes. */
 #include "clients_priv.h"
 
+#include "codec/methods.h"
 #include "server/server.h"
 
 #define LOOK_NS (500 * NS_PER_MS)
@@ -60,7 +61,7 @@ static void on_look(struct timer *timer)
     buf_reset(&self->request);
     pb_encode(&request, &self->request);
     self->call = (struct client_call){
-        .path = "/etcdserverpb.Maintenance/Alarm",
+        .path = method_path(METHOD_ALARM),
         .request = buf_slice(&self->request),
         .deadline = loop_now(self->clients->loop) + 2 * NS_PER_SEC,
         .done = on_done,

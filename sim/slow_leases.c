@@ -5,6 +5,7 @@
 #include "slow_priv.h"
 
 #include "base/mem.h"
+#include "codec/methods.h"
 
 #include "rpc.pb-c.h"
 
@@ -100,7 +101,7 @@ void slow_leases_start(struct slow *slow)
     *holder = (struct holder){
         .slow = slow,
         .loop = sim_host_loop(host),
-        .stream = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
+        .stream = {.path = method_path(METHOD_LEASE_KEEP_ALIVE),
                    .handler = &handler,
                    .deadline = UINT64_MAX,
                    .ctx = holder},

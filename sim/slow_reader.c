@@ -3,6 +3,7 @@
 #include "slow_priv.h"
 
 #include "base/mem.h"
+#include "codec/methods.h"
 
 #include "rpc.pb-c.h"
 
@@ -84,7 +85,7 @@ static void read_next(struct slow_client *reader)
         client_rpc_start(reader->client, CLIENT_RANGE, &range, UINT64_MAX, on_listed, reader);
     } else {
         Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-        open_stream(reader, "/etcdserverpb.Maintenance/Snapshot", &request);
+        open_stream(reader, method_path(METHOD_SNAPSHOT), &request);
         client_stream_close_send(&reader->stream);
     }
 }
@@ -98,7 +99,7 @@ static void watch_all(struct slow_client *reader)
     create.range_end = pb_binary(SLICE("l"));
     request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     request.create_request = &create;
-    open_stream(reader, "/etcdserverpb.Watch/Watch", &request);
+    open_stream(reader, method_path(METHOD_WATCH), &request);
 }
 
 static bool run_reader(struct sim_host *host, void *ctx)

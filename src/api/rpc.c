@@ -9,10 +9,6 @@
 #include "base/utf8.h"
 #include "net/gateway.h"
 
-#include "election.pb-c.h"
-#include "etcdc.pb-c.h"
-#include "lock.pb-c.h"
-
 /* One unary call; lives in its arena. */
 struct rpc_call {
     struct server_request request;
@@ -126,73 +122,29 @@ static check_fn *const checks[REQUEST_KIND_COUNT] = {
 
 /* ---- methods ----------------------------------------------------------------------------------- */
 
-#define KV "etcdserverpb.KV"
-#define MAINTENANCE "etcdserverpb.Maintenance"
-#define WATCH "etcdserverpb.Watch"
-#define LEASE "etcdserverpb.Lease"
-#define LOCK "v3lockpb.Lock"
-#define ELECTION "v3electionpb.Election"
-
-/* Calls that are not one request to the server. The others are rows of src/machine/requests.def.
- * Streams that watch or renew are VITAL: what is made on them is asked for one by one. */
-static const struct rpc_method calls[] = {
-    {.spec = {METHOD_NAMES(KV, "RangeStream"), .kind = GRPC_SERVER_STREAM,
-              .admission = ADMISSION_READ},
-     .handler = &rpc__range_stream_handler},
-    {.spec = {METHOD_SPEC(MAINTENANCE, "Snapshot", "/v3/maintenance/snapshot", etcdserverpb,
-                          snapshot_request, snapshot_response),
-              .kind = GRPC_SERVER_STREAM, .admission = ADMISSION_READ, .is_for_learners = true},
-     .handler = &rpc__snapshot_handler},
-    {.spec = {METHOD_SPEC(WATCH, "Watch", "/v3/watch", etcdserverpb, watch_request, watch_response),
-              .kind = GRPC_BIDI},
-     .handler = &rpc__watch_handler},
-    {.spec = {METHOD_SPEC(LEASE, "LeaseKeepAlive", "/v3/lease/keepalive", etcdserverpb,
-                          lease_keep_alive_request, lease_keep_alive_response),
-              .kind = GRPC_BIDI},
-     .handler = &rpc__lease_keep_alive_handler},
-    {.spec = {METHOD_SPEC(LOCK, "Lock", "/v3/lock/lock", v3lockpb, lock_request, lock_response),
-              .admission = ADMISSION_WRITE},
-     .handler = &rpc__lock_handler},
-    {.spec = {METHOD_SPEC(LOCK, "Unlock", "/v3/lock/unlock", v3lockpb, unlock_request,
-                          unlock_response)},
-     .handler = &rpc__unlock_handler},
-    {.spec = {METHOD_SPEC(ELECTION, "Campaign", "/v3/election/campaign", v3electionpb,
-                          campaign_request, campaign_response),
-              .admission = ADMISSION_WRITE},
-     .handler = &rpc__campaign_handler},
-    {.spec = {METHOD_SPEC(ELECTION, "Proclaim", "/v3/election/proclaim", v3electionpb,
-                          proclaim_request, proclaim_response),
-              .admission = ADMISSION_WRITE},
-     .handler = &rpc__proclaim_handler},
-    {.spec = {METHOD_SPEC(ELECTION, "Leader", "/v3/election/leader", v3electionpb, leader_request,
-                          leader_response),
-              .admission = ADMISSION_READ},
-     .handler = &rpc__leader_handler},
-    {.spec = {METHOD_SPEC(ELECTION, "Observe", "/v3/election/observe", v3electionpb, leader_request,
-                          leader_response),
-              .kind = GRPC_SERVER_STREAM, .admission = ADMISSION_READ},
-     .handler = &rpc__observe_handler},
-    {.spec = {METHOD_SPEC(ELECTION, "Resign", "/v3/election/resign", v3electionpb, resign_request,
-                          resign_response)},
-     .handler = &rpc__resign_handler},
-    /* Not of etcd's API */
-    {.spec = {METHOD_SPEC("etcdcpb.Activity", "Report", NULL, etcdcpb, report_request,
-                          report_response),
-              .is_for_learners = true},
-     .handler = &rpc__report_handler},
+/* These methods are not one request to the server. The others have a row in
+ * src/machine/requests.def. */
+static const struct grpc_handler *const handlers[METHOD_COUNT] = {
+    [METHOD_RANGE_STREAM] = &rpc__range_stream_handler,
+    [METHOD_SNAPSHOT] = &rpc__snapshot_handler,
+    [METHOD_WATCH] = &rpc__watch_handler,
+    [METHOD_LEASE_KEEP_ALIVE] = &rpc__lease_keep_alive_handler,
+    [METHOD_LOCK] = &rpc__lock_handler,
+    [METHOD_UNLOCK] = &rpc__unlock_handler,
+    [METHOD_CAMPAIGN] = &rpc__campaign_handler,
+    [METHOD_PROCLAIM] = &rpc__proclaim_handler,
+    [METHOD_LEADER] = &rpc__leader_handler,
+    [METHOD_OBSERVE] = &rpc__observe_handler,
+    [METHOD_RESIGN] = &rpc__resign_handler,
+    [METHOD_REPORT] = &rpc__report_handler,
 };
 
 const struct method_spec *api__find_http(struct slice path)
 {
-    for (unsigned kind = 0; kind < REQUEST_KIND_COUNT; kind++) {
-        const struct method_spec *spec = &request_type((enum request_kind)kind)->method;
-        if (gateway_is_at(spec, path)) {
-            return spec;
-        }
-    }
-    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
-        if (gateway_is_at(&calls[i].spec, path)) {
-            return &calls[i].spec;
+    for (enum method_id id = METHOD_FIRST; id < METHOD_COUNT; id++) {
+        const struct method *method = method_get(id);
+        if (!method->is_extension && gateway_is_at(&method->spec, path)) {
+            return &method->spec;
         }
     }
     return NULL;
@@ -569,7 +521,7 @@ static const struct grpc_handler password_handler = {
 
 /* Everything a registration needs to stay, in one allocation that lives with the api. */
 struct rpc_tables {
-    struct rpc_binding bindings[REQUEST_KIND_COUNT + ARRAY_LEN(calls) + HEALTH_METHODS_MAX];
+    struct rpc_binding bindings[METHOD_COUNT + HEALTH_METHODS_MAX];
     size_t count;
 };
 
@@ -599,19 +551,28 @@ static void table_add(struct api *api, struct rpc_tables *tables, const struct r
         .name = spec->service, .methods = &binding->method, .method_count = 1};
 }
 
+static enum request_kind request_kind_of(enum method_id id)
+{
+    unsigned kind = 0;
+    while (kind < REQUEST_KIND_COUNT && request_type((enum request_kind)kind)->method != id) {
+        kind++;
+    }
+    ASSERT(kind < REQUEST_KIND_COUNT); /* A method has a handler or a row in requests.def. */
+    return (enum request_kind)kind;
+}
+
 static struct rpc_tables *tables_new(struct api *api)
 {
     struct rpc_tables *tables = NEW(struct rpc_tables);
-    for (unsigned kind = 0; kind < REQUEST_KIND_COUNT; kind++) {
-        struct rpc_method row = {.spec = request_type((enum request_kind)kind)->method,
-                                 .request = (enum request_kind)kind};
-        if (row.spec.name != NULL) {
+    for (enum method_id id = METHOD_FIRST; id < METHOD_COUNT; id++) {
+        struct rpc_method row = {.spec = method_get(id)->spec, .handler = handlers[id]};
+        if (row.handler != NULL) {
+            table_add(api, tables, &row, rpc__token_handler(&row));
+        } else {
+            row.request = request_kind_of(id);
             table_add(api, tables, &row,
                       pb_has_password(row.spec.request) ? &password_handler : &unary_handler);
         }
-    }
-    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
-        table_add(api, tables, &calls[i], rpc__token_handler(&calls[i]));
     }
     for (size_t i = 0; i < rpc__health_method_count; i++) {
         table_add(api, tables, &rpc__health_methods[i], rpc__health_methods[i].handler);

@@ -3,6 +3,7 @@
 
 #include "base/gotext.h"
 #include "cli/humanize.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -42,7 +43,7 @@ static void revision_read(void *ctx, const char *error, struct slice reply)
         Etcdserverpb__CompactionRequest *request =
             pb_new(&arena, &etcdserverpb__compaction_request__descriptor);
         request->revision = bench->compacted;
-        bench_load_call_start(bench->load, "/etcdserverpb.KV/Compact",
+        bench_load_call_start(bench->load, method_path(METHOD_COMPACT),
                               pb_encode_arena(request, &arena), compacted, bench);
     }
     arena_fini(&arena);
@@ -55,7 +56,7 @@ void bench__compact(void *ctx)
     arena_init(&arena);
     Etcdserverpb__RangeRequest *request = pb_new(&arena, &etcdserverpb__range_request__descriptor);
     request->key = pb_binary(SLICE("foo"));
-    bench_load_call_start(bench->load, "/etcdserverpb.KV/Range", pb_encode_arena(request, &arena),
+    bench_load_call_start(bench->load, method_path(METHOD_RANGE), pb_encode_arena(request, &arena),
                           revision_read, bench);
     arena_fini(&arena);
 }
@@ -82,13 +83,13 @@ int bench__hashkv(struct bench *bench, const char *endpoint)
     Etcdserverpb__HashKVResponse *hash = NULL;
     Etcdserverpb__StatusResponse *status = NULL;
     mono_ns start = env_now_mono(bench->env);
-    if (ask(bench, "/etcdserverpb.Maintenance/HashKV", &etcdserverpb__hash_kvresponse__descriptor,
-            &hash, &why) != ERR_OK) {
+    if (ask(bench, method_path(METHOD_HASH_KV), &etcdserverpb__hash_kvresponse__descriptor, &hash,
+            &why) != ERR_OK) {
         return bench__fail(bench, "Failed to get the hashkv of endpoint %s (%s)", endpoint,
                            why.text);
     }
-    if (ask(bench, "/etcdserverpb.Maintenance/Status", &etcdserverpb__status_response__descriptor,
-            &status, &why) != ERR_OK) {
+    if (ask(bench, method_path(METHOD_STATUS), &etcdserverpb__status_response__descriptor, &status,
+            &why) != ERR_OK) {
         return bench__fail(bench, "Failed to get the status of endpoint %s (%s)", endpoint,
                            why.text);
     }

@@ -1,6 +1,7 @@
 /* The commands, their flags, and what they make of them. Names and defaults are etcd's. */
 #include "bench/bench_priv.h"
 
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -70,7 +71,7 @@ static int put_run(const struct command_call *call)
     if (bench->compact_delta < 0) {
         return bench__fail(bench, "--compact-index-delta must not be negative");
     }
-    struct bench_work work = {.path = "/etcdserverpb.KV/Put",
+    struct bench_work work = {.path = method_path(METHOD_PUT),
                               .next = bench__next_put,
                               .period_ns = interval > 0 ? (uint64_t)interval : 0,
                               .periodic = bench__compact};
@@ -130,9 +131,9 @@ static int range_run(const struct command_call *call)
     request->keys_only = pflag_bool(flags, "keys-only");
     bench->read_op = pb_encode_arena(request, &bench->arena);
     bench->page = *request;
-    struct bench_work work = {.path = "/etcdserverpb.KV/Range", .next = bench__next_range};
+    struct bench_work work = {.path = method_path(METHOD_RANGE), .next = bench__next_range};
     if (pflag_bool(flags, "stream")) {
-        work.path = "/etcdserverpb.KV/RangeStream";
+        work.path = method_path(METHOD_RANGE_STREAM);
         work.is_stream = true;
     } else if (pflag_bool(flags, "paginate")) {
         work.more = bench__next_page;
@@ -160,7 +161,7 @@ static int txn_put_run(const struct command_call *call)
                            (long long)ops, (long long)space);
     }
     bench->ops_per_txn = (uint64_t)ops;
-    struct bench_work work = {.path = "/etcdserverpb.KV/Txn", .next = bench__next_txn_put};
+    struct bench_work work = {.path = method_path(METHOD_TXN), .next = bench__next_txn_put};
     return run_and_print(call, &work, "\n");
 }
 
@@ -202,7 +203,7 @@ static int mixed_run(const struct command_call *call)
     bench->read_share = ratio / (1 + ratio);
     struct bench_report *reports[2] = {NULL, NULL};
     bench__reports(call, reports, 2);
-    struct bench_work work = {.path = "/etcdserverpb.KV/Txn",
+    struct bench_work work = {.path = method_path(METHOD_TXN),
                               .next = bench__next_mixed,
                               .reports = reports,
                               .report_count = 2};

@@ -6,6 +6,7 @@
  * Source: etcd 3.6 tools/benchmark: name, flags, defaults. */
 #include "bench/bench_priv.h"
 
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -104,7 +105,7 @@ int bench__lease_keepalive_run(const struct command_call *call)
         bench__report_begin(bench, run.report);
         for (size_t i = 0; i < count; i++) {
             lines[i].run = &run;
-            lines[i].stream = (struct client_stream){.path = "/etcdserverpb.Lease/LeaseKeepAlive",
+            lines[i].stream = (struct client_stream){.path = method_path(METHOD_LEASE_KEEP_ALIVE),
                                                      .handler = &lease_events,
                                                      .deadline = UINT64_MAX,
                                                      .ctx = (void *)(uintptr_t)i};

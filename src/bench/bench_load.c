@@ -10,6 +10,7 @@
 
 #include "base/mem.h"
 #include "client/client.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "net/grpc_client.h"
 #include "rpc.pb-c.h"
@@ -306,7 +307,7 @@ static FALLIBLE log_in(struct bench_load *load, const struct bench_load_options 
     request->password = arena_printf(&load->arena, "%s", options->password);
     struct buf reply = {0};
     Etcdserverpb__AuthenticateResponse *answer = NULL;
-    enum err err = bench_load_call(load, "/etcdserverpb.Auth/Authenticate",
+    enum err err = bench_load_call(load, method_path(METHOD_AUTHENTICATE),
                                    pb_encode_arena(request, &load->arena), &reply, why);
     if (err != ERR_OK) {
         err = ERR_PERM;

@@ -20,6 +20,7 @@
 
 #include "client/contender.h"
 #include "client/session.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "codec/pbwire.h"
 #include "lock.pb-c.h"
@@ -375,7 +376,7 @@ static void lock(struct stm_line *line)
         V3lockpb__LockRequest request = V3LOCKPB__LOCK_REQUEST__INIT;
         request.name = pb_binary(SLICE(LOCK_NAME));
         request.lease = client_session_lease(line->session);
-        lock_call(line, "/v3lockpb.Lock/Lock", &request, lock_answered);
+        lock_call(line, method_path(METHOD_LOCK), &request, lock_answered);
     }
 }
 
@@ -388,7 +389,7 @@ static void unlock(struct stm_line *line)
     } else {
         V3lockpb__UnlockRequest request = V3LOCKPB__UNLOCK_REQUEST__INIT;
         request.key = pb_binary(line->lock_key);
-        lock_call(line, "/v3lockpb.Lock/Unlock", &request, unlock_answered);
+        lock_call(line, method_path(METHOD_UNLOCK), &request, unlock_answered);
     }
 }
 

@@ -18,6 +18,7 @@
  * Source: etcd 3.6 tools/benchmark: names, flags, defaults, titles. */
 #include "bench/bench_priv.h"
 
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "codec/pbwire.h"
 #include "rpc.pb-c.h"
@@ -231,7 +232,7 @@ static void open_lines(struct watch_run *run)
         struct watch_line *line = &run->lines[i];
         line->run = run;
         line->stream = (struct client_stream){
-            .path = "/etcdserverpb.Watch/Watch", .handler = &watch_events, .deadline = UINT64_MAX};
+            .path = method_path(METHOD_WATCH), .handler = &watch_events, .deadline = UINT64_MAX};
         client_stream_open(bench__client(&run->clients, i), &line->stream);
         ask_more(line);
     }

@@ -4,7 +4,7 @@
  *
  * Input: one byte that says what the rest is.
  *
- *   below CLIENT_METHOD_COUNT   the reply of that method
+ *   an index of `replies`       the reply of that method
  *   64 and above                what a Watch stream brings; bits 0 to 2: how many watches there are
  *                               at first; bit 3: callbacks free what they are told of
  *   32 and above                what a LeaseKeepAlive stream brings, likewise
@@ -88,59 +88,66 @@ static uint64_t mix_whole(const struct etcd_result *result)
     return hash == NULL ? sum : mix(sum, hash->hash);
 }
 
-static void read_reply(enum client_method method, struct slice in)
+/* The first byte of an input indexes this table, so the corpus depends on its order. */
+static const struct {
+    enum client_method method;
+    enum etcd_op_kind kind;
+} replies[] = {
+    {CLIENT_RANGE, ETCD_GET},
+    {CLIENT_PUT, ETCD_PUT},
+    {CLIENT_DELETE, ETCD_DELETE},
+    {CLIENT_TXN, ETCD_TXN},
+    {CLIENT_COMPACT, ETCD_COMPACT},
+    {CLIENT_LEASE_GRANT, ETCD_LEASE_GRANT},
+    {CLIENT_LEASE_REVOKE, ETCD_LEASE_REVOKE},
+    {CLIENT_LEASE_TIME_TO_LIVE, ETCD_LEASE_TTL},
+    {CLIENT_TXN, ETCD_TXN},
+    {CLIENT_LEASE_LIST, ETCD_LEASE_LIST},
+    {CLIENT_MEMBER_LIST, ETCD_MEMBER_LIST},
+    {CLIENT_MEMBER_ADD, ETCD_MEMBER_ADD},
+    {CLIENT_MEMBER_REMOVE, ETCD_MEMBER_REMOVE},
+    {CLIENT_MEMBER_UPDATE, ETCD_MEMBER_UPDATE},
+    {CLIENT_MEMBER_PROMOTE, ETCD_MEMBER_PROMOTE},
+    {CLIENT_MEMBER_ADD, ETCD_MEMBER_ADD},
+    {CLIENT_ALARM, ETCD_ALARM_LIST},
+    {CLIENT_ALARM, ETCD_ALARM_DISARM},
+    {CLIENT_STATUS, ETCD_STATUS},
+    {CLIENT_STATUS, ETCD_STATUS},
+    {CLIENT_HASH_KV, ETCD_HASH},
+    {CLIENT_DEFRAGMENT, ETCD_DEFRAGMENT},
+    {CLIENT_MOVE_LEADER, ETCD_MOVE_LEADER},
+    {CLIENT_AUTH_ENABLE, ETCD_AUTH_ENABLE},
+    {CLIENT_AUTH_DISABLE, ETCD_AUTH_DISABLE},
+    {CLIENT_USER_ADD, ETCD_USER_ADD},
+    {CLIENT_USER_DELETE, ETCD_USER_DELETE},
+    {CLIENT_USER_PASSWORD, ETCD_USER_PASSWORD},
+    {CLIENT_USER_GET, ETCD_USER_GET},
+    {CLIENT_USER_LIST, ETCD_USER_LIST},
+    {CLIENT_USER_GRANT, ETCD_USER_GRANT},
+    {CLIENT_USER_REVOKE, ETCD_USER_REVOKE},
+    {CLIENT_ROLE_ADD, ETCD_ROLE_ADD},
+    {CLIENT_ROLE_DELETE, ETCD_ROLE_DELETE},
+    {CLIENT_ROLE_GET, ETCD_ROLE_GET},
+    {CLIENT_ROLE_LIST, ETCD_ROLE_LIST},
+    {CLIENT_ROLE_GRANT, ETCD_ROLE_GRANT},
+    {CLIENT_ROLE_REVOKE, ETCD_ROLE_REVOKE},
+};
+
+static void read_reply(enum client_method method, enum etcd_op_kind kind, struct slice in)
 {
-    static const enum etcd_op_kind kinds[CLIENT_METHOD_COUNT] = {
-        [CLIENT_RANGE] = ETCD_GET,
-        [CLIENT_PUT] = ETCD_PUT,
-        [CLIENT_DELETE] = ETCD_DELETE,
-        [CLIENT_TXN] = ETCD_TXN,
-        [CLIENT_COMPACT] = ETCD_COMPACT,
-        [CLIENT_LEASE_GRANT] = ETCD_LEASE_GRANT,
-        [CLIENT_LEASE_REVOKE] = ETCD_LEASE_REVOKE,
-        [CLIENT_LEASE_TIME_TO_LIVE] = ETCD_LEASE_TTL,
-        [CLIENT_TXN_IDEMPOTENT] = ETCD_TXN,
-        [CLIENT_LEASE_LIST] = ETCD_LEASE_LIST,
-        [CLIENT_MEMBER_LIST] = ETCD_MEMBER_LIST,
-        [CLIENT_MEMBER_ADD] = ETCD_MEMBER_ADD,
-        [CLIENT_MEMBER_REMOVE] = ETCD_MEMBER_REMOVE,
-        [CLIENT_MEMBER_UPDATE] = ETCD_MEMBER_UPDATE,
-        [CLIENT_MEMBER_PROMOTE] = ETCD_MEMBER_PROMOTE,
-        [CLIENT_ALARM_LIST] = ETCD_ALARM_LIST,
-        [CLIENT_ALARM_DISARM] = ETCD_ALARM_DISARM,
-        [CLIENT_STATUS] = ETCD_STATUS,
-        [CLIENT_HASH_KV] = ETCD_HASH,
-        [CLIENT_DEFRAGMENT] = ETCD_DEFRAGMENT,
-        [CLIENT_MOVE_LEADER] = ETCD_MOVE_LEADER,
-        [CLIENT_AUTH_ENABLE] = ETCD_AUTH_ENABLE,
-        [CLIENT_AUTH_DISABLE] = ETCD_AUTH_DISABLE,
-        [CLIENT_USER_ADD] = ETCD_USER_ADD,
-        [CLIENT_USER_DELETE] = ETCD_USER_DELETE,
-        [CLIENT_USER_PASSWORD] = ETCD_USER_PASSWORD,
-        [CLIENT_USER_GET] = ETCD_USER_GET,
-        [CLIENT_USER_LIST] = ETCD_USER_LIST,
-        [CLIENT_USER_GRANT] = ETCD_USER_GRANT,
-        [CLIENT_USER_REVOKE] = ETCD_USER_REVOKE,
-        [CLIENT_ROLE_ADD] = ETCD_ROLE_ADD,
-        [CLIENT_ROLE_DELETE] = ETCD_ROLE_DELETE,
-        [CLIENT_ROLE_GET] = ETCD_ROLE_GET,
-        [CLIENT_ROLE_LIST] = ETCD_ROLE_LIST,
-        [CLIENT_ROLE_GRANT] = ETCD_ROLE_GRANT,
-        [CLIENT_ROLE_REVOKE] = ETCD_ROLE_REVOKE,
-    };
     struct arena arena;
     struct errbuf why = {{0}};
     void *reply = NULL;
     uint8_t *bytes = mem_dup(in.data, in.len); /* an allocation of its own: reads behind it show */
     arena_init(&arena);
     enum err err = client_rpc_decode(&arena, method, slice_of(bytes, in.len), &reply, &why);
-    struct etcd_result *result = err == ERR_OK ? etcd__result_new(kinds[method], reply) : NULL;
+    struct etcd_result *result = err == ERR_OK ? etcd__result_new(kind, reply) : NULL;
     ASSERT(err == ERR_OK || why.text[0] != '\0');
     uint64_t sum = result == NULL ? 0 : mix_whole(result);
     arena_fini(&arena);
     mem_free(bytes);
     ASSERT(result == NULL || mix_whole(result) == sum);
-    ASSERT(result == NULL || result->kind == kinds[method]);
+    ASSERT(result == NULL || result->kind == kind);
     etcd_result_free(&result);
 }
 
@@ -326,8 +333,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     struct slice rest = slice_of(data + 1, size - 1);
-    if (data[0] < CLIENT_METHOD_COUNT) {
-        read_reply((enum client_method)data[0], rest);
+    if (data[0] < ARRAY_LEN(replies)) {
+        read_reply(replies[data[0]].method, replies[data[0]].kind, rest);
     } else if (data[0] >= 32) {
         run_stream(data[0], rest);
     }

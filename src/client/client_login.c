@@ -1,6 +1,7 @@
 /* Logging in: one login at a time, for which calls and streams wait. */
 #include "client/client_priv.h"
 
+#include "client/client_rpc.h"
 #include "codec/pb.h"
 
 #include "rpc.pb-c.h"
@@ -85,13 +86,12 @@ void client__login_start(struct client *client)
     arena_fini(&arena);
     client->is_logging_in = true;
     client->login = (struct client_call){
-        .path = "/etcdserverpb.Auth/Authenticate",
+        CLIENT_CALL_OF(METHOD_AUTHENTICATE),
         .request = buf_slice(&client->login_request),
         .deadline = client->dial_timeout_ns == 0
                         ? UINT64_MAX
                         : env_now_mono(client->env) + client->dial_timeout_ns,
         .is_login = true,
-        .is_repeatable = true, /* at another member, when this one is stopping */
         .done = login_reply,
     };
     client_call_start(client, &client->login);

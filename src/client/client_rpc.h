@@ -10,51 +10,22 @@
 #define CLIENT_CLIENT_RPC_H
 
 #include "client/client.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 
 struct client_rpc;
 
 enum client_method {
-    CLIENT_RANGE,
-    CLIENT_PUT,
-    CLIENT_DELETE,
-    CLIENT_TXN,
-    CLIENT_COMPACT,
-    CLIENT_LEASE_GRANT,
-    CLIENT_LEASE_REVOKE,
-    CLIENT_LEASE_TIME_TO_LIVE,
-    CLIENT_TXN_IDEMPOTENT, /* done twice it does what it does once: sent again as reads are */
-    CLIENT_LEASE_LIST,
-    CLIENT_MEMBER_LIST,
-    CLIENT_MEMBER_ADD,
-    CLIENT_MEMBER_REMOVE,
-    CLIENT_MEMBER_UPDATE,
-    CLIENT_MEMBER_PROMOTE,
-    CLIENT_REPLICA_ADD, /* of etcd.c only; has the messages of CLIENT_MEMBER_ADD */
-    CLIENT_ALARM_LIST,
-    CLIENT_ALARM_DISARM,
-    CLIENT_STATUS,
-    CLIENT_REPORT, /* of etcd.c only */
-    CLIENT_HASH_KV,
-    CLIENT_DEFRAGMENT,
-    CLIENT_MOVE_LEADER,
-    CLIENT_AUTH_ENABLE,
-    CLIENT_AUTH_DISABLE,
-    CLIENT_USER_ADD,
-    CLIENT_USER_DELETE,
-    CLIENT_USER_PASSWORD,
-    CLIENT_USER_GET,
-    CLIENT_USER_LIST,
-    CLIENT_USER_GRANT,
-    CLIENT_USER_REVOKE,
-    CLIENT_ROLE_ADD,
-    CLIENT_ROLE_DELETE,
-    CLIENT_ROLE_GET,
-    CLIENT_ROLE_LIST,
-    CLIENT_ROLE_GRANT,
-    CLIENT_ROLE_REVOKE,
+    CLIENT_NO_METHOD,
+#define ROW(name, ...) CLIENT_##name,
+#include "codec/methods.def"
+#undef ROW
     CLIENT_METHOD_COUNT,
 };
+#define CLIENT_ALARM_LIST CLIENT_ALARM
+
+/* Initializes the fields of a struct client_call that follow from its method. */
+#define CLIENT_CALL_OF(id) .path = method_path(id), .is_repeatable = method_get(id)->is_repeatable
 
 /* `reply` is a generated struct of the method's reply; NULL unless the status is GRPC_OK. */
 typedef void client_rpc_fn(void *ctx, const struct client_result *result, void *reply);
@@ -63,7 +34,12 @@ typedef void client_rpc_fn(void *ctx, const struct client_result *result, void *
 struct client_rpc *client_rpc_start(struct client *client, enum client_method method,
                                     const void *request, mono_ns deadline, client_rpc_fn *done,
                                     void *ctx);
-/* The same with a request that is encoded already, which it takes; `remote` is the only endpoint to
+/* Starts a transaction that has the same effect when it is executed twice, and so is retried like a
+ * read. */
+struct client_rpc *client_rpc_start_idempotent_txn(struct client *client, const void *request,
+                                                   mono_ns deadline, client_rpc_fn *done,
+                                                   void *ctx);
+/* As client_rpc_start(), with a request that is encoded already, which it takes; `remote` is the only endpoint to
  * ask (client_endpoint()), or NULL. */
 struct client_rpc *client_rpc_start_encoded(struct client *client, const struct remote *remote,
                                             enum client_method method, struct buf *request,

@@ -259,8 +259,8 @@ static void delete_ours(struct client_contender *contender)
     g.ops[0].request_delete_range = &g.del;
     g.success[0] = &g.ops[0];
     g.txn.n_success = 1;
-    contender->rpc = client_rpc_start(contender->options.client, CLIENT_TXN_IDEMPOTENT, &g.txn,
-                                      UINT64_MAX, removed, contender);
+    contender->rpc = client_rpc_start_idempotent_txn(contender->options.client, &g.txn, UINT64_MAX,
+                                                     removed, contender);
 }
 
 static void leave_step(struct client_contender *contender)
@@ -390,8 +390,8 @@ static void look(struct client_contender *contender)
     g.owner.max_create_revision = contender->revision - 1;
     g.success[0] = range_op(&g, 0, &g.owner);
     g.txn.n_success = 1;
-    contender->rpc = client_rpc_start(contender->options.client, CLIENT_TXN_IDEMPOTENT, &g.txn,
-                                      UINT64_MAX, looked, contender);
+    contender->rpc = client_rpc_start_idempotent_txn(contender->options.client, &g.txn, UINT64_MAX,
+                                                     looked, contender);
     buf_fini(&end);
 }
 
@@ -488,8 +488,8 @@ static void enter(struct client_contender *contender)
     if (contender->state == CONTENDER_BLOCKED) {
         contender->state = CONTENDER_ENTERING;
     }
-    contender->rpc = client_rpc_start(contender->options.client, CLIENT_TXN_IDEMPOTENT, &g.txn,
-                                      UINT64_MAX, entered, contender);
+    contender->rpc = client_rpc_start_idempotent_txn(contender->options.client, &g.txn, UINT64_MAX,
+                                                     entered, contender);
     buf_fini(&end);
 }
 

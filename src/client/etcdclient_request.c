@@ -378,10 +378,10 @@ void *etcd__request(struct arena *arena, const struct etcd_op *op, enum client_m
         *method_out = CLIENT_MEMBER_PROMOTE;
         return make_member_promote(arena, op);
     case ETCD_ALARM_LIST:
-        *method_out = CLIENT_ALARM_LIST;
+        *method_out = CLIENT_ALARM;
         return make_alarm(arena, op);
     case ETCD_ALARM_DISARM:
-        *method_out = CLIENT_ALARM_DISARM;
+        *method_out = CLIENT_ALARM;
         return make_alarm(arena, op);
     case ETCD_STATUS:
         *method_out = CLIENT_STATUS;

@@ -10,6 +10,7 @@
 
 #include "client/client_stream.h"
 #include "client/snapshot_digest.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 
 #define QUEUE_HIGH ((size_t)4 * 1024 * 1024)
@@ -165,7 +166,7 @@ static void snapshot_start(struct etcd__call *call)
         snapshot_finish(snapshot, ETCD_INVALID_ARGUMENT, "this is no endpoint of the client");
         return;
     }
-    snapshot->stream = (struct client_stream){.path = "/etcdserverpb.Maintenance/Snapshot",
+    snapshot->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
                                               .handler = &stream_events,
                                               .deadline = UINT64_MAX,
                                               .remote = remote};

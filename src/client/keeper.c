@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "client/client_priv.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -287,7 +288,7 @@ struct client_keeper *client_keeper_new(struct client *client)
 {
     struct client_keeper *keeper = NEW(struct client_keeper);
     keeper->client = client;
-    keeper->stream = (struct client_stream){.path = "/etcdserverpb.Lease/LeaseKeepAlive",
+    keeper->stream = (struct client_stream){.path = method_path(METHOD_LEASE_KEEP_ALIVE),
                                             .handler = &stream_events,
                                             .deadline = UINT64_MAX,
                                             .requires_leader = true,

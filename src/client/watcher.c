@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "base/planted.h"
 #include "client/client_priv.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 
 #include <stdio.h>
@@ -547,7 +548,7 @@ struct client_watcher *client_watcher_new(struct client *client, bool requires_l
     struct client_watcher *watcher = NEW(struct client_watcher);
     watcher->client = client;
     watcher->requires_leader = requires_leader;
-    watcher->stream = (struct client_stream){.path = "/etcdserverpb.Watch/Watch",
+    watcher->stream = (struct client_stream){.path = method_path(METHOD_WATCH),
                                              .handler = &stream_events,
                                              .deadline = UINT64_MAX,
                                              .requires_leader = requires_leader,

@@ -43,6 +43,7 @@ codec_lib = static_library('codec', files(
   'json.c',
   'json_reader.c',
   'jwt.c',
+  'methods.c',
   'outq.c',
   'pb.c',
   'pbjson_in.c',

@@ -2,16 +2,7 @@
 #include "machine/machine_priv.h"
 #include "machine/request_text.h"
 
-#include "etcdc.pb-c.h"
 #include "rpc.pb-c.h"
-
-#define KV "etcdserverpb.KV"
-#define LEASE "etcdserverpb.Lease"
-#define CLUSTER "etcdserverpb.Cluster"
-#define MAINTENANCE "etcdserverpb.Maintenance"
-#define AUTH "etcdserverpb.Auth"
-#define METHOD(service, name, http_path, type)                                                     \
-    METHOD_SPEC(service, name, http_path, etcdserverpb, type##_request, type##_response)
 
 /* The field of InternalRaftRequest that carries the request. */
 #define BY_LOG(number, member)                                                                     \

@@ -9,7 +9,7 @@
 #define MACHINE_REQUEST_KIND_H
 
 #include "base/bytes.h"
-#include "codec/method_spec.h"
+#include "codec/methods.h"
 #include "machine/status.h"
 
 enum request_kind {
@@ -44,9 +44,9 @@ struct asker; /* a client whose rights are looked at: machine/permit.c */
 
 struct request_type {
     const char *name; /* "Range", "Put", … in etcd's metrics and logs */
-    /* The unary gRPC method that asks for it. Zero: there is none, or another kind has it: TXN that of
+    /* The unary gRPC method that asks for it. METHOD_NONE: there is none, or another kind has it: TXN that of
      * TXN_READ, ALARM that of ALARM_LIST. */
-    struct method_spec method;
+    enum method_id method;
     enum request_way way;
     /* REQUEST_BY_LOG: the field of InternalRaftRequest that carries the request, and where its
      * pointer stands in the decoded message. 0 for other ways. */

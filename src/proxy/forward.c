@@ -7,83 +7,31 @@
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_stream.h"
+#include "codec/methods.h"
 #include "codec/pbwire.h"
 #include "proxy/leasing.h"
 
-struct method {
-    const char *service;
-    const char *name;
-    enum grpc_kind kind;
-    bool is_repeatable; /* changes nothing, or the same once more: as in clientv3's retry.go */
+/* The proxy serves the methods of codec/methods.def. It forwards those without a row here unchanged. */
+static const struct {
     enum rewrite_kind keys;
-    const struct grpc_handler *handler; /* NULL: it is passed on */
+    const struct grpc_handler *handler; /* NULL: the call is forwarded. */
+} treatments[METHOD_COUNT] = {
+    [METHOD_RANGE] = {.keys = REWRITE_RANGE},
+    [METHOD_PUT] = {.keys = REWRITE_PUT},
+    [METHOD_DELETE] = {.keys = REWRITE_DELETE},
+    [METHOD_TXN] = {.keys = REWRITE_TXN},
+    [METHOD_LEASE_TIME_TO_LIVE] = {.keys = REWRITE_LEASE},
+    [METHOD_WATCH] = {.handler = &proxy__watch_handler},
+    [METHOD_LEASE_KEEP_ALIVE] = {.handler = &proxy__renewal_handler},
+    [METHOD_MEMBER_LIST] = {.handler = &proxy__member_list_handler},
 };
-
-#define KV "etcdserverpb.KV"
-#define LEASE "etcdserverpb.Lease"
-#define CLUSTER "etcdserverpb.Cluster"
-#define MAINTENANCE "etcdserverpb.Maintenance"
-#define AUTH "etcdserverpb.Auth"
-#define ELECTION "v3electionpb.Election"
-
-/* Methods of one service stand together. */
-static const struct method methods[] = {
-    {KV, "Range", GRPC_UNARY, true, REWRITE_RANGE, NULL},
-    {KV, "Put", GRPC_UNARY, false, REWRITE_PUT, NULL},
-    {KV, "DeleteRange", GRPC_UNARY, false, REWRITE_DELETE, NULL},
-    {KV, "Txn", GRPC_UNARY, false, REWRITE_TXN, NULL},
-    {KV, "Compact", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {"etcdserverpb.Watch", "Watch", GRPC_BIDI, false, REWRITE_NONE, &proxy__watch_handler},
-    {LEASE, "LeaseGrant", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {LEASE, "LeaseRevoke", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {LEASE, "LeaseKeepAlive", GRPC_BIDI, false, REWRITE_NONE, &proxy__renewal_handler},
-    {LEASE, "LeaseTimeToLive", GRPC_UNARY, true, REWRITE_LEASE, NULL},
-    {LEASE, "LeaseLeases", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {CLUSTER, "MemberAdd", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {CLUSTER, "MemberRemove", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {CLUSTER, "MemberUpdate", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {CLUSTER, "MemberList", GRPC_UNARY, true, REWRITE_NONE, &proxy__member_list_handler},
-    {CLUSTER, "MemberPromote", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {MAINTENANCE, "Alarm", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {MAINTENANCE, "Status", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {MAINTENANCE, "Defragment", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {MAINTENANCE, "Hash", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {MAINTENANCE, "HashKV", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {MAINTENANCE, "Snapshot", GRPC_SERVER_STREAM, false, REWRITE_NONE, NULL},
-    {MAINTENANCE, "MoveLeader", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {MAINTENANCE, "Downgrade", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "AuthEnable", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "AuthDisable", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "AuthStatus", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {AUTH, "Authenticate", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {AUTH, "UserAdd", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "UserGet", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {AUTH, "UserList", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {AUTH, "UserDelete", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "UserChangePassword", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "UserGrantRole", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "UserRevokeRole", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "RoleAdd", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "RoleGet", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {AUTH, "RoleList", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {AUTH, "RoleDelete", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "RoleGrantPermission", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {AUTH, "RoleRevokePermission", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {"v3lockpb.Lock", "Lock", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {"v3lockpb.Lock", "Unlock", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {ELECTION, "Campaign", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {ELECTION, "Proclaim", GRPC_UNARY, false, REWRITE_NONE, NULL},
-    {ELECTION, "Leader", GRPC_UNARY, true, REWRITE_NONE, NULL},
-    {ELECTION, "Observe", GRPC_SERVER_STREAM, false, REWRITE_NONE, NULL},
-    {ELECTION, "Resign", GRPC_UNARY, false, REWRITE_NONE, NULL},
-};
-#define METHOD_COUNT ARRAY_LEN(methods)
-#define SERVICES_MAX 8
 
 struct binding {
     const struct method *method;
-    const char *path; /* "/etcdserverpb.KV/Range" */
+    enum rewrite_kind keys;
     struct rpc_counters *counters;
+    struct grpc_method registered; /* Its tag is the binding. */
+    struct grpc_service service;
 };
 
 /* ---- for all handlers ------------------------------------------------------------------------- */
@@ -119,8 +67,8 @@ static void log_call(struct grpc_call *call, enum grpc_status status)
 {
     const struct grpc_proxy *proxy = proxy__of(call);
     LOG_AT(proxy->log, proxy->logs_calls ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG, "finished a call",
-           log_str("method", binding_of(call)->path), log_str("remote", grpc_call_peer(call)),
-           log_str("code", grpc_status_name(status)),
+           log_str("method", binding_of(call)->method->spec.grpc_path),
+           log_str("remote", grpc_call_peer(call)), log_str("code", grpc_status_name(status)),
            log_duration("took", (int64_t)(loop_now(proxy->loop) - grpc_call_started(call))));
 }
 
@@ -160,8 +108,8 @@ static bool prepare(struct grpc_call *call, struct slice message, struct slice *
     struct errbuf why;
     proxy__started(call);
     proxy__received(call);
-    if (rewrite_request(grpc_call_arena(call), &proxy__of(call)->rewriting,
-                        binding_of(call)->method->keys, message, out, &why) == ERR_OK) {
+    if (rewrite_request(grpc_call_arena(call), &proxy__of(call)->rewriting, binding_of(call)->keys,
+                        message, out, &why) == ERR_OK) {
         return true;
     }
     proxy__finish(
@@ -208,12 +156,12 @@ static struct keys keys_of(struct slice message, enum rewrite_kind kind)
 /* Takes from the cache what the call may change: before it, and when it is done. */
 static void forget_changed(const struct unary *unary)
 {
-    const struct method *method = binding_of(unary->call)->method;
+    const struct binding *binding = binding_of(unary->call);
     struct range_cache *cache = proxy__of(unary->call)->cache;
-    if (method->keys == REWRITE_PUT || method->keys == REWRITE_DELETE) {
-        struct keys keys = keys_of(unary->upstream.request, method->keys);
+    if (binding->keys == REWRITE_PUT || binding->keys == REWRITE_DELETE) {
+        struct keys keys = keys_of(unary->upstream.request, binding->keys);
         range_cache_forget(cache, keys.from, keys.end);
-    } else if (!method->is_repeatable || strcmp(method->name, "LeaseRevoke") == 0) {
+    } else if (!binding->method->is_repeatable || binding->method->id == METHOD_LEASE_REVOKE) {
         range_cache_forget_all(cache);
     }
 }
@@ -222,7 +170,7 @@ static void reply_with(struct grpc_call *call, struct slice reply)
 {
     struct errbuf why;
     if (rewrite_reply(grpc_call_arena(call), proxy__of(call)->rewriting.prefix,
-                      binding_of(call)->method->keys, reply, &reply, &why) == ERR_OK) {
+                      binding_of(call)->keys, reply, &reply, &why) == ERR_OK) {
         proxy__reply(call, reply);
     } else {
         proxy__finish(call, GRPC_INTERNAL, why.text);
@@ -235,7 +183,7 @@ static bool reply_from_cache(struct unary *unary)
     struct grpc_call *call = unary->call;
     struct slice request = unary->upstream.request;
     struct slice reply;
-    if (binding_of(call)->method->keys != REWRITE_RANGE || grpc_call_token(call).len > 0) {
+    if (binding_of(call)->keys != REWRITE_RANGE || grpc_call_token(call).len > 0) {
         return false;
     }
     struct grpc_proxy *proxy = proxy__of(call);
@@ -261,7 +209,7 @@ static void unary_done(struct client_call *upstream, const struct client_result 
         proxy__finish(call, result->status, result->message);
         return;
     }
-    if (strcmp(binding_of(call)->method->name, "Authenticate") == 0) {
+    if (binding_of(call)->method->id == METHOD_AUTHENTICATE) {
         logins_record(proxy__of(call)->logins, upstream->request, reply);
     }
     range_cache_fill(proxy__of(call)->cache, upstream->request, unary->ticket, reply);
@@ -271,7 +219,7 @@ static void unary_done(struct client_call *upstream, const struct client_result 
 static void start_unary(struct unary *unary)
 {
     struct grpc_proxy *proxy = proxy__of(unary->call);
-    enum rewrite_kind keys = binding_of(unary->call)->method->keys;
+    enum rewrite_kind keys = binding_of(unary->call)->keys;
     bool is_kv = keys != REWRITE_NONE && keys != REWRITE_LEASE;
     if (proxy->leasing != NULL && is_kv) {
         unary->leased = leasing_call_start(proxy->leasing, &unary->upstream, keys,
@@ -291,7 +239,7 @@ static void unary_message(struct grpc_call *call, struct slice message)
     struct unary *unary = ARENA_NEW(grpc_call_arena(call), struct unary);
     unary->call = call;
     unary->upstream = (struct client_call){
-        .path = binding_of(call)->path,
+        .path = binding_of(call)->method->spec.grpc_path,
         .request = request,
         .deadline = grpc_call_deadline(call),
         .is_repeatable = binding_of(call)->method->is_repeatable,
@@ -362,7 +310,7 @@ static void stream_message(struct grpc_call *call, struct slice message)
     struct replies *replies = ARENA_NEW(grpc_call_arena(call), struct replies);
     replies->call = call;
     replies->upstream = (struct client_stream){
-        .path = binding_of(call)->path,
+        .path = binding_of(call)->method->spec.grpc_path,
         .handler = &replies_events,
         .deadline = grpc_call_deadline(call),
         .metadata = replies->metadata,
@@ -394,14 +342,8 @@ static const struct grpc_handler stream_handler = {
 
 /* ---- registration ------------------------------------------------------------------------------ */
 
-struct tables {
-    struct binding bindings[METHOD_COUNT];
-    struct grpc_method methods[METHOD_COUNT];
-    struct grpc_service services[SERVICES_MAX];
-    size_t service_count;
-};
-
-static void add_method(struct grpc_proxy *proxy, struct tables *tables, size_t at)
+static void add_method(struct grpc_proxy *proxy, struct http_server *server,
+                       const struct method *method)
 {
     static const char *const kinds[] = {
         [GRPC_UNARY] = "unary",
@@ -409,36 +351,32 @@ static void add_method(struct grpc_proxy *proxy, struct tables *tables, size_t a
         [GRPC_CLIENT_STREAM] = "client_stream",
         [GRPC_BIDI] = "bidi_stream",
     };
-    const struct method *method = &methods[at];
-    const struct grpc_handler *usual =
-        method->kind == GRPC_UNARY ? &unary_handler : &stream_handler;
-    tables->bindings[at] = (struct binding){
-        .method = method,
-        .path = arena_printf(&proxy->arena, "/%s/%s", method->service, method->name),
-        .counters = rpc_metrics_method(proxy->rpc_metrics, method->service, method->name,
-                                       kinds[method->kind]),
-    };
-    tables->methods[at] = (struct grpc_method){
-        .name = method->name,
-        .kind = method->kind,
-        .handler = method->handler != NULL ? method->handler : usual,
-        .tag = &tables->bindings[at],
-    };
-    if (at == 0 || strcmp(methods[at - 1].service, method->service) != 0) {
-        ASSERT(tables->service_count < SERVICES_MAX);
-        tables->services[tables->service_count++] =
-            (struct grpc_service){.name = method->service, .methods = &tables->methods[at]};
+    const struct method_spec *spec = &method->spec;
+    const struct grpc_handler *handler = treatments[method->id].handler;
+    enum rewrite_kind keys = treatments[method->id].keys;
+    if (handler == NULL && method->has_keys && keys == REWRITE_NONE) {
+        return; /* Forwarding the call would let a client leave its namespace. */
     }
-    tables->services[tables->service_count - 1].method_count++;
+    if (handler == NULL) {
+        /* A stream of requests needs a handler of its own. */
+        ASSERT(spec->kind == GRPC_UNARY || spec->kind == GRPC_SERVER_STREAM);
+        handler = spec->kind == GRPC_UNARY ? &unary_handler : &stream_handler;
+    }
+    struct binding *binding = ARENA_NEW(&proxy->arena, struct binding);
+    *binding = (struct binding){
+        .method = method,
+        .keys = keys,
+        .counters =
+            rpc_metrics_method(proxy->rpc_metrics, spec->service, spec->name, kinds[spec->kind]),
+        .registered = {.name = spec->name, .kind = spec->kind, .handler = handler, .tag = binding},
+        .service = {.name = spec->service, .methods = &binding->registered, .method_count = 1},
+    };
+    http_server_service(server, &binding->service);
 }
 
 void proxy__add_services(struct grpc_proxy *proxy, struct http_server *server)
 {
-    struct tables *tables = ARENA_NEW(&proxy->arena, struct tables);
-    for (size_t i = 0; i < METHOD_COUNT; i++) {
-        add_method(proxy, tables, i);
-    }
-    for (size_t i = 0; i < tables->service_count; i++) {
-        http_server_service(server, &tables->services[i]);
+    for (enum method_id id = METHOD_FIRST; id < METHOD_COUNT; id++) {
+        add_method(proxy, server, method_get(id));
     }
 }

@@ -9,8 +9,6 @@
 /* A key that others write all the time is not worth owning. */
 #define PASSED_NS (NS_PER_SEC / 2)
 #define REVOKE "REVOKE"
-#define TXN "/etcdserverpb.KV/Txn"
-#define RANGE "/etcdserverpb.KV/Range"
 
 int64_t leasing__lease(const struct leasing *leasing)
 {
@@ -174,8 +172,7 @@ static void start_leaving(struct leasing *leasing, const struct owned_key *owned
     txn.compare = &condition;
     txn.n_success = 1;
     txn.success = &delete;
-    client_rpc_start(leasing->proxy->client, CLIENT_TXN_IDEMPOTENT, &txn, UINT64_MAX, on_left,
-                     leaving);
+    client_rpc_start_idempotent_txn(leasing->proxy->client, &txn, UINT64_MAX, on_left, leaving);
     arena_fini(&arena);
 }
 
@@ -335,14 +332,13 @@ void leasing__call_reply(struct leased_call *leased, const void *message)
     leasing__call_end(leased, &ok, pb_encode_arena(message, &leased->arena));
 }
 
-void leasing__step(struct leased_call *leased, const char *path, struct slice request,
+void leasing__step(struct leased_call *leased, enum method_id method, struct slice request,
                    client_done_fn *done)
 {
     leased->step = (struct client_call){
-        .path = path,
+        CLIENT_CALL_OF(method),
         .request = request,
         .deadline = leased->call->deadline,
-        .is_repeatable = strcmp(path, RANGE) == 0,
         .metadata = leased->call->metadata,
         .metadata_count = leased->call->metadata_count,
         .done = done,
@@ -474,7 +470,7 @@ static void on_asked(struct client_call *step, const struct client_result *resul
             leasing__leave(leasing, leased->key);
         }
         /* A read may succeed where the write was refused, for want of space or of rights. */
-        leasing__step(leased, RANGE, leased->call->request, on_read);
+        leasing__step(leased, METHOD_RANGE, leased->call->request, on_read);
         return;
     }
     if (is_asked && txn->succeeded && txn->header->revision > owned->created) {
@@ -508,7 +504,7 @@ static void ask(struct leased_call *leased)
     txn.success = own;
     txn.n_failure = 1;
     txn.failure = &read;
-    leasing__step(leased, TXN, pb_encode_arena(&txn, arena), on_asked);
+    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_asked);
 }
 
 /* Room for one more; what is given up for it has to be deleted first. */
@@ -552,7 +548,7 @@ static struct leased_call *read_start(struct leasing *leasing, struct client_cal
     leased->id = owned->id;
     leased->changed = owned->changed;
     if (owned->state == OWNED_HELD) {
-        leasing__step(leased, RANGE, call->request, on_read);
+        leasing__step(leased, METHOD_RANGE, call->request, on_read);
     } else {
         ask(leased);
     }

@@ -47,7 +47,7 @@ void leasing__call_end(struct leased_call *leased, const struct client_result *r
                        struct slice reply);
 void leasing__call_reply(struct leased_call *leased, const void *message);
 /* Asks the cluster on behalf of the client. `request` has to live as long as the step. */
-void leasing__step(struct leased_call *leased, const char *path, struct slice request,
+void leasing__step(struct leased_call *leased, enum method_id method, struct slice request,
                    client_done_fn *done);
 
 /* The reply of a transaction, in the step's arena; NULL when it failed, or makes no sense. */

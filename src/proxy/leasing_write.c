@@ -8,7 +8,6 @@
 
 #include <stdlib.h>
 
-#define TXN "/etcdserverpb.KV/Txn"
 #define REVOKE "REVOKE"
 #define PAUSE_MIN_NS (2 * NS_PER_MS)
 #define PAUSE_MAX_NS (200 * NS_PER_MS)
@@ -335,7 +334,7 @@ static void revoke(struct leased_call *leased, Mvccpb__KeyValue *const *rows, si
     txn.n_compare = count;
     txn.n_success = count;
     leased->write->pause_ns = PAUSE_MIN_NS;
-    leasing__step(leased, TXN, pb_encode_arena(&txn, arena), on_revoked);
+    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_revoked);
 }
 
 static bool is_ours(const struct leased_call *leased, const Mvccpb__KeyValue *row)
@@ -451,7 +450,7 @@ static void attempt(struct leased_call *leased)
     write->under_way.ranges = write->ranges;
     write->under_way.count = count;
     owned_keys_write_begin(&leasing->keys, &write->under_way);
-    leasing__step(leased, TXN, pb_encode_arena(&txn, arena), on_written);
+    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_written);
 }
 
 struct leased_call *leasing__write_start(struct leasing *leasing, struct client_call *call,

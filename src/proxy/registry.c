@@ -235,10 +235,9 @@ static void list_message(struct grpc_call *call, struct slice message)
     struct listing *listing = ARENA_NEW(arena, struct listing);
     listing->call = call;
     listing->upstream = (struct client_call){
-        .path = "/etcdserverpb.KV/Range",
+        CLIENT_CALL_OF(METHOD_RANGE),
         .request = pb_encode_arena(&range, arena),
         .deadline = loop_now(proxy->loop) + LIST_NS, /* without a cluster it names itself */
-        .is_repeatable = true,
         .metadata = listing->metadata,
         .metadata_count = proxy__metadata(call, listing->metadata),
         .done = on_range,

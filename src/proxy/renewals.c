@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "client/client_stream.h"
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -271,7 +272,7 @@ static struct renewal_stream *stream_get(struct renewals *renewals, struct slice
     buf_append_slice(&stream->token, token);
     stream->shown = (struct grpc_metadata){SLICE("token"), buf_slice(&stream->token)};
     stream->upstream = (struct client_stream){
-        .path = "/etcdserverpb.Lease/LeaseKeepAlive",
+        .path = method_path(METHOD_LEASE_KEEP_ALIVE),
         .handler = &upstream_events,
         .deadline = UINT64_MAX,
         .requires_leader = renewals->proxy->has_several,

@@ -263,10 +263,9 @@ static void check(struct watch_call *w)
     buf_reset(&w->check_request);
     pb_encode(&range, &w->check_request);
     w->check = (struct client_call){
-        .path = "/etcdserverpb.KV/Range",
+        CLIENT_CALL_OF(METHOD_RANGE),
         .request = buf_slice(&w->check_request),
         .deadline = grpc_call_deadline(w->call),
-        .is_repeatable = true,
         .metadata = w->metadata,
         .metadata_count = w->metadata_count,
         .done = on_checked,

@@ -33,7 +33,7 @@ TEST(request, every_kind_has_what_its_way_needs)
         assert_non_null(type->name);
         assert_int_equal(type->field != 0, type->way == REQUEST_BY_LOG);
         assert_true(!is_read || server__answers(kind));
-        assert_true(type->method.name == NULL || type->method.request != NULL);
-        assert_true(type->method.name == NULL || type->method.response != NULL);
+        assert_true(type->method == METHOD_NONE ||
+                    method_get(type->method)->spec.kind == GRPC_UNARY);
     }
 }

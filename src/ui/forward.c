@@ -13,7 +13,7 @@
 
 #define READ_ONLY "this page only reads: start `etcdctl ui --write` to change keys or the cluster"
 
-static const struct ui_method *method_of(const struct grpc_call *call)
+static const struct method *method_of(const struct grpc_call *call)
 {
     return grpc_call_method(call)->tag;
 }
@@ -93,7 +93,7 @@ static void unary_done(struct client_call *upstream, const struct client_result 
 static mono_ns deadline_of(const struct grpc_call *call)
 {
     const struct ui *ui = ui_of(call);
-    mono_ns own = method_of(call)->is_lasting || ui->options.timeout_ns == 0
+    mono_ns own = method_of(call)->is_long_running || ui->options.timeout_ns == 0
                       ? UINT64_MAX
                       : loop_now(ui->options.loop) + ui->options.timeout_ns;
     mono_ns asked = grpc_call_deadline(call);
@@ -103,11 +103,11 @@ static mono_ns deadline_of(const struct grpc_call *call)
 static void unary_message(struct grpc_call *call, struct slice message)
 {
     struct ui *ui = ui_of(call);
-    const struct ui_method *method = method_of(call);
+    const struct method *method = method_of(call);
     if (!is_admitted(call)) {
         return;
     }
-    if (!ui->options.may_write && method->access == UI_MESSAGE_TELLS &&
+    if (!ui->options.may_write && method->access == METHOD_ACCESS_BY_MESSAGE &&
         !ui_message_reads(method, message)) {
         grpc_call_finish(call, GRPC_PERMISSION_DENIED, READ_ONLY);
         return;
@@ -257,8 +257,8 @@ static const struct grpc_handler replies_handler = {
 /* ---- registration ------------------------------------------------------------------------------ */
 
 struct ui_services {
-    struct grpc_method methods[UI_METHOD_COUNT];
-    struct grpc_service services[UI_METHOD_COUNT];
+    struct grpc_method methods[METHOD_COUNT];
+    struct grpc_service services[METHOD_COUNT];
 };
 
 static const struct grpc_handler *handler_of(const struct method_spec *spec)
@@ -272,8 +272,11 @@ static const struct grpc_handler *handler_of(const struct method_spec *spec)
 void ui__add_services(struct ui *ui)
 {
     ui->services = ARENA_NEW(&ui->arena, struct ui_services);
-    for (size_t i = 0; i < UI_METHOD_COUNT; i++) {
-        const struct ui_method *method = &ui_methods[i];
+    for (enum method_id i = METHOD_FIRST; i < METHOD_COUNT; i++) {
+        const struct method *method = method_get(i);
+        if (method->spec.http_path == NULL) {
+            continue;
+        }
         struct grpc_method *registered = &ui->services->methods[i];
         *registered = (struct grpc_method){
             .name = method->spec.name,
@@ -289,8 +292,8 @@ void ui__add_services(struct ui *ui)
 
 void ui__call(struct ui *ui, struct http_request *request)
 {
-    const struct ui_method *method = ui_method_at(http_path(request));
-    if (method != NULL && method->access == UI_NEEDS_WRITE && !ui->options.may_write) {
+    const struct method *method = ui_method_at(http_path(request));
+    if (method != NULL && method->access == METHOD_ACCESS_WRITE && !ui->options.may_write) {
         gateway_refuse(&ui->gateway, request, GRPC_PERMISSION_DENIED, READ_ONLY);
         return;
     }

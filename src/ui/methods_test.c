@@ -8,13 +8,13 @@
 /* Whether a message, written as the page writes it, may go through without --write. */
 static bool reads(const char *path, const char *json)
 {
-    const struct ui_method *method = ui_method_at(slice_str(path));
+    const struct method *method = ui_method_at(slice_str(path));
     struct arena arena;
     struct errbuf why;
     void *message = NULL;
     arena_init(&arena);
     assert_non_null(method);
-    assert_int_equal(method->access, UI_MESSAGE_TELLS);
+    assert_int_equal(method->access, METHOD_ACCESS_BY_MESSAGE);
     assert_int_equal(pbjson_decode(&arena, method->spec.request, slice_str(json), &message, &why),
                      ERR_OK);
     bool answer = ui_message_reads(method, pb_encode_arena(message, &arena));
@@ -80,12 +80,13 @@ TEST(ui_methods, these_read)
         "/v3/auth/role/list",
     };
     size_t count = 0;
-    for (size_t i = 0; i < UI_METHOD_COUNT; i++) {
-        count += ui_methods[i].access == UI_READS;
+    for (enum method_id id = METHOD_FIRST; id < METHOD_COUNT; id++) {
+        count +=
+            method_get(id)->spec.http_path != NULL && method_get(id)->access == METHOD_ACCESS_READ;
     }
     assert_int_equal(count, ARRAY_LEN(paths));
     for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
-        assert_int_equal(ui_method_at(slice_str(paths[i]))->access, UI_READS);
+        assert_int_equal(ui_method_at(slice_str(paths[i]))->access, METHOD_ACCESS_READ);
     }
     assert_null(ui_method_at(SLICE("/v3/kv/rangestream")));
     assert_ptr_equal(ui_method_at(SLICE("/v3/kv/lease/leases")),

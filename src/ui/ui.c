@@ -270,7 +270,7 @@ static void on_request(struct http_request *request, void *ctx)
 
 static bool has_secret(struct http_request *request, void *ctx)
 {
-    const struct ui_method *method = ui_method_at(http_path(request));
+    const struct method *method = ui_method_at(http_path(request));
     UNUSED(ctx);
     return method != NULL && pb_has_password(method->spec.request);
 }

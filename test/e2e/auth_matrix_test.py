@@ -174,11 +174,8 @@ def compared(got: list[str], want: list[str]) -> None:
 
 def tables() -> str:
     """The source of the methods that the server has, with their services and their paths in the gateway."""
-    texts = []
-    for name in ("src/machine/requests.def", "src/api/rpc.c"):
-        with open(os.path.join(ROOT, name), encoding="utf-8") as table:
-            texts.append(table.read())
-    return "".join(texts)
+    with open(os.path.join(ROOT, "src/codec/methods.def"), encoding="utf-8") as table:
+        return table.read()
 
 
 @test

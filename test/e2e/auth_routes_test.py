@@ -176,10 +176,11 @@ def served_methods(server, path="/metrics"):
     return in_table_order({f"{one['grpc_service'].split('.')[-1]}/{one['grpc_method']}": None for one in labels})
 
 
-def json_paths(*files):
-    """gRPC method: its paths, aliases included."""
+def json_paths(with_extensions=False):
+    """gRPC method: its paths, aliases included. Only the web UI serves the paths of etcd.c's own services."""
     paths = {}
-    text = "".join(source(name) for name in files)
+    rows = source("src/codec/methods.def").split("ROW(")
+    text = "".join(row for row in rows if with_extensions or ".is_extension" not in row)
     for service, name, path in re.findall(r'(?:([A-Z]+|"[\w.]+"),\s*"(\w+)",\s*)?"(/v3/[^"]+)"', text):
         if name:
             service = service.strip('"').split(".")[-1]
@@ -333,9 +334,6 @@ def check_http(url, rows, headers_of, identities=IDENTITIES):
     equal("\n".join(wrong), "")
 
 
-GATEWAY_TABLES = ("src/machine/requests.def", "src/api/rpc.c")
-
-
 @test
 def grpc_api():
     member = Member().revoke()
@@ -348,7 +346,7 @@ def grpc_api():
 @test
 def json_gateway():
     member = Member().revoke()
-    check_rpcs(member, json_paths(*GATEWAY_TABLES),
+    check_rpcs(member, json_paths(),
                lambda identity, _method, path, _protobuf, body: first(GatewayCall(member.url, path, body, member.headers(identity))))
     member.stop()
 
@@ -361,7 +359,7 @@ def websocket():
         token = member.tokens[identity]
         return first(WebSocketCall(member, path, body, [f"Sec-WebSocket-Protocol: Bearer, {token}"] if token else []))
 
-    check_rpcs(member, json_paths(*GATEWAY_TABLES), call)
+    check_rpcs(member, json_paths(), call)
     member.stop()
 
 
@@ -438,7 +436,7 @@ def grpc_proxy():
 def web_ui():
     """A session acts as the user that `etcdctl ui` was started with."""
     member = Member()
-    methods = json_paths("src/ui/methods.c")
+    methods = json_paths(with_extensions=True)
     with contextlib.ExitStack() as stack:
         logins = {"none": [], **{identity: [f"--user={name}:{name}pw"] for identity, name in USERS.items()}}
         uis = {identity: stack.enter_context(Ui(f"127.0.0.1:{member.port}", "--write", *login)) for identity, login in logins.items()}

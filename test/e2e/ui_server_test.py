@@ -137,15 +137,13 @@ def reads_and_writes_reach_ours_and_go_s_servers() -> None:
 @test
 def without_write_nothing_changes() -> None:
     """Every path of the server's gateway is there, and those that only read are all that goes through."""
-    text = ""
-    for name in ("src/machine/requests.def", "src/api/rpc.c"):
-        with open(os.path.join(ROOT, name), encoding="utf-8") as file:
-            text += file.read()
-    paths = set(re.findall(r'"(/v3/[a-z/-]+)"', text))
+    with open(os.path.join(ROOT, "src/codec/methods.def"), encoding="utf-8") as file:
+        paths = set(re.findall(r'"(/v3/[a-z/-]+)"', file.read()))
     assert len(paths) > 45, paths
     reads = {"/v3/kv/range", "/v3/kv/txn", "/v3/watch", "/v3/lease/timetolive", "/v3/kv/lease/timetolive", "/v3/lease/leases",
              "/v3/kv/lease/leases", "/v3/cluster/member/list", "/v3/maintenance/status", "/v3/maintenance/alarm", "/v3/maintenance/hashkv",
-             "/v3/auth/status", "/v3/auth/user/get", "/v3/auth/user/list", "/v3/auth/role/get", "/v3/auth/role/list"}
+             "/v3/auth/status", "/v3/auth/user/get", "/v3/auth/user/list", "/v3/auth/role/get", "/v3/auth/role/list",
+             "/v3/timeline/points"}
     server = Server().start()
     ctl(server, "put", "a", "1")
     with Ui(endpoint(server)) as ui:
