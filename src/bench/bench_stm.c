@@ -15,7 +15,7 @@
  * client's own recipe or by the Lock service.
  *
  * Source: etcd 3.6 tools/benchmark: names, flags, defaults; clientv3/concurrency, STM. (The library
- * has one too, client/etcdclient_stm.c; it blocks its caller's thread, and here is only one.) */
+ * has one too, etcdclient/etcdclient_stm.c; it blocks its caller's thread, and here is only one.) */
 #include "bench/bench_priv.h"
 
 #include "client/contender.h"

@@ -14,67 +14,7 @@ client_lib = static_library('client', files(
   'watcher.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-# The public library: etcdclient.h, and of the symbols only etcd_*.
-etcdclient_sources = files(
-  'etcdclient.c',
-  'etcdclient_auth.c',
-  'etcdclient_call.c',
-  'etcdclient_claim.c',
-  'etcdclient_config.c',
-  'etcdclient_dispatch.c',
-  'etcdclient_do.c',
-  'etcdclient_keep.c',
-  'etcdclient_loop.c',
-  'etcdclient_observe.c',
-  'etcdclient_request.c',
-  'etcdclient_result.c',
-  'etcdclient_session.c',
-  'etcdclient_snapshot.c',
-  'etcdclient_stm.c',
-  'etcdclient_watch.c',
-)
-etcdclient_version = '0.1.0'
-etcdclient_map = meson.current_source_dir() / 'etcdclient.map'
-
 client_dep = declare_dependency(link_with: client_lib, dependencies: [net_dep, codec_dep, env_dep])
-
-etcdclient_lib = shared_library('etcdclient', etcdclient_sources, include_directories: inc,
-  dependencies: [client_dep, proto_dep, threads_dep], version: etcdclient_version, soversion: '0',
-  # nodelete: an abandoned DNS look-up may return into the library after dlclose().
-  link_args: ['-Wl,--version-script,' + etcdclient_map, '-Wl,-z,nodelete'], link_depends: 'etcdclient.map',
-  install: true)
-# The static one too: what it needs of all of ours as one object, in which everything else is local,
-# so that a program may have an `arena` or a `map` of its own.
-etcdclient_own = static_library('etcdclient-own', etcdclient_sources, include_directories: inc,
-  dependencies: [client_dep, proto_dep, threads_dep])
-etcdclient_static = custom_target('etcdclient-static',
-  input: [etcdclient_own, client_lib, net_lib, codec_lib, env_lib, base_lib, proto_lib],
-  output: 'libetcdclient.a',
-  command: [files('../../tools/one-object'), '@OUTPUT@', 'etcd_[!_]*', '@INPUT@', '--',
-            cc.cmd_array(),
-            get_option('b_lto') and cc.get_id() == 'gcc' ? ['-flinker-output=nolto-rel'] : []],
-  build_by_default: true, install: true, install_dir: get_option('libdir'))
-etcdclient_dep = declare_dependency(link_with: etcdclient_lib, include_directories: '.')
-# For projects that have this one as a Meson subproject: dependency('etcdclient').
-meson.override_dependency('etcdclient', etcdclient_dep)
-# For CMake: find_package(etcdclient), then target_link_libraries(... etcdclient::etcdclient).
-foreach file : ['etcdclient-config.cmake', 'etcdclient-config-version.cmake']
-  configure_file(input: file + '.in', output: file, configuration: {
-      'libdir': get_option('libdir'),
-      'includedir': get_option('includedir'),
-      'version': etcdclient_version,
-      'major': etcdclient_version.split('.')[0],
-    }, install: true, install_dir: get_option('libdir') / 'cmake/etcdclient')
-endforeach
-install_headers('etcdclient.h', 'etcdclient.hpp')
-install_man('../../docs/etcdclient.3', '../../docs/etcdclient_async.3',
-  '../../docs/etcdclient_cluster.3', '../../docs/etcdclient_lock.3', '../../docs/etcdclient_watch.3')
-# No Requires.private: pkg-config would look for all of these files even for --cflags, and find none
-# where only this library is installed. libuv_a is Debian's name of the static libuv.
-etcdclient_needs = [cc.find_library('uv_a', required: false).found() ? '-luv_a' : '-luv',
-                    '-lnghttp2', '-lprotobuf-c', '-lz', '-lssl', '-lcrypto', '-lcrypt', '-pthread', '-ldl']
-import('pkgconfig').generate(name: 'etcdclient', description: 'A client of etcd',
-  libraries: ['-L${libdir}', '-letcdclient'], libraries_private: etcdclient_needs)
 
 units += [
   ['client', files('client_test.c'), client_dep],
@@ -83,9 +23,4 @@ units += [
   ['outage', files('outage_test.c', '../net/link_fixture.c'), client_dep],
   ['snapshot_digest', files('snapshot_digest_test.c'), client_dep],
   ['watcher', files('watcher_test.c'), client_dep],
-]
-
-fuzzers += [
-  ['client', [files('client_fuzz.c', '../net/net_fixture.c'), etcdclient_sources],
-    [client_dep, proto_dep, threads_dep]],
 ]

@@ -15,7 +15,7 @@
  * the loop is not lent.
  *
  * The queue is emptied once a turn of the loop: only a thread that finds it empty wakes the loop. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 /* Calls in a row, none of which overlapped another, before the loop is lent. */
 #define LONE_CALLS_MIN 16

@@ -1,6 +1,6 @@
 /* Errors, calls and how they are canceled. */
 #include "client/client_priv.h"
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include <stdio.h>
 

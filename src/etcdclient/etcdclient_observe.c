@@ -1,7 +1,7 @@
 /* Elections: who leads, asked once or observed. An observer lives on the handle's thread, and is
  * opened and closed as a watch is (etcdclient_watch.c). Leaders that follow each other faster than
  * they are told are left out, but never the last. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "client/contender.h"
 #include "client/observer.h"

@@ -2,7 +2,7 @@
  *
  * A claim has one call, which first makes it and later is used for what its holder does: one thing at
  * a time. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "client/contender.h"
 

@@ -5,7 +5,7 @@
  *
  * An event is off every list while it runs, so that it may be told again meanwhile, and may free what
  * it is part of. Closing the latter from another thread waits for its end. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 /* An address that no other thread has. */
 static const void *self(void)

@@ -1,5 +1,5 @@
 /* Users and roles: requests, and answers as lists. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "codec/pb.h"
 

@@ -17,7 +17,7 @@
  * nothing is told after the end of a watch or a keep; a watch would resume behind every event it
  * was told of; the watcher's lists stay whole; nothing is left behind. */
 #include "client/client_priv.h"
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 #include "net/net_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

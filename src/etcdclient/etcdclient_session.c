@@ -1,5 +1,5 @@
 /* Sessions: a lease kept alive, and the claims that are being made with it. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "client/session.h"
 #include "codec/pb.h"

@@ -9,7 +9,7 @@
  * handle's thread, where is_closed keeps further callbacks away instead.
  *
  * In a forked child there is no such thread: what is opened there ends at once, on the caller's. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 /* How much may wait before the server is held back, and when it goes on. */
 #define QUEUE_HIGH ((size_t)4 * 1024 * 1024)

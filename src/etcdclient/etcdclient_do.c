@@ -1,5 +1,5 @@
 /* Doing requests: waiting for the answer, or calling back with it. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "codec/pb.h"
 

@@ -12,17 +12,17 @@
  * the handle's thread, or in etcd_dispatch() where the handle is set to that.
  *
  * Everything else in these files belongs to the handle's thread, but for what a monitor guards. */
-#ifndef CLIENT_ETCDCLIENT_PRIV_H
-#define CLIENT_ETCDCLIENT_PRIV_H
+#ifndef ETCDCLIENT_ETCDCLIENT_PRIV_H
+#define ETCDCLIENT_ETCDCLIENT_PRIV_H
 
 #include "base/mem.h"
 #include "client/client_rpc.h"
-#include "client/etcdclient.h"
 #include "client/keeper.h"
 #include "client/watcher.h"
 #include "env/posix.h"
 #include "env/posix_gate.h"
 #include "env/posix_thread.h"
+#include "etcdclient/etcdclient.h"
 #include "rpc.pb-c.h"
 
 #define ETCD__PROGRESS_NS (60 * NS_PER_SEC) /* Kubernetes compacts every 5 minutes */

@@ -6,7 +6,7 @@
  * The call ends when the stream does. Pieces are told one after the other; while several wait, in
  * a handle that is dispatched, the stream is paused. The form that waits is made of the other: it has
  * pieces handed over to the caller's thread, which writes them. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "client/client_stream.h"
 #include "client/snapshot_digest.h"

@@ -1,6 +1,6 @@
 /* Leases kept alive. Lives on the handle's thread, and is opened and closed as a watch is
  * (etcdclient_watch.c). Without etcd_dispatch(), renewals that follow each other are told once. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 struct etcd_keep_alive {
     struct etcd_client *client;

@@ -1,5 +1,5 @@
 /* The handle: opening, its thread, closing. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "env/posix_process.h"
 

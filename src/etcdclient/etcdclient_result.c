@@ -2,7 +2,7 @@
  *
  * A result and all that it points to live in one arena. It is counted who has it: the callback or
  * the caller, and those that keep it. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "codec/pb.h"
 

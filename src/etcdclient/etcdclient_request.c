@@ -1,5 +1,5 @@
 /* Requests and transactions: from the public structs to messages. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "codec/pb.h"
 

@@ -18,7 +18,7 @@
  *
  * Source: clientv3/concurrency, STM. */
 #include "client/client_priv.h"
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 struct read {
     struct list link;

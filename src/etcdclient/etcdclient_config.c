@@ -1,5 +1,5 @@
 /* Settings by name. */
-#include "client/etcdclient_priv.h"
+#include "etcdclient/etcdclient_priv.h"
 
 #include "base/gotext.h"
 
