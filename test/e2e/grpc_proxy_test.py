@@ -61,6 +61,18 @@ def the_official_etcdctl_works_as_at_a_server() -> None:
 
 
 @test
+def our_own_services_are_forwarded_but_none_that_would_leave_the_namespace() -> None:
+    server = Server().start()
+    proxy = Proxy([server], "--namespace=app/").start()
+    ctl(server, "put", "k", "outside")
+    ctl(proxy, "put", "k", "inside")
+    until(lambda: ctl(proxy, "get", "k", "--at", "1s", check=False)[1] == "k\ninside\n")
+    contains(ctl(proxy, "get", "k", "--stream", check=False)[2], "Unimplemented")
+    proxy.stop()
+    server.stop()
+
+
+@test
 def python3_etcd3_works_as_at_a_server() -> None:
     # The client's generated messages are older than the protobuf runtime that Debian ships with them.
     os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
