@@ -167,3 +167,23 @@ tests:
           - exp_labels: {severity: warning, job: backup, instance: b}
             exp_annotations: {summary: "b: the backup started a new timeline; the cluster may have been restored or rebuilt"}
       - {alertname: EtcdBackupNewTimeline, eval_time: 90m}
+
+  # Services a and b start a timeline at each of two starts, so their counters never rise; b is down for two hours
+  # in between. Service c restarts in the same timeline.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_backup_timelines_started_total{job="backup", instance="a"}', values: '1x300'}
+      - {series: 'etcdc_backup_timeline_time_seconds{job="backup", instance="a"}', values: '1000x200 2000x99'}
+      - {series: 'etcdc_backup_timelines_started_total{job="backup", instance="b"}', values: '1x80 _x120 1x99'}
+      - {series: 'etcdc_backup_timeline_time_seconds{job="backup", instance="b"}', values: '1000x80 _x120 2000x99'}
+      - {series: 'etcdc_backup_timeline_time_seconds{job="backup", instance="c"}', values: '1000x80 _x120 1000x99'}
+    alert_rule_test:
+      - {alertname: EtcdBackupNewTimeline, eval_time: 195m}
+      - alertname: EtcdBackupNewTimeline
+        eval_time: 210m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: backup, instance: a}
+            exp_annotations: {summary: "a: the backup started a new timeline; the cluster may have been restored or rebuilt"}
+          - exp_labels: {severity: warning, job: backup, instance: b}
+            exp_annotations: {summary: "b: the backup started a new timeline; the cluster may have been restored or rebuilt"}
+      - {alertname: EtcdBackupNewTimeline, eval_time: 290m}

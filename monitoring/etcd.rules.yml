@@ -125,10 +125,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the off-site copy is not current: its timestamp differs from the present by {{ $value | humanizeDuration }}"
-      # The second clause catches a timeline that started before the first scrape.
+      # The gauge survives restarts of the service; the second clause covers a long downtime. The counter catches
+      # a timeline that started before the first scrape.
       - alert: EtcdBackupNewTimeline
         expr: |
-          increase(etcdc_backup_timelines_started_total[1h]) > 0
+          changes(etcdc_backup_timeline_time_seconds[1h]) > 0
+          or etcdc_backup_timeline_time_seconds != last_over_time(etcdc_backup_timeline_time_seconds[7d] offset 1h)
+          or increase(etcdc_backup_timelines_started_total[1h]) > 0
           or (etcdc_backup_timelines_started_total > 0
               unless last_over_time(etcdc_backup_timelines_started_total[1d] offset 1h))
         labels: {severity: warning}

@@ -22,6 +22,7 @@ struct reporter {
     struct metric *unsent;
     struct metric *hook_failures;
     struct metric *timelines;
+    struct metric *timeline;    /* This is NULL until the directory has a timeline. */
     struct metric *uploaded;    /* NULL without --exec */
     struct http_server *server; /* for --listen-metrics; else NULL */
 };
@@ -150,6 +151,15 @@ static void collect(void *ctx)
     if (reporter->uploaded != NULL) {
         update_uploaded(status);
         metric_set(reporter->uploaded, (double)status->uploaded.ms / 1000);
+    }
+    /* Unlike the counter, this gauge survives a restart. The first timeline must not look like a change of it. */
+    if (reporter->timeline == NULL && (status->timeline != 0 || status->cluster_id != 0)) {
+        reporter->timeline =
+            metrics_gauge(reporter->metrics, "etcdc_backup_timeline_time_seconds",
+                          "The time in the ID of the current timeline, in seconds since 1970.", "");
+    }
+    if (reporter->timeline != NULL) {
+        metric_set(reporter->timeline, (double)backup_timeline_ms(status->timeline) / 1000);
     }
     metric_set(reporter->timelines, (double)reporter->backup->timelines_started);
     metric_set(reporter->covered, (double)status->covered.ms / 1000);
