@@ -1,5 +1,7 @@
 #include "backup/folder.h"
 
+#include "backup/snapshot.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -11,6 +13,7 @@ struct listing {
     struct backup_folder *folder;
     size_t cap;
     bool with_sent;
+    size_t recounted;
 };
 
 static bool parse_sent(const char *name, struct backup_file *out)
@@ -42,6 +45,14 @@ static void add_name(const char *name, void *ctx)
     }
     file.name = arena_strndup(&folder->arena, name, strlen(name));
     folder->all[folder->all_count++] = file;
+}
+
+static void count_name(const char *name, void *ctx)
+{
+    struct listing *listing = ctx;
+    struct backup_file file;
+    listing->recounted +=
+        backup_file_parse(name, &file) || (listing->with_sent && parse_sent(name, &file));
 }
 
 static int compare(const void *left, const void *right)
@@ -89,13 +100,16 @@ static FALLIBLE open_folder(struct disk *disk, const char *path, bool with_sent,
     arena_init(&out->arena);
     out->path = arena_strndup(&out->arena, path, strlen(path));
     enum err err = ERR_OK;
-    size_t listed = SIZE_MAX;
-    /* If a file vanishes, a running service has merged it into one that this listing may lack. */
-    for (int i = 0; i < LIST_TRIES && err == ERR_OK && out->all_count != listed; i++) {
-        out->all_count = 0;
+    bool is_stable = false;
+    /* A listing is not atomic: during a merge, it can miss both the merged file and its parts. The second count
+     * differs then. */
+    for (int i = 0; i < LIST_TRIES && err == ERR_OK && !is_stable; i++) {
+        out->all_count = listing.recounted = 0;
         err = disk_list(disk, path, add_name, &listing, why);
-        listed = out->all_count;
+        size_t listed = out->all_count;
         err = err == ERR_OK ? read_sizes(out, why) : err;
+        err = err == ERR_OK ? disk_list(disk, path, count_name, &listing, why) : err;
+        is_stable = out->all_count == listed && listing.recounted == listed;
     }
     if (err != ERR_OK) {
         backup_folder_fini(out);
@@ -118,6 +132,16 @@ FALLIBLE backup_folder_open_with_sent(struct disk *disk, const char *path,
                                       struct backup_folder *out, struct errbuf *why)
 {
     return open_folder(disk, path, true, out, why);
+}
+
+bool backup_folder_is_outdated(struct backup_folder *folder)
+{
+    for (size_t i = 0; i < folder->all_count; i++) {
+        if (!disk_exists(folder->disk, backup_folder_path(folder, &folder->all[i]))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void backup_folder_fini(struct backup_folder *folder)
@@ -345,6 +369,12 @@ bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *s
 {
     const struct backup_file *next = snapshot_behind(folder, span->last);
     if (next != NULL && is_of_older_times(folder, span)) {
+        return false;
+    }
+    /* Releases without timelines continued in the same directory after a revision bump. */
+    if (next != NULL && folder->timeline == 0 &&
+        backup_snapshot_is_bumped_after(folder->disk, backup_folder_path(folder, next),
+                                        span->last)) {
         return false;
     }
     /* Without a later snapshot, the change files after a missing one cannot be restored either. */

@@ -72,6 +72,10 @@ FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_f
 FALLIBLE backup_folder_open_with_sent(struct disk *disk, const char *path,
                                       struct backup_folder *out, struct errbuf *why);
 void backup_folder_fini(struct backup_folder *folder);
+/* Returns true if a listed file is gone. A running service merges and expires files while others read them. */
+bool backup_folder_is_outdated(struct backup_folder *folder);
+/* A reader starts again with a new listing at most this often, and then reports the missing file. */
+#define BACKUP_READ_TRIES 10
 /* Selects a timeline. Returns false if it has no files. */
 bool backup_folder_select(struct backup_folder *folder, uint64_t timeline);
 /* Selects the oldest timeline. Returns false if the directory has no files. */
@@ -125,7 +129,8 @@ struct backup_span {
 /* The first one that begins behind this revision; false: there is none. Begin with -1, go on with `last`. */
 bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out);
 /* Returns true if revisions are missing after a span: the cluster compacted them before they were recorded, or a
- * file was lost. Retention leaves old snapshots without any change files; that is not a gap. */
+ * file was lost. Retention leaves old snapshots without any change files; that is not a gap, and neither is a
+ * revision bump. */
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out);
 

@@ -28,6 +28,8 @@ static FALLIBLE deliver(struct scan *scan, struct backup_row *row)
     }
     row->key = decoded.key;
     row->lease = decoded.lease;
+    row->create_revision = decoded.create_revision;
+    row->version = decoded.version;
     scan->done = row->revision;
     return scan->fn(scan->ctx, row);
 }
@@ -76,12 +78,10 @@ static FALLIBLE missing(const struct scan *scan)
                 scan->done.main + 1);
 }
 
-static FALLIBLE scan_changes(struct scan *scan, const struct backup_file *file)
+/* Takes the reader. */
+static FALLIBLE scan_changes(struct scan *scan, struct changefile_reader *reader)
 {
-    struct changefile_reader *reader = NULL;
     struct changefile_record record;
-    scan->path = backup_folder_path(scan->rows->folder, file);
-    TRY(changefile_reader_open(scan->rows->disk, scan->path, &reader, scan->why));
     enum err err = ERR_OK;
     while (err == ERR_OK && (err = changefile_reader_next(reader, &record, scan->why)) == ERR_OK) {
         struct backup_row row = {
@@ -95,6 +95,16 @@ static FALLIBLE scan_changes(struct scan *scan, const struct backup_file *file)
     return err == ERR_EOF ? ERR_OK : err;
 }
 
+static enum err read_memory(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+{
+    struct slice *rest = ctx;
+    UNUSED(why);
+    *n_out = len < rest->len ? len : rest->len;
+    memcpy(data, rest->data, *n_out);
+    *rest = slice_skip(*rest, *n_out);
+    return ERR_OK;
+}
+
 FALLIBLE backup_rows_each(const struct backup_rows *rows, int64_t last, backup_row_fn *fn,
                           void *ctx, struct errbuf *why)
 {
@@ -105,7 +115,17 @@ FALLIBLE backup_rows_each(const struct backup_rows *rows, int64_t last, backup_r
     }
     scan.done = (struct revision){.main = rows->chain->after, .sub = UINT32_MAX};
     for (size_t i = 0; i < rows->chain->count && scan.done.main < last; i++) {
-        TRY(scan_changes(&scan, rows->chain->changes[i]));
+        struct changefile_reader *reader = NULL;
+        scan.path = backup_folder_path(rows->folder, rows->chain->changes[i]);
+        TRY(changefile_reader_open(rows->disk, scan.path, &reader, why));
+        TRY(scan_changes(&scan, reader));
+    }
+    if (rows->tail.len > 0 && scan.done.main < last) {
+        struct slice rest = rows->tail;
+        scan.path = "the changes in memory";
+        const struct changefile_source source = {
+            .read = read_memory, .ctx = &rest, .name = scan.path};
+        TRY(scan_changes(&scan, changefile_reader_new(&source)));
     }
     return scan.done.main < last ? missing(&scan) : ERR_OK;
 }
@@ -119,9 +139,16 @@ struct newest_slot {
     uint32_t sub;
     bool is_used;
     bool is_delete;
+    uint16_t
+        generation; /* This fingerprint fits into the padding. A collision only hides a contradiction. */
 };
 
 #define SLOTS_MIN 1024
+
+static uint16_t generation_of(int64_t create_revision, int64_t version)
+{
+    return (uint16_t)((uint64_t)create_revision * 40503 + (uint64_t)version);
+}
 
 static struct newest_slot *find_slot(const struct backup_newest *newest, const uint64_t hash[2])
 {
@@ -141,6 +168,7 @@ static struct newest_slot slot_of(const struct backup_newest *newest, const stru
         .sub = row->revision.sub,
         .is_used = true,
         .is_delete = row->is_delete,
+        .generation = generation_of(row->create_revision, row->version),
     };
 }
 
@@ -191,6 +219,47 @@ bool backup_newest_is(const struct backup_newest *newest, const struct backup_ro
     struct newest_slot wanted = slot_of(newest, row);
     const struct newest_slot *slot = find_slot(newest, wanted.hash);
     return slot->is_used && slot->main == wanted.main && slot->sub == wanted.sub;
+}
+
+/* ---- versions -------------------------------------------------------------------------------- */
+
+struct versions {
+    struct backup_newest newest;
+    int64_t after; /* The rows up to this revision are the snapshot's, which may be compacted. */
+    struct errbuf *why;
+};
+
+static enum err check_version(void *ctx, const struct backup_row *row)
+{
+    struct versions *versions = ctx;
+    const struct newest_slot *slot =
+        find_slot(&versions->newest, slot_of(&versions->newest, row).hash);
+    bool is_live = slot->is_used && !slot->is_delete;
+    bool follows = is_live;
+    if (!row->is_delete && row->version == 1) {
+        follows = !is_live;
+    } else if (!row->is_delete) {
+        follows = is_live && (uint16_t)(slot->generation + 1) ==
+                                 generation_of(row->create_revision, row->version);
+    }
+    if (!follows && row->revision.main > versions->after) {
+        return errf(versions->why, ERR_CORRUPT,
+                    "revision %" PRId64 " contradicts the earlier versions of its key: the files "
+                    "mix two histories",
+                    row->revision.main);
+    }
+    return note_newest(&versions->newest, row);
+}
+
+FALLIBLE backup_rows_check_versions(const struct backup_rows *rows, int64_t last,
+                                    struct errbuf *why)
+{
+    struct versions versions = {
+        .newest = {.seed = rows->seed}, .after = rows->chain->after, .why = why};
+    grow(&versions.newest);
+    enum err err = backup_rows_each(rows, last, check_version, &versions, why);
+    backup_newest_fini(&versions.newest);
+    return err;
 }
 
 /* ---- HashKV ---------------------------------------------------------------------------------- */

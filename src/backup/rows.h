@@ -12,6 +12,7 @@ struct backup_rows {
     const char *database;
     struct backup_folder *folder;     /* NULL: there are no change files */
     const struct backup_chain *chain; /* leads on from the database */
+    struct slice tail;                /* Change files in memory may follow the chain. */
     uint64_t seed;                    /* random, for the hashes of keys */
 };
 
@@ -22,6 +23,8 @@ struct backup_row {
     struct slice bytes; /* empty in the row that --bump-revision adds */
     struct slice key;
     int64_t lease;
+    int64_t create_revision;
+    int64_t version;
 };
 
 typedef enum err backup_row_fn(void *ctx, const struct backup_row *row);
@@ -45,6 +48,11 @@ FALLIBLE backup_newest_init(struct backup_newest *newest, const struct backup_ro
                             int64_t revision, struct errbuf *why);
 void backup_newest_fini(struct backup_newest *newest);
 bool backup_newest_is(const struct backup_newest *newest, const struct backup_row *row);
+
+/* Returns ERR_CORRUPT if a change up to revision `last` does not follow from the previous state of its key, by its
+ * version and create revision. Such a change belongs to another history. */
+FALLIBLE backup_rows_check_versions(const struct backup_rows *rows, int64_t last,
+                                    struct errbuf *why);
 
 /* The result of HashKV. It has two forms, which differ only after a second --bump-revision: upstream etcd
  * compacts the row of the first bump, and etcd.c keeps it. */

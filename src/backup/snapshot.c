@@ -194,3 +194,26 @@ FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
     bolt_close(&db);
     return err;
 }
+
+bool backup_snapshot_is_bumped_after(struct disk *disk, const char *path, int64_t revision)
+{
+    const struct bolt_options options = {.read_only = true};
+    uint8_t bytes[TOMBSTONE_LEN];
+    struct slice next = revision_encode((struct revision){.main = revision + 1}, false, bytes);
+    struct bolt *db = NULL;
+    struct bolt_bucket *keys = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    bool is_bumped = false;
+    if (bolt_open(disk, path, &options, &db, NULL) != ERR_OK) {
+        return false;
+    }
+    struct bolt_tx *tx = bolt_read_begin(db);
+    if (bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys) == ERR_OK) {
+        bolt_cursor_init(&cursor, keys);
+        is_bumped = bolt_cursor_seek(&cursor, next, &item) == ERR_OK && item.value.len == 0;
+    }
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    return is_bumped;
+}

@@ -30,6 +30,10 @@ struct backup_snapshot_info {
 FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
                                    struct backup_snapshot_info *out, struct errbuf *why);
 
+/* Returns true if the snapshot's first row after `revision` is the empty one of a restore with --bump-revision, so
+ * that the revisions in between never existed. An unreadable snapshot gives false. */
+bool backup_snapshot_is_bumped_after(struct disk *disk, const char *path, int64_t revision);
+
 /* Writes file->timeline and file->ms into unused bytes of the first page, and updates the digest. A restore from
  * standard input has no file names, and needs this label to keep timelines apart. */
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,

@@ -13,6 +13,9 @@ struct follower {
     struct backup *backup;
     struct timer poll;
     struct client_rpc *call; /* NULL: no poll is in flight */
+    struct client_rpc *member_list;
+    size_t unchecked; /* This many endpoints must still show whether they are proxies. */
+    uint64_t polls;
     struct backup_resume resume;
     struct errbuf why_branch;        /* resume.why_branch may point here */
     int64_t had;                     /* the newest recorded revision when the poll was sent */
@@ -82,18 +85,20 @@ void backup__stored(struct backup *backup, const struct backup_file *file)
 
 static void halt(struct backup *backup)
 {
-    if (recorder_is_running(backup->recorder)) {
+    bool was_running = recorder_is_running(backup->recorder);
+    prover_cancel(backup->prover);
+    recorder_stop(backup->recorder);
+    if (was_running) {
         backup->follower->resume.from = recorder_last(backup->recorder);
         backup->follower->resume.checksum = 0;
     }
-    prover_cancel(backup->prover);
-    recorder_stop(backup->recorder);
     backup->follower->reached.revision = 0;
 }
 
-void backup__lost(struct backup *backup, int64_t revision)
+void backup__lost(struct backup *backup)
 {
     halt(backup);
+    int64_t revision = recorder_last(backup->recorder);
     if (backup->needed == 0 && backup->status.snapshot.revision > revision) {
         backup__gap(backup, revision);
     } else {
@@ -166,6 +171,47 @@ static void start_recording(struct follower *follower, int64_t revision)
     recorder_start(backup->recorder, resume->from, resume->checksum, is_continued);
     bool is_urgent = backup->needed != 0 || backup->is_auth_stale;
     snapshots_plan(backup->snapshots, is_urgent ? 0 : resume->wait_ns);
+}
+
+/* ---- proxies --------------------------------------------------------------------------------- */
+
+static void check_for_proxy(struct follower *follower);
+
+/* A gRPC proxy responds to MemberList itself, with members that have no ID. */
+static void on_member_list(void *ctx, const struct client_result *result, void *reply)
+{
+    struct follower *follower = ctx;
+    struct backup *backup = follower->backup;
+    const Etcdserverpb__MemberListResponse *list = reply;
+    follower->member_list = NULL;
+    if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED) {
+        LOG_INFO(&backup->ctl->log, "cannot check for a gRPC proxy; retrying",
+                 log_error(result->error));
+        return;
+    }
+    if (result->status == GRPC_OK && list->n_members > 0 && list->members[0]->id == 0 &&
+        !backup->is_proxied) {
+        LOG_WARN(&backup->ctl->log,
+                 "an endpoint is a gRPC proxy, which hides restores, so every file needs a HashKV "
+                 "of the cluster; prefer the endpoints of the members");
+        backup->is_proxied = true;
+    }
+    if (follower->unchecked > 0 && --follower->unchecked > 0) {
+        check_for_proxy(follower);
+    } else if (!recorder_is_running(backup->recorder)) {
+        poll_now(follower);
+    }
+}
+
+static void check_for_proxy(struct follower *follower)
+{
+    struct ctl *ctl = follower->backup->ctl;
+    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    if (follower->member_list == NULL) {
+        follower->member_list =
+            client_rpc_start(ctl->client, CLIENT_MEMBER_LIST, &request,
+                             loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_member_list, follower);
+    }
 }
 
 /* ---- the cluster's revision ------------------------------------------------------------------ */
@@ -261,6 +307,14 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         return;
     }
     backup__trouble(backup, TROUBLE_CLUSTER, NULL);
+    /* The check is repeated, because an endpoint may have been down at the start. */
+    if (follower->unchecked > 0 ||
+        (!backup->is_proxied && ++follower->polls % BACKUP_SLOW_POLLS == 0)) {
+        check_for_proxy(follower);
+    }
+    if (follower->unchecked > 0) {
+        return;
+    }
     if (follower->resume.why_branch == NULL) {
         check_header(follower, header);
     }
@@ -273,6 +327,9 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         uint64_t latency_ns = env_now_mono(backup->ctl->env) - follower->sent;
         recorder_compare(backup->recorder, header->revision, (int64_t)(latency_ns / NS_PER_MS) + 1);
         probes_poll(backup->probes, header->revision);
+        if (backup->is_proxied) {
+            recorder_audit(backup->recorder);
+        }
     } else if (!recorder_is_running(backup->recorder) && !prover_is_busy(backup->prover)) {
         start_recording(follower, header->revision);
     }
@@ -317,6 +374,7 @@ struct follower *follower_new(struct backup *backup, const struct backup_resume 
     follower->inode = resume->inode;
     follower->cluster_id = backup->status.cluster_id;
     follower->unconfirmed = client_endpoint_count(backup->ctl->client);
+    follower->unchecked = follower->unconfirmed;
     timer_init(&follower->poll, on_poll);
     poll_now(follower);
     return follower;
@@ -327,6 +385,7 @@ void follower_free(struct follower **follower)
     if (*follower != NULL) {
         timer_stop((*follower)->backup->ctl->loop, &(*follower)->poll);
         client_rpc_forget(&(*follower)->call);
+        client_rpc_forget(&(*follower)->member_list);
         mem_free(*follower);
         *follower = NULL;
     }

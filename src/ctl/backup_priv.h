@@ -13,7 +13,8 @@
  *   backup_report.c    status.json and metrics
  *
  * Invariant: every file of a timeline comes from one history. Nothing that arrives after a reconnect is stored
- * before the proof has succeeded.
+ * before the proof has succeeded. A gRPC proxy hides reconnects, so through one, every file is held until a proof
+ * that covers it has succeeded.
  *
  * Every step is retried while the cluster is unreachable or the disk is full.
  *
@@ -76,9 +77,13 @@ struct backup {
     uint64_t timelines_started;
     uint64_t connects;        /* counts the watches that the cluster has created */
     int64_t compact_revision; /* a lower bound of the cluster's */
-    struct backup_auth auth;  /* in the newest snapshot */
-    uint64_t snapshot_index;  /* its Raft index */
-    bool is_auth_stale;       /* the cluster's users or roles differ from those */
+    int64_t filed_compaction; /* The files record a compaction at this revision. */
+    uint64_t restore_bytes;  /* This is the size of the newest snapshot and the changes after it. */
+    bool is_oversized;       /* A restore from the files would be far larger than the cluster. */
+    struct backup_auth auth; /* in the newest snapshot */
+    uint64_t snapshot_index; /* its Raft index */
+    bool is_auth_stale;      /* the cluster's users or roles differ from those */
+    bool is_proxied;         /* An endpoint is a gRPC proxy. */
     /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist
      * yet. 0: it exists. */
     int64_t needed;
@@ -116,8 +121,8 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
 
 struct follower *follower_new(struct backup *backup, const struct backup_resume *resume);
 void follower_free(struct follower **follower); /* safe on NULL */
-/* The cluster no longer has the changes after this revision. */
-void backup__lost(struct backup *backup, int64_t revision);
+/* The cluster no longer has the changes after recorder_last(). */
+void backup__lost(struct backup *backup);
 /* The lost changes were compacted: the timeline continues with a new snapshot. */
 void backup__gap(struct backup *backup, int64_t revision);
 /* The cluster does not provably continue the timeline: a new one starts. `why` is copied. */
@@ -156,17 +161,25 @@ void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checks
 bool recorder_is_running(const struct recorder *recorder);
 /* Returns true while the watch is connected to a cluster that continues the timeline. */
 bool recorder_is_proven(const struct recorder *recorder);
-/* The proof has succeeded. */
-void recorder_confirm(struct recorder *recorder);
+/* The proof has succeeded, and its last attempt took `cost_ns`. */
+void recorder_confirm(struct recorder *recorder, uint64_t cost_ns);
 /* Restarts the watch, which causes a proof. A proxy can hide a restore from the watch's stream. */
 void recorder_doubt(struct recorder *recorder);
+/* Starts a proof if a held file waits for one. The service calls it after each poll through a proxy. */
+void recorder_audit(struct recorder *recorder);
+/* Starts that proof regardless of the pause between two of them. */
+void recorder_audit_now(struct recorder *recorder);
+/* Returns true if changes that have arrived wait for a proof. */
+bool recorder_is_holding(const struct recorder *recorder);
+/* Appends the held change files to `out`, and returns the revision that they follow. */
+int64_t recorder_copy_held(const struct recorder *recorder, struct buf *out);
 /* Restarts the watch, and returns true, if the Raft term has changed. A restore starts with a new term. */
 bool recorder_check_term(struct recorder *recorder, uint64_t term);
 /* The cluster returned this revision to a request that was sent `latency_ms` ago. */
 void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms);
-/* Ends the watch, and writes what has arrived. */
+/* Ends the watch, and writes what has arrived. Held changes are discarded, which lowers recorder_last(). */
 void recorder_stop(struct recorder *recorder);
-/* Returns true if everything that has arrived is in a file. */
+/* Returns true if everything that has arrived is in a file, or is held. */
 bool recorder_is_idle(const struct recorder *recorder);
 /* Returns the last revision that has arrived completely. */
 int64_t recorder_last(const struct recorder *recorder);
@@ -201,6 +214,7 @@ void snapshots_resume(struct snapshots *snapshots);
 /* Aborts a download, and unschedules the next one. */
 void snapshots_cancel(struct snapshots *snapshots);
 bool snapshots_is_busy(const struct snapshots *snapshots);
+bool snapshots_is_held(const struct snapshots *snapshots);
 bool snapshots_is_storing(const struct snapshots *snapshots);
 
 /* ---- the directory --------------------------------------------------------------------------- */

@@ -7,6 +7,8 @@
 
 #define V2_INTERVAL_NS (600 * NS_PER_SEC)
 #define V2_RESPONSE_MAX ((size_t)64 << 10)
+/* A restore may be twice as large as the cluster's data, plus this, before it is worth a snapshot. */
+#define OVERSIZE_SLACK_BYTES ((uint64_t)1 << 20)
 
 struct probes {
     struct backup *backup;
@@ -18,6 +20,9 @@ struct probes {
     int64_t low;
     int64_t high;
     int64_t tried;
+
+    struct client_rpc *status;
+    int64_t idle_revision; /* The cluster had this revision at the previous slow poll. */
 
     struct client_call auth;
     bool is_auth_in_flight;
@@ -82,6 +87,40 @@ static void probe_compaction(struct probes *probes, int64_t revision)
     probes->read_connects = backup->connects;
     if (probes->low < probes->high) {
         try_read(probes, probes->low);
+    }
+}
+
+static void on_status(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probes *probes = ctx;
+    struct backup *backup = probes->backup;
+    const Etcdserverpb__StatusResponse *status = reply;
+    probes->status = NULL;
+    /* The poll of the revision reports a cluster that fails, and the next slow poll tries again. */
+    if (result->status == GRPC_OK && status->dbsizeinuse > 0 && !backup->is_stopping &&
+        backup->compact_revision > backup->filed_compaction &&
+        backup->restore_bytes > 2 * (uint64_t)status->dbsizeinuse + OVERSIZE_SLACK_BYTES) {
+        LOG_INFO(
+            &backup->ctl->log,
+            "a compaction has shrunk the idle cluster; taking a snapshot for the off-site copy");
+        backup->is_oversized = true;
+        snapshots_plan(backup->snapshots, 0);
+    }
+}
+
+/* A compaction after the last write is only in status.json, which is not uploaded. */
+static void probe_size(struct probes *probes, int64_t revision)
+{
+    struct backup *backup = probes->backup;
+    struct ctl *ctl = backup->ctl;
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    bool is_idle = revision == probes->idle_revision && recorder_is_idle(backup->recorder);
+    probes->idle_revision = revision;
+    if (is_idle && backup->status.has_hook && backup->compact_revision > backup->filed_compaction &&
+        probes->status == NULL && !backup->is_oversized && !snapshots_is_busy(backup->snapshots)) {
+        probes->status =
+            client_rpc_start(ctl->client, CLIENT_STATUS, &request,
+                             loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, probes);
     }
 }
 
@@ -200,6 +239,7 @@ void probes_poll(struct probes *probes, int64_t revision)
     if (probes->polls++ % BACKUP_SLOW_POLLS == 0) {
         probe_auth(probes);
         probe_v2(probes);
+        probe_size(probes, revision);
     }
 }
 

@@ -8,7 +8,8 @@
  * ones return the hash from before the compaction, which a later snapshot cannot reproduce. The proof then scans the
  * cluster's keys at that revision and compares them with the live keys in the files.
  *
- * The proof starts after the watch was created and while it is paused, so it applies to that watch's cluster. */
+ * The proof starts after the watch was created and while it is paused, so it applies to that watch's cluster.
+ * It includes the change files that the recorder holds in memory. */
 #include "ctl/backup_priv.h"
 
 #include "backup/rows.h"
@@ -32,12 +33,15 @@ struct prover {
     struct timer step;
     struct client_rpc *call;
     int64_t revision;
+    mono_ns began; /* The current attempt started at this time. */
     /* The job owns the following while is_hashing. */
     struct job job;
     bool is_hashing;
     bool is_obsolete; /* the job's result belongs to a canceled proof */
     uint64_t timeline;
     uint64_t seed;
+    struct buf held; /* These change files follow the revision `on_disk`. */
+    int64_t on_disk;
     struct changefile_hash want;
     bool is_scanned; /* `want_sum` replaces `want` */
     uint64_t want_sum;
@@ -84,6 +88,12 @@ static bool has_error(const struct client_result *result, const char *text)
     return result->status != GRPC_OK && strstr(result->error, text) != NULL;
 }
 
+static void confirm(struct prover *prover)
+{
+    prover->task = TASK_NONE;
+    recorder_confirm(prover->backup->recorder, loop_now(prover->backup->ctl->loop) - prover->began);
+}
+
 static void scan(struct prover *prover);
 
 /* ---- the hash of the files ------------------------------------------------------------------- */
@@ -97,11 +107,12 @@ static FALLIBLE hash_files(struct prover *prover, struct backup_folder *folder)
     struct backup_hash got;
     uint64_t sum = 0;
     backup_folder_select(folder, prover->timeline);
-    TRY(backup_chain_to(folder, want->revision, &chain, &prover->why));
+    TRY(backup_chain_to(folder, prover->on_disk, &chain, &prover->why));
     const struct backup_rows rows = {.disk = folder->disk,
                                      .database = backup_folder_path(folder, chain.snapshot),
                                      .folder = folder,
                                      .chain = &chain,
+                                     .tail = buf_slice(&prover->held),
                                      .seed = prover->seed};
     if (prover->is_scanned) {
         TRY(backup_rows_sum_live(&rows, want->revision, &sum, &prover->why));
@@ -135,6 +146,7 @@ static void on_hashed(struct job *job)
     struct backup *backup = prover->backup;
     struct errbuf why;
     prover->is_hashing = false;
+    buf_fini(&prover->held);
     if (prover->is_obsolete) {
         return;
     }
@@ -150,15 +162,19 @@ static void on_hashed(struct job *job)
              prover->revision);
         backup__diverged(backup, why.text);
     } else {
-        LOG_INFO(&backup->ctl->log, "the cluster continues the recorded history",
-                 log_i64("revision", prover->revision));
-        prover->task = TASK_NONE;
-        recorder_confirm(backup->recorder);
+        if (!backup->is_proxied) { /* Through a proxy, every file has a proof. */
+            LOG_INFO(&backup->ctl->log, "the cluster continues the recorded history",
+                     log_i64("revision", prover->revision));
+        }
+        confirm(prover);
     }
 }
 
 static void compare_with_files(struct prover *prover)
 {
+    int64_t released = recorder_copy_held(prover->backup->recorder, &prover->held);
+    int64_t snapshot = prover->backup->status.snapshot.revision;
+    prover->on_disk = released > snapshot ? released : snapshot;
     prover->want.revision = prover->revision;
     prover->timeline = prover->backup->status.timeline;
     prover->is_hashing = true;
@@ -250,7 +266,7 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     prover->call = NULL;
     if (has_error(result, "has been compacted")) {
-        backup__lost(prover->backup, recorder_last(prover->backup->recorder));
+        backup__lost(prover->backup);
         return;
     }
     bool is_future = has_error(result, "future revision");
@@ -282,9 +298,9 @@ static void prove(struct prover *prover)
     int64_t snapshot = backup->status.snapshot.revision;
     prover->revision = last > snapshot ? last : snapshot;
     snapshots_limit(backup->snapshots, prover->revision);
+    prover->began = loop_now(ctl->loop);
     if (prover->revision == 1) {
-        prover->task = TASK_NONE; /* every history begins with the empty store */
-        recorder_confirm(backup->recorder);
+        confirm(prover); /* Every history begins with the empty store. */
         return;
     }
     request.key = pb_binary(SLICE("\0"));

@@ -110,7 +110,8 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
     return ERR_OK;
 }
 
-static FALLIBLE make_database(struct ctl *ctl, const char *database, struct errbuf *why)
+static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_outdated_out,
+                              struct errbuf *why)
 {
     const struct backup_read *wanted = &ctl->reading->wanted;
     const struct moment_wish wish = {.directory = pflag_str(wanted->flags, "backup"),
@@ -119,6 +120,7 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, struct errb
                                      .time = wanted->time == NULL ? "" : wanted->time};
     struct moment moment;
     enum err err;
+    *is_outdated_out = false;
     TRY(wanted->with_history ? moment_open_timeline(ctl, &wish, &moment, why)
                              : moment_open(ctl, &wish, &moment, why));
     if (wanted->with_history && wish.timeline[0] == '\0' &&
@@ -132,6 +134,7 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, struct errb
         err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
                                    : extract_state(ctl, &moment, database, why);
     } while (err != ERR_OK && moment_avoid_unreadable(ctl, &moment, why));
+    *is_outdated_out = moment_is_outdated(&moment, err);
     moment_fini(&moment);
     return err;
 }
@@ -167,7 +170,12 @@ static FALLIBLE serve(struct ctl *ctl, const char *socket, struct errbuf *why)
     const char *folder = ctl->reading->scratch;
     const char *database = arena_printf(&ctl->arena, "%s/db", folder);
     const char *data_dir = arena_printf(&ctl->arena, "%s/data", folder);
-    TRY(make_database(ctl, database, why));
+    enum err err = ERR_OK;
+    bool is_outdated = true;
+    for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
+        err = make_database(ctl, database, &is_outdated, why);
+    }
+    TRY(err);
     TRY(restore(ctl, database, data_dir, why));
     return terminal->serve(terminal->ctx, ctl->env, ctl->loop, data_dir, socket, why);
 }

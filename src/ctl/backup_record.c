@@ -5,6 +5,9 @@
  *
  * Whenever a server creates the watch, it is paused until backup_prove.c has shown that the cluster continues the timeline.
  *
+ * A gRPC proxy resumes the watch on a restored cluster without any sign: the cluster ID and the Raft term can be the same.
+ * Through a proxy, finished files are therefore held in memory. An audit restarts the watch, and its proof releases them.
+ *
  * A write that changes something makes one revision, so a watch over all keys is told of each revision.
  * Servers before 3.4.31 and 3.5.13 can leave some out when a watch is resumed (etcd's pull request 15237): then
  * it is begun again behind the last revision that has come. */
@@ -19,12 +22,19 @@
 #define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */
 #define AGAIN_NS NS_PER_SEC
 #define LEASES_NS (500 * NS_PER_MS)
+/* A proof reads the whole database. The pause after one is this many times its duration, up to the maximum, so that
+ * audits take about a tenth of the time. */
+#define AUDIT_PAUSE_FACTOR 9
+#define AUDIT_PAUSE_MAX_NS (60 * NS_PER_SEC)
+/* An idle cluster is audited too, because a restore can end at the recorded revision. */
+#define AUDIT_IDLE_POLLS 60
 
 /* A finished change file that has to be written. */
 struct waiting_file {
     struct list link;
     struct backup_file file;
     struct buf bytes;
+    bool is_held; /* The file waits for a proof, and so do all later ones. */
 };
 
 enum proof {
@@ -47,6 +57,10 @@ struct recorder {
     uint64_t proven_term; /* at the last proof; 0: there was none */
     bool may_be_restored; /* the term has not risen since then */
     bool needs_proof;     /* false for the first watch after a gap or in a new timeline */
+    bool is_audit;        /* An audit has restarted the watch. */
+    int64_t released;     /* The changes up to this revision need no further proof. */
+    mono_ns proof_ended;
+    mono_ns audit_due;               /* No audit starts before this time. */
     struct changefile_origin origin; /* of the next file */
     struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
     struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
@@ -86,10 +100,17 @@ static void waiting_free(struct waiting_file *waiting)
     mem_free(waiting);
 }
 
+static bool has_storable(const struct recorder *recorder)
+{
+    return !list_empty(&recorder->waiting) && !first_waiting(recorder)->is_held;
+}
+
 static void update_pause(struct recorder *recorder)
 {
-    client_watcher_pause(recorder->watcher, recorder->proof == PROOF_RUNNING ||
-                                                recorder->waiting_bytes > WAITING_BYTES_MAX);
+    /* Only a proof frees held files, and it cannot start before the server's response to a new watch is read. */
+    bool is_full = recorder->waiting_bytes > WAITING_BYTES_MAX &&
+                   (recorder->proof == PROOF_DONE || has_storable(recorder));
+    client_watcher_pause(recorder->watcher, recorder->proof == PROOF_RUNNING || is_full);
 }
 
 static void run_store(struct job *job)
@@ -106,7 +127,7 @@ static void run_store(struct job *job)
 static void store_next(struct recorder *recorder)
 {
     if (recorder->backup->writer != NULL && recorder->storing == NULL &&
-        !timer_running(&recorder->retry) && !list_empty(&recorder->waiting)) {
+        !timer_running(&recorder->retry) && has_storable(recorder)) {
         recorder->storing = first_waiting(recorder);
         executor_submit(recorder->backup->writer, &recorder->store);
     }
@@ -201,6 +222,10 @@ static void end_file(struct recorder *recorder)
         .ms = ms > recorder->latest_ms ? ms : recorder->latest_ms,
     };
     recorder->origin.checksum = changefile_writer_checksum(recorder->writer);
+    recorder->backup->restore_bytes += changefile_writer_len(recorder->writer);
+    if (end.compact_revision > recorder->backup->filed_compaction) {
+        recorder->backup->filed_compaction = end.compact_revision;
+    }
     leases_write(recorder->backup->leases, recorder->writer);
     if (recorder->hash.revision != 0) {
         changefile_writer_hash(recorder->writer, &recorder->hash);
@@ -209,6 +234,8 @@ static void end_file(struct recorder *recorder)
     changefile_writer_finish(recorder->writer, end, &waiting->bytes);
     changefile_writer_free(&recorder->writer);
     waiting->file.size = waiting->bytes.len;
+    waiting->is_held = recorder->backup->is_proxied;
+    recorder->released = waiting->is_held ? recorder->released : recorder->last;
     list_add_tail(&recorder->waiting, &waiting->link);
     recorder->waiting_bytes += waiting->bytes.len;
     update_pause(recorder);
@@ -378,7 +405,7 @@ static void on_ended(struct recorder *recorder, const struct client_watch_update
 {
     struct errbuf why;
     if (update->response->compact_revision != 0) {
-        backup__lost(recorder->backup, recorder->last);
+        backup__lost(recorder->backup);
         return;
     }
     errf(&why, ERR_IO, "the cluster has ended the watch: %s", update->error);
@@ -402,15 +429,17 @@ static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHe
     }
     recorder->ahead.revision = 0;
     recorder->has_compared = false;
-    recorder->may_be_restored = recorder->needs_proof && (recorder->proven_term == 0 ||
-                                                          recorder->term <= recorder->proven_term);
+    recorder->may_be_restored =
+        recorder->needs_proof && !recorder->is_audit &&
+        (recorder->proven_term == 0 || recorder->term <= recorder->proven_term);
+    recorder->is_audit = false;
     if (recorder->needs_proof) {
         recorder->proof = PROOF_RUNNING;
         update_pause(recorder);
         prover_begin(backup->prover);
     } else {
         recorder->needs_proof = true;
-        recorder_confirm(recorder);
+        recorder_confirm(recorder, 0);
     }
 }
 
@@ -431,7 +460,7 @@ static void on_skipped(struct recorder *recorder, int64_t revision)
     LOG_WARN(&ctl->log, "the server has left out revisions", log_i64("after", recorder->last),
              log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
-        backup__lost(recorder->backup, recorder->last); /* it does not have them */
+        backup__lost(recorder->backup); /* it does not have them */
         return;
     }
     recorder->skipped_at = recorder->last;
@@ -512,6 +541,8 @@ void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checks
     recorder->hash.revision = 0;
     recorder->last = revision;
     recorder->stored = revision;
+    recorder->released = revision;
+    recorder->is_audit = false;
     recorder->skipped_at = 0;
     start_watch(recorder);
 }
@@ -526,9 +557,18 @@ bool recorder_is_proven(const struct recorder *recorder)
     return recorder->proof == PROOF_DONE && client_watch_is_active(recorder->watch);
 }
 
-void recorder_confirm(struct recorder *recorder)
+void recorder_confirm(struct recorder *recorder, uint64_t cost_ns)
 {
+    uint64_t pause_ns = AUDIT_PAUSE_FACTOR * cost_ns;
     recorder->proof = PROOF_DONE;
+    recorder->proof_ended = loop_now(recorder->backup->ctl->loop);
+    recorder->audit_due =
+        recorder->proof_ended + (pause_ns < AUDIT_PAUSE_MAX_NS ? pause_ns : AUDIT_PAUSE_MAX_NS);
+    recorder->released = recorder->last;
+    LIST_FOR_EACH (&recorder->waiting, node) {
+        CONTAINER_OF(node, struct waiting_file, link)->is_held = false;
+    }
+    store_next(recorder);
     update_pause(recorder);
     backup__proven(recorder->backup, recorder->may_be_restored);
     recorder->proven_term = recorder->term;
@@ -536,10 +576,50 @@ void recorder_confirm(struct recorder *recorder)
 
 void recorder_doubt(struct recorder *recorder)
 {
+    recorder->is_audit = false;
     if (recorder_is_proven(recorder)) {
         end_watch(recorder);
         start_watch(recorder);
     }
+}
+
+void recorder_audit(struct recorder *recorder)
+{
+    const struct backup *backup = recorder->backup;
+    mono_ns now = loop_now(backup->ctl->loop);
+    bool is_wanted = (recorder_is_holding(recorder) && !list_empty(&recorder->waiting)) ||
+                     snapshots_is_held(backup->snapshots) ||
+                     (recorder->writer == NULL &&
+                      now >= recorder->proof_ended + AUDIT_IDLE_POLLS * backup->poll_ns);
+    if (is_wanted && now >= recorder->audit_due) {
+        recorder_audit_now(recorder);
+    }
+}
+
+void recorder_audit_now(struct recorder *recorder)
+{
+    /* A proof needs a snapshot. */
+    if (recorder_is_proven(recorder) && recorder->backup->needed == 0) {
+        recorder_doubt(recorder);
+        recorder->is_audit = true;
+    }
+}
+
+bool recorder_is_holding(const struct recorder *recorder)
+{
+    return recorder->backup->is_proxied && recorder->released < recorder->last;
+}
+
+int64_t recorder_copy_held(const struct recorder *recorder, struct buf *out)
+{
+    for (const struct list *node = recorder->waiting.next; node != &recorder->waiting;
+         node = node->next) {
+        const struct waiting_file *waiting = CONTAINER_OF_CONST(node, struct waiting_file, link);
+        if (waiting->is_held) {
+            buf_append_slice(out, buf_slice(&waiting->bytes));
+        }
+    }
+    return recorder->released;
 }
 
 bool recorder_check_term(struct recorder *recorder, uint64_t term)
@@ -560,11 +640,25 @@ void recorder_stop(struct recorder *recorder)
     if (recorder->writer != NULL) {
         end_file(recorder);
     }
+    if (recorder_is_holding(recorder)) {
+        LOG_WARN(&recorder->backup->ctl->log,
+                 "discarding changes that arrived through the proxy and are not proven",
+                 log_i64("after-revision", recorder->released));
+        recorder->last = recorder->released;
+    }
+    LIST_FOR_EACH (&recorder->waiting, node) {
+        struct waiting_file *waiting = CONTAINER_OF(node, struct waiting_file, link);
+        if (waiting->is_held) {
+            recorder->waiting_bytes -= waiting->bytes.len;
+            waiting_free(waiting);
+        }
+    }
+    update_pause(recorder);
 }
 
 bool recorder_is_idle(const struct recorder *recorder)
 {
-    return recorder->writer == NULL && list_empty(&recorder->waiting);
+    return recorder->writer == NULL && !has_storable(recorder);
 }
 
 int64_t recorder_last(const struct recorder *recorder)

@@ -81,6 +81,13 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     TRY(backup_snapshot_read_info(folder->disk, backup_folder_path(folder, snapshot), &info, why));
     backup->auth = info.auth;
     backup->snapshot_index = info.index;
+    backup->filed_compaction = info.compact_revision;
+    /* The changes are compressed, so this is a lower bound. */
+    backup->restore_bytes = snapshot->size;
+    for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
+         file++) {
+        backup->restore_bytes += file->last > snapshot->last ? file->size : 0;
+    }
     status->snapshot = (struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms};
     /* A snapshot may be newer than the changes that were written before a crash. */
     out->from = snapshot->last;

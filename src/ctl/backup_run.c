@@ -83,6 +83,20 @@ static void on_late(struct timer *timer)
     CONTAINER_OF(timer, struct run, stop)->is_over = true;
 }
 
+/* The proof gets half of the time for the shutdown. If it fails, the next run records those changes again. */
+static void finish_proof(struct run *run)
+{
+    struct backup *backup = &run->backup;
+    struct loop *loop = backup->ctl->loop;
+    mono_ns deadline = loop_now(loop) + STOP_NS / 2;
+    while (!run->is_over && loop_now(loop) < deadline && backup->needed == 0 &&
+           recorder_is_holding(backup->recorder)) {
+        recorder_audit_now(backup->recorder);
+        loop_turn(loop, true);
+    }
+    prover_cancel(backup->prover);
+}
+
 static void finish_files(struct run *run)
 {
     struct backup *backup = &run->backup;
@@ -123,9 +137,9 @@ static void shut_down(struct run *run)
     struct backup *backup = &run->backup;
     struct loop *loop = backup->ctl->loop;
     backup->is_stopping = true;
-    prover_cancel(backup->prover);
     snapshots_cancel(backup->snapshots);
     timer_start(loop, &run->stop, env_now_mono(backup->ctl->env) + STOP_NS);
+    finish_proof(run);
     finish_files(run);
     finish_uploads(run);
     timer_stop(loop, &run->stop);

@@ -142,7 +142,9 @@ static void adopt(struct snapshots *snapshots)
     }
     backup->auth = snapshots->info.auth;
     backup->snapshot_index = snapshots->info.index;
-    backup->is_auth_stale = false;
+    backup->is_auth_stale = backup->is_oversized = false;
+    backup->filed_compaction = snapshots->info.compact_revision;
+    backup->restore_bytes = file->size;
     backup->needed = file->last >= backup->needed ? 0 : backup->needed;
 }
 
@@ -195,7 +197,7 @@ void snapshots_resume(struct snapshots *snapshots)
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
     snapshots->previous_auth = backup->auth;
-    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale;
+    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale || backup->is_oversized;
     snapshots->lowest =
         backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
     snapshots->highest = snapshots->limit;
@@ -212,7 +214,10 @@ static void on_downloaded(struct download *download)
         return;
     }
     snapshots->state = SNAPSHOT_HELD;
-    snapshots_resume(snapshots);
+    /* Through a proxy, a snapshot waits for the next proof, unless the proof needs that snapshot. */
+    if (!snapshots->backup->is_proxied || snapshots->backup->needed != 0) {
+        snapshots_resume(snapshots);
+    }
 }
 
 static void on_due(struct timer *timer)
@@ -283,6 +288,11 @@ void snapshots_cancel(struct snapshots *snapshots)
 bool snapshots_is_busy(const struct snapshots *snapshots)
 {
     return snapshots->state != SNAPSHOT_IDLE;
+}
+
+bool snapshots_is_held(const struct snapshots *snapshots)
+{
+    return snapshots->state == SNAPSHOT_HELD;
 }
 
 bool snapshots_is_storing(const struct snapshots *snapshots)

@@ -222,6 +222,10 @@ static void check_chain(struct upkeep *upkeep)
     if (backup_check_newest(&upkeep->folder, upkeep->stored, upkeep->snapshot,
                             status->deletes_sent ? &status->uploads : NULL, &why) != ERR_OK) {
         int64_t last = backup_folder_last(&upkeep->folder);
+        if (backup->is_proxied) {
+            backup__diverged(backup, why.text); /* The held changes can no longer be proven. */
+            return;
+        }
         LOG_ERROR(&backup->ctl->log, "the backup is incomplete; taking a snapshot to repair it",
                   log_error(why.text));
         backup->needed = last > upkeep->stored ? last : upkeep->stored;

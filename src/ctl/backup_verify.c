@@ -4,13 +4,18 @@
  *   2. No revisions are missing, between snapshots or after the last one.
  *   3. The first snapshot is copied, and the changes after it are replayed. Wherever the backup has a HashKV of the
  *      cluster, the copy must have the same.
- *   4. The newest snapshot, which a restore really uses, leads to the same state as that copy. */
+ *   4. The newest snapshot, which a restore really uses, leads to the same state as that copy.
+ *   5. Releases without timelines could splice two histories, so their files get further checks (backup/splice.h).
+ *
+ * A running service merges and expires files meanwhile. If one vanishes, the timeline is checked again with a new
+ * listing, and step 1 skips the files that have passed it. */
 #include "ctl/ctl_priv.h"
 
-#include "backup/folder.h"
+#include "backup/latest.h"
 #include "backup/replay.h"
 #include "backup/rows.h"
 #include "backup/snapshot.h"
+#include "backup/splice.h"
 #include "backup/status.h"
 #include "codec/pb.h"
 #include "ctl/progress.h"
@@ -40,6 +45,13 @@ struct verification {
     uint64_t done; /* bytes of files that have been read */
     uint64_t total;
     unsigned findings;
+    struct buf report; /* The findings of an attempt are printed only if it is the last one. */
+    struct buf
+        passed; /* These are the struct backup_file of the timeline that have passed step 1. */
+    bool has_vanished; /* A listed file was gone in this attempt. */
+    size_t file_count;
+    int64_t confirmed; /* The last hash that matched in the current span has this revision. */
+    bool is_live_compared;
     struct changefile_hash *hashes; /* of the selected timeline, by revision */
     size_t hash_count;
     size_t hash_cap;
@@ -59,12 +71,10 @@ __attribute__((format(printf, 2, 3))) static void found(struct verification *v, 
     va_start(args, format);
     vsnprintf(text.text, sizeof(text.text), format, args);
     va_end(args);
-    progress_end(&v->progress);
     if (v->folder.count < v->folder.all_count) {
-        buf_printf(&v->ctl->out, "timeline %s: ", backup_timeline_text(v->folder.timeline, id));
+        buf_printf(&v->report, "timeline %s: ", backup_timeline_text(v->folder.timeline, id));
     }
-    buf_printf(&v->ctl->out, "%s\n", text.text);
-    ctl__flush(v->ctl);
+    buf_printf(&v->report, "%s\n", text.text);
     v->findings++;
 }
 
@@ -156,22 +166,39 @@ static void check_links(struct verification *v)
     buf_fini(&v->links);
 }
 
+static bool has_passed(const struct verification *v, size_t count, const struct backup_file *file)
+{
+    const struct backup_file *passed = (const struct backup_file *)(const void *)v->passed.data;
+    for (size_t i = 0; i < count; i++) {
+        if (backup_file_is_same(&passed[i], file)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void check_files(struct verification *v)
 {
+    size_t passed_before = v->passed.len / sizeof(struct backup_file);
     int64_t reached = 0;
     for (size_t i = 0; i < v->folder.count; i++) {
         const struct backup_file *file = &v->folder.files[i];
         const char *path = backup_folder_path(&v->folder, file);
         struct errbuf why = {{0}};
-        enum err err = file->is_snapshot
-                           ? backup_snapshot_copy(v->folder.disk, path, NULL, &why)
-                           : read_changes(v, file, path, overlaps(&v->folder, i, reached), &why);
-        /* A backup that goes on deletes files that it has joined to larger ones, and old ones. */
-        if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        bool is_overlapping = !file->is_snapshot && overlaps(&v->folder, i, reached);
+        reached = !file->is_snapshot && file->last > reached ? file->last : reached;
+        if (!is_overlapping && has_passed(v, passed_before, file)) {
+            continue;
+        }
+        enum err err = file->is_snapshot ? backup_snapshot_copy(v->folder.disk, path, NULL, &why)
+                                         : read_changes(v, file, path, is_overlapping, &why);
+        if (err == ERR_OK) {
+            buf_append(&v->passed, file, sizeof(*file));
+        } else {
+            v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
             found(v, "%s", why.text);
         }
-        reached = !file->is_snapshot && file->last > reached ? file->last : reached;
-        v->done += file->size;
+        v->done = v->done + file->size < v->total ? v->done + file->size : v->total;
         show_progress(v, v->done, v->total);
     }
     check_links(v);
@@ -225,7 +252,10 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
         return ERR_OK;
     }
     v->hash_checked++;
-    if (got.hash != want->hash) {
+    v->is_live_compared = v->is_live_compared || compare(want, &v->live) == 0;
+    if (got.hash == want->hash) {
+        v->confirmed = want->revision;
+    } else {
         found(v,
               "revision %" PRId64 " is not what the cluster had: HashKV is %" PRIu32
               ", not %" PRIu32,
@@ -283,11 +313,28 @@ static FALLIBLE check_newest_snapshot(struct verification *v, const struct backu
     return err;
 }
 
+static FALLIBLE check_splices(struct verification *v, const struct backup_span *span,
+                              struct errbuf *why)
+{
+    int64_t proven = 0;
+    TRY(backup_check_splices(&v->folder, span, env_random_u64(v->ctl->env), &proven, why));
+    proven = v->confirmed > proven ? v->confirmed : proven;
+    if (proven < span->last) {
+        buf_printf(&v->report,
+                   "Warning: cannot prove that revisions %" PRId64 " to %" PRId64
+                   " of timeline 0 are states that the cluster had. A release without timelines "
+                   "recorded them, and would not have noticed a restore of the cluster.\n",
+                   proven + 1, span->last);
+    }
+    return ERR_OK;
+}
+
 static FALLIBLE check_span(struct verification *v, const struct backup_span *span,
                            struct errbuf *why)
 {
     int64_t first = span->first->last;
     int64_t at = first;
+    v->confirmed = first;
     const char *snapshot = backup_folder_path(&v->folder, span->first);
     TRY(backup_snapshot_copy(v->folder.disk, snapshot, v->database, why));
     for (size_t i = 0; i < v->hash_count; i++) {
@@ -305,7 +352,8 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
     }
     TRY(advance(v, at, span->last, why));
     TRY(check_start(v, why));
-    return check_newest_snapshot(v, span, why);
+    TRY(check_newest_snapshot(v, span, why));
+    return v->folder.timeline == 0 ? check_splices(v, span, why) : ERR_OK;
 }
 
 static void check_spans(struct verification *v, bool is_newest)
@@ -327,7 +375,9 @@ static void check_spans(struct verification *v, bool is_newest)
         }
         has_more = backup_span_behind(&v->folder, span.last, &next);
         /* An older snapshot without changes behind it is not restored: its digest has been checked. */
-        if ((span.changes > 0 || !has_more) && check_span(v, &span, &why) != ERR_OK) {
+        enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
+        if (err != ERR_OK) {
+            v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
             found(v, "%s", why.text);
         }
     }
@@ -402,14 +452,11 @@ static void check_status(struct verification *v)
     }
 }
 
-static void check_timeline(struct verification *v, bool is_newest)
+static void check_listed(struct verification *v, bool is_newest)
 {
     unsigned before = v->findings;
-    v->hash_count = 0;
     v->progress.unit = NULL;
-    if (is_newest && v->live.revision != 0) {
-        add_hash(v, &v->live);
-    }
+    v->has_vanished = v->is_live_compared = false;
     check_files(v);
     progress_end(&v->progress);
     if (v->hash_count > 0) {
@@ -423,11 +470,52 @@ static void check_timeline(struct verification *v, bool is_newest)
     if (v->findings == before && is_newest) {
         check_status(v);
     }
+    if (v->findings == before && is_newest && v->live.revision != 0 && !v->is_live_compared) {
+        found(v, "cannot compare with the cluster: revision %" PRId64 " is no longer in the backup",
+              v->live.revision);
+    }
+}
+
+/* If the listing fails, the findings of the last attempt stand. */
+static bool list_again(struct verification *v)
+{
+    struct backup_folder folder;
+    if (backup_folder_open(v->folder.disk, v->folder.path, &folder, NULL) != ERR_OK) {
+        return false;
+    }
+    backup_folder_select(&folder, v->folder.timeline);
+    backup_folder_fini(&v->folder);
+    v->folder = folder;
+    return true;
+}
+
+static void check_timeline(struct verification *v, bool is_newest)
+{
+    unsigned findings = v->findings;
+    size_t hash_checked = v->hash_checked;
+    int tries = 0;
+    v->hash_count = 0;
+    if (is_newest && v->live.revision != 0) {
+        add_hash(v, &v->live);
+    }
+    do {
+        v->findings = findings;
+        v->hash_checked = hash_checked;
+        buf_reset(&v->report);
+        check_listed(v, is_newest);
+    } while (v->has_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
+    v->file_count += v->folder.count;
+    buf_append_slice(&v->ctl->out, buf_slice(&v->report));
+    ctl__flush(v->ctl);
+    buf_fini(&v->report);
+    buf_fini(&v->passed);
 }
 
 static int verify(struct verification *v, bool with_cluster)
 {
     struct errbuf why = {{0}};
+    backup_select_latest(&v->folder, v->status.timeline,
+                         env_now_wall(v->ctl->env) / (int64_t)NS_PER_MS);
     uint64_t newest = v->folder.timeline;
     int code = with_cluster ? ask_cluster(v, &v->live) : CTL_OK;
     if (code != CTL_OK) {
@@ -471,10 +559,10 @@ int ctl__backup_verify_run(const struct command_call *call)
     if (code == CTL_OK && v.hash_checked == 0) {
         buf_printf(&ctl->out,
                    "%zu files are whole. There is no hash of the cluster to compare with.\n",
-                   v.folder.all_count);
+                   v.file_count);
     } else if (code == CTL_OK) {
         buf_printf(&ctl->out, "files that are whole: %zu; hashes equal to the cluster's: %zu\n",
-                   v.folder.all_count, v.hash_checked);
+                   v.file_count, v.hash_checked);
     }
     backup_folder_fini(&v.folder);
     mem_free(v.hashes);

@@ -1,5 +1,6 @@
 #include "ctl/moment.h"
 
+#include "backup/latest.h"
 #include "backup/lookup.h"
 #include "ctl/when.h"
 
@@ -7,10 +8,24 @@
 
 /* File names have a precision of one second. */
 #define PRECISION_MS 1000
-/* The clock of the backup host may be this far ahead of ours. */
-#define SKEW_MS 60000
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
+
+static void select_latest(struct ctl *ctl, struct moment *moment)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    char other[BACKUP_TIMELINE_LEN + 1];
+    uint64_t highest = moment->folder.timeline;
+    backup_select_latest(&moment->folder, moment->status.timeline,
+                         env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
+    if (moment->folder.timeline != highest) {
+        buf_printf(&ctl->err,
+                   "Warning: timeline %s began under a clock that was ahead. Timeline %s began "
+                   "after its end, and counts as the newest; choose another with --timeline.\n",
+                   backup_timeline_text(highest, other),
+                   backup_timeline_text(moment->folder.timeline, id));
+    }
+}
 
 FALLIBLE moment_open_timeline(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
                               struct errbuf *why)
@@ -29,6 +44,8 @@ FALLIBLE moment_open_timeline(struct ctl *ctl, const struct moment_wish *wish, s
     }
     if (err != ERR_OK) {
         moment_fini(out);
+    } else if (wish->timeline[0] == '\0') {
+        select_latest(ctl, out);
     }
     return err;
 }
@@ -50,7 +67,7 @@ static void select_by_revision(struct ctl *ctl, struct backup_folder *folder, in
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
         if (has_revision(folder, revision)) {
-            chosen = folder->timeline;
+            chosen = count > 0 && chosen == newest ? chosen : folder->timeline;
             count++;
         }
     }
@@ -76,7 +93,7 @@ static void warn_if_not_latest(struct ctl *ctl, const struct backup_folder *fold
     int64_t own_ms = 0;
     for (size_t i = 0; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
-        if (file->ms > now_ms + SKEW_MS) {
+        if (file->ms > now_ms + BACKUP_SKEW_MS) {
             continue;
         }
         if (file->timeline == folder->timeline) {
@@ -85,7 +102,7 @@ static void warn_if_not_latest(struct ctl *ctl, const struct backup_folder *fold
             latest = file;
         }
     }
-    bool is_from_future = backup_timeline_ms(folder->timeline) > now_ms + SKEW_MS;
+    bool is_from_future = backup_timeline_ms(folder->timeline) > now_ms + BACKUP_SKEW_MS;
     if (latest != NULL && latest->ms >= own_ms + (is_from_future ? 0 : 2 * PRECISION_MS)) {
         buf_printf(&ctl->err,
                    "Warning: using timeline %s, which started last, but timeline %s has later "
@@ -191,12 +208,22 @@ static FALLIBLE find(struct ctl *ctl, const struct moment_wish *wish, struct mom
 FALLIBLE moment_open(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
                      struct errbuf *why)
 {
-    TRY(moment_open_timeline(ctl, wish, out, why));
-    enum err err = find(ctl, wish, out, why);
-    if (err != ERR_OK) {
-        moment_fini(out);
+    enum err err = ERR_OK;
+    bool is_outdated = true;
+    for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
+        TRY(moment_open_timeline(ctl, wish, out, why));
+        err = find(ctl, wish, out, why);
+        is_outdated = moment_is_outdated(out, err);
+        if (err != ERR_OK) {
+            moment_fini(out);
+        }
     }
     return err;
+}
+
+bool moment_is_outdated(struct moment *moment, enum err err)
+{
+    return err == ERR_NOT_FOUND && backup_folder_is_outdated(&moment->folder);
 }
 
 void moment_fini(struct moment *moment)

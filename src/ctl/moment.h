@@ -31,6 +31,9 @@ FALLIBLE moment_open(struct ctl *ctl, const struct moment_wish *wish, struct mom
 FALLIBLE moment_open_timeline(struct ctl *ctl, const struct moment_wish *wish, struct moment *out,
                               struct errbuf *why);
 void moment_fini(struct moment *moment);
+/* Returns true if reading has failed with `err` because a running service merged or expired a file. The caller then
+ * opens the moment again, up to BACKUP_READ_TRIES times. */
+bool moment_is_outdated(struct moment *moment, enum err err);
 
 /* Call this after reading has failed with `why`. If one corrupt file was the cause, it prints a warning, forgets the
  * file and returns true, and the caller tries again. If the moment has a chain, other files must lead to the same

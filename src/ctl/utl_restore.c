@@ -169,13 +169,19 @@ static int restore_folder(struct ctl *ctl, const struct command_call *call, cons
                                      .time = pflag_str(call->flags, "to-time")};
     struct errbuf why = {{0}};
     struct moment moment;
-    enum err err = moment_open(ctl, &wish, &moment, &why);
-    if (err == ERR_OK) {
+    enum err err = ERR_OK;
+    bool is_outdated = true;
+    for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
+        err = moment_open(ctl, &wish, &moment, &why);
+        if (err != ERR_OK) {
+            break;
+        }
         mention_older_timelines(ctl, &wish, &moment.folder);
         ctl__flush(ctl);
         do {
             err = restore_moment(ctl, &moment, options, &why);
         } while (err != ERR_OK && moment_avoid_unreadable(ctl, &moment, &why));
+        is_outdated = moment_is_outdated(&moment, err);
         moment_fini(&moment);
     }
     return err == ERR_OK ? CTL_OK : fail(options, ctl, &why);

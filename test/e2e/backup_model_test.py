@@ -168,6 +168,7 @@ class Model:
         self.trace = []
         self.cluster = Cluster(binary_for(seed % 10), self.dice)
         self.spare = Server()  # never started: the target of the restores that are only inspected
+        self.data_dirs = []  # of the restored clusters; each has a preallocated WAL
         self.clock = Clock()
         self.local = Copy(f"{self.dir}/backup")
         self.offsite = Copy(f"{self.dir}/offsite")
@@ -186,6 +187,7 @@ class Model:
         self.may_branch = True  # something other than a reconnect has happened since the service caught up
         self.is_unreadable = False  # a corrupt file may fail any later proof
         self.is_bumped = False
+        self.was_behind = False  # the clock has had a negative offset
         self.mark = None
 
     def log(self, text):
@@ -314,6 +316,8 @@ class Model:
             equal((done.returncode, os.path.exists(target.data_dir)), (1, False), output)
         if server is None:
             shutil.rmtree(os.path.dirname(target.data_dir))
+        else:
+            self.data_dirs.append(os.path.dirname(target.data_dir))
         return Restored(state, users, output)
 
     def check_verdicts(self, path):
@@ -361,6 +365,9 @@ class Model:
         if self.uploads == "work":
             # Timelines of different directories are ordered by the second in which they started.
             is_last = self.timeline == max(timeline for timeline, _, _ in spans(path))
+            # A timeline that began under a clock ahead and continued under one behind seems to end before its predecessor.
+            soon = time.strftime("%Y%m%d%H%M%S", time.gmtime(time.time() + MAX_AGE))
+            is_last = is_last and not (self.was_behind and self.timeline > soon)
             newest = self.restore(path, *([] if is_last else [f"--timeline={self.timeline}"]), is_piped=is_piped)
             equal((newest.state, newest.users), (self.cluster.state, users), newest.output)
             if not self.offsite.may_have_gaps:
@@ -554,6 +561,7 @@ class Model:
         if self.dice.random() < 0.7:
             self.stop_service()
         self.clock.set(self.dice.choice(OFFSETS[1:]) if self.clock.offset == 0 else self.dice.choice((0, 0, *OFFSETS)))
+        self.was_behind |= self.clock.offset < 0
         self.log(f"clock offset {self.clock.offset}")
         self.write()
 
@@ -584,7 +592,7 @@ class Model:
             self.service.stop(signal.SIGKILL)
         self.gate.close()
         self.cluster.kill()
-        for path in self.dir, self.cluster.server.dir:
+        for path in self.dir, self.cluster.server.dir, self.spare.dir, os.path.dirname(self.clock.link), *self.data_dirs:
             shutil.rmtree(path, ignore_errors=True)
 
 

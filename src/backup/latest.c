@@ -1,0 +1,65 @@
+#include "backup/latest.h"
+
+#include "backup/snapshot.h"
+
+#define LABEL_HEAD_LEN 1024
+
+/* Names have a precision of one second, and the contents have milliseconds. The name serves for an unreadable file:
+ * whoever needs that file reports the error. */
+static int64_t exact_ms(struct backup_folder *folder, const struct backup_file *file)
+{
+    const char *path = backup_folder_path(folder, file);
+    struct backup_file label = *file;
+    struct changefile_record end;
+    struct file *opened = NULL;
+    uint8_t head[LABEL_HEAD_LEN];
+    if (!file->is_snapshot) {
+        bool is_read = changefile_read_end(folder->disk, path, &end, NULL) == ERR_OK;
+        return is_read && end.point.ms > file->ms ? end.point.ms : file->ms;
+    }
+    if (disk_open(folder->disk, path, FILE_READ, &opened, NULL) == ERR_OK &&
+        file_pread_all(opened, head, sizeof(head), 0, NULL) == ERR_OK) {
+        backup_snapshot_read_label(slice_of(head, sizeof(head)), &label);
+    }
+    file_close(&opened);
+    return label.ms;
+}
+
+/* Returns the latest time of the selected timeline that is not after `limit_ms`, or 0. */
+static int64_t end_ms(struct backup_folder *folder, int64_t limit_ms)
+{
+    const struct backup_file *latest = NULL;
+    for (size_t i = 0; i < folder->count; i++) {
+        const struct backup_file *file = &folder->files[i];
+        if (file->ms <= limit_ms && (latest == NULL || file->ms >= latest->ms)) {
+            latest = file;
+        }
+    }
+    return latest == NULL ? 0 : exact_ms(folder, latest);
+}
+
+void backup_select_latest(struct backup_folder *folder, uint64_t recording, int64_t now_ms)
+{
+    int64_t limit_ms = now_ms + BACKUP_SKEW_MS;
+    uint64_t highest = folder->all_count == 0 ? 0 : folder->all[folder->all_count - 1].timeline;
+    uint64_t candidate = 0; /* This is the highest ID that is not in the future. */
+    int64_t ended_ms = 0;   /* The timelines from the future ended at this time. */
+    bool is_known = recording == 0 && backup_timeline_ms(highest) > limit_ms;
+    for (bool has = backup_folder_select_first(folder); has && is_known;
+         has = backup_folder_select_next(folder)) {
+        if (backup_timeline_ms(folder->timeline) <= limit_ms) {
+            candidate = folder->timeline;
+            continue;
+        }
+        int64_t ms = end_ms(folder, limit_ms);
+        is_known = ms != 0;
+        ended_ms = ms > ended_ms ? ms : ended_ms;
+    }
+    /* The ID decides, because the first files may have expired. The first snapshot decides within that second. */
+    struct backup_span first;
+    if (!is_known || backup_timeline_ms(candidate) / 1000 < ended_ms / 1000 ||
+        !backup_folder_select(folder, candidate) || !backup_span_behind(folder, -1, &first) ||
+        exact_ms(folder, first.first) <= ended_ms) {
+        backup_folder_select(folder, highest);
+    }
+}

@@ -1,0 +1,20 @@
+/* Finds the timeline that was recorded last.
+ *
+ * In one directory, timeline IDs rise even if the clock is wrong. An off-site copy can also have the timelines of several
+ * directories, whose IDs are ordered only by the clocks of their hosts.
+ *
+ * Threads: one at a time; blocks. */
+#ifndef BACKUP_LATEST_H
+#define BACKUP_LATEST_H
+
+#include "backup/folder.h"
+
+/* The clock of the backup host may be this far ahead of the reader's. */
+#define BACKUP_SKEW_MS 60000
+
+/* Selects the timeline with the highest ID, with one exception. If IDs are in the future, those timelines continued
+ * under a corrected clock, and another one began after their end, then that one is selected.
+ * `recording` is the timeline in status.json, or 0. A directory with a status file needs no exception. */
+void backup_select_latest(struct backup_folder *folder, uint64_t recording, int64_t now_ms);
+
+#endif
