@@ -89,13 +89,10 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
         backup->restore_bytes += file->last > snapshot->last ? file->size : 0;
     }
     status->snapshot = (struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms};
-    /* A snapshot may be newer than the changes that were written before a crash. */
-    out->from = snapshot->last;
-    for (const struct backup_file *file = folder->files; file < snapshot; file++) {
-        if (file->is_snapshot && file->last == status->covered.revision) {
-            out->from = file->last; /* the crash came before the first change file */
-        }
-    }
+    /* A snapshot may be newer than the changes that were written before a crash. If there is no change file, or all
+     * have expired, the off-site copy can still need the revisions before that snapshot. */
+    int64_t covered = status->covered.revision;
+    out->from = covered > 0 && covered < snapshot->last ? covered : snapshot->last;
     if (changes != NULL) {
         struct changefile_record end;
         TRY(changefile_read_end(folder->disk, backup_folder_path(folder, changes), &end, why));

@@ -205,6 +205,26 @@ def a_compaction_after_the_last_write_reaches_the_off_site_copy():
 
 
 @test
+def a_kill_after_everything_before_a_snapshot_has_expired_leaves_no_gap_off_site():
+    server = Server().start()
+    remote = scratch("remote")
+    hook = f"--exec=cp {{}} {remote}"
+    with Backup(server.url, hook) as backup:
+        backup.wait_current("uploaded")
+        put(server, "a")
+        backup.wait_current("uploaded")
+        backup.stop()
+    put(server, "b", "c")
+    with Backup(server.url, hook, "--flush-interval=1h", "--snapshot-interval=100ms", "--keep=1ms", "--keep-hourly=0",
+                "--keep-daily=0", folder=backup.folder) as killed:
+        killed.wait(lambda: (killed.last(), killed.change_files()), (4, []))
+    with backup:
+        backup.wait_current("uploaded")
+        backup.wait(lambda: [span[1:] for span in spans(remote)], [(1, 4)])
+    server.stop()
+
+
+@test
 def the_timeline_gauge_survives_a_restart():
     server, stranger = Server().start(), Server().start()
     folder, port, values = scratch("backup"), free_port(), []
