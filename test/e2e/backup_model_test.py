@@ -15,6 +15,7 @@ import contextlib
 import fcntl
 import functools
 import glob
+import gzip
 import os
 import random
 import re
@@ -23,6 +24,7 @@ import signal
 import tempfile
 import time
 import traceback
+import zlib
 from concurrent import futures
 from pathlib import Path
 
@@ -69,6 +71,18 @@ def read_database(path, revision):
     if attached:
         equal(attached - {int.from_bytes(name, "big") for name in rows(path, "lease")}, set(), "keys without their lease")
     return State(revision, tuple(sorted(live.values())))
+
+
+def corrupt_contents(path, position):
+    """A merged file has several gzip headers, and no reader uses or checks their timestamps and system codes."""
+    if not path.endswith(".gz"):
+        flip_byte(path, position)
+        return
+    original = gzip.decompress(Path(path).read_bytes())
+    with contextlib.suppress(OSError, EOFError, zlib.error):
+        while gzip.decompress(Path(path).read_bytes()) == original:
+            flip_byte(path, position)
+            position += 1 / os.path.getsize(path)
 
 
 class Cluster:
@@ -528,7 +542,7 @@ class Model:
             name = os.path.basename(path)
             self.log(f"{'corrupt' if is_corrupted else 'delete'} {name}")
             if is_corrupted and name not in self.local.corrupt:
-                flip_byte(path, position)
+                corrupt_contents(path, position)
                 self.local.corrupt[name] = Path(path).read_bytes()
             else:
                 os.unlink(path)
