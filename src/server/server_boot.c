@@ -286,7 +286,9 @@ static FALLIBLE open_backend(struct boot *boot)
     warn_of_unlocked(server);
     uint64_t consistent = backend_consistent_index(server->machine->backend);
     if (boot->has_snap && consistent < boot->snap.index) {
+        /* The message begins with upstream's, which operators and scripts search for. */
         return errf(boot->why, ERR_CORRUPT,
+                    "failed to find database snapshot file (snap: snapshot file doesn't exist): "
                     "the database %s ends at entry %" PRIu64 ", before the snapshot at %" PRIu64
                     "; it is older than its log: put the right file back or replace the member",
                     path, consistent, boot->snap.index);
@@ -520,20 +522,25 @@ static void log_recovered(const struct boot *boot, const struct startup_log_memb
 
 /* ---- the two ways --------------------------------------------------------------------------- */
 
-/* No leader will send the entries between the WAL and a received database, so the WAL must have them. */
+/* The WAL must reach the database's index, even that of a received database: no leader will send the
+ * missing entries, and the membership changes appended in their place would count as applied. */
 static FALLIBLE force_new_cluster(struct boot *boot)
 {
-    raft_index consistent = backend_consistent_index(boot->server->machine->backend);
     const struct new_cluster_options options = {
         .env = boot->server->options.env,
         .config = boot->config,
         .log = &boot->server->log,
         .wal_segment_bytes = boot->server->options.wal_segment_bytes,
-        .least_index = boot->is_received ? consistent : 0,
+        .least_index = backend_consistent_index(boot->server->machine->backend),
     };
     boot->is_received = false;
     enum err err = new_cluster_force(&options, &boot->snap, boot->why);
-    return err == ERR_EOF ? check_log_reaches_database(boot, 0) : err;
+    if (err == ERR_EOF) {
+        /* The prefix is upstream's message. */
+        err = err_wrap(boot->why, check_log_reaches_database(boot, 0),
+                       "adjusted commit index is ahead of the last WAL entry");
+    }
+    return err;
 }
 
 /* Moves a rebuilt snapshot to the database's index, whose term only a committed entry can supply. */

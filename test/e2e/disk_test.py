@@ -2,6 +2,7 @@
 system that is full at the start or becomes full under load, files that are missing, cut short or too
 many. The server ends with a sentence that names the file, or raises NOSPACE; and starts again, with
 everything that it acknowledged, once the cause is gone. Errors of single calls are badfs_test.py's."""
+import filecmp
 import os
 import shutil
 import signal
@@ -10,7 +11,7 @@ import threading
 import time
 
 from datadir import check_db, files, first, hash_kv, must, note, serving
-from harness import ETCD, Server, Skip, alarm_comes, contains, ctl, equal, run, test, wait_until
+from harness import ETCD, Server, Skip, alarm_comes, contains, ctl, equal, free_port, run, test, wait_until
 from mounts import fill, mounted, unmount
 from pbtiny import Client, delete_request, put_request, range_request
 
@@ -175,6 +176,23 @@ def a_database_that_is_ahead_of_its_log_is_refused():
     has_data(server)
 
 
+@test
+def force_new_cluster_does_not_append_to_a_wal_that_ends_before_the_database():
+    """The removal of the learner would get the index of the lost put, and count as applied."""
+    server = Server().start()
+    ctl(server, "member", "add", "absent", "--learner", f"--peer-urls=http://127.0.0.1:{free_port()}")
+    wal, older = os.path.join(server.data_dir, "member/wal"), os.path.join(server.dir, "older")
+    shutil.copytree(wal, older)
+    ctl(server, "put", "k", "v")
+    server.stop()
+    shutil.rmtree(wal)
+    shutil.copytree(older, wal)
+    server.flags = ["--force-new-cluster"]
+    refused(server, "adjusted commit index is ahead of the last WAL entry", wal, "ends too early")
+    segment = files(server, "wal", ".wal")[-1]
+    equal(filecmp.cmp(os.path.join(wal, segment), os.path.join(older, segment), shallow=False), True, "WAL unchanged")
+
+
 # ---- files missing, empty, cut short, too many ----------------------------------------------------
 
 def with_history(**more):
@@ -187,6 +205,16 @@ def with_history(**more):
     server.stop()
     server.flags = []
     return server
+
+
+@test
+def a_database_older_than_the_snapshot_is_rejected_with_the_message_of_upstream():
+    empty = Server().start()
+    empty.stop()
+    server = with_history()
+    database = os.path.join(server.data_dir, "member/snap/db")
+    shutil.copy(os.path.join(empty.data_dir, "member/snap/db"), database)
+    refused(server, "failed to find database snapshot file (snap: snapshot file doesn't exist)", database, "replace")
 
 
 def listing(server):
