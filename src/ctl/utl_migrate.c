@@ -175,8 +175,10 @@ static FALLIBLE migrate(struct migration *migration, bool is_forced, struct errb
     }
     TRY(current_version(migration, &current, why));
     version_write(migration->target, text);
+    const char *major_minor = arena_printf(&migration->ctl->arena, "%u.%u", migration->target.major,
+                                           migration->target.minor);
     if (version_cmp(current, migration->target) == 0) {
-        LOG_INFO(log, "storage version up-to-date", log_str("storage-version", text));
+        LOG_INFO(log, "storage version up-to-date", log_str("storage-version", major_minor));
         return ERR_OK;
     }
     enum err err = plan(migration, current, why);
@@ -188,7 +190,13 @@ static FALLIBLE migrate(struct migration *migration, bool is_forced, struct errb
     }
     TRY(mark(migration, why));
     TRY(bolt_commit(&migration->tx, why));
-    LOG_INFO(log, "updated storage version", log_str("new-storage-version", text));
+    if (err == ERR_OK) {
+        LOG_INFO(log, "updated storage version", log_str("new-storage-version", text));
+    } else if (version_cmp(migration->target, version_marked) < 0) {
+        LOG_WARN(log, "forcefully cleared storage version");
+    } else {
+        LOG_WARN(log, "forcefully set storage version", log_str("storage-version", major_minor));
+    }
     return ERR_OK;
 }
 

@@ -48,6 +48,18 @@ def marks_and_refusals_are_those_of_the_official_one():
 
 
 @test
+def the_outcome_is_logged_with_the_messages_of_upstream():
+    data_dir = stopped_member().data_dir
+    for target, message in [("3.6", 'updated storage version\t{"new-storage-version": "3.6.0"}'),
+                            ("3.6", 'storage version up-to-date\t{"storage-version": "3.6"}'),
+                            ("3.8", 'forcefully set storage version\t{"storage-version": "3.8"}'),
+                            ("3.5", "forcefully cleared storage version")]:
+        done = subprocess.run([ETCDUTL, "migrate", "--force", "--data-dir", data_dir, "--target-version", target],
+                              capture_output=True, text=True, timeout=60, check=True)
+        contains(done.stderr, message)
+
+
+@test
 def an_older_official_server_starts_on_migrated_files():
     member = stopped_member()
     equal(utl(ETCDUTL, "migrate", "--data-dir", member.data_dir, "--target-version", "3.7"), (0, []))
