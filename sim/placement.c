@@ -80,7 +80,7 @@ static unsigned best_voter(const struct world *world, unsigned but, unsigned als
     const unsigned *priorities = world->options.priorities;
     unsigned best = NO_HOST;
     for (unsigned i = 0; i < world->options.hosts; i++) {
-        if (is_voter(world, i) && i != but && i != also_but &&
+        if (i != but && i != also_but && is_voter(world, i) &&
             (best == NO_HOST || priorities[i] > priorities[best])) {
             best = i;
         }
