@@ -127,14 +127,22 @@ static unsigned await_priority(struct world *world, unsigned priority)
     return NO_HOST;
 }
 
+static unsigned top_priority(const struct world *world)
+{
+    return world->options.priorities[best_voter(world, NO_HOST, NO_HOST)];
+}
+
 /* Returns the leader once it has the highest priority and has stayed, or NO_HOST. */
 static unsigned settle(struct world *world)
 {
-    unsigned top = world->options.priorities[best_voter(world, NO_HOST, NO_HOST)];
-    unsigned host = await_priority(world, top);
-    if (host != NO_HOST &&
-        (count_terms(world, host, STAY_TIMEOUTS) > 0 || leading_host(world) != host)) {
-        verdict_fail(world->verdict, "m%u has the highest priority and loses leadership", host + 1);
+    unsigned host = await_priority(world, top_priority(world));
+    while (host != NO_HOST &&
+           (count_terms(world, host, STAY_TIMEOUTS) > 0 || leading_host(world) != host)) {
+        if (world->options.priorities[host] == top_priority(world)) {
+            verdict_fail(world->verdict, "m%u has the highest priority and loses leadership",
+                         host + 1);
+        }
+        host = await_priority(world, top_priority(world)); /* --auto-promote has added a voter */
     }
     return world->verdict->is_bad ? NO_HOST : host;
 }
@@ -255,6 +263,9 @@ void placement_check(struct world *world)
     if (top == NO_HOST || second == NO_HOST || best_voter(world, top, second) == NO_HOST ||
         priorities[second] == priorities[top] || priorities[second] == 0) {
         return;
+    }
+    if (world_server(&world->members[top])->config->dead_member_timeout_ns > 0) {
+        return; /* the cluster would replace the member during its ordeal */
     }
     ordeals[below(world, ARRAY_LEN(ordeals))](world, top);
     if (!world->verdict->is_bad) {
