@@ -93,7 +93,7 @@ failpoints: deps ## the server with failpoints, for crash tests, in build/failpo
 
 sim-build: deps-test
 	$(call configure,sim)
-	@$(NINJA) -C build/sim sim/sim test/week_test
+	@$(NINJA) -C build/sim sim/sim test/week_test test/bootstrap_test
 
 sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for so many; BUG=name: a planted one
 	@tools/sim --seed $(or $(SEED),1) --count $(or $(N),$(if $(SEED),1,300)) $(if $(BUG),--bug $(BUG))
@@ -134,7 +134,7 @@ test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transc
 
 # End-to-end programs that have a long form, and those that put a cluster under load for TSan.
 LONG_E2E := certificate_forms image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease \
-    client_check client_programs kubernetes patroni chaos five_members backup_storm backup_model cluster_settings sim
+    client_check client_programs kubernetes patroni chaos five_members backup_storm backup_model cluster_settings same_line sim
 TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm bench_kubernetes
 
 test-long: test ## `make test`, end-to-end tests under sanitizers, long forms, every fuzz target for TIME seconds

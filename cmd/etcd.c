@@ -53,6 +53,9 @@ struct process {
     struct join_cluster *join_cluster; /* with --join, until the member is added */
     struct joined joined;              /* zero: the member joins no running cluster */
     bool is_discovered;
+    bool is_rolled_back; /* The member stops in order to join again. */
+    bool is_stopping;
+    bool handles_signals;
     bool is_surplus; /* others have taken all places of the discovery token */
     struct errbuf why;
     enum stage stage;
@@ -71,6 +74,14 @@ static void on_stopped(void *ctx)
     loop_stop(p->loop);
 }
 
+static void stop_member(struct process *p)
+{
+    if (!p->is_stopping) {
+        p->is_stopping = true;
+        embed_stop(p->member, on_stopped, p);
+    }
+}
+
 static void on_signal(int signum, void *ctx)
 {
     struct process *p = ctx;
@@ -79,7 +90,10 @@ static void on_signal(int signum, void *ctx)
     }
     p->signum = signum;
     startup_log_signal(p->config, signum);
-    embed_stop(p->member, on_stopped, p);
+    if (p->member == NULL) { /* It is joining again, and has nothing to finish. */
+        posix_die_of(signum);
+    }
+    stop_member(p);
 }
 
 /* Its terminal is gone: as every program it goes, too. Without one it is a service manager's "reload". */
@@ -88,7 +102,7 @@ static void on_hang_up(int signum, void *ctx)
     struct process *p = ctx;
     if (posix_tty_is_gone()) {
         on_signal(signum, ctx);
-    } else if (p->signum == 0) {
+    } else if (p->signum == 0 && p->member != NULL) {
         embed_reload(p->member);
     }
 }
@@ -112,8 +126,14 @@ static void on_log_level(int signum, void *ctx)
 /* Compatibility: the process then ends with status 0. */
 static void on_removed(void *ctx)
 {
+    stop_member(ctx);
+}
+
+static void on_rolled_back(void *ctx)
+{
     struct process *p = ctx;
-    embed_stop(p->member, on_stopped, p);
+    p->is_rolled_back = true;
+    stop_member(p);
 }
 
 /* Compatibility: until etcd serves, a signal ends it at once. Reading a large directory takes long,
@@ -121,6 +141,10 @@ static void on_removed(void *ctx)
 static void on_serving(void *ctx)
 {
     struct process *p = ctx;
+    if (p->handles_signals) {
+        return;
+    }
+    p->handles_signals = true;
     posix_on_signal(p->env, SIGTERM, on_signal, p);
     posix_on_signal(p->env, SIGINT, on_signal, p);
     posix_on_signal(p->env, SIGHUP, on_hang_up, p);
@@ -158,11 +182,6 @@ static void on_cluster(void *ctx, const char *why)
 /* --join: finds the addresses to bind. */
 static FALLIBLE meet_cluster(struct process *p, struct errbuf *why)
 {
-    bool is_due = false;
-    TRY(join_cluster_recall(p->config, p->env->disk, &is_due, why));
-    if (!is_due) {
-        return ERR_OK;
-    }
     p->join_cluster = join_cluster_new(p->env, p->loop, p->config);
     join_cluster_find_host(p->join_cluster, on_cluster, p);
     loop_run(p->loop);
@@ -182,15 +201,16 @@ static FALLIBLE enter_cluster(struct process *p, struct errbuf *why)
     p->joined = join_cluster_result(p->join_cluster);
     join_cluster_free(&p->join_cluster);
     *why = p->why;
-    return p->joined.member_id != 0 ? ERR_OK : ERR_INVALID;
+    return why->text[0] == 0 ? ERR_OK : ERR_INVALID;
 }
 
 /* A member that joins a running cluster asks it for its own identity first. */
 static FALLIBLE join(struct process *p, struct errbuf *why)
 {
     bool is_due = false;
+    TRY(join_cluster_recall(p->config, p->env, &is_due, &p->joined, why));
     if (p->config->join.count > 0) {
-        return meet_cluster(p, why);
+        return is_due ? meet_cluster(p, why) : ERR_OK;
     }
     TRY(joining_is_due(p->config, p->env->disk, &is_due, why));
     if (!is_due) {
@@ -256,14 +276,10 @@ static FALLIBLE start_io_threads(const struct process *p, struct errbuf *why)
     return posix_offload_open(p->env, &options, why);
 }
 
-static FALLIBLE start(struct process *p, struct errbuf *why)
+static FALLIBLE start_member(struct process *p, struct errbuf *why)
 {
-#ifdef FAILPOINTS
-    TRY(failpoints_start(&p->failpoints, why));
-#endif
-    TRY(config_discover(p->config, p->env->disk, &posix_resolver, why));
+    p->stage = STAGE_FINDING;
     TRY(join(p, why));
-    TRY(start_io_threads(p, why));
     struct embed_options options = {
         .env = p->env,
         .loop = p->loop,
@@ -278,11 +294,33 @@ static FALLIBLE start(struct process *p, struct errbuf *why)
         .on_serving = on_serving,
         .on_ready = on_ready,
         .on_removed = on_removed,
+        .on_rolled_back = on_rolled_back,
         .ctx = p,
         .joined = &p->joined,
     };
     p->stage = STAGE_BINDING;
     return embed_start(&options, &p->member, why);
+}
+
+/* Runs the member until it has stopped. After a rollback, it starts again as a new member. */
+static FALLIBLE run_member(struct process *p, struct errbuf *why)
+{
+#ifdef FAILPOINTS
+    TRY(failpoints_start(&p->failpoints, why));
+#endif
+    TRY(config_discover(p->config, p->env->disk, &posix_resolver, why));
+    TRY(start_io_threads(p, why));
+    for (;;) {
+        TRY(start_member(p, why));
+        loop_run(p->loop);
+        if (!p->is_rolled_back || p->signum != 0) {
+            return ERR_OK;
+        }
+        embed_free(&p->member);
+        member_set_free(&p->joined.members);
+        p->joined = (struct joined){0};
+        p->is_rolled_back = p->is_stopping = false;
+    }
 }
 
 /* Compatibility: etcd calls whatever keeps it from starting "discovery failed". */
@@ -392,9 +430,8 @@ int main(int argc, char **argv)
     }
     posix_on_signal(p.env, SIGUSR1, on_log_level, &p);
     bool is_proxy = config_is_proxy(p.config, p.env->disk);
-    enum err err = is_proxy ? ERR_OK : start(&p, &why);
+    enum err err = is_proxy ? ERR_OK : run_member(&p, &why);
     if (is_proxy || (p.is_surplus && config_falls_back_to_proxy(p.config))) {
-        is_proxy = true;
         err = etcd_v2_proxy(p.env, p.loop, p.config, &p.signum, &why);
     }
     if (err == ERR_CANCELED) {
@@ -405,9 +442,6 @@ int main(int argc, char **argv)
         LOG_FATAL(&fatal_log, title(&p, why.text), log_error(why.text),
                   remedy(why.text, text, sizeof(text)));
         exit(1);
-    }
-    if (!is_proxy) {
-        loop_run(p.loop);
     }
     int signum = p.signum;
     release(&p);

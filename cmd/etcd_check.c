@@ -28,8 +28,8 @@ static void check_founding(struct check *check)
     struct disk *disk = check->env->disk;
     struct errbuf why = {{0}};
     struct url_map map;
-    if (config->initial_cluster[0] != 0 && !config_is_proxy(config, disk) &&
-        !disk_exists(disk, config_member_dir(config))) {
+    if (config->initial_cluster[0] != 0 && config->join.count == 0 &&
+        !config_is_proxy(config, disk) && !disk_exists(disk, config_member_dir(config))) {
         judge(check, "the cluster cannot be founded",
               config_bootstrap(config, check->env->resolver, &map, &why), &why);
     }

@@ -40,6 +40,23 @@ tests:
           - exp_labels: {severity: critical, job: etcd-lost}
             exp_annotations: {summary: "etcd-lost: only 0 members run, too few to write or read"}
 
+  # A link between two followers breaks, and the leader changes later. A single member tolerates no failure by design.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_server_failure_tolerance{job="etcd", instance="a"}', values: '1x9 0x2 -1x10'}
+      - {series: 'etcdc_server_failure_tolerance_max{job="etcd", instance="a"}', values: '1x12 -1x10'}
+      - {series: 'etcdc_server_failure_tolerance{job="etcd", instance="b"}', values: '-1x12 0x10'}
+      - {series: 'etcdc_server_failure_tolerance_max{job="etcd", instance="b"}', values: '-1x12 1x10'}
+      - {series: 'etcdc_server_failure_tolerance{job="etcd-lone", instance="a"}', values: '0x23'}
+      - {series: 'etcdc_server_failure_tolerance_max{job="etcd-lone", instance="a"}', values: '0x23'}
+    alert_rule_test:
+      - {alertname: EtcdFailureToleranceReduced, eval_time: 14m}
+      - alertname: EtcdFailureToleranceReduced
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd}
+            exp_annotations: {summary: etcd survives only 0 more failures; see etcdctl member list --status}
+
   # Two of four are no majority; a lone member that runs is one.
   - interval: 1m
     input_series:

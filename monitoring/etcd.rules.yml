@@ -31,6 +31,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not reach the member {{ $labels.Remote }}"
+      # Only the leader exports these two; the other members export -1 for both.
+      - alert: EtcdFailureToleranceReduced
+        expr: min by (job) (etcdc_server_failure_tolerance{job=~".*etcd.*"} < etcdc_server_failure_tolerance_max{job=~".*etcd.*"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} survives only {{ $value }} more failures; see etcdctl member list --status"
       - alert: EtcdLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) >= 4
         for: 5m

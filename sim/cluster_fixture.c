@@ -46,6 +46,27 @@ void cluster_run(struct cluster *cluster, uint64_t ns)
     sim_run_for(cluster->sim, ns);
 }
 
+static void open_world(struct cluster *cluster, uint64_t seed, unsigned count)
+{
+    ASSERT(count <= CLUSTER_MEMBERS_MAX);
+    *cluster = (struct cluster){.sim = sim_new(seed), .count = count};
+    cluster->clock = sim_host_new(cluster->sim, "clock");
+    sim_boot(cluster->clock, clock_main, NULL);
+    timer_init(&cluster->alarm, cluster_on_alarm);
+}
+
+void cluster_create(struct cluster *cluster, uint64_t seed, unsigned count)
+{
+    open_world(cluster, seed, count);
+    for (unsigned i = 0; i < count; i++) {
+        struct sim_member *member = &cluster->members[i];
+        sim_member_init(member, cluster->sim, i + 1, count);
+        member->log = cluster_on_log;
+        member->log_ctx = cluster;
+        sim_host_delay(member->host, NS_PER_MS);
+    }
+}
+
 static void boot_with_flags(struct cluster *cluster, unsigned at, const char *const *flags)
 {
     struct sim_member *member = &cluster->members[at];
@@ -66,11 +87,7 @@ void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const 
 void cluster_open_ranked(struct cluster *cluster, uint64_t seed, unsigned count,
                          const char *const *flags, const unsigned *priorities)
 {
-    ASSERT(count <= CLUSTER_MEMBERS_MAX);
-    *cluster = (struct cluster){.sim = sim_new(seed), .count = count};
-    cluster->clock = sim_host_new(cluster->sim, "clock");
-    sim_boot(cluster->clock, clock_main, NULL);
-    timer_init(&cluster->alarm, cluster_on_alarm);
+    open_world(cluster, seed, count);
     for (unsigned i = 0; i < count; i++) {
         struct sim_member *member = &cluster->members[i];
         sim_member_init(member, cluster->sim, i + 1, count);

@@ -35,6 +35,8 @@ struct tally {
     uint64_t slowest_ns;
 };
 
+/* Creates `count` hosts with the flags of a static cluster, and starts none. */
+void cluster_create(struct cluster *cluster, uint64_t seed, unsigned count);
 /* Starts `count` members and waits for a leader. `flags` ends with NULL, or is NULL. */
 void cluster_open(struct cluster *cluster, uint64_t seed, unsigned count, const char *const *flags);
 /* The same, with one --leader-priority for each member; `priorities` may be NULL. */

@@ -165,6 +165,14 @@ void sim_host_wipe(struct sim_host *host)
     insert_disk(host);
 }
 
+void sim_host_restore(struct sim_host *host, const struct disk *image)
+{
+    ASSERT(!sim_is_up(host));
+    sim_disk_free(&host->disk);
+    host->disk = sim_disk_clone(image);
+    host_disk_init(&host->view, host->disk, die, host);
+}
+
 struct sim_host *sim_host_new(struct sim *sim, const char *name)
 {
     struct sim_host *host = NEW(struct sim_host);

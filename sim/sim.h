@@ -73,6 +73,8 @@ void sim_host_delay(struct sim_host *host, uint64_t ns);
 void sim_host_hardware(struct sim_host *host, const struct sim_hardware *hardware);
 /* Gives the host an empty disk; while no program runs. */
 void sim_host_wipe(struct sim_host *host);
+/* Gives the host a copy of `image` (sim_disk_clone) as its disk; while no program runs. */
+void sim_host_restore(struct sim_host *host, const struct disk *image);
 /* Its program stands still until then, as under SIGSTOP; connections stay. Half of the time that
  * breaks off a wait, which then ends without what has happened meanwhile (sim_env_interrupt). */
 void sim_host_pause(struct sim_host *host, mono_ns until);

@@ -97,6 +97,22 @@ static void on_removed(void *ctx)
     embed_stop(member->embed, on_stopped, member);
 }
 
+static void start_again(struct timer *timer);
+
+static void on_stopped_to_rejoin(void *ctx)
+{
+    struct sim_member *member = ctx;
+    timer_init(&member->timer, start_again);
+    timer_start(sim_host_loop(member->host), &member->timer, 0);
+}
+
+static void on_rolled_back(void *ctx)
+{
+    struct sim_member *member = ctx;
+    member->is_rejoining = true;
+    embed_stop(member->embed, on_stopped_to_rejoin, member);
+}
+
 static bool start(struct sim_member *member)
 {
     struct embed_options options = {
@@ -107,6 +123,7 @@ static bool start(struct sim_member *member)
         .log_kept_bytes = member->log_kept_bytes,
         .pending_bytes_max = member->pending_bytes_max,
         .on_removed = on_removed,
+        .on_rolled_back = on_rolled_back,
         .ctx = member,
         .joined = member->joined.member_id == 0 ? NULL : &member->joined,
     };
@@ -173,7 +190,7 @@ static bool join_itself(struct sim_member *member)
     struct errbuf why;
     snprintf(address, sizeof(address), "10.0.0.%s", sim_host_name(member->host) + 1);
     sim_net_address(env, address);
-    if (join_cluster_recall(member->config, env->disk, &is_due, &why) != ERR_OK) {
+    if (join_cluster_recall(member->config, env, &is_due, &member->joined, &why) != ERR_OK) {
         member->why = why;
         return false;
     }
@@ -184,6 +201,18 @@ static bool join_itself(struct sim_member *member)
     member->join_cluster = join_cluster_new(env, sim_host_loop(member->host), member->config);
     join_cluster_find_host(member->join_cluster, on_step_done, member);
     return true;
+}
+
+static void start_again(struct timer *timer)
+{
+    struct sim_member *member = CONTAINER_OF(timer, struct sim_member, timer);
+    embed_free(&member->embed);
+    member_set_free(&member->joined.members);
+    member->joined = (struct joined){0};
+    member->has_host = member->is_rejoining = false;
+    if (!join_itself(member)) {
+        fatal("it cannot join again: %s", member->why.text);
+    }
 }
 
 static bool run_member(struct sim_host *host, void *ctx)
@@ -235,6 +264,7 @@ bool sim_member_boot(struct sim_member *member)
     member->has_host = false;
     member->is_refused = false;
     member->is_removed = false;
+    member->is_rejoining = false;
     member->is_stopped = false;
     sim_boot(member->host, run_member, member);
     return sim_is_up(member->host);

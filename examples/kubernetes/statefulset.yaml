@@ -1,5 +1,5 @@
 # Three members for programs of your own that run on Kubernetes: `kubectl apply -f statefulset.yaml`. They are served inside
-# the cluster as http://etcd-client:2379, without TLS and users.
+# the cluster as http://etcd-client:2379, without TLS and users. A pod that loses its volume rejoins automatically.
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +45,7 @@ metadata:
 spec:
   serviceName: etcd
   replicas: 3
-  # All start at once: the first alone has no majority and would not become ready.
+  # The pods start concurrently, because none becomes ready before all three have confirmed that they are empty.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -82,7 +82,8 @@ spec:
         - --advertise-client-urls=http://$(POD_NAME).etcd:2379
         - --listen-peer-urls=http://0.0.0.0:2380
         - --initial-advertise-peer-urls=http://$(POD_NAME).etcd:2380
-        - --initial-cluster=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
+        - --join=http://etcd-0.etcd:2379,http://etcd-1.etcd:2379,http://etcd-2.etcd:2379
+        - --cluster-size=3
         - --listen-metrics-urls=http://0.0.0.0:2381
         env:
         - name: POD_NAME

@@ -42,6 +42,16 @@ static void members(const struct web *web, struct http_request *request)
     }
 }
 
+static void member_links(const struct web *web, struct http_request *request)
+{
+    struct buf out = {0};
+    if (web__is_get(web, request)) {
+        server_write_links(web->api->server, &out);
+        web__reply_with_cluster(web, request, "application/json", buf_slice(&out));
+    }
+    buf_fini(&out);
+}
+
 /* Whether a downgrade is under way. */
 static void downgrade(const struct web *web, struct http_request *request)
 {
@@ -103,7 +113,8 @@ static void on_promoted(struct server_request *request)
             text = refusals[i].text == NULL ? text : refusals[i].text;
         }
     }
-    web__reply_error(promotion->web, promotion->http, http, text);
+    web__reply_error(promotion->web, promotion->http, http,
+                     request->is_automatic && request->text != NULL ? request->text : text);
 }
 
 /* An upstream follower forwards its client's token, which is checked here as upstream checks it. An etcd.c
@@ -154,6 +165,7 @@ static void promote(const struct web *web, struct http_request *http, struct sli
         .message = message,
         .request = {.kind = REQUEST_MEMBER_PROMOTE,
                     .is_forwarded = true,
+                    .is_automatic = slice_eq_str(http_query(http), "automatic"),
                     .message = &promotion->message,
                     .arena = http_arena(http),
                     .started = loop_now(web->api->options.loop),
@@ -172,6 +184,7 @@ bool web__peer(const struct web *web, struct http_request *request, struct slice
     } rows[] = {
         {"/members", members},
         {"/downgrade/enabled", downgrade},
+        {"/members/links", member_links},
         {"/members/hashkv", web__peer_hash},
         {"/leases", web__peer_renew},
         {"/leases/internal", web__peer_lease_time},

@@ -151,7 +151,22 @@ static void write_clients(struct api *api, uint32_t limit, struct arena *arena,
 struct report {
     struct errand errand;
     uint32_t limit;
+    bool omits_activity;
 };
+
+/* Returns NULL unless this member leads. */
+static Etcdcpb__FailureTolerance *write_tolerance(const struct api *api, struct arena *arena)
+{
+    struct server_tolerance tolerance;
+    if (!server_failure_tolerance(api->server, &tolerance)) {
+        return NULL;
+    }
+    Etcdcpb__FailureTolerance *out = pb_new(arena, &etcdcpb__failure_tolerance__descriptor);
+    out->failures = tolerance.failures;
+    out->failures_max = tolerance.failures_max;
+    out->reason = arena_printf(arena, "%s", tolerance.reason.text);
+    return out;
+}
 
 static void on_status(struct errand *errand, enum status status)
 {
@@ -164,22 +179,25 @@ static void on_status(struct errand *errand, enum status status)
         rpc__finish_status(errand->call, status);
         return;
     }
-    next_interval(api->activity);
-    reply.hides_clients = server_permits_admin(api->server, &errand->request.who) != STATUS_OK;
-    write_clients(api, reply.hides_clients ? 0 : report->limit, grpc_call_arena(errand->call),
-                  &reply);
-    write_answers(&api->activity->reads, &reads);
-    write_answers(&api->activity->writes, &writes);
+    if (!report->omits_activity) {
+        next_interval(api->activity);
+        reply.hides_clients = server_permits_admin(api->server, &errand->request.who) != STATUS_OK;
+        write_clients(api, reply.hides_clients ? 0 : report->limit, grpc_call_arena(errand->call),
+                      &reply);
+        write_answers(&api->activity->reads, &reads);
+        write_answers(&api->activity->writes, &writes);
+        reply.interval = api->activity->interval_ns;
+        reply.reads = &reads;
+        reply.writes = &writes;
+    }
+    reply.failure_tolerance = write_tolerance(api, grpc_call_arena(errand->call));
     reply.status = errand_reply(errand, &etcdserverpb__status_response__descriptor);
-    reply.interval = api->activity->interval_ns;
     struct server_leadership state = server_leadership(api->server);
     Etcdcpb__Leadership leadership = ETCDCPB__LEADERSHIP__INIT;
     leadership.priority = state.priority;
     leadership.hold_seconds = state.hold_s;
     leadership.unsupported_by = state.unsupported_by;
     reply.leadership = &leadership;
-    reply.reads = &reads;
-    reply.writes = &writes;
     rpc__reply(errand->call, pb_encode_arena(&reply, grpc_call_arena(errand->call)));
 }
 
@@ -197,6 +215,7 @@ static void on_report(struct grpc_call *call, struct slice bytes)
     }
     struct report *report = ARENA_NEW(grpc_call_arena(call), struct report);
     report->limit = request->limit;
+    report->omits_activity = request->omits_activity;
     errand_init(&report->errand, call);
     grpc_call_set_data(call, &report->errand);
     errand_status(&report->errand, on_status);

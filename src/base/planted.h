@@ -39,6 +39,9 @@
     X(hold_not_shared, "only the former leader knows of a manual leadership transfer")             \
     X(replica_reads_stale, "a read replica serves linearizable reads without a read index")        \
     X(replica_promoted, "a read replica is promoted like any learner")                             \
+    X(silence_is_empty, "a host that does not respond counts as empty in a bootstrap")             \
+    X(plan_unconfirmed, "a host bootstraps before the others have agreed to its plan")             \
+    X(rollback_ignored, "a member whose disk was rolled back keeps running")                       \
     /* The log. */                                                                                 \
     X(skip_sync, "the log is not synced")                                                          \
     X(skip_dir_sync, "the name of a new segment is not synced")                                    \

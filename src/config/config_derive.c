@@ -1,6 +1,8 @@
 /* Settings that follow from other settings, and what the server asks of them. */
 #include "config/config_priv.h"
 
+#include "config/join.h"
+
 #include "base/gotext.h"
 
 #include <stdio.h>
@@ -275,7 +277,26 @@ static void derive_joining(struct config *config)
     if (!config__given(config, "name") && name != NULL) {
         config->name = name;
     }
-    config->initial_cluster_state = "existing";
+    if (config_bootstrap_size(config) == 0) {
+        config->initial_cluster_state = "existing";
+    }
+}
+
+/* A member that has joined under its host's name keeps that name, and the data directory that follows from
+ * it, when --join is removed. Otherwise it would bootstrap an empty cluster in default.etcd. */
+static void keep_joined_name(struct config *config)
+{
+    struct disk *disk = config->priv->in->disk;
+    struct arena *arena = &config->priv->arena;
+    const char *name = config__given(config, "name") ? NULL : config__host_name(disk, arena);
+    const char *dir = config->data_dir;
+    if (name == NULL || (dir[0] == 0 && disk_exists(disk, CONFIG_DEFAULT_NAME ".etcd"))) {
+        return;
+    }
+    dir = dir[0] == 0 ? arena_printf(arena, "%s.etcd", name) : dir;
+    if (disk_exists(disk, arena_printf(arena, "%s/member/" CONFIG_HOST_FILE, dir))) {
+        config->name = name;
+    }
 }
 
 FALLIBLE config__derive(struct config *config, struct errbuf *why)
@@ -284,6 +305,7 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why)
     if (config->join.count > 0) {
         derive_joining(config);
     } else {
+        keep_joined_name(config);
         update_default_cluster(config);
     }
     if (config->data_dir[0] == 0) {

@@ -1,5 +1,7 @@
 /* --join: where a member listens and how others reach it, when the command line does not say so. The
- * answer is one address of this host, which joining finds out (founding/join_cluster.h). */
+ * answer is one address of this host, which joining finds out (founding/own_host.h). */
+#include "config/join.h"
+
 #include "config/config_priv.h"
 
 #include <stdio.h>
@@ -137,6 +139,9 @@ FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf 
     };
     struct log log = config_log(config);
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
+        if (config->join.count == 0 && config__given(config, sides[i].listen_flag)) {
+            continue; /* Without --join, the recorded address only replaces the defaults. */
+        }
         TRY(set_listen(config, &sides[i], host, why));
         TRY(set_advertised(config, &sides[i], host, why));
     }
@@ -147,6 +152,48 @@ FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf 
              log_str("client-urls",
                      url_list_text(&config->priv->arena, &config->advertise_client_urls)));
     return ERR_OK;
+}
+
+static bool has_placeholder(const struct url_list *urls)
+{
+    for (size_t i = 0; i < urls->count; i++) {
+        const struct url *url = &urls->items[i];
+        if (!is_unix(url) &&
+            (strcmp(url->hostname, "localhost") == 0 || is_every_address(url->hostname))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool config_needs_host(const struct config *config)
+{
+    return !config__given(config, "listen-peer-urls") ||
+           !config__given(config, "listen-client-urls") ||
+           has_placeholder(&config->initial_advertise_peer_urls) ||
+           has_placeholder(&config->advertise_client_urls);
+}
+
+bool config_has_default_peer_urls(const struct config *config)
+{
+    return !config__given(config, "listen-peer-urls") &&
+           !config__given(config, "initial-advertise-peer-urls");
+}
+
+uint64_t config_bootstrap_size(const struct config *config)
+{
+    struct url_map map;
+    uint64_t size = config->cluster_size;
+    /* An --initial-cluster of one is the first host of a cluster that has grown since. It must not bootstrap
+     * again after it has lost its disk. */
+    if (size == 0 && config->initial_cluster[0] != 0 &&
+        url_map_parse(&config->priv->arena, slice_str(config->initial_cluster), &map, NULL) ==
+            ERR_OK &&
+        map.count > 1) {
+        size = map.count;
+    }
+    bool is_allowed = strcmp(config->initial_cluster_state, "new") == 0 && !config->read_replica;
+    return is_allowed && config->join.count >= size ? size : 0;
 }
 
 const char *config__host_name(struct disk *disk, struct arena *arena)

@@ -248,8 +248,8 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
          "both v2 discovery settings (discovery, discovery-proxy) and v3 discovery settings "
          "(discovery-token, discovery-endpoints, discovery-cert, discovery-key, discovery-cacert, "
          "discovery-user, discovery-password) are set"},
-        {"--join http://a:1 --initial-cluster a=http://a:1",
-         "--join and --initial-cluster exclude each other: a member that joins asks the cluster "
+        {"--join http://a:1 --discovery-srv example.com",
+         "--join and --discovery-srv exclude each other: a member that joins asks the cluster "
          "for its members"},
         {"--join http://ann:s3cret@a:1", "a URL of --join has a user: give it as --join-user"},
         {"--dead-member-timeout 1h", "--dead-member-timeout needs --cluster-size, the number of "

@@ -136,8 +136,7 @@ static enum err check_join_password(const struct config *config, struct errbuf *
 
 static enum err check_join(const struct config *config, struct errbuf *why)
 {
-    static const char *const others[] = {"initial-cluster", "discovery", "discovery-srv",
-                                         "discovery-endpoints"};
+    static const char *const others[] = {"discovery", "discovery-srv", "discovery-endpoints"};
     for (size_t i = 0; i < config->join.count; i++) {
         if (redact_find_userinfo(slice_str(config->join.items[i])).len > 0) {
             return errf(why, ERR_INVALID, "a URL of %s has a user: give it as --join-user",

@@ -185,7 +185,8 @@ static const struct command member_commands[] = {
      .long_text =
          "The simple format prints, with commas between them: ID, Status, Name, Peer "
          "Addrs, Client Addrs,\nIs Learner. With --status: ID, Name, Client Addrs, what the "
-         "member is, and how many entries\nof the log it has yet to apply.",
+         "member is, and how many entries\nof the log it has yet to apply. The last line is the "
+         "failure tolerance: how many more voters may fail.",
      FLAGS(member_list_flags),
      .run = ctl__member_list_run},
     {.name = "promote",

@@ -5,10 +5,13 @@
 #include "base/replica_id.h"
 #include "base/url.h"
 #include "ctl/goscan.h"
+#include "ctl/readable.h"
 
 #include "etcdc.pb-c.h"
 
 #include <stdlib.h>
+
+#define REASON_COLUMNS 200
 
 bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializable,
                       struct ctl_rpc *rpc)
@@ -52,6 +55,7 @@ struct standing {
     const Etcdserverpb__Member *member;
     const Etcdserverpb__StatusResponse *status; /* NULL: it has not answered */
     const Etcdcpb__Leadership *leadership; /* NULL unless it is a voter that supports priorities */
+    const Etcdcpb__FailureTolerance *tolerance; /* NULL unless it leads and reports this */
 };
 
 static int ask_leadership(struct ctl *ctl, struct standing *row)
@@ -65,9 +69,11 @@ static int ask_leadership(struct ctl *ctl, struct standing *row)
                               .request = &request,
                               .reply_type = &etcdcpb__report_response__descriptor,
                               .is_repeatable = true};
+        request.omits_activity = true;
         code = ctl__ask(ctl, member->clienturls[i], &rpc);
         const Etcdcpb__ReportResponse *report = rpc.reply;
         row->leadership = report == NULL ? NULL : report->leadership;
+        row->tolerance = report == NULL ? NULL : report->failure_tolerance;
         is_due = report == NULL && rpc.status != GRPC_UNIMPLEMENTED;
     }
     return code;
@@ -136,6 +142,32 @@ static void print_standing(struct ctl *ctl, const struct standing *standing, uin
     buf_append_byte(&ctl->out, '\n');
 }
 
+void ctl__print_tolerance(uint32_t failures, const char *reason, struct buf *out)
+{
+    buf_printf(out, "failure tolerance: %u%s", failures, reason[0] == 0 ? "" : "; ");
+    readable_line(slice_str(reason), REASON_COLUMNS, out);
+    buf_append_byte(out, '\n');
+}
+
+/* Only the leader knows the links and the progress of all members. A deposed one may still claim to lead. */
+static void print_tolerance(struct ctl *ctl, const struct standing *rows, size_t count)
+{
+    const struct standing *leader = NULL;
+    for (size_t i = 0; i < count; i++) {
+        const Etcdserverpb__StatusResponse *status = rows[i].status;
+        if (status != NULL && status->leader == rows[i].member->id &&
+            (leader == NULL || status->raftterm > leader->status->raftterm)) {
+            leader = &rows[i];
+        }
+    }
+    if (leader == NULL || leader->tolerance == NULL) {
+        buf_printf(&ctl->out, "failure tolerance: unknown (%s)\n",
+                   leader == NULL ? "no leader has responded" : "the leader does not report it");
+    } else {
+        ctl__print_tolerance(leader->tolerance->failures, leader->tolerance->reason, &ctl->out);
+    }
+}
+
 /* member list --status. A member is behind by the entries that others have committed and it has not applied. */
 static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *list)
 {
@@ -160,6 +192,7 @@ static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *
         print_standing(ctl, &rows[i], newest, uses_priorities(rows, list->n_members));
     }
     print_priority_state(ctl, rows, list->n_members);
+    print_tolerance(ctl, rows, list->n_members);
     return CTL_OK;
 }
 

@@ -151,6 +151,12 @@ static size_t name_columns(const struct members *members)
     return columns < NAME_COLUMNS ? columns : NAME_COLUMNS;
 }
 
+/* Returns NULL if there is no leader, or if the leader does not report it. */
+static const Etcdcpb__FailureTolerance *tolerance_of(const struct member *leader)
+{
+    return leader == NULL || leader->report == NULL ? NULL : leader->report->failure_tolerance;
+}
+
 static void show_members(const struct top *top, struct buf *out)
 {
     const struct member *leader = members_leader(&top->members);
@@ -169,6 +175,11 @@ static void show_members(const struct top *top, struct buf *out)
             readable_line(buf_slice(&member->error), ERROR_COLUMNS, out);
             buf_append_byte(out, '\n');
         }
+    }
+    const Etcdcpb__FailureTolerance *tolerance = tolerance_of(leader);
+    if (tolerance != NULL) {
+        buf_append_byte(out, '\n');
+        ctl__print_tolerance(tolerance->failures, tolerance->reason, out);
     }
 }
 
@@ -249,6 +260,12 @@ static void show_json(const struct top *top, struct buf *out)
         json_member(leader, &top->members.list[i], out);
     }
     buf_append_byte(out, ']');
+    const Etcdcpb__FailureTolerance *tolerance = tolerance_of(leader);
+    if (tolerance != NULL) {
+        buf_printf(out, ",\"failure_tolerance\":%u,\"failure_tolerance_max\":%u",
+                   tolerance->failures, tolerance->failures_max);
+        json_text("failure_tolerance_reason", slice_str(tolerance->reason), out);
+    }
     clients_json(&top->members, top->limit, out);
     if (watch_problem(top).len > 0) {
         json_text("changes_error", watch_problem(top), out);

@@ -30,6 +30,7 @@ struct founder_check {
     struct member_set *founders;
     struct task task;
     size_t waiting;
+    bool has_objection;
     struct founder_question questions[RAFT_MEMBERS_MAX];
     size_t count;
 };
@@ -82,10 +83,13 @@ static void on_members(void *ctx, const struct peer_answer *answer)
               log_error(answer->why));
     if (answer->status == 200 && has_published(answer->body, options->member_id) &&
         !PLANTED(bootstrap_again)) {
+        check->has_objection = true;
+    }
+    if (check->has_objection && options->objected == NULL) {
         refuse(options);
     }
     if (--check->waiting == 0) {
-        options->allowed(options->ctx);
+        (check->has_objection ? options->objected : options->allowed)(options->ctx);
     }
 }
 

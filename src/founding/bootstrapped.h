@@ -2,7 +2,7 @@
  * cluster again when its data directory is lost.
  *
  * Threads: loop thread only.
- * Failure: an objection ends the process, and leaves the log's folder as new. */
+ * Failure: without `objected`, an objection ends the process, and leaves the log's folder as new. */
 #ifndef FOUNDING_BOOTSTRAPPED_H
 #define FOUNDING_BOOTSTRAPPED_H
 
@@ -21,7 +21,8 @@ struct founder_check_options {
     const struct config *config;
     const struct log *log;
     uint64_t member_id;
-    void (*allowed)(void *ctx); /* once, when no founder has objected in time */
+    void (*allowed)(void *ctx);  /* once, when no founder has objected in time */
+    void (*objected)(void *ctx); /* If set, an objection calls this once and changes nothing. */
     void *ctx;
 };
 

@@ -1,4 +1,5 @@
-/* Two parts, before the addresses are bound and after:
+/* Two parts, before the addresses are bound and after. A host that may bootstrap the cluster first polls the
+ * others (bootstrap.h), and continues here if a cluster exists.
  *
  *   look    log in -> members -> connect to their peer URLs -> the local end of a connection is this host's address
  *   add     members -> remove the former self, if there is one -> members -> add -> done
@@ -9,7 +10,11 @@
 #include "base/mem.h"
 #include "client/client_rpc.h"
 #include "client/endpoint.h"
-#include "env/resolver.h"
+#include "config/join.h"
+#include "founding/bootstrap.h"
+#include "founding/join_record.h"
+#include "founding/own_host.h"
+#include "founding/rollback.h"
 #include "raft/types.h"
 #include "state/member.h"
 #include "storage/wal.h"
@@ -22,10 +27,6 @@
 #define DIAL_NS (3 * NS_PER_SEC)
 #define PASSWORD_FILE_MAX ((size_t)64 << 10) /* bytes; a larger file is rejected as a mistake */
 #define PAUSE_MAX_NS (8 * NS_PER_SEC)
-/* The file in the member's directory that has the address which was found when it joined: a start
- * must not need the cluster. */
-#define HOST_FILE "host"
-#define HOST_LEN_MAX 64
 
 struct target {
     const char *host;
@@ -38,7 +39,10 @@ struct join_cluster {
     struct config *config;
     struct log log;
     struct arena arena;
-    struct client *client; /* NULL: it could not be made; `refusal` says why */
+    struct client *client;     /* This is NULL until a cluster is looked for. */
+    const char *file_password; /* This is NULL until it is read; a pipe can be read only once. */
+    struct bootstrap *bootstrap;
+    bool may_bootstrap; /* The flags allow it, and no cluster has been seen. */
     struct errbuf refusal;
     struct timer timer;                       /* a pause, or the patience with `dial` */
     void (*due)(struct join_cluster *join);   /* when the timer is */
@@ -54,45 +58,40 @@ struct join_cluster {
     const char *host;    /* this host's address */
     uint64_t cluster_id; /* 0: no member has answered yet */
     /* Adding. */
+    struct errbuf learners; /* This names those of the last member list. */
     struct joined result;
     join_cluster_done_fn *done;
     void *ctx;
 };
 
-/* ---- the address of an earlier start --------------------------------------------------------- */
+/* ---- an earlier start ------------------------------------------------------------------------ */
 
-static const char *host_path(struct arena *arena, const struct config *config)
+FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_due_out,
+                             struct joined *joined_out, struct errbuf *why)
 {
-    return arena_printf(arena, "%s/" HOST_FILE, config_member_dir(config));
-}
-
-FALLIBLE join_cluster_recall(struct config *config, struct disk *disk, bool *is_due_out,
-                             struct errbuf *why)
-{
-    struct arena arena;
-    struct buf host = {0};
+    bool joins = config->join.count > 0;
     bool has_log = false;
-    TRY(wal_exists(disk, config_wal_dir(config), &has_log, why));
-    arena_init(&arena);
-    enum err err = ERR_OK;
-    if (has_log &&
-        disk_read_file(disk, host_path(&arena, config), HOST_LEN_MAX, &host, NULL) == ERR_OK &&
-        ip_parse(buf_slice(&host), NULL) != 0) {
-        err = config_set_host(config, buf_cstr(&host), why);
+    if (joins && !config->force_new_cluster) {
+        TRY(rollback_set_aside(config, env, why));
     }
-    buf_fini(&host);
-    arena_fini(&arena);
-    *is_due_out = !has_log;
-    return err;
+    /* Without --join, opening the data directory reports the error, with its remedy. */
+    enum err err = wal_exists(env->disk, config_wal_dir(config), &has_log, why);
+    TRY(joins ? err : ERR_OK);
+    if (has_log) {
+        TRY(own_host_recall(config, env, why));
+        TRY(join_record_load(config, env->disk, joined_out, why));
+    }
+    *is_due_out = joins && !has_log;
+    return ERR_OK;
 }
 
-static FALLIBLE keep_host(struct join_cluster *join, struct errbuf *why)
+/* Stores what a restart needs, so that it does not depend on the cluster. */
+static FALLIBLE record_result(struct join_cluster *join, struct errbuf *why)
 {
-    struct disk *disk = join->env->disk;
-    const char *dir = config_member_dir(join->config);
-    TRY(disk_mkdir_all(disk, dir, 0700, why));
-    TRY(disk_write_file(disk, host_path(&join->arena, join->config), slice_str(join->host), why));
-    return disk_sync_dir(disk, dir, why);
+    if (join->host != NULL) {
+        TRY(own_host_save(join->config, join->env->disk, join->host, why));
+    }
+    return join_record_save(join->config, join->env->disk, &join->result, why);
 }
 
 /* ---- pauses and ends ------------------------------------------------------------------------- */
@@ -185,8 +184,10 @@ static void dial_next(struct join_cluster *join);
 
 static void use_host(struct join_cluster *join, const char *host)
 {
-    join->host = host;
-    if (config_set_host(join->config, host, &join->refusal) != ERR_OK) {
+    /* A host that has found itself in --join keeps that address, under which the cluster may know it. */
+    bool is_set = join->host != NULL;
+    join->host = is_set ? join->host : host;
+    if (!is_set && config_set_host(join->config, host, &join->refusal) != ERR_OK) {
         refuse(join);
         return;
     }
@@ -280,6 +281,7 @@ static void on_members_seen(void *ctx, const struct client_result *result, void 
     if (!is_answered(join, result, "list its members") || !is_same_cluster(join, list->header)) {
         return;
     }
+    join->may_bootstrap = false;
     join->target_count = join->next_target = 0;
     join->on_loopback = NULL;
     for (size_t i = 0; i < list->n_members; i++) {
@@ -314,9 +316,85 @@ static void on_login(struct client *client, const struct client_result *result, 
     }
 }
 
+static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why);
+
 static void look(struct join_cluster *join)
 {
+    if (join->client == NULL && open_client(join, &join->refusal) != ERR_OK) {
+        refuse(join);
+        return;
+    }
     client_login(join->client, on_login, join);
+}
+
+/* ---- a cluster that may not exist yet -------------------------------------------------------- */
+
+/* Returns the endpoints and TLS files, without a user. */
+static struct client_options client_options_of(const struct join_cluster *join)
+{
+    const struct config *config = join->config;
+    const struct config_tls *own = &config->client_tls;
+    bool has_cert = config->join_cert[0] != 0;
+    return (struct client_options){
+        .endpoints = config->join.items,
+        .endpoint_count = config->join.count,
+        .tls = {.cert_file = has_cert ? config->join_cert : own->cert_file,
+                .key_file = has_cert ? config->join_key : own->key_file,
+                .ca_file = config->join_cacert[0] != 0 ? config->join_cacert : own->trusted_ca_file,
+                .trusts_any = config->join_insecure_skip_tls_verify},
+        .dial_timeout_ns = ANSWER_NS,
+        .log = &join->log,
+    };
+}
+
+static void on_bootstrap_done(void *ctx, const struct joined *joined, const char *why)
+{
+    struct join_cluster *join = ctx;
+    join->may_bootstrap = false;
+    if (why != NULL) {
+        errf(&join->refusal, ERR_INVALID, "%s", why);
+        refuse(join);
+        return;
+    }
+    if (joined == NULL) {
+        LOG_INFO(&join->log, "a cluster exists; joining it as a new member");
+        look(join);
+        return;
+    }
+    join->result = *joined;
+    if (record_result(join, &join->refusal) != ERR_OK) {
+        refuse(join);
+        return;
+    }
+    LOG_INFO(&join->log, "bootstrapping the cluster that all hosts have agreed on",
+             log_hex("local-member-id", joined->member_id),
+             log_hex("cluster-id", joined->cluster_id),
+             log_u64("members", member_set_count(joined->members)));
+    join->done(join->ctx, NULL);
+}
+
+/* The others can poll this host only once it knows where to listen. Until then, as while its DNS name does not
+ * exist yet, it can still join. */
+static void find_cluster(struct join_cluster *join)
+{
+    struct errbuf why = {""};
+    bool needs_host = join->may_bootstrap && config_needs_host(join->config);
+    if (needs_host &&
+        own_host_find_listed(join->config, join->env, &join->arena, &join->host, &why) != ERR_OK) {
+        LOG_WARN(&join->log,
+                 "this host cannot take part in a bootstrap; looking for a cluster to join",
+                 log_error(why.text));
+        look(join);
+    } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
+        refuse(join);
+    } else if (join->may_bootstrap) {
+        const struct client_options options = client_options_of(join);
+        client_free(&join->client);
+        join->bootstrap =
+            bootstrap_start(join->env, join->loop, join->config, &options, on_bootstrap_done, join);
+    } else {
+        look(join);
+    }
 }
 
 /* ---- adding this member ---------------------------------------------------------------------- */
@@ -344,7 +422,7 @@ static void finish(struct join_cluster *join, uint64_t self, Etcdserverpb__Membe
         wait_for(join, "add this member", "its list of members makes no sense");
         return;
     }
-    if (keep_host(join, &join->refusal) != ERR_OK) {
+    if (record_result(join, &join->refusal) != ERR_OK) {
         refuse(join);
         return;
     }
@@ -363,6 +441,15 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
              "supports read replicas (%s)",
              result->error);
         refuse(join);
+        return;
+    }
+    if (strstr(result->error, "too many learner") != NULL && join->learners.text[0] != 0) {
+        struct errbuf text;
+        errf(&text, ERR_AGAIN,
+             "%s: blocked by %s; if that lasts, see that member's log, remove it with `etcdctl "
+             "member remove`, or set --dead-member-timeout",
+             result->error, join->learners.text);
+        wait_for(join, "add this member", text.text);
         return;
     }
     if (is_answered(join, result, "add this member") && is_same_cluster(join, added->header)) {
@@ -399,33 +486,23 @@ static bool has_our_url(const struct join_cluster *join, const Etcdserverpb__Mem
     return false;
 }
 
-/* Is this an address of this host, at a port that this process listens on for members? Then no other
- * process can serve there. */
-static bool holds(struct join_cluster *join, const struct url *url)
+/* Succeeds if this is an address of this host, at a port that this process listens on for members. No other
+ * process can serve there then. ERR_AGAIN: DNS may still catch up, as it does with a pod that has moved. */
+static FALLIBLE check_own_url(struct join_cluster *join, const struct url *url, struct errbuf *why)
 {
     const struct url_list *listen = &join->config->listen_peer_urls;
-    const struct resolver *resolver = join->env->resolver;
-    const char *address = url->hostname;
-    struct listener *probe = NULL;
+    const char *address = NULL;
     bool has_port = false;
     for (size_t i = 0; i < listen->count; i++) {
         has_port = has_port || strcmp(listen->items[i].port, url->port) == 0;
     }
-    if (ip_parse(slice_str(address), NULL) == 0 && resolver != NULL) {
-        struct resolved found = {0};
-        unsigned patience_s = 0;
-        if (resolver->addresses(&join->arena, url->hostname, &patience_s, &found, NULL) != ERR_OK) {
-            return false;
-        }
-        address = found.items[0];
+    if (!has_port) {
+        return ERR_INVALID;
     }
-    const struct listen_options options = {0};
-    if (!has_port ||
-        net_listen(join->env->net, address, "0", &options, NULL, NULL, &probe, NULL) != ERR_OK) {
-        return false;
-    }
-    listener_close(&probe);
-    return true;
+    enum err err = own_host_resolve(join->env, &join->arena, url->hostname, &address, why);
+    bool is_name = ip_parse(slice_str(url->hostname), NULL) == 0;
+    bool may_change = err == ERR_NOT_FOUND || (is_name && config_bootstrap_size(join->config) > 0);
+    return err != ERR_OK && may_change ? ERR_AGAIN : err;
 }
 
 static void on_removed(void *ctx, const struct client_result *result, void *reply)
@@ -443,7 +520,13 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
     const struct url_list *urls = &join->config->initial_advertise_peer_urls;
     Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     for (size_t i = 0; i < urls->count; i++) {
-        if (!holds(join, &urls->items[i])) {
+        struct errbuf why = {""};
+        enum err err = check_own_url(join, &urls->items[i], &why);
+        if (err == ERR_AGAIN) {
+            wait_for(join, "resolve this member's peer URL", why.text);
+            return;
+        }
+        if (err != ERR_OK) {
             errf(&join->refusal, ERR_INVALID,
                  "member %" PRIx64
                  " (%s) of the cluster has the peer URL %s, which is not known to "
@@ -464,6 +547,22 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
                      on_removed, join);
 }
 
+/* Read replicas do not count against --max-learners. */
+static const char *name_learners(struct arena *arena, const Etcdserverpb__MemberListResponse *list)
+{
+    const char *text = "";
+    for (size_t i = 0; i < list->n_members && i < RAFT_MEMBERS_MAX; i++) {
+        const Etcdserverpb__Member *member = list->members[i];
+        if (member->islearner && !replica_id_matches(member->id)) {
+            text = arena_printf(arena, "%s%slearner %" PRIx64 " (%.60s, %.100s)", text,
+                                text[0] == 0 ? "" : ", ", member->id,
+                                member->name[0] == 0 ? "never started" : member->name,
+                                member->n_peerurls == 0 ? "no peer URL" : member->peerurls[0]);
+        }
+    }
+    return text;
+}
+
 static void on_members(void *ctx, const struct client_result *result, void *reply)
 {
     struct join_cluster *join = ctx;
@@ -471,6 +570,10 @@ static void on_members(void *ctx, const struct client_result *result, void *repl
     if (!is_answered(join, result, "list its members") || !is_same_cluster(join, list->header)) {
         return;
     }
+    struct arena scratch;
+    arena_init(&scratch);
+    errf(&join->learners, ERR_OK, "%s", name_learners(&scratch, list));
+    arena_fini(&scratch);
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *member = list->members[i];
         if (!has_our_url(join, member)) {
@@ -488,8 +591,17 @@ static void on_members(void *ctx, const struct client_result *result, void *repl
     add_self(join);
 }
 
+static void report_success(struct join_cluster *join)
+{
+    join->done(join->ctx, NULL);
+}
+
 static void add(struct join_cluster *join)
 {
+    if (join->result.member_id != RAFT_NONE) { /* The bootstrap has made this host a member. */
+        after(join, 0, report_success);
+        return;
+    }
     ask_members(join, on_members);
 }
 
@@ -520,24 +632,15 @@ static FALLIBLE read_password_file(struct join_cluster *join, const char **out, 
 static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why)
 {
     const struct config *config = join->config;
-    const struct config_tls *own = &config->client_tls;
-    bool has_cert = config->join_cert[0] != 0;
     const char *user = config->join_user;
     const char *colon = strchr(user, ':');
-    struct client_options options = {
-        .endpoints = config->join.items,
-        .endpoint_count = config->join.count,
-        .username = user,
-        .password = config->join_password,
-        .tls = {.cert_file = has_cert ? config->join_cert : own->cert_file,
-                .key_file = has_cert ? config->join_key : own->key_file,
-                .ca_file = config->join_cacert[0] != 0 ? config->join_cacert : own->trusted_ca_file,
-                .trusts_any = config->join_insecure_skip_tls_verify},
-        .dial_timeout_ns = ANSWER_NS,
-        .log = &join->log,
-    };
+    struct client_options options = client_options_of(join);
+    options.username = user;
+    options.password = config->join_password;
     if (config->join_password_file[0] != 0) {
-        TRY(read_password_file(join, &options.password, why));
+        TRY(join->file_password == NULL ? read_password_file(join, &join->file_password, why)
+                                        : ERR_OK);
+        options.password = join->file_password;
     }
     if (colon != NULL && options.password[0] == 0) {
         options.username = arena_strndup(&join->arena, user, (size_t)(colon - user));
@@ -556,9 +659,7 @@ struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct
     join->pause_ns = NS_PER_SEC;
     arena_init(&join->arena);
     timer_init(&join->timer, on_timer);
-    if (open_client(join, &join->refusal) != ERR_OK) {
-        ASSERT(join->client == NULL);
-    }
+    join->may_bootstrap = config_bootstrap_size(config) > 0;
     return join;
 }
 
@@ -568,18 +669,19 @@ static void begin(struct join_cluster *join, void (*part)(struct join_cluster *j
     join->done = done;
     join->ctx = ctx;
     join->again = part;
-    if (join->client == NULL) {
-        refuse(join);
-    } else {
-        part(join);
-    }
+    part(join);
 }
 
 void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)
 {
     LOG_INFO(&join->log, "joining a cluster",
-             log_strs("endpoints", join->config->join.items, join->config->join.count));
-    begin(join, look, done, ctx);
+             log_strs("endpoints", join->config->join.items, join->config->join.count),
+             log_bool("may-bootstrap", join->may_bootstrap));
+    if (join->config->initial_cluster[0] != 0) {
+        LOG_INFO(&join->log, "with --join, --initial-cluster does not bootstrap a cluster: that "
+                             "takes --cluster-size and as many empty hosts in --join");
+    }
+    begin(join, find_cluster, done, ctx);
 }
 
 void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)
@@ -603,6 +705,7 @@ void join_cluster_free(struct join_cluster **join_ptr)
     *join_ptr = NULL;
     timer_stop(join->loop, &join->timer);
     net_connect_cancel(&join->dial);
+    bootstrap_free(&join->bootstrap);
     client_free(&join->client);
     member_set_free(&join->result.members);
     mem_free(join->targets);

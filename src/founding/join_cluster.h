@@ -1,6 +1,7 @@
-/* --join: a member without data adds itself to a running cluster, ours or one of Go's etcds.
+/* --join: a member without data adds itself to a running cluster, of etcd.c or of upstream etcd.
+ * With --cluster-size, empty hosts bootstrap one together instead (bootstrap.h).
  *
- *   join_cluster_recall(config, disk, &is_due, why);   // not due: the member has its log already
+ *   join_cluster_recall(config, env, &is_due, &joined, why);   // not due: the member has a WAL
  *   join = join_cluster_new(env, loop, config);
  *   join_cluster_find_host(join, done, ctx);   // config has addresses that the others can reach
  *   ... every address is bound ...
@@ -22,12 +23,13 @@
 
 #include "founding/joining.h"
 
-/* Is this member to join? With a log it is not: then it gets the address back that it has had since it
- * joined, unless the flags have others.
+/* Prepares every start, with or without --join, and determines whether this member has to join. With --join,
+ * data that was rolled back is moved aside first (rollback.h). A member with a WAL gets its recorded address
+ * (own_host.h), and in `joined_out` what it has recorded when it joined, if that is still there.
  *
- * ERR_INVALID: other hosts cannot reach what the flags say */
-FALLIBLE join_cluster_recall(struct config *config, struct disk *disk, bool *is_due_out,
-                             struct errbuf *why);
+ * ERR_INVALID: other hosts cannot reach the URLs in the flags */
+FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_due_out,
+                             struct joined *joined_out, struct errbuf *why);
 
 struct join_cluster;
 /* `why` is NULL when it is done, else a sentence for who has given the flags. Called once, from the loop. */

@@ -18,6 +18,8 @@ struct joined {
     uint64_t member_id;
     uint64_t cluster_id;
     struct member_set *members; /* all of them, this one too; who keeps the answer frees the set */
+    bool
+        is_founder; /* The cluster is new, and this member writes the initial entries for `members`. */
 };
 
 /* The flags say so, and there is no log yet, in which both ids stand. */

@@ -1,12 +1,16 @@
 founding_lib = static_library('founding', files(
+  'bootstrap.c',
   'bootstrapped.c',
   'discovery.c',
   'discovery_v3.c',
   'founding.c',
   'ids.c',
   'join_cluster.c',
+  'join_record.c',
   'joining.c',
   'new_cluster.c',
+  'own_host.c',
+  'rollback.c',
   'tls_settings.c',
 ), include_directories: inc, dependencies: [proto_dep])
 

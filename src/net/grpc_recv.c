@@ -239,6 +239,10 @@ static void refuse_path(struct grpc_call *call)
 {
     struct slice path = call->path;
     size_t slash = path.len;
+    if (call->server->options.unavailable != NULL) {
+        refuse(call, 200, GRPC_UNAVAILABLE, "%s", call->server->options.unavailable);
+        return;
+    }
     while (slash > 1 && path.data[slash - 1] != '/') {
         slash--;
     }

@@ -47,6 +47,7 @@ struct http_options {
     uint64_t keepalive_ns;         /* 2 h: --grpc-keepalive-interval; UINT64_MAX: never */
     uint64_t keepalive_timeout_ns; /* 20 s: --grpc-keepalive-timeout */
     bool grpc_off;                 /* HTTP only (--listen-metrics-urls, client-http-urls) */
+    const char *unavailable;       /* static; unknown gRPC methods fail as UNAVAILABLE with it */
     bool has_plain_web;            /* HTTP/2 without TLS carries more than gRPC: for tests */
     http_fn *on_request;           /* NULL: gRPC only; HTTP/1 is closed */
     http_early_fn *is_early;       /* NULL: every request waits for its body */

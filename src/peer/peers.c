@@ -369,6 +369,17 @@ bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_ou
     return true;
 }
 
+struct peer_streams peers_streams(const struct peers *peers, raft_id id)
+{
+    const struct peer *peer = peers__find(peers, id);
+    if (peer == NULL) {
+        return (struct peer_streams){0};
+    }
+    const struct peer_in *in = &peer->in[PEER_STREAM_MESSAGE];
+    return (struct peer_streams){.is_dialed = in->call != NULL && in->status == 200,
+                                 .is_accepted = peer->out[PEER_STREAM_MESSAGE].request != NULL};
+}
+
 bool peers_program(const struct peers *peers, raft_id id, struct peer_program *out)
 {
     const struct peer *peer = peers__find(peers, id);

@@ -132,6 +132,13 @@ bool peers_is_early(const struct peers *peers, const struct http_request *reques
 /* Gives the time since which messages reach this peer; false: they do not. */
 bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_out);
 
+/* The open message streams between this member and a peer. */
+struct peer_streams {
+    bool is_dialed;   /* This member has connected to the peer. */
+    bool is_accepted; /* The peer has connected to this member. */
+};
+struct peer_streams peers_streams(const struct peers *peers, raft_id id);
+
 /* What a peer has said of itself when it connected last. */
 struct peer_program {
     struct version version;

@@ -47,10 +47,24 @@ static void state_set(struct raft *raft, enum raft_state state)
     raft->state = state;
 }
 
-enum err raft__nonsense(struct raft *raft)
+enum err raft__nonsense(struct raft *raft, enum raft_message_type type, raft_id from,
+                        const char *reason)
 {
-    raft->nonsense_count++;
+    raft->invalid = (struct raft_invalid){
+        .count = raft->invalid.count + 1, .type = type, .from = from, .reason = reason};
     return ERR_INVALID;
+}
+
+enum err raft__log_lost(struct raft *raft, const struct raft_message *m, const char *reason)
+{
+    enum err err = raft__nonsense(raft, m->type, m->from, reason);
+    raft->invalid.is_log_lost = true;
+    return err;
+}
+
+const struct raft_invalid *raft_last_invalid(const struct raft *raft)
+{
+    return &raft->invalid;
 }
 
 struct raft_soft_state raft__soft_state(const struct raft *raft)
@@ -270,10 +284,17 @@ static bool is_response(enum raft_message_type type)
 FALLIBLE raft_step(struct raft *raft, const struct raft_message *message)
 {
     if (!raft__is_sensible(raft, message)) {
-        return raft__nonsense(raft);
+        return raft__nonsense(raft, message->type, message->from, "it is malformed");
     }
     if (is_response(message->type) && tracker_find(&raft->tracker, message->from) == NULL) {
         return ERR_NOT_FOUND;
+    }
+    /* A heartbeat commits only what this member has acknowledged in the leader's term, so that term must be
+     * known here. Otherwise the log is an older one, whose entries up to that index may never have been committed. */
+    if (message->type == RAFT_MSG_HEARTBEAT && message->term > raft->term &&
+        message->commit > raft->log.committed) {
+        return raft__log_lost(raft, message,
+                              "it commits entries of a term that this member has not seen");
     }
     return raft__step(raft, message);
 }
@@ -720,7 +741,7 @@ void raft_status(const struct raft *raft, struct raft_status *out)
         .first_index = raft->log.base + 1,
         .last_index = raft->log.last,
         .snapshot_index = snapshot == NULL ? 0 : snapshot->index,
-        .nonsense_count = raft->nonsense_count,
+        .nonsense_count = raft->invalid.count,
     };
 }
 

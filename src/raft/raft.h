@@ -317,6 +317,17 @@ struct raft_status {
     uint64_t nonsense_count;   /* messages dropped because they made no sense */
 };
 
+/* The last message that was dropped as invalid. */
+struct raft_invalid {
+    uint64_t count; /* This counts all of them; the other fields are zero until the first. */
+    enum raft_message_type type;
+    raft_id from;
+    const char *reason; /* This is a static string. */
+    bool
+        is_log_lost; /* The leader has committed entries that this member acknowledged and lacks. */
+};
+const struct raft_invalid *raft_last_invalid(const struct raft *raft);
+
 void raft_status(const struct raft *raft, struct raft_status *out);
 raft_term raft_current_term(const struct raft *raft);
 raft_id raft_leader(const struct raft *raft);

@@ -42,7 +42,7 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
     enum err err =
         raftlog_append(log, m->index, m->log_term, m->entries, m->entry_count, m->commit);
     if (err == ERR_CORRUPT) {
-        return raft__nonsense(raft);
+        return raft__nonsense(raft, m->type, m->from, "it conflicts with a committed entry");
     }
     if (err == ERR_OK) {
         respond_append(raft, m->from, m->index + m->entry_count);
@@ -56,7 +56,7 @@ static enum err handle_heartbeat(struct raft *raft, const struct raft_message *m
 {
     if (m->commit > raft->log.last) {
         /* A leader tells us to commit only what we said we have: our log was lost. */
-        return raft__nonsense(raft);
+        return raft__log_lost(raft, m, "it commits entries beyond the log");
     }
     raftlog_commit_to(&raft->log, m->commit);
     raft__send(raft, (struct raft_message){

@@ -344,7 +344,7 @@ static enum err handle_append_resp(struct raft *raft, struct progress *pr,
                                    const struct raft_message *m)
 {
     if (!m->reject && m->index > raft->log.last) {
-        return raft__nonsense(raft); /* it cannot have what we do not */
+        return raft__nonsense(raft, m->type, m->from, "it acknowledges entries beyond the log");
     }
     mark_active(raft, pr);
     if (m->reject) {

@@ -126,7 +126,7 @@ struct raft {
     uint64_t persists_handed; /* readys that need a persist: handed out, */
     uint64_t persists_done;   /* and reported done */
 
-    uint64_t nonsense_count;
+    struct raft_invalid invalid;
 };
 
 #define TRACE(raft, level, ...) RAFT_TRACE(&(raft)->trace, level, __VA_ARGS__)
@@ -143,7 +143,10 @@ bool raft__is_promotable(const struct raft *raft);
 /* A message from ourselves, or one that the guard let through. */
 FALLIBLE raft__step(struct raft *raft, const struct raft_message *m);
 /* Counts a message that makes no sense; returns ERR_INVALID. */
-enum err raft__nonsense(struct raft *raft);
+enum err raft__nonsense(struct raft *raft, enum raft_message_type type, raft_id from,
+                        const char *reason);
+/* Counts a heartbeat that proves the loss of acknowledged entries; returns ERR_INVALID. */
+enum err raft__log_lost(struct raft *raft, const struct raft_message *m, const char *reason);
 struct raft_soft_state raft__soft_state(const struct raft *raft);
 struct raft_hard_state raft__hard_state(const struct raft *raft);
 

@@ -434,6 +434,33 @@ TEST(raft, a_leaders_nonsense_does_not_reach_the_log)
     raft_free(&raft);
 }
 
+/* An old disk image may end in entries that were replaced later, so its log is long enough. */
+TEST(raft, a_heartbeat_of_an_unseen_term_does_not_commit_a_stale_tail)
+{
+    struct raft *raft = member_of(3);
+    struct raft_entry entries[] = {{.index = 1, .term = 1}, {.index = 2, .term = 1}};
+    struct raft_message app = {.type = RAFT_MSG_APP,
+                               .to = 1,
+                               .from = 2,
+                               .term = 1,
+                               .entries = entries,
+                               .entry_count = 2,
+                               .commit = 1};
+    struct raft_message beat = {
+        .type = RAFT_MSG_HEARTBEAT, .to = 1, .from = 3, .term = 2, .commit = 2};
+    assert_int_equal(raft_step(raft, &app), ERR_OK);
+    settle(raft);
+    assert_refused(raft, &beat);
+    assert_true(raft_last_invalid(raft)->is_log_lost);
+    beat.to = 2;
+    assert_refused(raft, &beat);
+    assert_false(raft_last_invalid(raft)->is_log_lost); /* A malformed message proves nothing. */
+    beat.to = 1;
+    beat.commit = 0; /* A new leader begins so. */
+    assert_int_equal(raft_step(raft, &beat), ERR_OK);
+    raft_free(&raft);
+}
+
 TEST(raft, an_own_snapshot_is_refused_when_another_members_newer_one_has_arrived)
 {
     struct raft *raft = member_of(3);
@@ -504,7 +531,7 @@ TEST(raft, an_echo_of_a_read_that_was_never_asked_is_nonsense)
         .context = slice_of(context, 8),
     };
     assert_int_equal(raft_step(raft, &m), ERR_OK);
-    assert_int_equal(raft->nonsense_count, 1);
+    assert_int_equal(raft->invalid.count, 1);
     assert_int_equal(raft->read_state_count, 0);
     put_le64(context, 1);
     assert_int_equal(raft_step(raft, &m), ERR_OK);

@@ -72,6 +72,7 @@ struct server_request {
     bool takes_source;    /* a large reply may come as `source` */
     bool needs_leader;    /* STATUS_NO_LEADER rather than a long wait for one */
     bool is_forwarded;    /* by another member, because this one leads: STATUS_NOT_LEADER if not */
+    bool is_automatic;    /* No operator has requested this promotion, so stricter rules apply. */
     struct identity who;  /* on whose behalf */
     struct slice token;   /* of `who`, to forward to the leader; may be empty */
     const void *message;  /* the decoded protobuf, of the type that kind tells */

@@ -215,6 +215,12 @@ static void may_found(void *ctx)
     node_release(server->node);
 }
 
+/* With --join, this member's ID is on its disk. So the disk is an image from before the first start. */
+static void has_founded_before(void *ctx)
+{
+    server__on_rollback(ctx, "this member has published itself before, but its WAL is empty");
+}
+
 /* One who founds a cluster with others takes part in nothing before they have been asked. */
 static void ask_founders(struct server *server)
 {
@@ -227,6 +233,7 @@ static void ask_founders(struct server *server)
             .log = &server->log,
             .member_id = server->machine->member_id,
             .allowed = may_found,
+            .objected = server->config->join.count > 0 ? has_founded_before : NULL,
             .ctx = server,
         };
         server->founder_check = founder_check_begin(&options, server->founders);

@@ -47,6 +47,9 @@ struct server_options {
     void (*on_ready)(void *ctx); /* once: published, clients may be served */
     /* Once: this member was removed from the cluster, and is to be stopped. May be NULL. */
     void (*on_removed)(void *ctx);
+    /* Once, with --join: the data directory was rolled back, so the member is to be stopped and started again
+     * (founding/rollback.h). If this is NULL, the process exits. */
+    void (*on_rolled_back)(void *ctx);
     const struct joined *joined; /* of joining.h; NULL: the member joins no running cluster */
     void *ctx;
 };
@@ -126,6 +129,15 @@ bool server_is_current(const struct server *server);
 bool server_is_leader(const struct server *server);
 /* Returns true for a learner that waits for promotion. A read replica serves clients, and is none. */
 bool server_is_learner(const struct server *server);
+struct server_tolerance {
+    uint32_t failures;     /* This many more voters may fail, judged by links and progress. */
+    uint32_t failures_max; /* This is the same number if all voters and links were healthy. */
+    struct errbuf reason;  /* This names one cause of a difference, or is empty. */
+};
+/* Returns false unless this member leads. */
+bool server_failure_tolerance(const struct server *server, struct server_tolerance *out);
+/* Appends the response to GET /members/links. */
+void server_write_links(const struct server *server, struct buf *out);
 /* This is the state of leader priorities at this member: etcdcpb.Leadership. */
 struct server_leadership {
     uint64_t priority;

@@ -17,8 +17,9 @@
 #include "base/planted.h"
 #include "codec/raftpb.h"
 #include "founding/founding.h"
-#include "founding/joining.h"
+#include "founding/join_record.h"
 #include "founding/new_cluster.h"
+#include "founding/rollback.h"
 #include "server/received_index.h"
 #include "server/server_recover.h"
 #include "storage/bolt_sync.h"
@@ -377,9 +378,15 @@ static FALLIBLE identity_from_flags(struct boot *boot)
 {
     struct url_map map;
     const struct config *config = boot->config;
-    if (boot->server->options.joined != NULL) {
-        machine_identify(boot->server->machine, boot->server->options.joined->member_id,
-                         boot->server->options.joined->cluster_id);
+    const struct joined *joined = boot->server->options.joined;
+    if (joined != NULL) {
+        machine_identify(boot->server->machine, joined->member_id, joined->cluster_id);
+        boot->founding.members = joined->is_founder ? member_set_new(joined->cluster_id) : NULL;
+        for (size_t i = 0; joined->is_founder && i < member_set_count(joined->members); i++) {
+            enum err err =
+                member_set_add(boot->founding.members, member_set_at(joined->members, i));
+            ASSERT(err == ERR_OK);
+        }
         return ERR_OK;
     }
     TRY(config_bootstrap(config, boot->server->options.env->resolver, &map, boot->why));
@@ -406,6 +413,28 @@ static FALLIBLE identity_again(struct boot *boot)
                     config_wal_dir(boot->config), own_id, cluster_id);
     }
     return ERR_OK;
+}
+
+/* The record of --join serves until the first entries are committed: from then on, the WAL has the members. */
+static FALLIBLE retire_join_record(struct boot *boot)
+{
+    struct server *server = boot->server;
+    const struct joined *joined = server->options.joined;
+    if (joined == NULL || !boot->has_log ||
+        (joined->member_id == server->machine->member_id && !boot->has_snap &&
+         boot->contents.hard_state.commit == 0)) {
+        return ERR_OK;
+    }
+    server->options.joined = NULL;
+    return join_record_remove(boot->config, boot->disk, boot->why);
+}
+
+static bool is_founder(const struct boot *boot)
+{
+    const struct joined *joined = boot->server->options.joined;
+    return joined != NULL ? joined->is_founder
+                          : boot->config->join.count == 0 &&
+                                strcmp(boot->config->initial_cluster_state, "existing") != 0;
 }
 
 static FALLIBLE create_log(struct boot *boot)
@@ -475,6 +504,11 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
     }
     config.entries = boot->contents.entries;
     config.entry_count = boot->contents.entry_count;
+    /* A power loss has torn the initial entries. They are written again, because the other hosts may be waiting
+     * for this one's member list. Without a hard state, this member has neither voted nor acknowledged. */
+    if (server->options.joined != NULL && is_founder(boot) && !boot->contents.has_hard_state) {
+        config.entry_count = 0;
+    }
     return raft_new(&config, boot->why, out);
 }
 
@@ -560,6 +594,7 @@ static FALLIBLE advance_snapshot(struct boot *boot)
 static FALLIBLE boot_member(struct boot *boot)
 {
     struct raft *raft = NULL;
+    TRY(rollback_check(boot->config, boot->disk, boot->why));
     if (boot->has_log) {
         TRY(load_snapshot(boot));
     }
@@ -579,6 +614,7 @@ static FALLIBLE boot_member(struct boot *boot)
     }
     TRY(open_log(boot));
     TRY(identity_from_log(boot));
+    TRY(retire_join_record(boot));
     TRY(server__check_origin(boot->server, boot->why));
     size_t removed = 0;
     TRY(snap_clean(boot->disk, config_snap_dir(boot->config), boot->snap.index, &removed,
@@ -594,7 +630,7 @@ static FALLIBLE boot_member(struct boot *boot)
     enum err err = check_log_reaches_database(boot, status.last_index);
     /* A member that joins a running cluster gets everything from its leader, who knows this
      * member's URLs. */
-    bool founds = is_bare && strcmp(boot->config->initial_cluster_state, "existing") != 0;
+    bool founds = is_bare && is_founder(boot);
     if (err == ERR_OK && founds) {
         err = boot->founding.members == NULL ? identity_again(boot) : ERR_OK;
         err = err == ERR_OK ? found(boot, raft) : err;

@@ -19,7 +19,7 @@ static void on_message(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     server_stats_received(server, message);
-    if (replicas_ignores_message(server, message)) {
+    if (server__is_rolled_back(server) || replicas_ignores_message(server, message)) {
         return;
     }
     if (message->type != RAFT_MSG_SNAP) { /* without a database it is worth nothing */
@@ -30,8 +30,10 @@ static void on_message(void *ctx, const struct raft_message *message)
         if (is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW) {
             priority_read(server, &own);
         }
-        enum err err = node_step(server->node, &own);
-        UNUSED(err); /* dropped; who sent it sends again what matters */
+        /* After any other error, the sender repeats what matters. */
+        if (node_step(server->node, &own) == ERR_INVALID) {
+            server__on_invalid_message(server, &own);
+        }
     }
 }
 
@@ -40,7 +42,7 @@ static void on_message(void *ctx, const struct raft_message *message)
 static void on_snapshot(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
-    if (replicas_ignores_message(server, message)) {
+    if (server__is_rolled_back(server) || replicas_ignores_message(server, message)) {
         return;
     }
     if (digests_take_state(server->digests, message->snapshot)) {

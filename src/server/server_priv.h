@@ -68,10 +68,12 @@ struct digests;
 struct duty_turns;
 struct elections;
 struct founder_check;
+struct guard;
 struct history;
 struct installer;
 struct leaving;
 struct lease_desk;
+struct links;
 struct priorities;
 struct publisher;
 struct replicas;
@@ -143,10 +145,12 @@ struct server {
     struct compactor *compactor;        /* NULL: compaction is left to clients */
     struct digests *digests;
     struct elections *elections;
+    struct guard *guard;
     struct history *history;
     struct installer *installer;
     struct leaving *leaving;
     struct lease_desk *leases;
+    struct links *links;
     struct priorities *priorities;
     struct publisher *publisher;
     struct replicas *replicas;

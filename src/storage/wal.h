@@ -51,6 +51,9 @@ FALLIBLE wal_exists(struct disk *disk, const char *dir, bool *out, struct errbuf
 FALLIBLE wal_create(struct disk *disk, const char *dir, struct slice metadata,
                     uint64_t segment_bytes, struct errbuf *why);
 
+/* Creates `dir` durably, for a file that has to be there before the log. */
+FALLIBLE wal_create_dir(struct disk *disk, const char *dir, struct errbuf *why);
+
 /* What a log holds beyond a snapshot. */
 struct wal_contents {
     struct buf metadata; /* empty only when no segment had one */

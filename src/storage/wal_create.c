@@ -174,6 +174,12 @@ FALLIBLE wal_create(struct disk *disk, const char *dir, struct slice metadata,
     return err;
 }
 
+FALLIBLE wal_create_dir(struct disk *disk, const char *dir, struct errbuf *why)
+{
+    TRY(disk_mkdir_all(disk, dir, 0700, why));
+    return wal__sync_ancestors(disk, dir, why);
+}
+
 /* ---- purging ----------------------------------------------------------------------------- */
 
 /* ERR_LOCKED: still in use. */

@@ -1,12 +1,13 @@
 /* A survey has two steps. Every known endpoint is asked for the list of members, and the first answer
  * counts: a member that hangs would let a single question wait. Then every endpoint, with those that
- * the list has added, is asked for its status. */
+ * the list has added, is asked for its status, and the leader for the failure tolerance. */
 #include "ui/members.h"
 
 #include "client/client_rpc.h"
 #include "codec/json.h"
 #include "codec/pbjson.h"
 
+#include "etcdc.pb-c.h"
 #include "rpc.pb-c.h"
 
 #define LIST_TIMEOUT_NS (MEMBERS_TIMEOUT_NS / 2)
@@ -47,9 +48,11 @@ struct survey {
     struct probe *probes;
     size_t probe_count;
     size_t pending;
-    struct client_rpc *alarm_rpc; /* counts as pending */
-    struct slice alarms;          /* the elements of an array in JSON */
-    uint32_t status;              /* why there is no list */
+    struct client_rpc *alarm_rpc;     /* counts as pending */
+    struct slice alarms;              /* the elements of an array in JSON */
+    struct client_rpc *tolerance_rpc; /* This counts as pending, too. */
+    struct slice tolerance; /* This is a JSON object, or empty if the leader has not reported it. */
+    uint32_t status;        /* why there is no list */
     const char *error;
 };
 
@@ -127,7 +130,9 @@ static void finish(struct survey *survey)
     }
     buf_append_str(&out, "],\"alarms\":[");
     buf_append_slice(&out, survey->alarms);
-    buf_append_str(&out, "]}");
+    buf_append_str(&out, survey->tolerance.len > 0 ? "],\"failureTolerance\":" : "]");
+    buf_append_slice(&out, survey->tolerance);
+    buf_append_byte(&out, '}');
     ui__reply_json(ui, survey->request, buf_slice(&out));
     buf_fini(&out);
 }
@@ -262,6 +267,38 @@ static void fail(struct probe *probe, uint32_t status, const char *error)
     one_less(survey);
 }
 
+static void on_tolerance(void *ctx, const struct client_result *result, void *reply)
+{
+    struct survey *survey = ctx;
+    const Etcdcpb__ReportResponse *report = reply;
+    struct buf json = {0};
+    UNUSED(
+        result); /* The web UI shows the tolerance as unknown, as it is with an upstream leader. */
+    survey->tolerance_rpc = NULL;
+    if (report != NULL && report->failure_tolerance != NULL) {
+        buf_printf(&json, "{\"failures\":%u,\"reason\":", report->failure_tolerance->failures);
+        json_append_string(&json, slice_str(report->failure_tolerance->reason));
+        buf_append_byte(&json, '}');
+        survey->tolerance =
+            slice_of(arena_dup(http_arena(survey->request), json.data, json.len), json.len);
+    }
+    buf_fini(&json);
+    one_less(survey);
+}
+
+static void ask_tolerance(struct survey *survey, const char *endpoint)
+{
+    struct client *client = survey->members->client;
+    Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
+    struct buf encoded = {0};
+    request.omits_activity = true;
+    pb_encode(&request, &encoded);
+    survey->pending++;
+    survey->tolerance_rpc = client_rpc_start_encoded(
+        client, client_endpoint(client, slice_str(endpoint)), CLIENT_REPORT, &encoded,
+        survey->began + MEMBERS_TIMEOUT_NS, on_tolerance, survey);
+}
+
 static void on_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
@@ -278,6 +315,10 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     probe->member = status->header->member_id;
     probe->rpc = NULL;
     buf_fini(&json);
+    if (status->leader == probe->member && probe->survey->tolerance_rpc == NULL &&
+        probe->survey->tolerance.len == 0) {
+        ask_tolerance(probe->survey, probe->endpoint);
+    }
     one_less(probe->survey);
 }
 
@@ -383,6 +424,7 @@ void ui_members_stop(struct ui_members *members)
             client_rpc_abort(&survey->probes[i].rpc);
         }
         client_rpc_abort(&survey->alarm_rpc);
+        client_rpc_abort(&survey->tolerance_rpc);
         survey->list = NULL;
         survey->status = GRPC_UNAVAILABLE;
         survey->error = "etcdctl is ending";

@@ -135,6 +135,42 @@ def one_host_becomes_three_and_an_emptied_one_joins_again() -> None:
 
 
 @test
+def members_keep_their_address_without_join_and_after_a_restore() -> None:
+    first = founder().start()
+    second = Joiner(1, first)
+    one_becomes_three(first, [second])
+    backup = os.path.join(scratch("backup"), "backup.db")
+    ctl(first, "snapshot", "save", backup)
+    joining, second.words = second.words, []
+    second.restart()
+    has_the_data(second)
+    for member in (second, first):
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", backup, "--name", member.name, "--data-dir", member.data_dir,
+                        "--initial-cluster", f"m1={first.peer_url},m2={second.peer_url}", "--initial-advertise-peer-urls",
+                        member.peer_url], check=True, capture_output=True)
+    ends(second, f"the other members expect this one at {second.peer_url}, but it would listen on localhost only")
+    second.words = joining
+    first.flags = [f"--join={second.url}"]  # in addition to --initial-cluster
+    for member in (first, second):
+        member.start(wait=False)
+    has_the_data(second)
+    equal(members(first)["m2"][3:5], [second.peer_url, second.url])
+    for member in (first, second):
+        wait_until(lambda member=member: member.metric("etcdc_server_failure_tolerance") ==
+                   member.metric("etcd_server_is_leader") - 1, "0 on the leader, and -1 on the follower")
+    # Without its disk, the first host must not bootstrap again while the other one is silent.
+    stop(second, first)
+    shutil.rmtree(first.data_dir)
+    logged = len(first.logged())
+    first.start(wait=False)
+    wait_until(lambda: "--initial-cluster does not bootstrap" in first.logged()[logged:], first.logged)
+    equal(os.path.exists(os.path.join(first.data_dir, "member/wal")), False)
+    first.stop()
+
+
+@test
 def members_on_one_machine_join_over_loopback() -> None:
     first = Server(name="m1").start()
     joiners = [Local(name, first) for name in ("m2", "m3")]

@@ -9,7 +9,7 @@ import time
 import urllib.request
 
 import certificates
-from harness import BUILD, ROOT, Server, Skip, equal, run, scratch, test
+from harness import BUILD, ROOT, Server, Skip, equal, run, scratch, test, wait_until
 from nameserver import enter, name_hosts
 
 try:
@@ -94,7 +94,9 @@ def the_members_of_the_stateful_set_find_each_other():
     names = [f"etcd-{number}" for number in range(members["replicas"])]
     for number, name in enumerate(names):
         subprocess.run(["ip", "address", "add", f"10.1.0.{number + 1}/32", "dev", "lo"], check=True)
-    name_hosts("127.0.0.1 localhost", *(f"10.1.0.{number + 1} {name}.etcd" for number, name in enumerate(names)))
+    name_hosts("127.0.0.1 localhost")  # The names of pods appear after their start.
+    with open("/etc/resolv.conf", "w", encoding="utf-8") as settings:  # The search domain would resolve every name.
+        settings.write("nameserver 127.0.0.1\n")
     for number, name in enumerate(names):
         files = scratch(name)
         os.makedirs(f"{files}/var/lib/etcd")
@@ -103,9 +105,24 @@ def the_members_of_the_stateful_set_find_each_other():
         # Here all share one host, so that none can have 0.0.0.0 for itself.
         pod.command = lambda whole=whole, host=f"10.1.0.{number + 1}": [word.replace("0.0.0.0", host) for word in whole()]
         pods.append(pod.start(wait=False))
+    for pod in pods:
+        wait_until(lambda pod=pod: "has not confirmed that it is empty" in pod.logged(), pod.logged)
+    records = [f"10.1.0.{number + 1} {name}.etcd" for number, name in enumerate(names)]
+    name_hosts("127.0.0.1 localhost", *records)
     for number, pod in enumerate(pods):
         pod.wait_ready(socket.gethostbyname(f"etcd-{number}.etcd"))
     equal(etcdctl("--endpoints=http://etcd-2.etcd:2379", "put", "a", "1"), "OK\n")
+    equal(len(etcdctl("--endpoints=http://etcd-0.etcd:2379", "member", "list").splitlines()), len(names))
+    # The first pod loses its volume, and its name is gone for a while.
+    pods[0].kill()
+    shutil.rmtree(f"{pods[0].files}/var/lib/etcd/data")
+    name_hosts("127.0.0.1 localhost", *records[1:])
+    pods[0].start(wait=False)
+    wait_until(lambda: "resolve this member's peer URL" in pods[0].logged(), pods[0].logged)
+    name_hosts("127.0.0.1 localhost", *records)
+    wait_until(lambda: "joined the cluster" in pods[0].logged(), pods[0].logged, 90)
+    pods[0].wait_ready("10.1.0.1")
+    equal(etcdctl("--endpoints=http://etcd-0.etcd:2379", "get", "a", "--print-value-only"), "1\n")
     equal(len(etcdctl("--endpoints=http://etcd-0.etcd:2379", "member", "list").splitlines()), len(names))
     for pod in pods:
         pod.stop()

@@ -12,12 +12,16 @@ from harness import built, contains, equal, run, test
 TOOL = "tools/sim"
 PROGRAM = os.environ.get("SIM_PROGRAM", "build/sim/sim/sim")
 WEEK = "build/sim/test/week_test"
+BOOTSTRAP = "build/sim/test/bootstrap_test"
 SEEDS = 5000 if long_form() else 300
 # Found within a few seeds each; the long form looks for all of them.
 QUICK_BUGS = ["skip_sync", "replay_twice", "followers_check_less", "compact_one_less",
               "unbounded_inflight", "unbounded_log", "hold_not_shared", "replica_reads_stale"]
 # These are looked for in seeds that all have priorities and a replica.
 PLACEMENT_BUGS = ["priority_no_backoff", "priority_ignores_links", "hold_not_shared", "replica_reads_stale", "replica_promoted"]
+# sim/bootstrap_test.c finds these, and reports each with this text.
+BOOTSTRAP_BUGS = {"silence_is_empty": "different clusters", "plan_unconfirmed": "different clusters",
+                  "rollback_ignored": "does not become whole"}
 BUG_SEEDS = 2000
 
 
@@ -64,12 +68,26 @@ def a_day_needs_no_hand_the_long_form_a_week() -> None:
 @test
 def planted_bugs_are_found() -> None:
     missed = []
-    for bug in planted() if long_form() else QUICK_BUGS:
+    for bug in [bug for bug in planted() if bug not in BOOTSTRAP_BUGS] if long_form() else QUICK_BUGS:
         status, text = simulate("--bug", bug, "--count", str(BUG_SEEDS), *(["--placement"] if bug in PLACEMENT_BUGS else []))
         print(f"# {text.strip()}", flush=True)
         if status != 0:
             missed.append(bug)
     equal(missed, [], "planted bugs that were not found")
+
+
+def bootstrap(**variables: str) -> str:
+    done = subprocess.run([built(BOOTSTRAP)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
+                          env=dict(os.environ, **variables))
+    equal(done.returncode, 0, done.stdout)
+    return done.stdout
+
+
+@test
+def bootstraps_go_well_and_their_planted_bugs_are_found() -> None:
+    bootstrap(SEEDS="5000" if long_form() else "100")
+    for bug in BOOTSTRAP_BUGS if long_form() else ["silence_is_empty"]:
+        contains(bootstrap(SIM_BUG=bug, SEEDS=str(BUG_SEEDS)), BOOTSTRAP_BUGS[bug])
 
 
 run()

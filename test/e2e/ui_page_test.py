@@ -90,9 +90,11 @@ def a_member_that_is_away_is_a_red_light_with_its_page():
     browser.shows("All members answer")
     browser.until(lambda: browser.script("return document.querySelector('.leader').closest('tr').textContent").startswith(leader.name))
     browser.until(lambda: browser.script("return document.querySelectorAll('path.line[d^=M]').length >= 3"))
+    browser.shows("Failure tolerance: 1.")
     away = cluster.others(leader)[0]
     away.kill()
     browser.shows(f"{away.name} does not answer")
+    browser.shows(f"Failure tolerance: 0. {away.name} (")
     browser.find(".light.bad")
     browser.check(allowed="status of 503")  # a request may have been on its way to the killed member
     browser.click(".sign a", "docs/runbooks/lost-machine.md")

@@ -10,9 +10,11 @@ extern const struct duty compact_hash_duty; /* compact_hash.c */
 extern const struct duty compactor_duty;    /* compactor.c */
 extern const struct duty comparison_duty;   /* comparison.c */
 extern const struct duty election_duty;     /* election.c */
+extern const struct duty guard_duty;        /* guard.c */
 extern const struct duty history_duty;      /* history.c */
 extern const struct duty lease_duty;        /* leases.c */
 extern const struct duty leaving_duty;      /* leaving.c */
+extern const struct duty links_duty;        /* links.c */
 extern const struct duty peers_duty;        /* ../server_peers.c */
 extern const struct duty preload_duty;      /* preload.c */
 extern const struct duty priority_duty;     /* priority.c */

@@ -184,6 +184,30 @@ void server__transfer(struct server *server, raft_id target);
 /* Returns true once server_hand_over() has been called, which precedes a stop. */
 bool server__is_handing_over(const struct server *server);
 
+/* ---- invalid Raft messages and rolled-back disks: guard.c ------------------------------------- */
+
+/* Call it after Raft has dropped `message` with ERR_INVALID. It may exit the process. */
+void server__on_invalid_message(struct server *server, const struct raft_message *message);
+/* Marks the data directory as rolled back, and exits or, with --join, has the member stopped. */
+void server__on_rollback(struct server *server, const char *evidence);
+/* Returns true if this member has lost acknowledged entries. It must then ignore all other members. */
+bool server__is_rolled_back(const struct server *server);
+
+/* ---- the leader's view of all links: links.c -------------------------------------------------- */
+
+/* Returns a member that reaches member `id`, or RAFT_NONE. The leader is preferred. */
+member_id links_witness(const struct server *server, member_id id);
+/* Fails with ERR_AGAIN and the reason unless the learner has caught up, has streams to and from every healthy
+ * voter, and does not reduce the failure tolerance as a voter. */
+FALLIBLE links_check_promotion(const struct server *server, member_id id, struct errbuf *why);
+
+/* ---- automatic membership changes: roster.c --------------------------------------------------- */
+
+/* Returns true, on the leader, if the learner may be promoted automatically. Otherwise it logs the reason and
+ * leaves it in `why`. */
+bool roster_allows_promotion(struct server *server, const struct member *learner,
+                             struct errbuf *why);
+
 /* ---- the version of the cluster: versions.c --------------------------------------------------- */
 
 /* Call it when a lone member leads for the first time. */

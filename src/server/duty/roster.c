@@ -3,9 +3,12 @@
  *
  *   --join                 this member is a learner: it asks the leader to make a voter of it
  *   --auto-promote         the leader makes voters of all learners that have caught up
- *   --dead-member-timeout  a voter that the leader has not reached for so long is dead. While there is
- *                          one, learners are promoted too, and when more than --cluster-size members
- *                          vote, a dead one is removed
+ *   --dead-member-timeout  a member that no other has reached for this long is dead. A dead learner is
+ *                          removed. While a voter is dead, learners are promoted too, and when more than
+ *                          --cluster-size members vote, a dead one is removed
+ *
+ * No automatic promotion reduces the failure tolerance (links.c) or duplicates a voter's identity. Read
+ * replicas are neither promoted nor removed.
  *
  * So a dead voter goes only after another has taken its place: the cluster is never smaller than its
  * operator wants it, and needs no memory of what was under way when the leader changes. On the way it has one
@@ -16,12 +19,29 @@
 
 #include "rpc.pb-c.h"
 
+#include <inttypes.h>
+
 #define PAUSE_NS NS_PER_SEC /* between two changes; doubled while the cluster refuses */
 #define PAUSE_MAX_NS (30 * NS_PER_SEC)
+#define RETRY_NS (500 * NS_PER_MS) /* A learner that is not ready asks again this soon. */
+/* Every learner needs a moment to connect and catch up, so a shorter obstacle or absence is not logged. */
+#define QUIET_NS (3 * NS_PER_SEC)
+#define LOG_REPEAT_NS (30 * NS_PER_SEC)
 
+/* A member that the leader does not reach. */
 struct absence {
     member_id id;
-    mono_ns since;
+    bool is_learner;
+    bool is_logged;
+    mono_ns lost_at; /* The leader has reached it until this time. */
+    mono_ns since;   /* Some member has reached it until this time. */
+};
+
+/* The reason for which a learner is not promoted. */
+struct obstacle {
+    mono_ns last_at; /* A longer gap than QUIET_NS begins a new obstacle. */
+    mono_ns logged_at;
+    struct errbuf logged;
 };
 
 struct roster {
@@ -34,17 +54,41 @@ struct roster {
     bool is_busy;
     mono_ns next_at; /* no change before */
     mono_ns pause_ns;
-    struct absence absences[RAFT_MEMBERS_MAX]; /* of voters, noted by the leader */
+    struct absence absences[RAFT_MEMBERS_MAX]; /* noted by the leader */
     size_t absence_count;
+    struct obstacle obstacle;
+    member_id announced; /* This learner's promotion was logged last. */
 };
 
 /* ---- changes --------------------------------------------------------------------------------- */
+
+static void note_obstacle(struct roster *roster, member_id id, const char *reason)
+{
+    struct obstacle *obstacle = &roster->obstacle;
+    mono_ns now = loop_now(roster->server->loop);
+    if (obstacle->last_at == 0 || now - obstacle->last_at > QUIET_NS) {
+        *obstacle = (struct obstacle){.logged_at = now};
+    }
+    obstacle->last_at = now;
+    bool is_new = strcmp(obstacle->logged.text, reason) != 0;
+    if (now - obstacle->logged_at >= (is_new ? QUIET_NS : LOG_REPEAT_NS)) {
+        LOG_WARN(&roster->server->log, "not promoting a learner", log_hex("member-id", id),
+                 log_str("reason", reason));
+        errf(&obstacle->logged, ERR_OK, "%s", reason);
+        obstacle->logged_at = now;
+    }
+}
 
 static void on_done(struct server_request *request)
 {
     struct roster *roster = CONTAINER_OF(request, struct roster, request);
     bool is_done = request->status == STATUS_OK;
     roster->is_busy = false;
+    if (request->status == STATUS_LEARNER_NOT_READY && request->text != NULL) {
+        note_obstacle(roster, roster->promote.id, request->text);
+        roster->next_at = loop_now(roster->server->loop) + RETRY_NS;
+        return;
+    }
     roster->pause_ns = is_done                               ? PAUSE_NS
                        : roster->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS
                                                              : roster->pause_ns * 2;
@@ -57,6 +101,7 @@ static void change(struct roster *roster, enum request_kind kind, const void *me
     roster->is_busy = true;
     roster->request = (struct server_request){
         .kind = kind,
+        .is_automatic = true,
         .who = server_own_identity(roster->server),
         .message = message,
         .arena = &roster->arena,
@@ -68,8 +113,11 @@ static void change(struct roster *roster, enum request_kind kind, const void *me
 
 static void promote(struct roster *roster, member_id id)
 {
-    LOG_INFO(&roster->server->log, "a learner that has caught up is to become a voter",
-             log_hex("member-id", id));
+    if (roster->announced != id) {
+        LOG_INFO(&roster->server->log, "a learner that has caught up is to become a voter",
+                 log_hex("member-id", id));
+        roster->announced = id;
+    }
     roster->promote =
         (Etcdserverpb__MemberPromoteRequest)ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
     roster->promote.id = id;
@@ -79,7 +127,9 @@ static void promote(struct roster *roster, member_id id)
 static void remove_dead(struct roster *roster, const struct absence *absence)
 {
     mono_ns away_ns = loop_now(roster->server->loop) - absence->since;
-    LOG_WARN(&roster->server->log, "removing a voter that was away for too long",
+    LOG_WARN(&roster->server->log,
+             absence->is_learner ? "removing a learner that was unreachable for too long"
+                                 : "removing a voter that was away for too long",
              log_hex("member-id", absence->id), log_duration("away", (int64_t)away_ns));
     roster->remove = (Etcdserverpb__MemberRemoveRequest)ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     roster->remove.id = absence->id;
@@ -88,41 +138,79 @@ static void remove_dead(struct roster *roster, const struct absence *absence)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
+static void ask_witnesses(struct roster *roster, struct absence *absence, member_id witness)
+{
+    const struct server *server = roster->server;
+    mono_ns now = loop_now(server->loop);
+    absence->since = witness != RAFT_NONE ? now : absence->since;
+    /* The others notice a dead member only when their streams time out. */
+    mono_ns patience_ns =
+        QUIET_NS + (witness == RAFT_NONE ? 0 : 2 * (mono_ns)server->config->raft_read_timeout_ns);
+    if (absence->is_logged || now - absence->lost_at < patience_ns) {
+        return;
+    }
+    if (witness != RAFT_NONE) {
+        LOG_WARN(&server->log,
+                 "the leader cannot reach a member that another member reaches; it does not count "
+                 "as dead",
+                 log_hex("member-id", absence->id), log_hex("reached-by", witness));
+        absence->is_logged = true;
+    } else if (absence->is_learner) {
+        LOG_WARN(
+            &server->log,
+            "a learner is unreachable; it counts against --max-learners and may block joins",
+            log_hex("member-id", absence->id),
+            log_str(
+                "remedy",
+                "start it, remove it with `etcdctl member remove`, or set --dead-member-timeout"));
+        absence->is_logged = true;
+    }
+}
+
 /* Brings the absences up to date, in the order of the members. */
 static void note_absences(struct roster *roster)
 {
     struct server *server = roster->server;
     const struct member_set *members = server->machine->members;
-    struct absence now[RAFT_MEMBERS_MAX] = {{0}};
+    member_id self = server->machine->member_id;
+    struct absence now[RAFT_MEMBERS_MAX];
     size_t count = 0;
     for (size_t i = 0; server->is_leader && i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
-        mono_ns since = 0;
-        if (member->is_learner || member->id == server->machine->member_id ||
-            peers_active_since(server->peers, member->id, &since) || count == RAFT_MEMBERS_MAX) {
+        member_id witness =
+            server__reaches(server, member->id) ? self : links_witness(server, member->id);
+        if (member_is_replica(member) || member->id == self || witness == self ||
+            count == RAFT_MEMBERS_MAX) {
             continue;
         }
-        now[count] = (struct absence){.id = member->id, .since = loop_now(server->loop)};
+        now[count] = (struct absence){
+            .id = member->id, .lost_at = loop_now(server->loop), .since = loop_now(server->loop)};
         for (size_t k = 0; k < roster->absence_count; k++) {
             if (roster->absences[k].id == member->id) {
                 now[count] = roster->absences[k];
             }
         }
-        count++;
+        now[count].is_learner = member->is_learner;
+        ask_witnesses(roster, &now[count++], witness);
     }
     memcpy(roster->absences, now, count * sizeof(*now));
     roster->absence_count = count;
 }
 
-/* The voter that is dead for longest, or NULL. */
-static const struct absence *find_dead(const struct roster *roster)
+static bool is_dead(const struct roster *roster, const struct absence *absence)
 {
-    const struct absence *dead = NULL;
     int64_t timeout_ns = roster->server->config->dead_member_timeout_ns;
     mono_ns now = loop_now(roster->server->loop);
-    for (size_t i = 0; timeout_ns > 0 && i < roster->absence_count; i++) {
+    return timeout_ns > 0 && now - absence->since >= (mono_ns)timeout_ns;
+}
+
+/* Returns the learner or voter that has been dead for longest, or NULL. */
+static const struct absence *find_dead(const struct roster *roster, bool is_learner)
+{
+    const struct absence *dead = NULL;
+    for (size_t i = 0; i < roster->absence_count; i++) {
         const struct absence *absence = &roster->absences[i];
-        if (now - absence->since >= (mono_ns)timeout_ns &&
+        if (absence->is_learner == is_learner && is_dead(roster, absence) &&
             (dead == NULL || absence->since < dead->since)) {
             dead = absence;
         }
@@ -130,21 +218,121 @@ static const struct absence *find_dead(const struct roster *roster)
     return dead;
 }
 
+/* ---- promotions ------------------------------------------------------------------------------ */
+
+static bool has_client_url(const struct member *member, const char *url)
+{
+    for (size_t i = 0; i < member->client_urls.count; i++) {
+        if (strcmp(member->client_urls.urls[i], url) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A URL that every voter advertises, such as that of a load balancer, identifies none of them. */
+static bool is_common_client_url(const struct member_set *members, const char *url)
+{
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        if (!member->is_learner && member->client_urls.count > 0 && !has_client_url(member, url)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A learner may have the identity of a dead voter, which it is about to replace. */
+static FALLIBLE check_identity(const struct roster *roster, const struct member *learner,
+                               struct errbuf *why)
+{
+    const struct member_set *members = roster->server->machine->members;
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *voter = member_set_at(members, i);
+        const char *shared = strcmp(voter->name, learner->name) == 0 ? learner->name : NULL;
+        bool is_exempt = voter->is_learner;
+        for (size_t k = 0; k < learner->client_urls.count && shared == NULL; k++) {
+            const char *url = learner->client_urls.urls[k];
+            shared = has_client_url(voter, url) && !is_common_client_url(members, url) ? url : NULL;
+        }
+        for (size_t k = 0; k < roster->absence_count; k++) {
+            is_exempt |=
+                roster->absences[k].id == voter->id && is_dead(roster, &roster->absences[k]);
+        }
+        if (shared != NULL && shared[0] != 0 && !is_exempt) {
+            return errf(
+                why, ERR_AGAIN,
+                "it has the same %s as voter %" PRIx64
+                ", %.200s: change that, or remove one of the two with `etcdctl member remove`",
+                shared == learner->name ? "name" : "client URL", voter->id, shared);
+        }
+    }
+    return ERR_OK;
+}
+
+bool roster_allows_promotion(struct server *server, const struct member *learner,
+                             struct errbuf *why)
+{
+    bool is_allowed = check_identity(server->roster, learner, why) == ERR_OK &&
+                      links_check_promotion(server, learner->id, why) == ERR_OK;
+    if (!is_allowed) {
+        note_obstacle(server->roster, learner->id, why->text);
+    }
+    return is_allowed;
+}
+
+/* An upstream leader, or one of an older release, checks neither identity nor links. The learner cannot tell a
+ * dead voter from one that only it does not reach, so it then needs streams with all of them. */
+static FALLIBLE check_for_leader(const struct roster *roster, const struct member *self,
+                                 struct errbuf *why)
+{
+    const struct server *server = roster->server;
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    struct peer_program leader;
+    if (peers_program(server->peers, server->leader, &leader) && leader.has_placement) {
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < voters->count; i++) {
+        struct peer_streams streams = peers_streams(server->peers, voters->ids[i]);
+        if (!streams.is_dialed || !streams.is_accepted) {
+            return errf(why, ERR_AGAIN, "it has no connection %s voter %" PRIx64,
+                        streams.is_dialed ? "from" : "to", voters->ids[i]);
+        }
+    }
+    return check_identity(roster, self, why);
+}
+
+static void promote_self(struct roster *roster, const struct member *self)
+{
+    struct errbuf why;
+    if (check_for_leader(roster, self, &why) == ERR_OK) {
+        promote(roster, self->id);
+    } else {
+        note_obstacle(roster, self->id, why.text);
+    }
+}
+
 static void lead(struct roster *roster)
 {
     struct server *server = roster->server;
     const struct member_set *members = server->machine->members;
-    const struct absence *dead = find_dead(roster);
-    if (dead != NULL && server->machine->conf_state.voters.count > server->config->cluster_size) {
-        if (server__spares(server, dead->id)) {
-            remove_dead(roster, dead);
+    const struct absence *dead = find_dead(roster, false);
+    bool has_surplus =
+        dead != NULL && server->machine->conf_state.voters.count > server->config->cluster_size;
+    const struct absence *removed = has_surplus ? dead : find_dead(roster, true);
+    if (removed != NULL) {
+        if (server__spares(server, removed->id)) {
+            remove_dead(roster, removed);
         }
         return;
     }
     for (size_t i = 0;
          (server->config->auto_promote || dead != NULL) && i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
-        if (member->is_learner && server__is_ready_to_vote(server, member)) {
+        struct errbuf why;
+        if (member->is_learner && !member_is_replica(member) && member->name[0] != 0 &&
+            roster_allows_promotion(server, member, &why) &&
+            server__is_ready_to_vote(server, member)) {
             promote(roster, member->id);
             return;
         }
@@ -191,7 +379,7 @@ static void tick(struct server *server)
     } else if (self->is_learner && !member_is_replica(self) && server->config->join.count > 0 &&
                server->has_published && !server__is_replacing(server)) {
         /* What it has published came back through the log: so it has caught up. */
-        promote(roster, self->id);
+        promote_self(roster, self);
     }
 }
 

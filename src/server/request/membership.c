@@ -154,7 +154,8 @@ bool server__spares(const struct server *server, member_id id)
 {
     struct voters rest = voters_of(server, id);
     /* With the quorum of today. Else the change would wait in the log, and remove a member that is back. */
-    return rest.connected >= quorum(rest.count + 1) && may_remove(server, id) == STATUS_OK;
+    return rest.connected >= quorum(voters_of(server, 0).count) &&
+           may_remove(server, id) == STATUS_OK;
 }
 
 /* ---- what is proposed ------------------------------------------------------------------------ */
@@ -219,6 +220,13 @@ static enum status make_change(struct server *server, struct server_request *req
     member_encode_promotion(promote->id, context);
     change->type = RAFTPB_ADD_NODE;
     change->node_id = promote->id;
+    const struct member *learner = member_set_find(server->machine->members, promote->id);
+    struct errbuf why;
+    if (request->is_automatic && server->is_leader && learner != NULL && learner->is_learner &&
+        !member_is_replica(learner) && !roster_allows_promotion(server, learner, &why)) {
+        request->text = arena_printf(request->arena, "%s", why.text);
+        return STATUS_LEARNER_NOT_READY;
+    }
     return may_promote(server, promote->id);
 }
 
@@ -263,6 +271,9 @@ void server__change_members(struct server *server, struct server_request *reques
         server__attach(server, request, payload);
         server__move(server, request, REQUEST_PROPOSED);
         node_propose_change(server->node, payload);
+    } else if (request->is_automatic && request->text != NULL) {
+        server__finish(server, request,
+                       status); /* The roster has logged the reason, at a limited rate. */
     } else {
         LOG_WARN(&server->log, "rejecting a change of the members",
                  log_str("request", request_kind_name(request->kind)),

@@ -1,6 +1,6 @@
 /* A learner becomes a voter: only the leader knows whether it is ready, so another member asks it to do
  * that (POST /members/promote/<id> at its peer port, as etcd's members), and answers when the change
- * is applied here, too. */
+ * is applied here, too. The query ?automatic marks a request that no operator has made; upstream ignores it. */
 #include "server/server_priv.h"
 
 #include <inttypes.h>
@@ -32,6 +32,12 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     if (answer->status == 200) {
         server__move(server, promotion->request, REQUEST_ASKING);
     } else if (answer->status == 404 || answer->status == 412) {
+        struct slice reason;
+        slice_split(answer->body, '\n', &reason);
+        if (promotion->request->is_automatic) {
+            promotion->request->text = arena_printf(promotion->request->arena, "%.*s",
+                                                    (int)reason.len, (const char *)reason.data);
+        }
         server__finish(server, promotion->request, refusal_of(answer));
     } else {
         LOG_WARN(&server->log, "the leader did not promote the learner; retrying",
@@ -46,9 +52,10 @@ static void ask(struct server *server, struct server_request *request)
     const Etcdserverpb__MemberPromoteRequest *promote = request->message;
     ASSERT(request->kind == REQUEST_MEMBER_PROMOTE);
     ASSERT(request->call == NULL);
-    char path[48];
+    char path[64];
     struct promotion *promotion = ARENA_NEW(request->arena, struct promotion);
-    snprintf(path, sizeof(path), "/members/promote/%" PRIu64, promote->id);
+    snprintf(path, sizeof(path), "/members/promote/%" PRIu64 "%s", promote->id,
+             request->is_automatic ? "?automatic" : "");
     struct peer_question question = {
         .method = "POST",
         .path = path,

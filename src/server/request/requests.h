@@ -53,7 +53,7 @@ enum status server__run_auth_read(struct server *server, struct server_request *
 /* membership.c */
 /* On the leader: may this learner become a voter without a risk for the quorum? */
 bool server__is_ready_to_vote(struct server *server, const struct member *learner);
-/* Is there a quorum without this voter, which is away? */
+/* Is there a quorum without this member, which is away? */
 bool server__spares(const struct server *server, member_id id);
 /* Does the membership have this member with the name and client URLs of the configuration? */
 bool server__is_published(const struct server *server);

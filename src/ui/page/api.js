@@ -12,7 +12,7 @@ import { SESSION_HEADERS } from './session.js';
 /** @typedef {{write: boolean, separator: string, endpoints: string[], user: string, version: string, page: number}} Info */
 /** @typedef {{version?: string, dbSize?: string, dbSizeInUse?: string, dbSizeQuota?: string, leader?: string, raftIndex?: string, raftTerm?: string, raftAppliedIndex?: string, errors?: string[], isLearner?: boolean}} Status */
 /** @typedef {{id: string, name: string, endpoint: string, peerURLs: string[], clientURLs: string[], isLearner: boolean, status: Status | null, error: string}} Member */
-/** @typedef {{members: Member[], alarms: {memberID?: string, alarm?: string}[]}} Members */
+/** @typedef {{members: Member[], alarms: {memberID?: string, alarm?: string}[], failureTolerance?: {failures: number, reason: string}}} Members */
 
 /** What to do about an error: by a part of its message, or by its gRPC code. The first that fits counts. */
 /** @type {[RegExp | number, string][]} */

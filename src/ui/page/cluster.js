@@ -97,6 +97,13 @@ function sizeCell({ status }) {
   })]];
 }
 
+/** @param {Members} cluster @returns {HTMLElement} how many more voters may fail, and why not more */
+function toleranceLine({ failureTolerance }) {
+  const [value, meaning] = !failureTolerance ? ['unknown', 'No leader reports it.']
+    : [failureTolerance.failures, failureTolerance.reason ? `${failureTolerance.reason}.` : 'That many more voters may fail.'];
+  return h('p', { class: 'tolerance' }, h('strong', {}, `Failure tolerance: ${value}.`), ` ${meaning}`);
+}
+
 export class ClusterView {
   /** @param {HTMLElement} element */
   constructor(element) {
@@ -136,7 +143,7 @@ export class ClusterView {
       return [[h('b', {}, nameOf(member)), ' ', h('code', { class: 'quiet' }, member.id)], h('span', { class: `role ${role}` }, role),
         ...status ? [count(lagOf(member, leader) ?? 0), status.raftTerm, count(Number(status.raftAppliedIndex ?? 0)), sizeCell(member), status.version]
           : ['–', '–', '–', '–', '–'], member.endpoint];
-    })));
+    })), toleranceLine(cluster));
   }
 
   /** @param {Members} cluster */

@@ -1,0 +1,22 @@
+/* What --join derives from the flags. config.h declares config_set_host(). */
+#ifndef CONFIG_JOIN_H
+#define CONFIG_JOIN_H
+
+#include "config/config.h"
+
+/* The file in the member directory that records this host's address, so that a restart does not need the
+ * cluster to find it. */
+#define CONFIG_HOST_FILE "host"
+
+/* Returns the minimum number of hosts that may bootstrap a cluster together (founding/bootstrap.h), or 0 if
+ * this member may only join an existing one. */
+uint64_t config_bootstrap_size(const struct config *config);
+
+/* Returns true unless the flags give all four listen and advertise URLs, with no localhost or wildcard address
+ * among the advertised ones. */
+bool config_needs_host(const struct config *config);
+
+/* Returns true if neither --listen-peer-urls nor --initial-advertise-peer-urls was given. */
+bool config_has_default_peer_urls(const struct config *config);
+
+#endif

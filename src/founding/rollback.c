@@ -1,0 +1,111 @@
+#include "founding/rollback.h"
+
+#include "base/mem.h"
+#include "founding/join_record.h"
+
+#include <inttypes.h>
+
+#define MARK_FILE "rolled-back"
+#define ASIDE_PREFIX "member.rolled-back-"
+#define EVIDENCE_LEN_MAX 200
+
+static char *mark_path(const struct config *config)
+{
+    return mem_printf("%s/" MARK_FILE, config_member_dir(config));
+}
+
+FALLIBLE rollback_mark(const struct config *config, struct disk *disk, const char *evidence,
+                       struct errbuf *why)
+{
+    return join_replace_file(disk, config_member_dir(config), MARK_FILE, slice_str(evidence), why);
+}
+
+enum err rollback_explain(const struct config *config, const char *evidence, struct errbuf *why)
+{
+    return errf(why, ERR_CORRUPT,
+                "the data directory %s was rolled back or has lost acknowledged writes (%s); start "
+                "this member with --join, or replace it: `etcdctl member remove`, `etcdctl member "
+                "add`, and an empty data directory",
+                config->data_dir, evidence);
+}
+
+FALLIBLE rollback_check(const struct config *config, struct disk *disk, struct errbuf *why)
+{
+    char *path = mark_path(config);
+    struct buf evidence = {0};
+    enum err err = ERR_OK;
+    if (disk_exists(disk, path) && config->force_new_cluster) {
+        struct log log = config_log(config);
+        LOG_WARN(&log, "forcing a new cluster from a data directory that was rolled back",
+                 log_str("data-dir", config->data_dir));
+        err = disk_unlink(disk, path, why);
+        err = err == ERR_OK ? disk_sync_dir(disk, config_member_dir(config), why) : err;
+    } else if (disk_exists(disk, path)) {
+        bool is_read = disk_read_file(disk, path, EVIDENCE_LEN_MAX, &evidence, NULL) == ERR_OK;
+        err = rollback_explain(config, is_read ? buf_cstr(&evidence) : path, why);
+    }
+    buf_fini(&evidence);
+    mem_free(path);
+    return err;
+}
+
+/* Appends the name with its NUL, unless it is an earlier copy or belongs to the file system. */
+static void collect_wal_file(const char *name, void *ctx)
+{
+    if (!slice_starts(slice_str(name), SLICE(ASIDE_PREFIX)) && strcmp(name, "lost+found") != 0) {
+        buf_append(ctx, name, strlen(name) + 1);
+    }
+}
+
+/* The directory itself stays, because it is usually a mount point. */
+static FALLIBLE move_wal_files(struct disk *disk, struct arena *arena, const char *dir,
+                               const char *aside_name, struct errbuf *why)
+{
+    const char *aside = arena_printf(arena, "%s/%s", dir, aside_name);
+    struct buf names = {0};
+    TRY(disk_mkdir_all(disk, aside, 0700, why));
+    enum err err = disk_list(disk, dir, collect_wal_file, &names, why);
+    for (size_t at = 0; err == ERR_OK && at < names.len;) {
+        const char *name = (const char *)names.data + at;
+        err = disk_rename(disk, arena_printf(arena, "%s/%s", dir, name),
+                          arena_printf(arena, "%s/%s", aside, name), why);
+        at += strlen(name) + 1;
+    }
+    buf_fini(&names);
+    TRY(err);
+    TRY(disk_sync_dir(disk, aside, why));
+    return disk_sync_dir(disk, dir, why);
+}
+
+/* The mark is in the member directory, so that directory moves last. */
+static FALLIBLE move_aside(const struct config *config, struct env *env, struct arena *arena,
+                           struct errbuf *why)
+{
+    struct log log = config_log(config);
+    int64_t stamp = env_now_wall(env) / (int64_t)NS_PER_SEC;
+    const char *name;
+    const char *aside;
+    do { /* A rollback may have reset the clock, too. */
+        name = arena_printf(arena, ASIDE_PREFIX "%" PRId64, stamp++);
+        aside = arena_printf(arena, "%s/%s", config->data_dir, name);
+    } while (disk_exists(env->disk, aside));
+    if (config->wal_dir[0] != 0) {
+        TRY(move_wal_files(env->disk, arena, config->wal_dir, name, why));
+    }
+    TRY(disk_rename(env->disk, config_member_dir(config), aside, why));
+    TRY(disk_sync_dir(env->disk, config->data_dir, why));
+    LOG_WARN(&log, "moved the rolled-back data aside; joining as a new member",
+             log_str("path", aside), log_str("remedy", "delete it when this member is a voter"));
+    return ERR_OK;
+}
+
+FALLIBLE rollback_set_aside(const struct config *config, struct env *env, struct errbuf *why)
+{
+    struct arena arena;
+    char *path = mark_path(config);
+    arena_init(&arena);
+    enum err err = disk_exists(env->disk, path) ? move_aside(config, env, &arena, why) : ERR_OK;
+    arena_fini(&arena);
+    mem_free(path);
+    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot move the rolled-back data aside");
+}
