@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from docs_session import Shell, sessions
 from harness import ROOT, Skip, run, scratch, test
@@ -51,11 +52,9 @@ while [ $# -gt 1 ]; do cp -p "$1" "/hosts/${last#root@}"; shift; done
                 super().type(command, lines)
                 break
             except AssertionError as difference:
-                if "learner" not in str(difference) or time.monotonic() > end:
+                if "failure tolerance" not in str(difference) or time.monotonic() > end:
                     raise
                 time.sleep(1)
-        if "apt-get install" in command:
-            self.machine.start()  # as systemd does
 
 
 def type_page(hosts, page):
@@ -64,6 +63,9 @@ def type_page(hosts, page):
     for name, command, lines in sessions(text):
         for host in hosts.values() if name == "each" else [hosts[name]]:
             host.type(command, lines)
+        if "apt-get install" in command:  # systemd starts the services, and none is ready before all run.
+            with ThreadPoolExecutor(len(hosts)) as pool:
+                list(pool.map(lambda host: host.machine.start(), hosts.values()))
 
 
 def expire(hosts):
@@ -96,12 +98,10 @@ def three_empty_hosts_become_a_cluster():
         subprocess.run(["mount", "--bind", folder, host.machine.path("etc/etcd")], check=True)
     type_page(hosts, "docs/three-hosts.md")
     m1, m3 = hosts["m1"], hosts["m3"]
-    # A new disk: the same settings, and a user that may let it in.
+    # m3 gets a new disk, and keeps its settings.
     m3.machine.service.kill()
     m3.machine.service.wait()
     shutil.rmtree(m3.machine.path("var/lib/etcd/default"))
-    with open(m3.machine.path("etc/default/etcd"), "a", encoding="utf-8") as settings:
-        settings.write("ETCD_JOIN_USER=root\nETCD_JOIN_PASSWORD=top-secret\n")
     m3.machine.start()
     m3.type("export ETCDCTL_CACERT=/etc/etcd/ca.pem ETCDCTL_ENDPOINTS=https://10.99.0.3:2379", [])
     m3.type("etcdctl --user root:top-secret get greeting", ["greeting", "hello"])
