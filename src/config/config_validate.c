@@ -264,9 +264,9 @@ static enum err check_memory(const struct config *config, struct errbuf *why)
 static enum err check_io_threads(const struct config *config, struct errbuf *why)
 {
     if (config->io_threads < -1 || config->io_threads > OFFLOAD_THREADS_MAX) {
-        return errf(why, ERR_INVALID,
-                    "--io-threads must be -1 (automatic) or between 0 and %d (set to %lld)",
-                    OFFLOAD_THREADS_MAX, (long long)config->io_threads);
+        return errf(why, ERR_INVALID, "%s must be -1 (automatic) or between 0 and %d (set to %lld)",
+                    config__typed(config, config__row("io-threads")), OFFLOAD_THREADS_MAX,
+                    (long long)config->io_threads);
     }
     return ERR_OK;
 }
