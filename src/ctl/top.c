@@ -176,7 +176,11 @@ static void show_members(const struct top *top, struct buf *out)
             buf_append_byte(out, '\n');
         }
     }
-    const Etcdcpb__FailureTolerance *tolerance = tolerance_of(leader);
+}
+
+static void show_tolerance(const struct top *top, struct buf *out)
+{
+    const Etcdcpb__FailureTolerance *tolerance = tolerance_of(members_leader(&top->members));
     if (tolerance != NULL) {
         buf_append_byte(out, '\n');
         ctl__print_tolerance(tolerance->failures, tolerance->reason, out);
@@ -347,6 +351,7 @@ static void show_once(struct top *top)
     } else {
         show_members(top, &top->ctl->out);
         clients_show_answers(&top->members, &top->ctl->out);
+        show_tolerance(top, &top->ctl->out);
         clients_show(&top->members, top->limit, &top->ctl->out);
         show_prefixes(top, &top->ctl->out);
     }
@@ -356,6 +361,8 @@ static void show_once(struct top *top)
 #define OTHER_ROWS 4
 /* The same of the clients: an empty one, the title. */
 #define CLIENT_OTHER_ROWS 2
+/* The failure tolerance takes an empty line and its own. */
+#define TOLERANCE_ROWS 2
 
 /* Rows that the window has left below `text`, and `others` that have to fit, too. */
 static size_t room_below(const struct top *top, const struct buf *text, size_t others)
@@ -374,6 +381,9 @@ static void draw(struct top *top)
     size_t limit = top->limit;
     show_members(top, &text);
     clients_show_answers(&top->members, &text);
+    if (room_below(top, &text, OTHER_ROWS + TOLERANCE_ROWS) > 0) {
+        show_tolerance(top, &text);
+    }
     /* Clients and prefixes share what is left. */
     size_t room = room_below(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
     if (room > 0) {
