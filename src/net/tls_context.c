@@ -111,6 +111,11 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
     while ((cert = next_certificate(tls, TLS_FILE_CA, &certs)) != NULL) {
         count++;
         warn_of_caveat(tls, cert, tls->options.ca_file, false);
+        /* OpenSSL decodes the extensions on first use. Doing that now keeps concurrent handshakes from
+         * writing to the shared certificate. Verification reports an invalid extension later. */
+        if (X509_check_purpose(cert, -1, 0) != 1) {
+            ERR_clear_error();
+        }
         X509_STORE_add_cert(store, cert);
         if (tls->options.is_server) {
             SSL_CTX_add_client_CA(context, cert); /* clients with several pick by these */
