@@ -38,6 +38,10 @@
 #define AHEAD_MIN ((size_t)16 * 1024)
 /* A transfer of this size costs the loop several times as much as handing it over. */
 #define HEAVY_LEN ((size_t)16 * 1024)
+/* A saturated loop also hands over smaller transfers if they are batches of this size, or this many
+ * in one iteration. Saturation alone proves no concurrency: a preempted loop appears busy too. */
+#define BATCH_LEN ((size_t)4 * 1024)
+#define TRANSFERS_MANY 6
 #define EVENTS_MAX 64
 /* A busy thread checks for events after this many sockets. */
 #define SERVES_MAX 16
@@ -102,6 +106,8 @@ struct posix_offload {
     /* These belong to the loop thread. */
     unsigned offload_count;
     uint32_t next_slot;
+    unsigned transfer_count; /* Reads and writes of this iteration, offloaded or not. */
+    bool had_many_transfers; /* The previous iteration had TRANSFERS_MANY. */
     struct metric *connections_metric;
     struct metric *received_metric;
     struct metric *sent_metric;
@@ -419,7 +425,12 @@ void posix_offload_metrics(struct env *env, struct metrics *metrics)
 bool posix__offload_submit(struct posix_env *env, bool may_wait)
 {
     struct posix_offload *pool = env->offload;
-    if (pool == NULL || pool->offload_count == 0) {
+    if (pool == NULL) {
+        return may_wait;
+    }
+    pool->had_many_transfers = pool->transfer_count >= TRANSFERS_MANY;
+    pool->transfer_count = 0;
+    if (pool->offload_count == 0) {
         return may_wait;
     }
     pthread_mutex_lock(&pool->lock);
@@ -498,9 +509,12 @@ enum offload_advice offload_advise(struct sock *sock, size_t len)
     if (env->offload->is_forced) {
         return OFFLOAD_NOW;
     }
-    /* A single sequential client leaves the loop waiting for at least half of the time. */
-    bool is_loop_busy = env->worked_ns > 3 * env->waited_ns;
-    return len >= HEAVY_LEN || is_loop_busy ? OFFLOAD_IF_MANY : OFFLOAD_NO;
+    struct posix_offload *pool = env->offload;
+    pool->transfer_count++;
+    bool is_concurrent =
+        len >= BATCH_LEN || pool->transfer_count >= TRANSFERS_MANY || pool->had_many_transfers;
+    bool is_saturated = env->worked_ns > 3 * env->waited_ns;
+    return len >= HEAVY_LEN || (is_saturated && is_concurrent) ? OFFLOAD_IF_MANY : OFFLOAD_NO;
 }
 
 struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)

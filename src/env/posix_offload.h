@@ -40,7 +40,7 @@ enum offload_advice {
     OFFLOAD_IF_MANY, /* Frequent transfers like this one are worth a thread. */
     OFFLOAD_NOW,
 };
-/* Judges a read or write of `len` bytes. Safe on any socket, including simulated ones. */
+/* Counts and judges a read or write of `len` bytes. Safe on any socket, including simulated ones. */
 enum offload_advice offload_advise(struct sock *sock, size_t len);
 
 /* Reports that input or the result of a write may be available. */

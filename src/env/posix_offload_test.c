@@ -97,7 +97,7 @@ TEST(posix_offload, any_few_busy_sockets_occupy_all_threads)
     posix_env_free(&env);
 }
 
-TEST(posix_offload, small_transfers_stay_on_a_loop_that_has_time)
+TEST(posix_offload, small_transfers_leave_only_a_saturated_loop_that_has_many)
 {
     struct env *env = posix_env_new();
     struct posix_env *posix = CONTAINER_OF(env, struct posix_env, env);
@@ -111,7 +111,14 @@ TEST(posix_offload, small_transfers_stay_on_a_loop_that_has_time)
     assert_int_equal(offload_advise(&gated.sock, 300), OFFLOAD_NO);
     assert_int_equal(offload_advise(&gated.sock, 1 << 20), OFFLOAD_IF_MANY);
     posix->waited_ns = 0;
-    assert_int_equal(offload_advise(&gated.sock, 300), OFFLOAD_IF_MANY);
+    assert_int_equal(offload_advise(&gated.sock, 300), OFFLOAD_NO); /* The client is alone. */
+    enum offload_advice advice = OFFLOAD_NO;
+    for (int i = 0; i < 10; i++) {
+        advice = offload_advise(&gated.sock, 300);
+    }
+    assert_int_equal(advice, OFFLOAD_IF_MANY);
+    posix->waited_ns = NS_PER_MS;
+    assert_int_equal(offload_advise(&gated.sock, 300), OFFLOAD_NO);
     gated_close(&gated);
     posix_env_free(&env);
 }
