@@ -572,11 +572,17 @@ static void run_to_rest(struct world *world)
 {
     mono_ns since = sim_now(world->sim);
     const char *why = "";
+    size_t leaders = check_raft_leaders(world->raft);
+    mono_ns leases_since = world->healed;
     world->phase = PHASE_REST;
     SAY(world, "world", "clients come to an end");
     while (!world->verdict->is_bad && !is_at_rest(world, &why)) {
         world_run_for(world, 50 * NS_PER_MS);
-        check_leases_overdue(&world->leases, sim_now(world->sim), world->healed,
+        if (world->options.has_priorities && check_raft_leaders(world->raft) != leaders) {
+            leaders = check_raft_leaders(world->raft); /* a transfer restarts every lease's TTL */
+            leases_since = sim_now(world->sim);
+        }
+        check_leases_overdue(&world->leases, sim_now(world->sim), leases_since,
                              LEASE_SLACK_NS + patience(world));
         if (sim_now(world->sim) > since + REST_NS + patience(world)) {
             verdict_fail(world->verdict, "no rest after %llu s: %s",
