@@ -19,7 +19,7 @@ void worker_pause(struct worker *worker, uint64_t ns, void (*next)(struct worker
                 loop_now(worker->clients->loop) + worker_below(worker, ns + 1));
 }
 
-void worker_start_rpc(struct worker *worker, enum client_method method, const void *request,
+void worker_start_rpc(struct worker *worker, enum method_id method, const void *request,
                       client_rpc_fn *done)
 {
     client_rpc_start(worker->clients->client, method, request,

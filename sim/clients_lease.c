@@ -106,7 +106,7 @@ static void leave_or_revoke(struct worker *worker)
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     request.id = self->lease;
     record_of(worker)->is_revoked = true;
-    worker_start_rpc(worker, CLIENT_LEASE_REVOKE, &request, on_revoked);
+    worker_start_rpc(worker, METHOD_LEASE_REVOKE, &request, on_revoked);
 }
 
 static void renew(struct worker *worker)
@@ -168,7 +168,7 @@ static void put_key(struct worker *worker)
     put.key = pb_binary(slice_str(key));
     put.value = pb_binary(slice_str(value));
     put.lease = self->lease;
-    worker_start_rpc(worker, CLIENT_PUT, &put, on_put);
+    worker_start_rpc(worker, METHOD_PUT, &put, on_put);
 }
 
 static void on_granted(void *ctx, const struct client_result *result, void *reply)
@@ -197,7 +197,7 @@ static void next_lease(struct worker *worker)
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     request.ttl = 1 + (int64_t)worker_below(worker, 5);
     worker->as.lease->sent = worker_now(worker);
-    worker_start_rpc(worker, CLIENT_LEASE_GRANT, &request, on_granted);
+    worker_start_rpc(worker, METHOD_LEASE_GRANT, &request, on_granted);
 }
 
 void lease_worker_start(struct worker *worker)

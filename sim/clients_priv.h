@@ -63,7 +63,7 @@ static inline bool worker_chance(const struct worker *worker, unsigned percent)
 struct client *clients_connect(struct clients *clients, const char *username);
 /* Calls `next` after a while: up to `ns`. */
 void worker_pause(struct worker *worker, uint64_t ns, void (*next)(struct worker *worker));
-void worker_start_rpc(struct worker *worker, enum client_method method, const void *request,
+void worker_start_rpc(struct worker *worker, enum method_id method, const void *request,
                       client_rpc_fn *done);
 /* A request has ended. False: with an error, which is one that faults explain. */
 bool worker_answered(struct worker *worker, const struct client_result *result);

@@ -5,7 +5,7 @@
 
 struct request_worker {
     Etcdserverpb__TxnRequest *txn; /* the request under way, as a transaction */
-    enum client_method method;
+    enum method_id method;
     struct check_request check;
     int64_t compacts; /* the revision of a compaction under way */
 };
@@ -185,14 +185,14 @@ static const void *make_single(struct worker *worker, struct request_worker *sel
     self->txn->n_success = 1;
     self->txn->success = arena_dup(&worker->arena, &op, sizeof(op));
     if (kind < 45) {
-        self->method = CLIENT_PUT;
+        self->method = METHOD_PUT;
         return op->request_put;
     }
     if (kind < 60) {
-        self->method = CLIENT_DELETE;
+        self->method = METHOD_DELETE;
         return op->request_delete_range;
     }
-    self->method = CLIENT_RANGE;
+    self->method = METHOD_RANGE;
     op->request_range->serializable = worker_chance(worker, 30);
     self->check.is_serializable = op->request_range->serializable;
     return op->request_range;
@@ -201,19 +201,19 @@ static const void *make_single(struct worker *worker, struct request_worker *sel
 /* ---- answers --------------------------------------------------------------------------------- */
 
 /* The answer to a single operation, as that to a transaction. */
-static const Etcdserverpb__TxnResponse *as_txn(struct worker *worker, enum client_method method,
+static const Etcdserverpb__TxnResponse *as_txn(struct worker *worker, enum method_id method,
                                                void *reply)
 {
-    if (method == CLIENT_TXN) {
+    if (method == METHOD_TXN) {
         return reply;
     }
     Etcdserverpb__TxnResponse *txn = message(worker, &etcdserverpb__txn_response__descriptor);
     Etcdserverpb__ResponseOp *op = message(worker, &etcdserverpb__response_op__descriptor);
-    if (method == CLIENT_PUT) {
+    if (method == METHOD_PUT) {
         op->response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT;
         op->response_put = reply;
         txn->header = op->response_put->header;
-    } else if (method == CLIENT_DELETE) {
+    } else if (method == METHOD_DELETE) {
         op->response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE;
         op->response_delete_range = reply;
         txn->header = op->response_delete_range->header;
@@ -336,7 +336,7 @@ static void compact(struct worker *worker)
         world->compact_asked = request.revision;
     }
     SAY(world, worker->name, "compact %lld", (long long)request.revision);
-    worker_start_rpc(worker, CLIENT_COMPACT, &request, on_compacted);
+    worker_start_rpc(worker, METHOD_COMPACT, &request, on_compacted);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -385,7 +385,7 @@ static void next_request(struct worker *worker)
     const void *request = NULL;
     if (worker_chance(worker, 25)) {
         request = self->txn = make_txn(worker);
-        self->method = CLIENT_TXN;
+        self->method = METHOD_TXN;
         /* Compatibility: to etcd a transaction without operations is a serializable read. */
         self->check.is_serializable = self->txn->n_success + self->txn->n_failure == 0;
     } else {

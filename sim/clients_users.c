@@ -30,7 +30,7 @@ static void operate_later(struct rights_operator *self, uint64_t ns)
     timer_start(loop, &self->timer, loop_now(loop) + sim_rng_below(&self->clients->world->rng, ns));
 }
 
-static void send(struct rights_operator *self, enum client_method method, const void *request,
+static void send(struct rights_operator *self, enum method_id method, const void *request,
                  client_rpc_fn *done)
 {
     client_rpc_start(self->clients->client, method, request,
@@ -82,13 +82,13 @@ static void change_right(struct rights_operator *self)
         request->perm->permtype = AUTHPB__PERMISSION__TYPE__READWRITE;
         request->perm->key = key;
         request->name = text_of(self, ROLE);
-        send(self, CLIENT_ROLE_GRANT, request, on_changed);
+        send(self, METHOD_ROLE_GRANT, request, on_changed);
     } else {
         Etcdserverpb__AuthRoleRevokePermissionRequest *request =
             message(self, &etcdserverpb__auth_role_revoke_permission_request__descriptor);
         request->role = text_of(self, ROLE);
         request->key = key;
-        send(self, CLIENT_ROLE_REVOKE, request, on_changed);
+        send(self, METHOD_ROLE_REVOKE, request, on_changed);
     }
 }
 
@@ -110,7 +110,7 @@ static void add_user(struct rights_operator *self, const char *name)
         message(self, &etcdserverpb__auth_user_add_request__descriptor);
     request->name = text_of(self, name);
     request->password = text_of(self, USERS_PASSWORD);
-    send(self, CLIENT_USER_ADD, request, on_set_up);
+    send(self, METHOD_USER_ADD, request, on_set_up);
 }
 
 static void give_role(struct rights_operator *self, const char *user, const char *role)
@@ -119,7 +119,7 @@ static void give_role(struct rights_operator *self, const char *user, const char
         message(self, &etcdserverpb__auth_user_grant_role_request__descriptor);
     request->user = text_of(self, user);
     request->role = text_of(self, role);
-    send(self, CLIENT_USER_GRANT, request, on_set_up);
+    send(self, METHOD_USER_GRANT, request, on_set_up);
 }
 
 /* False: all of it is done. */
@@ -139,13 +139,13 @@ static bool set_up(struct rights_operator *self)
         add_user(self, USER);
         return true;
     case 3:
-        send(self, CLIENT_ROLE_ADD, add_role, on_set_up);
+        send(self, METHOD_ROLE_ADD, add_role, on_set_up);
         return true;
     case 4:
         give_role(self, USER, ROLE);
         return true;
     case 5:
-        send(self, CLIENT_AUTH_ENABLE,
+        send(self, METHOD_AUTH_ENABLE,
              message(self, &etcdserverpb__auth_enable_request__descriptor), on_set_up);
         return true;
     default:
@@ -251,12 +251,12 @@ static void next_request(struct timer *timer)
                            world->user_values[self->clients->number]++);
         put.key = pb_binary(slice_of(key, key_len));
         put.value = pb_binary(slice_of(self->value, (size_t)len));
-        client_rpc_start(self->client, CLIENT_PUT, &put, deadline, on_answer, self);
+        client_rpc_start(self->client, METHOD_PUT, &put, deadline, on_answer, self);
     } else {
         Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
         range.key = pb_binary(slice_of(key, key_len));
         range.serializable = self->is_serializable = sim_rng_chance(&world->rng, 20);
-        client_rpc_start(self->client, CLIENT_RANGE, &range, deadline, on_answer, self);
+        client_rpc_start(self->client, METHOD_RANGE, &range, deadline, on_answer, self);
     }
 }
 

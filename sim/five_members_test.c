@@ -81,7 +81,7 @@ static void on_next(struct timer *timer)
         Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
         range.key = pb_binary(SLICE("k"));
         range.serializable = sim_rng_chance(rng, 50); /* also right behind a restart */
-        client_rpc_start(writer->client, CLIENT_RANGE, &range, deadline, on_read, writer);
+        client_rpc_start(writer->client, METHOD_RANGE, &range, deadline, on_read, writer);
         return;
     }
     char text[24];
@@ -89,7 +89,7 @@ static void on_next(struct timer *timer)
     snprintf(text, sizeof(text), "%llu", (unsigned long long)++writer->sent);
     put.key = pb_binary(SLICE("k"));
     put.value = pb_binary(slice_str(text));
-    client_rpc_start(writer->client, CLIENT_PUT, &put, deadline, on_put, writer);
+    client_rpc_start(writer->client, METHOD_PUT, &put, deadline, on_put, writer);
 }
 
 static bool clients_main(struct sim_host *host, void *ctx)

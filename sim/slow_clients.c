@@ -28,7 +28,7 @@ struct slow_writer {
 
 struct request {
     struct slow_writer *writer;
-    enum client_method method;
+    enum method_id method;
     unsigned member;
     mono_ns began;
     int64_t revision; /* known when it began */
@@ -70,11 +70,11 @@ bool slow_expect_ok(struct slow *slow, const char *what, const struct client_res
     return true;
 }
 
-static const char *name_of(enum client_method method)
+static const char *name_of(enum method_id method)
 {
-    return method == CLIENT_PUT       ? "a put"
-           : method == CLIENT_RANGE   ? "a linearizable read"
-           : method == CLIENT_COMPACT ? "a physical compaction"
+    return method == METHOD_PUT       ? "a put"
+           : method == METHOD_RANGE   ? "a linearizable read"
+           : method == METHOD_COMPACT ? "a physical compaction"
                                       : "a defragmentation";
 }
 
@@ -82,18 +82,18 @@ static const char *name_of(enum client_method method)
 static uint64_t latency_max(const struct request *request)
 {
     uint64_t ns = request->writer->slow->plan.latency_ns;
-    return request->method == CLIENT_DEFRAGMENT ? DEADLINE_NS
-           : request->method == CLIENT_COMPACT  ? 2 * ns
+    return request->method == METHOD_DEFRAGMENT ? DEADLINE_NS
+           : request->method == METHOD_COMPACT  ? 2 * ns
                                                 : ns;
 }
 
 static void note_reply(const struct request *request, const void *reply)
 {
     struct slow_writer *writer = request->writer;
-    if (request->method == CLIENT_PUT) {
+    if (request->method == METHOD_PUT) {
         int64_t revision = ((const Etcdserverpb__PutResponse *)reply)->header->revision;
         writer->revision = revision > writer->revision ? revision : writer->revision;
-    } else if (request->method == CLIENT_RANGE &&
+    } else if (request->method == METHOD_RANGE &&
                ((const Etcdserverpb__RangeResponse *)reply)->header->revision < request->revision) {
         verdict_fail(writer->slow->world->verdict, "a read at m%u has missed revision %lld",
                      request->member + 1, (long long)request->revision);
@@ -117,7 +117,7 @@ static void on_reply(void *ctx, const struct client_result *result, void *reply)
     mem_free(request);
 }
 
-static void send_request(struct slow_writer *writer, unsigned member, enum client_method method,
+static void send_request(struct slow_writer *writer, unsigned member, enum method_id method,
                          const void *message)
 {
     struct request *request = NEW(struct request);
@@ -146,14 +146,14 @@ static void send_put(struct slow_writer *writer, unsigned member)
     put.value = pb_binary(slice_of(writer->value, len));
     writer->puts++;
     writer->credit -= (int64_t)len;
-    send_request(writer, member, CLIENT_PUT, &put);
+    send_request(writer, member, METHOD_PUT, &put);
 }
 
 static void send_read(struct slow_writer *writer)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     range.key = pb_binary(SLICE("absent"));
-    send_request(writer, slow_pick_member(writer->slow), CLIENT_RANGE, &range);
+    send_request(writer, slow_pick_member(writer->slow), METHOD_RANGE, &range);
 }
 
 /* Always at the leader, so that compactions are applied in the order of their revisions. */
@@ -163,7 +163,7 @@ static void send_compaction(struct slow_writer *writer)
     if (writer->revision > writer->compacted) {
         compact.revision = writer->compacted = writer->revision;
         compact.physical = true;
-        send_request(writer, writer->slow->leader, CLIENT_COMPACT, &compact);
+        send_request(writer, writer->slow->leader, METHOD_COMPACT, &compact);
     }
 }
 
@@ -244,7 +244,7 @@ static bool send_defragment(struct sim_host *host, void *ctx)
     struct slow *slow = ctx;
     Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     UNUSED(host);
-    send_request(slow->writer, slow_pick_member(slow), CLIENT_DEFRAGMENT, &request);
+    send_request(slow->writer, slow_pick_member(slow), METHOD_DEFRAGMENT, &request);
     return true;
 }
 

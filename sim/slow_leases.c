@@ -111,7 +111,7 @@ void slow_leases_start(struct slow *slow)
         Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
         grant.id = i + 1;
         grant.ttl = SLOW_LEASE_TTL_S;
-        client_rpc_start(client, CLIENT_LEASE_GRANT, &grant, UINT64_MAX, on_granted, holder);
+        client_rpc_start(client, METHOD_LEASE_GRANT, &grant, UINT64_MAX, on_granted, holder);
     }
     client_stream_open(client, &holder->stream);
     timer_init(&holder->timer, on_round);

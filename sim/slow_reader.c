@@ -82,7 +82,7 @@ static void read_next(struct slow_client *reader)
         Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
         range.key = pb_binary(SLICE("k"));
         range.range_end = pb_binary(SLICE("l"));
-        client_rpc_start(reader->client, CLIENT_RANGE, &range, UINT64_MAX, on_listed, reader);
+        client_rpc_start(reader->client, METHOD_RANGE, &range, UINT64_MAX, on_listed, reader);
     } else {
         Etcdserverpb__SnapshotRequest request = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
         open_stream(reader, method_path(METHOD_SNAPSHOT), &request);

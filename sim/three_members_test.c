@@ -157,8 +157,8 @@ static void wait_call(struct cluster *cluster, struct call *call)
     assert_true(call->is_done);
 }
 
-static void start(struct cluster *cluster, unsigned at, enum client_method method,
-                  const void *request, struct call *call)
+static void start(struct cluster *cluster, unsigned at, enum method_id method, const void *request,
+                  struct call *call)
 {
     sim_enter(cluster->clients);
     mono_ns deadline = sim_now(cluster->sim) + CALL_NS; /* its loop may not have turned for long */
@@ -172,7 +172,7 @@ static void put(struct cluster *cluster, unsigned at, const char *key, const cha
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
     request.key = pb_binary(slice_str(key));
     request.value = pb_binary(slice_str(value));
-    start(cluster, at, CLIENT_PUT, &request, &call);
+    start(cluster, at, METHOD_PUT, &request, &call);
     wait_call(cluster, &call);
     if (call.status != GRPC_OK) {
         fail_msg("put at m%u: %s", at + 1, call.message);
@@ -184,7 +184,7 @@ static void expect(struct cluster *cluster, unsigned at, const char *key, const 
     struct call call = {0};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = pb_binary(slice_str(key));
-    start(cluster, at, CLIENT_RANGE, &request, &call);
+    start(cluster, at, METHOD_RANGE, &request, &call);
     wait_call(cluster, &call);
     if (call.status != GRPC_OK) {
         fail_msg("get at m%u: %s", at + 1, call.message);

@@ -73,7 +73,7 @@ static void on_next(struct timer *timer)
     memset(value, (int)('a' + week->count % 26), sizeof(value));
     put.key = pb_binary(slice_str(key));
     put.value = pb_binary(slice_of(value, sizeof(value)));
-    client_rpc_start(week->client, CLIENT_PUT, &put, loop_now(sim_host_loop(week->host)) + CALL_NS,
+    client_rpc_start(week->client, METHOD_PUT, &put, loop_now(sim_host_loop(week->host)) + CALL_NS,
                      on_put, week);
 }
 

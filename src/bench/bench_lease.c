@@ -109,7 +109,7 @@ int bench__lease_keepalive_run(const struct command_call *call)
                                                      .handler = &lease_events,
                                                      .deadline = UINT64_MAX,
                                                      .ctx = (void *)(uintptr_t)i};
-            client_rpc_start(bench__client(&run.clients, i), CLIENT_LEASE_GRANT, &request,
+            client_rpc_start(bench__client(&run.clients, i), METHOD_LEASE_GRANT, &request,
                              UINT64_MAX, granted, &lines[i]);
         }
         while (run.over < count) {

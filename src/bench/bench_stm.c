@@ -233,7 +233,7 @@ static void commit(struct stm_line *line)
         }
         txn.success[txn.n_success++] = put_op(line, key);
     }
-    client_rpc_start(line->client, CLIENT_TXN, &txn, UINT64_MAX, committed, line);
+    client_rpc_start(line->client, METHOD_TXN, &txn, UINT64_MAX, committed, line);
 }
 
 static void has_read(void *ctx, const struct client_result *result, void *reply)
@@ -273,7 +273,7 @@ static void run_body(struct stm_line *line)
     Etcdserverpb__RequestOp *op = range_op(line, &line->keys[line->read_count], line->base);
     txn.success = &op;
     txn.n_success = 1;
-    client_rpc_start(line->client, CLIENT_TXN, &txn, UINT64_MAX, has_read, line);
+    client_rpc_start(line->client, METHOD_TXN, &txn, UINT64_MAX, has_read, line);
 }
 
 static void on_time(struct timer *timer)
@@ -481,7 +481,7 @@ static void leases_revoke(struct stm_run *run)
         request.id = session == NULL ? 0 : client_session_lease(session);
         if (request.id != 0) {
             run->sessions++;
-            client_rpc_start(run->lines[i].client, CLIENT_LEASE_REVOKE, &request, deadline, revoked,
+            client_rpc_start(run->lines[i].client, METHOD_LEASE_REVOKE, &request, deadline, revoked,
                              run);
         }
     }

@@ -290,7 +290,7 @@ static void send_put(struct watch_run *run)
     put_le64(run->bench->value.data, out->sent_at);
     request.key = pb_binary(buf_slice(&run->bench->key));
     request.value = pb_binary(buf_slice(&run->bench->value));
-    client_rpc_start(bench__client(&run->clients, run->puts), CLIENT_PUT, &request, UINT64_MAX,
+    client_rpc_start(bench__client(&run->clients, run->puts), METHOD_PUT, &request, UINT64_MAX,
                      put_answered, out);
     run->puts++;
 }
@@ -451,7 +451,7 @@ static void read_again(struct watch_run *run)
     request.key = pb_binary(SLICE(GET_READ));
     request.serializable = true;
     run->read_at = env_now_mono(run->bench->env);
-    run->read = client_rpc_start(bench__client(&run->reader, 0), CLIENT_RANGE, &request, UINT64_MAX,
+    run->read = client_rpc_start(bench__client(&run->reader, 0), METHOD_RANGE, &request, UINT64_MAX,
                                  read_answered, run);
 }
 
@@ -476,7 +476,7 @@ static void put_history(struct watch_run *run, uint64_t count)
         char *value = arena_printf(&run->bench->arena, "%llu", (unsigned long long)i);
         request.key = pb_binary(SLICE(GET_KEY));
         request.value = pb_binary(slice_str(value));
-        client_rpc_start(bench__client(&run->clients, 0), CLIENT_PUT, &request, UINT64_MAX,
+        client_rpc_start(bench__client(&run->clients, 0), METHOD_PUT, &request, UINT64_MAX,
                          setup_answered, run);
         while (run->answered <= i && turn(run)) {
         }

@@ -82,7 +82,7 @@ static void on_timer(struct timer *timer)
     struct client_auto_sync *sync = CONTAINER_OF(timer, struct client_auto_sync, timer);
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     request.linearizable = true;
-    sync->rpc = client_rpc_start(sync->client, CLIENT_MEMBER_LIST, &request,
+    sync->rpc = client_rpc_start(sync->client, METHOD_MEMBER_LIST, &request,
                                  loop_now(sync->client->loop) + ANSWER_NS, on_members, sync);
 }
 

@@ -7,7 +7,7 @@
 struct client_rpc {
     struct client_call call;
     struct list link; /* client->rpcs */
-    enum client_method method;
+    enum method_id method;
     struct buf request;
     client_rpc_fn *done; /* NULL: forgotten */
     void *ctx;
@@ -20,11 +20,11 @@ static void rpc_free(struct client_rpc *rpc)
     mem_free(rpc);
 }
 
-FALLIBLE client_rpc_decode(struct arena *arena, enum client_method method, struct slice bytes,
+FALLIBLE client_rpc_decode(struct arena *arena, enum method_id method, struct slice bytes,
                            void **out, struct errbuf *why)
 {
-    return pb_decode_limits(arena, method_get((enum method_id)method)->spec.response, bytes,
-                            CLIENT_REPLY_LIMITS, out, why);
+    return pb_decode_limits(arena, method_get(method)->spec.response, bytes, CLIENT_REPLY_LIMITS,
+                            out, why);
 }
 
 static void tell(struct client_rpc *rpc, const struct client_result *result, struct slice bytes)
@@ -60,9 +60,8 @@ static void call_over(struct client_call *call, const struct client_result *resu
 }
 
 static struct client_rpc *rpc_start(struct client *client, const struct remote *remote,
-                                    enum client_method method, bool is_repeatable,
-                                    struct buf *request, mono_ns deadline, client_rpc_fn *done,
-                                    void *ctx)
+                                    enum method_id method, bool is_repeatable, struct buf *request,
+                                    mono_ns deadline, client_rpc_fn *done, void *ctx)
 {
     struct client_rpc *rpc = NEW(struct client_rpc);
     rpc->method = method;
@@ -70,7 +69,7 @@ static struct client_rpc *rpc_start(struct client *client, const struct remote *
     rpc->ctx = ctx;
     rpc->request = *request;
     *request = (struct buf){0};
-    rpc->call = (struct client_call){.path = method_path((enum method_id)method),
+    rpc->call = (struct client_call){.path = method_path(method),
                                      .request = buf_slice(&rpc->request),
                                      .deadline = deadline,
                                      .remote = remote,
@@ -83,11 +82,11 @@ static struct client_rpc *rpc_start(struct client *client, const struct remote *
 }
 
 struct client_rpc *client_rpc_start_encoded(struct client *client, const struct remote *remote,
-                                            enum client_method method, struct buf *request,
+                                            enum method_id method, struct buf *request,
                                             mono_ns deadline, client_rpc_fn *done, void *ctx)
 {
-    return rpc_start(client, remote, method, method_get((enum method_id)method)->is_repeatable,
-                     request, deadline, done, ctx);
+    return rpc_start(client, remote, method, method_get(method)->is_repeatable, request, deadline,
+                     done, ctx);
 }
 
 struct client_rpc *client_rpc_start_idempotent_txn(struct client *client, const void *request,
@@ -95,10 +94,10 @@ struct client_rpc *client_rpc_start_idempotent_txn(struct client *client, const 
 {
     struct buf encoded = {0};
     pb_encode(request, &encoded);
-    return rpc_start(client, NULL, CLIENT_TXN, true, &encoded, deadline, done, ctx);
+    return rpc_start(client, NULL, METHOD_TXN, true, &encoded, deadline, done, ctx);
 }
 
-struct client_rpc *client_rpc_start(struct client *client, enum client_method method,
+struct client_rpc *client_rpc_start(struct client *client, enum method_id method,
                                     const void *request, mono_ns deadline, client_rpc_fn *done,
                                     void *ctx)
 {

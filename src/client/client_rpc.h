@@ -15,15 +15,6 @@
 
 struct client_rpc;
 
-enum client_method {
-    CLIENT_NO_METHOD,
-#define ROW(name, ...) CLIENT_##name,
-#include "codec/methods.def"
-#undef ROW
-    CLIENT_METHOD_COUNT,
-};
-#define CLIENT_ALARM_LIST CLIENT_ALARM
-
 /* Initializes the fields of a struct client_call that follow from its method. */
 #define CLIENT_CALL_OF(id) .path = method_path(id), .is_repeatable = method_get(id)->is_repeatable
 
@@ -31,7 +22,7 @@ enum client_method {
 typedef void client_rpc_fn(void *ctx, const struct client_result *result, void *reply);
 
 /* deadline: UINT64_MAX for none. A transaction counts as a write. done: NULL as if forgotten. */
-struct client_rpc *client_rpc_start(struct client *client, enum client_method method,
+struct client_rpc *client_rpc_start(struct client *client, enum method_id method,
                                     const void *request, mono_ns deadline, client_rpc_fn *done,
                                     void *ctx);
 /* Starts a transaction that has the same effect when it is executed twice, and so is retried like a
@@ -42,7 +33,7 @@ struct client_rpc *client_rpc_start_idempotent_txn(struct client *client, const 
 /* As client_rpc_start(), with a request that is encoded already, which it takes; `remote` is the only endpoint to
  * ask (client_endpoint()), or NULL. */
 struct client_rpc *client_rpc_start_encoded(struct client *client, const struct remote *remote,
-                                            enum client_method method, struct buf *request,
+                                            enum method_id method, struct buf *request,
                                             mono_ns deadline, client_rpc_fn *done, void *ctx);
 /* Messages inside messages of a reply: whoever walks one recursively may rely on it. A server that
  * is asked for less answers with less. */
@@ -50,7 +41,7 @@ struct client_rpc *client_rpc_start_encoded(struct client *client, const struct 
 #define CLIENT_REPLY_LIMITS                                                                        \
     ((struct pb_limits){.depth = CLIENT_REPLY_DEPTH_MAX, .elements = SIZE_MAX})
 /* The reply of a method; its bytes stay in `bytes`. ERR_CORRUPT, ERR_TOO_LARGE with a sentence. */
-FALLIBLE client_rpc_decode(struct arena *arena, enum client_method method, struct slice bytes,
+FALLIBLE client_rpc_decode(struct arena *arena, enum method_id method, struct slice bytes,
                            void **out, struct errbuf *why);
 
 /* Ends the call without done() when no connection has had it yet, and NULLs. False: it goes on. */

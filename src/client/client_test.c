@@ -811,7 +811,7 @@ static enum err decode_nested(size_t levels, struct errbuf *why)
     struct buf bytes = nested_reply(levels);
     void *reply = NULL;
     arena_init(&arena);
-    enum err err = client_rpc_decode(&arena, CLIENT_TXN, buf_slice(&bytes), &reply, why);
+    enum err err = client_rpc_decode(&arena, METHOD_TXN, buf_slice(&bytes), &reply, why);
     assert_true((err == ERR_OK) == (reply != NULL));
     arena_fini(&arena);
     buf_fini(&bytes);

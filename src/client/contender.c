@@ -418,7 +418,7 @@ static void propose(struct client_contender *contender, mono_ns deadline, client
     g.success[0] = put_op(&g, 0, contender);
     g.txn.n_success = 1;
     contender->rpc =
-        client_rpc_start(contender->options.client, CLIENT_TXN, &g.txn, deadline, done, contender);
+        client_rpc_start(contender->options.client, METHOD_TXN, &g.txn, deadline, done, contender);
 }
 
 static void enter_failed(struct client_contender *contender, const struct client_result *result)

@@ -147,7 +147,7 @@ static void look(struct client_observer *observer)
     range.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
     range.limit = 1;
     observer->rpc =
-        client_rpc_start(observer->client, CLIENT_RANGE, &range, UINT64_MAX, looked, observer);
+        client_rpc_start(observer->client, METHOD_RANGE, &range, UINT64_MAX, looked, observer);
 }
 
 struct client_observer *client_observer_start(struct client *client, struct client_watcher *watcher,

@@ -64,7 +64,7 @@ struct client_session *client_session_open(const struct client_session_options *
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     request.ttl = options->ttl_s == 0 ? CLIENT_SESSION_TTL_S : options->ttl_s;
     session->grant =
-        client_rpc_start(client, CLIENT_LEASE_GRANT, &request, UINT64_MAX, granted, session);
+        client_rpc_start(client, METHOD_LEASE_GRANT, &request, UINT64_MAX, granted, session);
     return session;
 }
 
@@ -77,7 +77,7 @@ static void granted_too_late(void *ctx, const struct client_result *result, void
     if (grant != NULL) {
         Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
         request.id = grant->id;
-        (void)client_rpc_start(client, CLIENT_LEASE_REVOKE, &request, UINT64_MAX, NULL, NULL);
+        (void)client_rpc_start(client, METHOD_LEASE_REVOKE, &request, UINT64_MAX, NULL, NULL);
     }
 }
 

@@ -209,7 +209,7 @@ static void check_for_proxy(struct follower *follower)
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     if (follower->member_list == NULL) {
         follower->member_list =
-            client_rpc_start(ctl->client, CLIENT_MEMBER_LIST, &request,
+            client_rpc_start(ctl->client, METHOD_MEMBER_LIST, &request,
                              loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_member_list, follower);
     }
 }
@@ -350,7 +350,7 @@ static void on_poll(struct timer *timer)
     request.key = pb_binary(SLICE("\0"));
     request.count_only = true;
     follower->call =
-        client_rpc_start(ctl->client, CLIENT_RANGE, &request,
+        client_rpc_start(ctl->client, METHOD_RANGE, &request,
                          loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_revision, follower);
 }
 

@@ -96,7 +96,7 @@ static void ask_next(struct leases *leases)
         request.id = lease->id;
         move(lease, &leases->asked);
         leases->asked_count++;
-        lease->call = client_rpc_start(ctl->client, CLIENT_LEASE_TIME_TO_LIVE, &request,
+        lease->call = client_rpc_start(ctl->client, METHOD_LEASE_TIME_TO_LIVE, &request,
                                        loop_now(ctl->loop) + ANSWER_NS, on_answer, lease);
     }
 }

@@ -72,7 +72,7 @@ static void try_read(struct probes *probes, int64_t revision)
     request.count_only = true;
     request.revision = revision;
     probes->tried = revision;
-    probes->read = client_rpc_start(ctl->client, CLIENT_RANGE, &request,
+    probes->read = client_rpc_start(ctl->client, METHOD_RANGE, &request,
                                     loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_read, probes);
 }
 
@@ -119,7 +119,7 @@ static void probe_size(struct probes *probes, int64_t revision)
     if (is_idle && backup->status.has_hook && backup->compact_revision > backup->filed_compaction &&
         probes->status == NULL && !backup->is_oversized && !snapshots_is_busy(backup->snapshots)) {
         probes->status =
-            client_rpc_start(ctl->client, CLIENT_STATUS, &request,
+            client_rpc_start(ctl->client, METHOD_STATUS, &request,
                              loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, probes);
     }
 }
@@ -174,10 +174,9 @@ static void probe_auth(struct probes *probes)
         backup->needed != 0 || snapshots_is_busy(backup->snapshots)) {
         return;
     }
-    probes->auth = (struct client_call){.path = "/etcdserverpb.Auth/AuthStatus",
-                                        .deadline = loop_now(ctl->loop) + BACKUP_RESPONSE_NS,
-                                        .is_repeatable = true,
-                                        .done = on_auth};
+    probes->auth =
+        (struct client_call){CLIENT_CALL_OF(METHOD_AUTH_STATUS),
+                             .deadline = loop_now(ctl->loop) + BACKUP_RESPONSE_NS, .done = on_auth};
     probes->is_auth_in_flight = true;
     client_call_start(ctl->client, &probes->auth);
 }

@@ -227,7 +227,7 @@ static void read_page(struct prover *prover, struct slice first_key)
     request.range_end = pb_binary(SLICE("\0"));
     request.revision = prover->revision;
     request.limit = SCAN_PAGE_KEYS;
-    prover->call = client_rpc_start(ctl->client, CLIENT_RANGE, &request,
+    prover->call = client_rpc_start(ctl->client, METHOD_RANGE, &request,
                                     loop_now(ctl->loop) + HASH_NS, on_page, prover);
 }
 
@@ -280,7 +280,7 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     /* An idle cluster is often compacted at its current revision, which etcd 3.5 hashes only as revision 0. */
     request.revision = range->header->revision == prover->revision ? 0 : prover->revision;
     prover->want.revision = request.revision;
-    prover->call = client_rpc_start(ctl->client, CLIENT_HASH_KV, &request,
+    prover->call = client_rpc_start(ctl->client, METHOD_HASH_KV, &request,
                                     loop_now(ctl->loop) + HASH_NS, on_hash, prover);
 }
 
@@ -310,7 +310,7 @@ static void prove(struct prover *prover)
     request.revision = last;
     prover->seed = env_random_u64(ctl->env);
     prover->is_scanned = false;
-    prover->call = client_rpc_start(ctl->client, CLIENT_RANGE, &request,
+    prover->call = client_rpc_start(ctl->client, METHOD_RANGE, &request,
                                     loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_revision, prover);
 }
 
@@ -352,7 +352,7 @@ static void on_step(struct timer *timer)
         prove(prover);
     } else {
         prover->call =
-            client_rpc_start(ctl->client, CLIENT_STATUS, &request,
+            client_rpc_start(ctl->client, METHOD_STATUS, &request,
                              loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, prover);
     }
 }

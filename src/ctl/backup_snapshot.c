@@ -69,7 +69,7 @@ static void ask_hash(struct snapshots *snapshots)
     snapshots->hashed = recorder_last(backup->recorder);
     snapshots->hash_connects = backup->connects;
     request.revision = snapshots->hashed;
-    client_rpc_start(backup->ctl->client, CLIENT_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
+    client_rpc_start(backup->ctl->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
 }
 
 /* ---- one snapshot ---------------------------------------------------------------------------- */

@@ -391,11 +391,8 @@ static bool is_current(struct ctl *ctl, int64_t revision)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = pb_binary(SLICE("\0"));
     request.count_only = true;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true,
-                          .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc rpc = {
+        .method = METHOD_RANGE, .request = &request, .deadline = ctl__deadline(ctl)};
     const Etcdserverpb__RangeResponse *reply = ctl__call(ctl, ctl->client, &rpc) ? rpc.reply : NULL;
     return reply != NULL && reply->header != NULL && reply->header->revision == revision;
 }
@@ -406,11 +403,8 @@ static int ask_cluster(struct verification *v, struct changefile_hash *out)
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct ctl *ctl = v->ctl;
     request.revision = backup_folder_last(&v->folder);
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/HashKV",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__hash_kvresponse__descriptor,
-                          .is_repeatable = true,
-                          .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc rpc = {
+        .method = METHOD_HASH_KV, .request = &request, .deadline = ctl__deadline(ctl)};
     int code = ctl__connect(ctl);
     if (code != CTL_OK) {
         return code;

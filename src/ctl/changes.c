@@ -68,11 +68,8 @@ static void ask_server(struct pass *pass)
 {
     struct ctl *ctl = pass->ctl;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/Status",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__status_response__descriptor,
-                          .is_repeatable = true,
-                          .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc rpc = {
+        .method = METHOD_STATUS, .request = &request, .deadline = ctl__deadline(ctl)};
     pass->read_ns = QUIET_NS;
     if (ctl__call(ctl, ctl->client, &rpc)) {
         const Etcdserverpb__StatusResponse *status = rpc.reply;

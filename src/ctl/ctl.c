@@ -33,6 +33,13 @@ int ctl__fail_text(struct ctl *ctl, int code, struct slice sentence)
     return code;
 }
 
+int ctl__fail_buf(struct ctl *ctl, int code, struct buf *why)
+{
+    code = ctl__fail_text(ctl, code, buf_slice(why));
+    buf_fini(why);
+    return code;
+}
+
 int ctl__fail(struct ctl *ctl, int code, const char *format, ...)
 {
     struct errbuf sentence;
@@ -171,12 +178,6 @@ static bool decode(struct arena *arena, const ProtobufCMessageDescriptor *type, 
     return false;
 }
 
-bool ctl__decode(struct ctl *ctl, const ProtobufCMessageDescriptor *type, struct slice bytes,
-                 void **out, const char **error_out)
-{
-    return decode(&ctl->arena, type, bytes, out, error_out);
-}
-
 static void call_over(struct client_call *call, const struct client_result *result,
                       struct slice reply)
 {
@@ -184,8 +185,8 @@ static void call_over(struct client_call *call, const struct client_result *resu
     struct ctl_rpc *rpc = waiting->rpc;
     rpc->status = result->status;
     rpc->error = arena_printf(rpc->arena, "%s", result->error);
-    if (result->status == GRPC_OK &&
-        !decode(rpc->arena, rpc->reply_type, reply, &rpc->reply, &rpc->error)) {
+    if (result->status == GRPC_OK && !decode(rpc->arena, method_get(rpc->method)->spec.response,
+                                             reply, &rpc->reply, &rpc->error)) {
         rpc->status = GRPC_INTERNAL;
     }
     waiting->is_over = true;
@@ -201,14 +202,29 @@ bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc)
     struct waiting_call waiting = {.rpc = rpc};
     rpc->reply = NULL;
     rpc->arena = rpc->arena == NULL ? &ctl->arena : rpc->arena;
-    waiting.call.path = rpc->path;
+    waiting.call.path = method_path(rpc->method);
     waiting.call.request = pb_encode_arena(rpc->request, rpc->arena);
     waiting.call.deadline = rpc->deadline;
-    waiting.call.is_repeatable = rpc->is_repeatable;
+    waiting.call.is_repeatable = method_get(rpc->method)->is_repeatable || rpc->is_idempotent;
     waiting.call.done = call_over;
     client_call_start(client, &waiting.call);
     ctl__wait(ctl, &waiting.is_over);
     return rpc->status == GRPC_OK;
+}
+
+int ctl__request(struct ctl *ctl, struct ctl_rpc *rpc)
+{
+    rpc->deadline = ctl__deadline(ctl);
+    if (!ctl__call(ctl, ctl->client, rpc)) {
+        return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc->error));
+    }
+    return CTL_OK;
+}
+
+int ctl__open_and_request(struct ctl *ctl, const struct command_call *call, struct ctl_rpc *rpc)
+{
+    int code = ctl__open(ctl, call);
+    return code == CTL_OK ? ctl__request(ctl, rpc) : code;
 }
 
 struct waiting_login {

@@ -6,11 +6,7 @@
 static bool call_alarm(struct ctl *ctl, const Etcdserverpb__AlarmRequest *request, mono_ns deadline,
                        struct ctl_rpc *rpc)
 {
-    *rpc = (struct ctl_rpc){.path = "/etcdserverpb.Maintenance/Alarm",
-                            .request = request,
-                            .reply_type = &etcdserverpb__alarm_response__descriptor,
-                            .is_repeatable = true,
-                            .deadline = deadline};
+    *rpc = (struct ctl_rpc){.method = METHOD_ALARM, .request = request, .deadline = deadline};
     return ctl__call(ctl, ctl->client, rpc);
 }
 

@@ -7,9 +7,7 @@
 
 /* One question. `simple` and `fields` show its reply; NULL: that format does not know it. */
 struct question {
-    const char *path;
-    const ProtobufCMessageDescriptor *request_type;
-    const ProtobufCMessageDescriptor *reply_type;
+    enum method_id method;
     const char *no_args; /* what is said to arguments */
     void (*simple)(const void *reply, struct buf *out);
     void (*fields)(const void *reply, struct printer *p);
@@ -70,15 +68,11 @@ static int ask(const struct command_call *call, const struct question *question)
     if (code != CTL_OK) {
         return code;
     }
-    struct ctl_rpc rpc = {.path = question->path,
-                          .request = pb_new(&ctl->arena, question->request_type),
-                          .reply_type = question->reply_type,
-                          .is_repeatable = true,
-                          .deadline = ctl__deadline(ctl)};
-    if (!ctl__call(ctl, ctl->client, &rpc)) {
-        return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
-    }
-    return ctl__shown(ctl, show(&ctl->printer, question, rpc.reply));
+    struct ctl_rpc rpc = {.method = question->method,
+                          .request =
+                              pb_new(&ctl->arena, method_get(question->method)->spec.request)};
+    code = ctl__request(ctl, &rpc);
+    return code == CTL_OK ? ctl__shown(ctl, show(&ctl->printer, question, rpc.reply)) : code;
 }
 
 /* ---- auth status ------------------------------------------------------------------------- */
@@ -93,9 +87,7 @@ static void status_simple(const void *reply, struct buf *out)
 int ctl__auth_status_run(const struct command_call *call)
 {
     static const struct question question = {
-        .path = "/etcdserverpb.Auth/AuthStatus",
-        .request_type = &etcdserverpb__auth_status_request__descriptor,
-        .reply_type = &etcdserverpb__auth_status_response__descriptor,
+        .method = METHOD_AUTH_STATUS,
         .no_args = "auth status command does not accept any arguments",
         .simple = status_simple,
     };
@@ -138,9 +130,7 @@ static void roles_fields(const void *reply, struct printer *p)
 int ctl__user_list_run(const struct command_call *call)
 {
     static const struct question question = {
-        .path = "/etcdserverpb.Auth/UserList",
-        .request_type = &etcdserverpb__auth_user_list_request__descriptor,
-        .reply_type = &etcdserverpb__auth_user_list_response__descriptor,
+        .method = METHOD_USER_LIST,
         .no_args = "user list command requires no arguments",
         .simple = users_simple,
         .title = "User",
@@ -151,9 +141,7 @@ int ctl__user_list_run(const struct command_call *call)
 int ctl__role_list_run(const struct command_call *call)
 {
     static const struct question question = {
-        .path = "/etcdserverpb.Auth/RoleList",
-        .request_type = &etcdserverpb__auth_role_list_request__descriptor,
-        .reply_type = &etcdserverpb__auth_role_list_response__descriptor,
+        .method = METHOD_ROLE_LIST,
         .no_args = "role list command requires no arguments",
         .simple = roles_simple,
         .fields = roles_fields,

@@ -98,10 +98,8 @@ static int refuse_used_prefix(struct check *check)
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     set_range(check, &range.key, &range.range_end);
     range.limit = 1;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
+    struct ctl_rpc rpc = {.method = METHOD_RANGE,
                           .request = &range,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true,
                           .deadline = env_now_mono(ctl->env) + PERF_SECONDS * NS_PER_SEC};
     if (!ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
@@ -184,7 +182,7 @@ static void run_load(struct check *check, uint64_t total, uint64_t rate, uint64_
 {
     bool has_bar = progress_is_watched(check->ctl);
     struct bench_work work = {
-        .path = "/etcdserverpb.KV/Put",
+        .path = method_path(METHOD_PUT),
         .total = total,
         .rate = rate,
         .duration_ns = duration_ns,
@@ -213,9 +211,8 @@ static int compact(struct check *check, int64_t revision)
     request.revision = revision;
     request.physical = true;
     buf_printf(&ctl->out, "Compacting with revision %lld\n", (long long)revision);
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Compact",
+    struct ctl_rpc rpc = {.method = METHOD_COMPACT,
                           .request = &request,
-                          .reply_type = &etcdserverpb__compaction_response__descriptor,
                           .deadline = env_now_mono(ctl->env) + ASIDE_TIMEOUT_NS};
     if (!ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
@@ -236,9 +233,8 @@ static int defrag(struct check *check, const char *endpoint)
     if (code != CTL_OK) {
         return code;
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/Defragment",
+    struct ctl_rpc rpc = {.method = METHOD_DEFRAGMENT,
                           .request = &request,
-                          .reply_type = &etcdserverpb__defragment_response__descriptor,
                           .deadline = env_now_mono(ctl->env) + ASIDE_TIMEOUT_NS};
     bool is_good = ctl__call(ctl, client, &rpc);
     client_free(&client);
@@ -257,10 +253,7 @@ static int clean_up(struct check *check, mono_ns deadline)
     struct ctl *ctl = check->ctl;
     Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     set_range(check, &del.key, &del.range_end);
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/DeleteRange",
-                          .request = &del,
-                          .reply_type = &etcdserverpb__delete_range_response__descriptor,
-                          .deadline = deadline};
+    struct ctl_rpc rpc = {.method = METHOD_DELETE, .request = &del, .deadline = deadline};
     if (!ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }

@@ -15,10 +15,8 @@ static int downgrade(const struct command_call *call, downgrade_action action, c
     etcdserverpb__downgrade_request__init(&request);
     request.action = action;
     request.version = arena_strndup(&ctl->arena, target, strlen(target));
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/Downgrade",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__downgrade_response__descriptor,
-                          .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc rpc = {
+        .method = METHOD_DOWNGRADE, .request = &request, .deadline = ctl__deadline(ctl)};
     if (!ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }

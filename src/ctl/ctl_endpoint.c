@@ -6,6 +6,7 @@
 #include "ctl/ctl_priv.h"
 
 #include "base/gotext.h"
+#include "client/client_rpc.h"
 #include "codec/pb.h"
 
 /* ---- which endpoints ------------------------------------------------------------------- */
@@ -94,7 +95,6 @@ struct probe {
     struct health_check *check;
     const char *endpoint;
     struct client *client;
-    struct client_call call;
     mono_ns started;
     mono_ns deadline;
     uint64_t took_ns;
@@ -130,23 +130,18 @@ static bool is_refusal(const struct client_result *result)
            strcmp(result->message, "etcdserver: user name is empty") == 0;
 }
 
-static void probe_alarms(struct client_call *call, const struct client_result *result,
-                         struct slice reply)
+static void probe_alarms(void *ctx, const struct client_result *result, void *reply)
 {
-    struct probe *probe = CONTAINER_OF(call, struct probe, call);
-    const char *ignored = NULL;
-    void *decoded = NULL;
+    struct probe *probe = ctx;
     if (is_refusal(result)) {
         probe_end(probe, "");
         return;
     }
-    if (result->status != GRPC_OK ||
-        !ctl__decode(probe->check->ctl, &etcdserverpb__alarm_response__descriptor, reply, &decoded,
-                     &ignored)) {
+    if (result->status != GRPC_OK) {
         probe_end(probe, "Unable to fetch the alarm list");
         return;
     }
-    const Etcdserverpb__AlarmResponse *alarms = decoded;
+    const Etcdserverpb__AlarmResponse *alarms = reply;
     probe->cluster_id = alarms->header == NULL ? 0 : alarms->header->cluster_id;
     struct buf error = {0};
     buf_append_str(&error, alarms->n_alarms > 0 ? "Active Alarm(s): " : "");
@@ -160,23 +155,9 @@ static void probe_alarms(struct client_call *call, const struct client_result *r
     buf_fini(&error);
 }
 
-static void probe_call(struct probe *probe, const char *path, const void *request,
-                       client_done_fn *done)
+static void probe_read(void *ctx, const struct client_result *result, void *reply)
 {
-    probe->call = (struct client_call){
-        .path = path,
-        .request = pb_encode_arena(request, &probe->check->ctl->arena),
-        .deadline = probe->deadline,
-        .is_repeatable = true,
-        .done = done,
-    };
-    client_call_start(probe->client, &probe->call);
-}
-
-static void probe_read(struct client_call *call, const struct client_result *result,
-                       struct slice reply)
-{
-    struct probe *probe = CONTAINER_OF(call, struct probe, call);
+    struct probe *probe = ctx;
     (void)reply;
     probe->took_ns = env_now_mono(probe->check->ctl->env) - probe->started;
     if (result->status != GRPC_OK && !is_refusal(result)) {
@@ -184,7 +165,7 @@ static void probe_read(struct client_call *call, const struct client_result *res
         return;
     }
     Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    probe_call(probe, "/etcdserverpb.Maintenance/Alarm", &request, probe_alarms);
+    client_rpc_start(probe->client, METHOD_ALARM, &request, probe->deadline, probe_alarms, probe);
 }
 
 static void probe_login(struct client *client, const struct client_result *result, void *ctx)
@@ -199,7 +180,7 @@ static void probe_login(struct client *client, const struct client_result *resul
     request.key = pb_binary(SLICE("health"));
     probe->started = env_now_mono(probe->check->ctl->env);
     probe->deadline = ctl__deadline(probe->check->ctl);
-    probe_call(probe, "/etcdserverpb.KV/Range", &request, probe_read);
+    client_rpc_start(probe->client, METHOD_RANGE, &request, probe->deadline, probe_read, probe);
 }
 
 static void probe_start(struct probe *probe)
@@ -288,10 +269,7 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
 int ctl__ask_status(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    *rpc = (struct ctl_rpc){.path = "/etcdserverpb.Maintenance/Status",
-                            .request = &request,
-                            .reply_type = &etcdserverpb__status_response__descriptor,
-                            .is_repeatable = true};
+    *rpc = (struct ctl_rpc){.method = METHOD_STATUS, .request = &request};
     int code = ctl__ask(ctl, endpoint, rpc);
     rpc->request = NULL;
     return code;
@@ -342,10 +320,7 @@ int ctl__hashkv_run(const struct command_call *call)
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
         Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
         request.revision = pflag_i64(call->flags, "rev");
-        struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/HashKV",
-                              .request = &request,
-                              .reply_type = &etcdserverpb__hash_kvresponse__descriptor,
-                              .is_repeatable = true};
+        struct ctl_rpc rpc = {.method = METHOD_HASH_KV, .request = &request};
         code = ctl__ask(ctl, endpoints[i], &rpc);
         if (rpc.reply != NULL) {
             list[answered++] = (struct print_hashkv){endpoints[i], rpc.reply};
@@ -429,9 +404,7 @@ int ctl__move_leader_run(const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/MoveLeader",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__move_leader_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_MOVE_LEADER, .request = &request};
     code = ctl__ask(ctl, endpoint, &rpc);
     if (code == CTL_OK && rpc.reply == NULL) {
         code = ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));

@@ -8,31 +8,6 @@
 #include "ctl/backup_read.h"
 #include "ctl/times.h"
 
-/* Prints what a builder found wrong. */
-static int refuse(struct ctl *ctl, int code, struct buf *why)
-{
-    code = ctl__fail_text(ctl, code, buf_slice(why));
-    buf_fini(why);
-    return code;
-}
-
-/* Calls, prints a failure. */
-static int call_once(struct ctl *ctl, struct ctl_rpc *rpc)
-{
-    rpc->deadline = ctl__deadline(ctl);
-    if (!ctl__call(ctl, ctl->client, rpc)) {
-        return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc->error));
-    }
-    return CTL_OK;
-}
-
-/* Connects first. */
-static int call_out(struct ctl *ctl, const struct command_call *call, struct ctl_rpc *rpc)
-{
-    int code = ctl__open(ctl, call);
-    return code == CTL_OK ? call_once(ctl, rpc) : code;
-}
-
 int ctl__put_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
@@ -40,12 +15,10 @@ int ctl__put_run(const struct command_call *call)
     Etcdserverpb__PutRequest *put = NULL;
     int code = kv_op_put(&ctl->arena, call->flags, &ctl->input, &put, &why);
     if (code != CTL_OK) {
-        return refuse(ctl, code, &why);
+        return ctl__fail_buf(ctl, code, &why);
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Put",
-                          .request = put,
-                          .reply_type = &etcdserverpb__put_response__descriptor};
-    code = call_out(ctl, call, &rpc);
+    struct ctl_rpc rpc = {.method = METHOD_PUT, .request = put};
+    code = ctl__open_and_request(ctl, call, &rpc);
     if (code == CTL_OK) {
         code = ctl__shown(ctl, print_put(&ctl->printer, rpc.reply));
     }
@@ -90,7 +63,7 @@ static int call_stream(struct ctl *ctl, struct ctl_rpc *rpc, struct buf *parts)
     struct get_stream get = {.ctl = ctl, .parts = parts};
     struct errbuf why = {{0}};
     int code = CTL_OK;
-    get.stream = (struct client_stream){.path = "/etcdserverpb.KV/RangeStream",
+    get.stream = (struct client_stream){.path = method_path(METHOD_RANGE_STREAM),
                                         .handler = &handler,
                                         .deadline = ctl__deadline(ctl)};
     client_stream_open(ctl->client, &get.stream);
@@ -100,8 +73,8 @@ static int call_stream(struct ctl *ctl, struct ctl_rpc *rpc, struct buf *parts)
     client_stream_cancel(&get.stream);
     if (get.result.status != GRPC_OK) {
         code = ctl__fail_text(ctl, CTL_ERROR, slice_str(get.result.error));
-    } else if (pb_decode(&ctl->arena, rpc->reply_type, buf_slice(parts), &rpc->reply, &why) !=
-               ERR_OK) {
+    } else if (pb_decode(&ctl->arena, method_get(rpc->method)->spec.response, buf_slice(parts),
+                         &rpc->reply, &why) != ERR_OK) {
         code = ctl__fail_text(ctl, CTL_ERROR, slice_str(why.text));
     }
     return code;
@@ -157,16 +130,13 @@ int ctl__get_run(const struct command_call *call)
     Etcdserverpb__RangeRequest *range = NULL;
     int code = kv_op_get(&ctl->arena, call->flags, &range, &why);
     if (code != CTL_OK) {
-        return refuse(ctl, code, &why);
+        return ctl__fail_buf(ctl, code, &why);
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                          .request = range,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = range};
     code = open_at(ctl, call, range);
     if (code == CTL_OK) {
         code = pflag_bool(call->flags, "stream") ? call_stream(ctl, &rpc, &parts)
-                                                 : call_once(ctl, &rpc);
+                                                 : ctl__request(ctl, &rpc);
     }
     if (code == CTL_OK) {
         code = show_got(ctl, call, range->count_only, rpc.reply);
@@ -186,15 +156,13 @@ int ctl__del_run(const struct command_call *call)
     Etcdserverpb__DeleteRangeRequest *del = NULL;
     int code = kv_op_del(&ctl->arena, call->flags, &del, &ctl->err, &why);
     if (code != CTL_OK) {
-        return refuse(ctl, code, &why);
+        return ctl__fail_buf(ctl, code, &why);
     }
     if (ctl->err.len > 0) {
         ctl__sleep(ctl, DEL_DELAY_NS);
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/DeleteRange",
-                          .request = del,
-                          .reply_type = &etcdserverpb__delete_range_response__descriptor};
-    code = call_out(ctl, call, &rpc);
+    struct ctl_rpc rpc = {.method = METHOD_DELETE, .request = del};
+    code = ctl__open_and_request(ctl, call, &rpc);
     if (code == CTL_OK) {
         code = ctl__shown(ctl, print_del(&ctl->printer, rpc.reply));
     }
@@ -215,13 +183,11 @@ int ctl__compaction_run(const struct command_call *call)
         buf_append_str(&why, "strconv.ParseInt: parsing ");
         go_quote(slice_str(revision), &why);
         buf_printf(&why, ": %s", cause.text);
-        return refuse(ctl, CTL_ERROR, &why);
+        return ctl__fail_buf(ctl, CTL_ERROR, &why);
     }
     request.physical = pflag_bool(call->flags, "physical");
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Compact",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__compaction_response__descriptor};
-    int code = call_out(ctl, call, &rpc);
+    struct ctl_rpc rpc = {.method = METHOD_COMPACT, .request = &request};
+    int code = ctl__open_and_request(ctl, call, &rpc);
     if (code == CTL_OK) {
         buf_printf(&ctl->out, "compacted revision %lld\n", (long long)request.revision);
     }

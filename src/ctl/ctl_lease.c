@@ -60,9 +60,7 @@ int ctl__lease_grant_run(const struct command_call *call)
         buf_fini(&quoted);
         return code;
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseGrant",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_grant_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_GRANT, .request = &request};
     int code = call_out(ctl, call, &rpc, "failed to grant lease (%s)");
     return code != CTL_OK ? code : ctl__shown(ctl, print_lease_grant(&ctl->printer, rpc.reply));
 }
@@ -93,9 +91,7 @@ int ctl__lease_revoke_run(const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseRevoke",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_revoke_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_REVOKE, .request = &request};
     code = call_out(ctl, call, &rpc, "failed to revoke lease (%s)");
     if (code == CTL_OK && ctl->printer.format == PRINT_PROTOBUF) {
         return refuse_protobuf(ctl, rpc.reply);
@@ -117,10 +113,7 @@ int ctl__lease_time_run(const struct command_call *call)
         return code;
     }
     request.keys = pflag_bool(call->flags, "keys");
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseTimeToLive",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_time_to_live_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_TIME_TO_LIVE, .request = &request};
     code = call_out(ctl, call, &rpc, "%s");
     return code != CTL_OK
                ? code
@@ -131,10 +124,7 @@ int ctl__lease_list_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseLeases",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_leases_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_LIST, .request = &request};
     int code = call_out(ctl, call, &rpc, "%s");
     return code != CTL_OK ? code : ctl__shown(ctl, print_leases(&ctl->printer, rpc.reply));
 }
@@ -240,7 +230,7 @@ static int keep(struct ctl *ctl, int64_t id, bool is_once)
         .ctl = ctl,
         .id = id,
         .is_once = is_once,
-        .stream = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
+        .stream = {.path = method_path(METHOD_LEASE_KEEP_ALIVE),
                    .handler = &handler,
                    .deadline = UINT64_MAX},
         .next = now,

@@ -106,9 +106,8 @@ static bool revoke(struct ctl *ctl, int64_t lease)
 {
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     request.id = lease;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseRevoke",
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_REVOKE,
                           .request = &request,
-                          .reply_type = &etcdserverpb__lease_revoke_response__descriptor,
                           .deadline = env_now_mono(ctl->env) + GOODBYE_NS};
     return ctl__call(ctl, ctl->client, &rpc) ||
            strcmp(rpc.error, "etcdserver: requested lease not found") == 0;
@@ -192,11 +191,7 @@ static int show_own_key(struct holder *holder, const char *lost)
     struct ctl *ctl = holder->ctl;
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     range.key = pb_binary(client_contender_key(holder->contender));
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                          .request = &range,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true,
-                          .deadline = UINT64_MAX};
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &range, .deadline = UINT64_MAX};
     if (!ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }

@@ -16,9 +16,7 @@ int ctl__defrag_run(const struct command_call *call)
     int code = ctl__endpoints(ctl, call, &endpoints, &count);
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
         Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
-        struct ctl_rpc rpc = {.path = "/etcdserverpb.Maintenance/Defragment",
-                              .request = &request,
-                              .reply_type = &etcdserverpb__defragment_response__descriptor};
+        struct ctl_rpc rpc = {.method = METHOD_DEFRAGMENT, .request = &request};
         code = ctl__ask(ctl, endpoints[i], &rpc);
         if (code == CTL_OK && rpc.reply != NULL) {
             buf_printf(&ctl->out, "Finished defragmenting etcd member[%s]\n", endpoints[i]);

@@ -18,11 +18,8 @@ bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializab
 {
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     request.linearizable = !is_serializable;
-    *rpc = (struct ctl_rpc){.path = "/etcdserverpb.Cluster/MemberList",
-                            .request = &request,
-                            .reply_type = &etcdserverpb__member_list_response__descriptor,
-                            .is_repeatable = true,
-                            .deadline = ctl__deadline(ctl)};
+    *rpc = (struct ctl_rpc){
+        .method = METHOD_MEMBER_LIST, .request = &request, .deadline = ctl__deadline(ctl)};
     bool is_ok = ctl__call(ctl, client, rpc);
     rpc->request = NULL;
     return is_ok;
@@ -65,10 +62,7 @@ static int ask_leadership(struct ctl *ctl, struct standing *row)
     int code = CTL_OK;
     for (size_t i = 0; is_due && code == CTL_OK && i < member->n_clienturls; i++) {
         Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
-        struct ctl_rpc rpc = {.path = "/etcdcpb.Activity/Report",
-                              .request = &request,
-                              .reply_type = &etcdcpb__report_response__descriptor,
-                              .is_repeatable = true};
+        struct ctl_rpc rpc = {.method = METHOD_REPORT, .request = &request};
         request.omits_activity = true;
         code = ctl__ask(ctl, member->clienturls[i], &rpc);
         const Etcdcpb__ReportResponse *report = rpc.reply;
@@ -275,13 +269,6 @@ static int open_with_urls(struct ctl *ctl, const struct command_call *call, cons
 
 /* Not repeated after a failure that may have come after the change: a second "add" adds a second
  * member. */
-static int change(struct ctl *ctl, struct ctl_rpc *rpc)
-{
-    rpc->deadline = ctl__deadline(ctl);
-    return ctl__call(ctl, ctl->client, rpc) ? CTL_OK
-                                            : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc->error));
-}
-
 /* What a new member is started with: environment variables of etcd. */
 static void print_variables(struct ctl *ctl, const char *name, const char *urls,
                             const Etcdserverpb__MemberAddResponse *added)
@@ -336,11 +323,9 @@ int ctl__member_add_run(const struct command_call *call)
     Etcdserverpb__MemberAddRequest request = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
     request.peerurls = peer_urls(ctl, urls, &request.n_peerurls);
     request.islearner = pflag_bool(call->flags, "learner");
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Cluster/MemberAdd",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__member_add_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_MEMBER_ADD, .request = &request};
     int code = open_with_urls(ctl, call, urls);
-    code = code == CTL_OK ? change(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }
@@ -364,12 +349,10 @@ int ctl__member_remove_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Cluster/MemberRemove",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__member_remove_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_MEMBER_REMOVE, .request = &request};
     int code = id_argument(ctl, call, &request.id);
     code = code == CTL_OK ? ctl__open(ctl, call) : code;
-    code = code == CTL_OK ? change(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }
@@ -384,16 +367,14 @@ int ctl__member_update_run(const struct command_call *call)
     struct ctl *ctl = ctl_of(call);
     const char *urls = pflag_str(call->flags, "peer-urls");
     Etcdserverpb__MemberUpdateRequest request = ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Cluster/MemberUpdate",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__member_update_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_MEMBER_UPDATE, .request = &request};
     int code = id_argument(ctl, call, &request.id);
     if (code == CTL_OK && urls[0] == '\0') {
         code = ctl__fail(ctl, CTL_BAD_ARGS, "member peer urls not provided");
     }
     request.peerurls = peer_urls(ctl, urls, &request.n_peerurls);
     code = code == CTL_OK ? open_with_urls(ctl, call, urls) : code;
-    code = code == CTL_OK ? change(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }
@@ -407,12 +388,10 @@ int ctl__member_promote_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__MemberPromoteRequest request = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Cluster/MemberPromote",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__member_promote_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_MEMBER_PROMOTE, .request = &request};
     int code = id_argument(ctl, call, &request.id);
     code = code == CTL_OK ? ctl__open(ctl, call) : code;
-    code = code == CTL_OK ? change(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }

@@ -48,10 +48,7 @@ static struct slice next_key(struct arena *arena, struct slice key)
 static int range(struct mirror *mirror, struct client *client, struct arena *arena,
                  const Etcdserverpb__RangeRequest *request, const Etcdserverpb__RangeResponse **out)
 {
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                          .request = request,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = request};
     if (!mirror__call(mirror, client, arena, &rpc)) {
         /* Compacted under a copy: the next one begins at a later revision. */
         if (mirror->checkpoint_key.len > 0 && rpc.status == GRPC_OUT_OF_RANGE) {
@@ -379,7 +376,7 @@ static int follow_changes(struct mirror *mirror)
         code = MIRROR_AGAIN;
     } else if (code == CTL_OK) {
         const struct ctl_rpc rpc = {
-            .path = "/etcdserverpb.Watch/Watch", .status = follow.status, .error = follow.error};
+            .method = METHOD_WATCH, .status = follow.status, .error = follow.error};
         code = mirror__failed(mirror, &rpc);
     }
     timer_stop(ctl->loop, &follow.progress);

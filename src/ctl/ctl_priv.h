@@ -3,6 +3,7 @@
 #define CTL_CTL_PRIV_H
 
 #include "client/client.h"
+#include "codec/methods.h"
 #include "ctl/ctl.h"
 #include "ctl/kv_op.h"
 #include "ctl/print.h"
@@ -41,6 +42,8 @@ void ctl__flush(struct ctl *ctl);
 __attribute__((format(printf, 3, 4))) int ctl__fail(struct ctl *ctl, int code, const char *format,
                                                     ...);
 int ctl__fail_text(struct ctl *ctl, int code, struct slice sentence);
+/* Prints the error in *why, frees *why and returns `code`. */
+int ctl__fail_buf(struct ctl *ctl, int code, struct buf *why);
 /* The next line of standard input with its newline, appended. ERR_EOF when it ends before one;
  * ERR_TOO_LARGE over `limit` bytes. */
 FALLIBLE ctl__read_line(struct ctl *ctl, size_t limit, struct buf *out);
@@ -77,10 +80,9 @@ int ctl__open(struct ctl *ctl, const struct command_call *call);
 /* ---- calls ------------------------------------------------------------------------------- */
 
 struct ctl_rpc {
-    const char *path;
+    enum method_id method;
     const void *request; /* a generated struct */
-    const ProtobufCMessageDescriptor *reply_type;
-    bool is_repeatable;
+    bool is_idempotent;  /* This transaction may be retried, although others may not. */
     mono_ns deadline;
     struct arena *arena; /* of the request and the reply; NULL: the run's */
     /* Out. */
@@ -93,9 +95,11 @@ struct ctl_rpc {
 mono_ns ctl__deadline(const struct ctl *ctl);
 /* Makes the call and waits for its end. False on failure: rpc->error says why. */
 bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc);
-/* Decodes a reply into ctl->arena. False with a sentence in *error_out. */
-bool ctl__decode(struct ctl *ctl, const ProtobufCMessageDescriptor *type, struct slice bytes,
-                 void **out, const char **error_out);
+/* Makes the call on ctl->client within --command-timeout. Returns CTL_OK, or an exit code after
+ * printing the error. */
+int ctl__request(struct ctl *ctl, struct ctl_rpc *rpc);
+/* Calls ctl__open() and then ctl__request(). */
+int ctl__open_and_request(struct ctl *ctl, const struct command_call *call, struct ctl_rpc *rpc);
 /* Turns the loop until *done. */
 void ctl__wait(struct ctl *ctl, const bool *done);
 

@@ -152,10 +152,8 @@ static void read_ops(struct txn_reader *reader, struct messages *out)
 
 static int commit(struct ctl *ctl, const Etcdserverpb__TxnRequest *txn)
 {
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Txn",
-                          .request = txn,
-                          .reply_type = &etcdserverpb__txn_response__descriptor,
-                          .deadline = UINT64_MAX}; /* etcdctl gives it none */
+    struct ctl_rpc rpc = {
+        .method = METHOD_TXN, .request = txn, .deadline = UINT64_MAX}; /* etcdctl gives it none */
     if (!ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }

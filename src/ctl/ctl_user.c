@@ -9,17 +9,9 @@
 
 #include "auth.pb-c.h"
 
-#define AUTH "/etcdserverpb.Auth/"
 #define PASSWORD_LINE_MAX 4096
 
 /* ---- calls ------------------------------------------------------------------------------------ */
-
-static int call_out(struct ctl *ctl, struct ctl_rpc *rpc)
-{
-    rpc->deadline = ctl__deadline(ctl);
-    return ctl__call(ctl, ctl->client, rpc) ? CTL_OK
-                                            : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc->error));
-}
 
 /* What every format but the simple one shows of a change: its header. */
 static FALLIBLE show_header(struct printer *p, const void *reply)
@@ -44,13 +36,13 @@ static FALLIBLE show_header(struct printer *p, const void *reply)
 }
 
 /* Connects, changes, and prints `said` or the header. */
-static int change(const struct command_call *call, const char *path, const void *request,
-                  const ProtobufCMessageDescriptor *reply_type, const char *said)
+static int change(const struct command_call *call, enum method_id method, const void *request,
+                  const char *said)
 {
     struct ctl *ctl = ctl_of(call);
-    struct ctl_rpc rpc = {.path = path, .request = request, .reply_type = reply_type};
+    struct ctl_rpc rpc = {.method = method, .request = request};
     int code = ctl__open(ctl, call);
-    code = code == CTL_OK ? call_out(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }
@@ -61,9 +53,8 @@ static int change(const struct command_call *call, const char *path, const void 
     return ctl__shown(ctl, show_header(&ctl->printer, rpc.reply));
 }
 
-#define CHANGE(call, method, request, reply, ...)                                                  \
-    change(call, AUTH method, request, &etcdserverpb__##reply##__descriptor,                       \
-           arena_printf(&ctl_of(call)->arena, __VA_ARGS__))
+#define CHANGE(call, method, request, ...)                                                         \
+    change(call, method, request, arena_printf(&ctl_of(call)->arena, __VA_ARGS__))
 
 static bool has_args(const struct command_call *call, size_t count, const char *complaint,
                      int *code)
@@ -94,29 +85,22 @@ static int give_root_role(struct ctl *ctl)
     add.name = root;
     grant.user = root;
     grant.role = root;
-    struct ctl_rpc add_rpc = {.path = AUTH "RoleAdd",
-                              .request = &add,
-                              .reply_type = &etcdserverpb__auth_role_add_response__descriptor,
-                              .deadline = ctl__deadline(ctl)};
-    struct ctl_rpc grant_rpc = {.path = AUTH "UserGrantRole",
-                                .request = &grant,
-                                .reply_type =
-                                    &etcdserverpb__auth_user_grant_role_response__descriptor};
+    struct ctl_rpc add_rpc = {
+        .method = METHOD_ROLE_ADD, .request = &add, .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc grant_rpc = {.method = METHOD_USER_GRANT, .request = &grant};
     if (!ctl__call(ctl, ctl->client, &add_rpc) &&
         strcmp(add_rpc.error, "etcdserver: role name already exists") != 0) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(add_rpc.error));
     }
-    return call_out(ctl, &grant_rpc);
+    return ctl__request(ctl, &grant_rpc);
 }
 
 /* Compatibility: etcdctl adds and grants the role root when only that is missing. */
 static int enable(struct ctl *ctl)
 {
     Etcdserverpb__AuthEnableRequest request;
-    struct ctl_rpc rpc = {.path = AUTH "AuthEnable",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__auth_enable_response__descriptor,
-                          .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc rpc = {
+        .method = METHOD_AUTH_ENABLE, .request = &request, .deadline = ctl__deadline(ctl)};
     etcdserverpb__auth_enable_request__init(&request);
     if (ctl__call(ctl, ctl->client, &rpc)) {
         return CTL_OK;
@@ -125,7 +109,7 @@ static int enable(struct ctl *ctl)
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }
     int code = give_root_role(ctl);
-    return code == CTL_OK ? call_out(ctl, &rpc) : code;
+    return code == CTL_OK ? ctl__request(ctl, &rpc) : code;
 }
 
 int ctl__auth_enable_run(const struct command_call *call)
@@ -147,16 +131,14 @@ int ctl__auth_disable_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__AuthDisableRequest request;
-    struct ctl_rpc rpc = {.path = AUTH "AuthDisable",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__auth_disable_response__descriptor};
+    struct ctl_rpc rpc = {.method = METHOD_AUTH_DISABLE, .request = &request};
     int code = CTL_OK;
     etcdserverpb__auth_disable_request__init(&request);
     if (!has_args(call, 0, "auth disable command does not accept any arguments", &code)) {
         return code;
     }
     code = ctl__open(ctl, call);
-    code = code == CTL_OK ? call_out(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code == CTL_OK) {
         buf_append_str(&ctl->out, "Authentication Disabled\n");
     }
@@ -250,9 +232,9 @@ int ctl__user_add_run(const struct command_call *call)
         code = request.name[0] == 0 ? ctl__fail(ctl, CTL_BAD_ARGS, "empty user name is not allowed")
                                     : CTL_OK;
     }
-    return code != CTL_OK ? code
-                          : CHANGE(call, "UserAdd", &request, auth_user_add_response,
-                                   "User %s created", request.name);
+    return code != CTL_OK
+               ? code
+               : CHANGE(call, METHOD_USER_ADD, &request, "User %s created", request.name);
 }
 
 int ctl__user_delete_run(const struct command_call *call)
@@ -264,8 +246,7 @@ int ctl__user_delete_run(const struct command_call *call)
         return code;
     }
     request.name = argument(call, 0);
-    return CHANGE(call, "UserDelete", &request, auth_user_delete_response, "User %s deleted",
-                  request.name);
+    return CHANGE(call, METHOD_USER_DELETE, &request, "User %s deleted", request.name);
 }
 
 int ctl__user_passwd_run(const struct command_call *call)
@@ -278,9 +259,7 @@ int ctl__user_passwd_run(const struct command_call *call)
     }
     request.name = argument(call, 0);
     code = new_password(call, request.name, &request.password);
-    return code != CTL_OK ? code
-                          : CHANGE(call, "UserChangePassword", &request,
-                                   auth_user_change_password_response, "Password updated");
+    return code != CTL_OK ? code : CHANGE(call, METHOD_USER_PASSWORD, &request, "Password updated");
 }
 
 int ctl__user_grant_run(const struct command_call *call)
@@ -294,8 +273,8 @@ int ctl__user_grant_run(const struct command_call *call)
     }
     request.user = argument(call, 0);
     request.role = argument(call, 1);
-    return CHANGE(call, "UserGrantRole", &request, auth_user_grant_role_response,
-                  "Role %s is granted to user %s", request.role, request.user);
+    return CHANGE(call, METHOD_USER_GRANT, &request, "Role %s is granted to user %s", request.role,
+                  request.user);
 }
 
 int ctl__user_revoke_run(const struct command_call *call)
@@ -309,8 +288,8 @@ int ctl__user_revoke_run(const struct command_call *call)
     }
     request.name = argument(call, 0);
     request.role = argument(call, 1);
-    return CHANGE(call, "UserRevokeRole", &request, auth_user_revoke_role_response,
-                  "Role %s is revoked from user %s", request.role, request.name);
+    return CHANGE(call, METHOD_USER_REVOKE, &request, "Role %s is revoked from user %s",
+                  request.role, request.name);
 }
 
 /* ---- roles ------------------------------------------------------------------------------------ */
@@ -324,8 +303,7 @@ int ctl__role_add_run(const struct command_call *call)
         return code;
     }
     request.name = argument(call, 0);
-    return CHANGE(call, "RoleAdd", &request, auth_role_add_response, "Role %s created",
-                  request.name);
+    return CHANGE(call, METHOD_ROLE_ADD, &request, "Role %s created", request.name);
 }
 
 int ctl__role_delete_run(const struct command_call *call)
@@ -337,8 +315,7 @@ int ctl__role_delete_run(const struct command_call *call)
         return code;
     }
     request.role = argument(call, 0);
-    return CHANGE(call, "RoleDelete", &request, auth_role_delete_response, "Role %s deleted",
-                  request.role);
+    return CHANGE(call, METHOD_ROLE_DELETE, &request, "Role %s deleted", request.role);
 }
 
 static ProtobufCBinaryData bytes_of(struct slice slice)
@@ -413,8 +390,7 @@ int ctl__role_grant_run(const struct command_call *call)
     permission.permtype = (Authpb__Permission__Type)type;
     permission.key = bytes_of(key);
     permission.range_end = bytes_of(range_end);
-    return CHANGE(call, "RoleGrantPermission", &request, auth_role_grant_permission_response,
-                  "Role %s updated", request.name);
+    return CHANGE(call, METHOD_ROLE_GRANT, &request, "Role %s updated", request.name);
 }
 
 int ctl__role_revoke_run(const struct command_call *call)
@@ -448,8 +424,7 @@ int ctl__role_revoke_run(const struct command_call *call)
                            key_len, text, request.role)
             : arena_printf(&ctl->arena, "Permission of range [%.*s, %.*s) is revoked from role %s",
                            key_len, text, (int)end.len, (const char *)end.data, request.role);
-    return CHANGE(call, "RoleRevokePermission", &request, auth_role_revoke_permission_response,
-                  "%s", said);
+    return CHANGE(call, METHOD_ROLE_REVOKE, &request, "%s", said);
 }
 
 /* ---- showing one ------------------------------------------------------------------------------ */
@@ -525,11 +500,8 @@ static int get_role(struct ctl *ctl, char *name, struct ctl_rpc *out)
     Etcdserverpb__AuthRoleGetRequest request;
     etcdserverpb__auth_role_get_request__init(&request);
     request.role = name;
-    *out = (struct ctl_rpc){.path = AUTH "RoleGet",
-                            .request = &request,
-                            .reply_type = &etcdserverpb__auth_role_get_response__descriptor,
-                            .is_repeatable = true};
-    int code = call_out(ctl, out);
+    *out = (struct ctl_rpc){.method = METHOD_ROLE_GET, .request = &request};
+    int code = ctl__request(ctl, out);
     out->request = NULL;
     return code;
 }
@@ -637,10 +609,7 @@ int ctl__user_get_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__AuthUserGetRequest request;
-    struct ctl_rpc rpc = {.path = AUTH "UserGet",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__auth_user_get_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_USER_GET, .request = &request};
     int code = CTL_OK;
     etcdserverpb__auth_user_get_request__init(&request);
     if (!has_args(call, 1, "user get command requires user name as its argument", &code)) {
@@ -648,7 +617,7 @@ int ctl__user_get_run(const struct command_call *call)
     }
     request.name = argument(call, 0);
     code = ctl__open(ctl, call);
-    code = code == CTL_OK ? call_out(ctl, &rpc) : code;
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }

@@ -1,5 +1,6 @@
 #include "ctl/download.h"
 
+#include "codec/methods.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -117,7 +118,7 @@ static void on_finished(struct task *task)
 
 void download_start(struct download *download)
 {
-    download->stream = (struct client_stream){.path = "/etcdserverpb.Maintenance/Snapshot",
+    download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
                                               .handler = &download_handler,
                                               .deadline = download->deadline};
     snapshot_digest_init(&download->digest);

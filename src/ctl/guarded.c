@@ -79,9 +79,8 @@ bool guarded_send(struct guarded *guarded, struct ctl_rpc *rpc)
     txn->compare = guarded->compares;
     txn->n_success = guarded->count;
     txn->success = guarded->ops;
-    *rpc = (struct ctl_rpc){.path = "/etcdserverpb.KV/Txn",
+    *rpc = (struct ctl_rpc){.method = METHOD_TXN,
                             .request = txn,
-                            .reply_type = &etcdserverpb__txn_response__descriptor,
                             .deadline = ctl__deadline(guarded->ctl),
                             .arena = &guarded->arena};
     return ctl__call(guarded->ctl, guarded->ctl->client, rpc);

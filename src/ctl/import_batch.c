@@ -59,10 +59,9 @@ static bool send_ranges(struct ctl *ctl, const struct spool_entry *entries, size
         op->request_range->key = pb_binary(entries[i].key);
         txn->success[i] = op;
     }
-    *rpc = (struct ctl_rpc){.path = "/etcdserverpb.KV/Txn",
+    *rpc = (struct ctl_rpc){.method = METHOD_TXN,
                             .request = txn,
-                            .reply_type = &etcdserverpb__txn_response__descriptor,
-                            .is_repeatable = true,
+                            .is_idempotent = true,
                             .deadline = ctl__deadline(ctl),
                             .arena = arena};
     return ctl__call(ctl, ctl->client, rpc);

@@ -149,7 +149,7 @@ static void ask(struct member_probe *probe)
     }
     probe->asked_at = env_now_mono(members->ctl->env);
     probe->rpc = client_rpc_start_encoded(
-        client, remote, probe->has_no_report ? CLIENT_STATUS : CLIENT_REPORT, &encoded,
+        client, remote, probe->has_no_report ? METHOD_STATUS : METHOD_REPORT, &encoded,
         members->deadline, probe->has_no_report ? on_status : on_report, probe);
 }
 

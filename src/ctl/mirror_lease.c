@@ -87,7 +87,7 @@ static void poll_source(struct timer *timer)
     for (struct list *node = leases->all.next; node != &leases->all; node = node->next) {
         CONTAINER_OF(node, struct held, link)->is_listed = false;
     }
-    leases->rpc = client_rpc_start(leases->mirror->source, CLIENT_LEASE_LIST, &request, UINT64_MAX,
+    leases->rpc = client_rpc_start(leases->mirror->source, METHOD_LEASE_LIST, &request, UINT64_MAX,
                                    listed, leases);
 }
 
@@ -116,10 +116,7 @@ static int ask(struct mirror_leases *leases, struct arena *arena, int64_t id, bo
                const Etcdserverpb__LeaseTimeToLiveResponse **out)
 {
     Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseTimeToLive",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_time_to_live_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_TIME_TO_LIVE, .request = &request};
     request.id = id;
     request.keys = wants_keys;
     *out = NULL;
@@ -136,10 +133,7 @@ static int grant(struct mirror_leases *leases, struct arena *arena, int64_t id, 
                  bool *is_new_out)
 {
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseGrant",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_grant_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_GRANT, .request = &request};
     request.id = id;
     request.ttl = ttl_s;
     *is_new_out = mirror__call(leases->mirror, leases->mirror->target, arena, &rpc);
@@ -210,10 +204,7 @@ int mirror_leases_take_over(struct mirror_leases *leases,
     struct arena list_arena;
     struct arena arena;
     Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseLeases",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__lease_leases_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_LIST, .request = &request};
     int code = CTL_OK;
     arena_init(&list_arena);
     arena_init(&arena);

@@ -49,7 +49,7 @@ int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
     if (mirror->checkpoint_key.len > 0 && may_pass(rpc->status)) {
         LOG_WARN(&mirror->ctl->log, "the mirror stands still and will try again",
-                 log_str("method", rpc->path), log_str("error", rpc->error));
+                 log_str("method", method_path(rpc->method)), log_str("error", rpc->error));
         return MIRROR_AGAIN;
     }
     return ctl__fail(mirror->ctl, CTL_ERROR, "%s", rpc->error);
@@ -123,10 +123,7 @@ int mirror__load(struct mirror *mirror, struct arena *arena, bool *found_out)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = binary(mirror->checkpoint_key);
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true};
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &request};
     mirror->done = (struct mirror_checkpoint){0};
     mirror->checkpoint_mod = 0;
     *found_out = false;
@@ -270,10 +267,8 @@ static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
     }
     request.success = mirror->ops;
     request.n_success = mirror->op_count;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Txn",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__txn_response__descriptor,
-                          .is_repeatable = has_checkpoint};
+    struct ctl_rpc rpc = {
+        .method = METHOD_TXN, .request = &request, .is_idempotent = has_checkpoint};
     bool is_answered = mirror__call(mirror, mirror->target, arena, &rpc);
     mirror->op_count = count;
     const Etcdserverpb__TxnResponse *reply = rpc.reply;

@@ -58,11 +58,7 @@ static int ask(struct pager *pager, const Etcdserverpb__RangeResponse **out)
 {
     struct ctl *ctl = pager->ctl;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                          .request = &request,
-                          .reply_type = &etcdserverpb__range_response__descriptor,
-                          .is_repeatable = true,
-                          .arena = &pager->arena};
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &request, .arena = &pager->arena};
     request.key = pb_binary(buf_slice(&pager->from));
     request.range_end = pb_binary(pager->is_single ? SLICE_EMPTY : buf_slice(&pager->end));
     request.revision = pager->revision;

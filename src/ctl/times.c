@@ -16,11 +16,8 @@ static int64_t clock_ms(const struct ctl *ctl)
 static int ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
                const Etcdcpb__PointsResponse **out)
 {
-    struct ctl_rpc rpc = {.path = "/etcdcpb.Timeline/Points",
-                          .request = request,
-                          .reply_type = &etcdcpb__points_response__descriptor,
-                          .is_repeatable = true,
-                          .deadline = ctl__deadline(ctl)};
+    struct ctl_rpc rpc = {
+        .method = METHOD_POINTS, .request = request, .deadline = ctl__deadline(ctl)};
     *out = NULL;
     if (ctl__call(ctl, ctl->client, &rpc)) {
         const Etcdcpb__PointsResponse *reply = rpc.reply;

@@ -53,7 +53,7 @@ static void *user_request(struct arena *arena, const struct etcd_op *op, char *u
 static void *role_request(struct arena *arena, const struct etcd_op *op, char *role)
 {
     struct etcd_op keys = *op;
-    enum client_method method;
+    enum method_id method;
     if (op->kind != ETCD_ROLE_GRANT && op->kind != ETCD_ROLE_REVOKE) {
         Etcdserverpb__AuthRoleGetRequest *named = /* all of these have one field, a name */
             pb_new(arena, op->kind == ETCD_ROLE_ADD
@@ -89,11 +89,10 @@ static void *role_request(struct arena *arena, const struct etcd_op *op, char *r
     return grant;
 }
 
-void *etcd__auth_request(struct arena *arena, const struct etcd_op *op,
-                         enum client_method *method_out)
+void *etcd__auth_request(struct arena *arena, const struct etcd_op *op, enum method_id *method_out)
 {
     /* Both lists have the same order. */
-    *method_out = (enum client_method)(CLIENT_AUTH_ENABLE + (op->kind - ETCD_AUTH_ENABLE));
+    *method_out = (enum method_id)(METHOD_AUTH_ENABLE + (op->kind - ETCD_AUTH_ENABLE));
     if (op->kind == ETCD_AUTH_ENABLE) {
         return pb_new(arena, &etcdserverpb__auth_enable_request__descriptor);
     }

@@ -6,7 +6,7 @@
 struct op_call {
     struct etcd__call call;
     enum etcd_op_kind kind;
-    enum client_method method;
+    enum method_id method;
     bool is_good;        /* it is a request */
     struct buf request;  /* encoded */
     int64_t lease;       /* of a renewal */

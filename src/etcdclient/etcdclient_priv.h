@@ -225,11 +225,10 @@ struct etcd_kv etcd__kv_dup(struct arena *arena, const struct etcd_kv *kv);
 /* ---- requests ----------------------------------------------------------------------------- */
 
 /* The message of a request, in the arena, or borrowed from the op; NULL: it makes no sense. */
-void *etcd__request(struct arena *arena, const struct etcd_op *op, enum client_method *method_out);
+void *etcd__request(struct arena *arena, const struct etcd_op *op, enum method_id *method_out);
 
 /* etcdclient_auth.c: requests about users and roles, and what their answers list. */
-void *etcd__auth_request(struct arena *arena, const struct etcd_op *op,
-                         enum client_method *method_out);
+void *etcd__auth_request(struct arena *arena, const struct etcd_op *op, enum method_id *method_out);
 const void **etcd__auth_items(struct arena *arena, enum etcd_op_kind kind, const void *reply,
                               size_t *count_out);
 

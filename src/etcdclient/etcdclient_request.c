@@ -329,71 +329,71 @@ static void *make_move_leader(struct arena *arena, const struct etcd_op *op)
     return request;
 }
 
-void *etcd__request(struct arena *arena, const struct etcd_op *op, enum client_method *method_out)
+void *etcd__request(struct arena *arena, const struct etcd_op *op, enum method_id *method_out)
 {
     switch (op->kind) {
     case ETCD_GET:
-        *method_out = CLIENT_RANGE;
+        *method_out = METHOD_RANGE;
         return make_get(arena, op);
     case ETCD_PUT:
-        *method_out = CLIENT_PUT;
+        *method_out = METHOD_PUT;
         return make_put(arena, op);
     case ETCD_DELETE:
-        *method_out = CLIENT_DELETE;
+        *method_out = METHOD_DELETE;
         return make_delete(arena, op);
     case ETCD_TXN:
-        *method_out = CLIENT_TXN;
+        *method_out = METHOD_TXN;
         return make_txn(arena, op->txn);
     case ETCD_COMPACT:
-        *method_out = CLIENT_COMPACT;
+        *method_out = METHOD_COMPACT;
         return make_compact(arena, op);
     case ETCD_LEASE_GRANT:
-        *method_out = CLIENT_LEASE_GRANT;
+        *method_out = METHOD_LEASE_GRANT;
         return make_lease_grant(arena, op);
     case ETCD_LEASE_REVOKE:
-        *method_out = CLIENT_LEASE_REVOKE;
+        *method_out = METHOD_LEASE_REVOKE;
         return make_lease_revoke(arena, op);
     case ETCD_LEASE_TTL:
-        *method_out = CLIENT_LEASE_TIME_TO_LIVE;
+        *method_out = METHOD_LEASE_TIME_TO_LIVE;
         return make_lease_ttl(arena, op);
     case ETCD_LEASE_RENEW: /* no call, but a word on the stream of renewals */
-        *method_out = CLIENT_METHOD_COUNT;
+        *method_out = METHOD_COUNT;
         return make_lease_revoke(arena, op);
     case ETCD_LEASE_LIST:
-        *method_out = CLIENT_LEASE_LIST;
+        *method_out = METHOD_LEASE_LIST;
         return pb_new(arena, &etcdserverpb__lease_leases_request__descriptor);
     case ETCD_MEMBER_LIST:
-        *method_out = CLIENT_MEMBER_LIST;
+        *method_out = METHOD_MEMBER_LIST;
         return make_member_list(arena, op);
     case ETCD_MEMBER_ADD:
-        *method_out = CLIENT_MEMBER_ADD;
+        *method_out = METHOD_MEMBER_ADD;
         return make_member_add(arena, op);
     case ETCD_MEMBER_REMOVE:
-        *method_out = CLIENT_MEMBER_REMOVE;
+        *method_out = METHOD_MEMBER_REMOVE;
         return make_member_remove(arena, op);
     case ETCD_MEMBER_UPDATE:
-        *method_out = CLIENT_MEMBER_UPDATE;
+        *method_out = METHOD_MEMBER_UPDATE;
         return make_member_update(arena, op);
     case ETCD_MEMBER_PROMOTE:
-        *method_out = CLIENT_MEMBER_PROMOTE;
+        *method_out = METHOD_MEMBER_PROMOTE;
         return make_member_promote(arena, op);
     case ETCD_ALARM_LIST:
-        *method_out = CLIENT_ALARM;
+        *method_out = METHOD_ALARM;
         return make_alarm(arena, op);
     case ETCD_ALARM_DISARM:
-        *method_out = CLIENT_ALARM;
+        *method_out = METHOD_ALARM;
         return make_alarm(arena, op);
     case ETCD_STATUS:
-        *method_out = CLIENT_STATUS;
+        *method_out = METHOD_STATUS;
         return pb_new(arena, &etcdserverpb__status_request__descriptor);
     case ETCD_HASH:
-        *method_out = CLIENT_HASH_KV;
+        *method_out = METHOD_HASH_KV;
         return make_hash(arena, op);
     case ETCD_DEFRAGMENT:
-        *method_out = CLIENT_DEFRAGMENT;
+        *method_out = METHOD_DEFRAGMENT;
         return pb_new(arena, &etcdserverpb__defragment_request__descriptor);
     case ETCD_MOVE_LEADER:
-        *method_out = CLIENT_MOVE_LEADER;
+        *method_out = METHOD_MOVE_LEADER;
         return make_move_leader(arena, op);
     case ETCD_AUTH_ENABLE:
     case ETCD_AUTH_DISABLE:

@@ -200,7 +200,7 @@ static void ending_start(struct etcd__call *call)
         return;
     }
     request.id = session->lease;
-    ending->rpc = client_rpc_start(call->client->client, CLIENT_LEASE_REVOKE, &request, UINT64_MAX,
+    ending->rpc = client_rpc_start(call->client->client, METHOD_LEASE_REVOKE, &request, UINT64_MAX,
                                    revoked, ending);
     timer_init(&ending->timer, revoke_later);
     timer_start(call->client->loop, &ending->timer, etcd__deadline(call->client, call->timeout_ms));

@@ -230,7 +230,7 @@ static void ask(struct discovery_v3 *d, enum step step)
     if (step == STEP_REGISTER) {
         put.key = pb_binary(slice_str(d->own_key));
         put.value = pb_binary(slice_str(d->own_urls));
-        client_rpc_start(d->client, CLIENT_PUT, &put, deadline, on_reply, d);
+        client_rpc_start(d->client, METHOD_PUT, &put, deadline, on_reply, d);
         return;
     }
     range.key = pb_binary(slice_str(d->folder));
@@ -240,7 +240,7 @@ static void ask(struct discovery_v3 *d, enum step step)
     } else {
         range.range_end = pb_binary(client_prefix_end(&d->arena, slice_str(d->folder)));
     }
-    client_rpc_start(d->client, CLIENT_RANGE, &range, deadline, on_reply, d);
+    client_rpc_start(d->client, METHOD_RANGE, &range, deadline, on_reply, d);
 }
 
 static void on_timer(struct timer *timer)

@@ -158,7 +158,7 @@ static void ask_members(struct join_cluster *join, client_rpc_fn *done)
 {
     Etcdserverpb__MemberListRequest list = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     list.linearizable = true;
-    client_rpc_start(join->client, CLIENT_MEMBER_LIST, &list, loop_now(join->loop) + ANSWER_NS,
+    client_rpc_start(join->client, METHOD_MEMBER_LIST, &list, loop_now(join->loop) + ANSWER_NS,
                      done, join);
 }
 
@@ -469,7 +469,7 @@ static void add_self(struct join_cluster *join)
     }
     add.islearner = true;
     client_rpc_start(join->client,
-                     join->config->read_replica ? CLIENT_REPLICA_ADD : CLIENT_MEMBER_ADD, &add,
+                     join->config->read_replica ? METHOD_REPLICA_ADD : METHOD_MEMBER_ADD, &add,
                      loop_now(join->loop) + ANSWER_NS, on_added, join);
 }
 
@@ -543,7 +543,7 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
         "removing the member that had this one's address, whose data are gone; it is added anew",
         log_hex("removed-member-id", former->id), log_str("name", former->name));
     remove.id = former->id;
-    client_rpc_start(join->client, CLIENT_MEMBER_REMOVE, &remove, loop_now(join->loop) + ANSWER_NS,
+    client_rpc_start(join->client, METHOD_MEMBER_REMOVE, &remove, loop_now(join->loop) + ANSWER_NS,
                      on_removed, join);
 }
 

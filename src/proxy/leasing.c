@@ -204,7 +204,7 @@ void leasing__reset(struct leasing *leasing, const char *why)
     if (leasing__lease(leasing) != 0) { /* writers need not wait for its end */
         Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
         revoke.id = leasing__lease(leasing);
-        (void)client_rpc_start(proxy->client, CLIENT_LEASE_REVOKE, &revoke, UINT64_MAX, NULL, NULL);
+        (void)client_rpc_start(proxy->client, METHOD_LEASE_REVOKE, &revoke, UINT64_MAX, NULL, NULL);
     }
     leasing->is_watching = false;
     client_watch_free(&leasing->watch);

@@ -83,7 +83,7 @@ static void on_session(struct client_session *session, const char *error, void *
     rewrite_range(&arena, proxy->rewriting.prefix, &put.key, &none);
     put.value = pb_binary(buf_slice(&value));
     put.lease = client_session_lease(session);
-    client_rpc_start(proxy->client, CLIENT_PUT, &put, UINT64_MAX, on_registered, registry);
+    client_rpc_start(proxy->client, METHOD_PUT, &put, UINT64_MAX, on_registered, registry);
     buf_fini(&value);
     arena_fini(&arena);
 }

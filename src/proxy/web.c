@@ -81,7 +81,7 @@ static void serve_health(struct grpc_proxy *proxy, struct http_request *request)
     struct health *health = ARENA_NEW(http_arena(request), struct health);
     *health = (struct health){proxy, request};
     range.key = pb_binary(SLICE("a")); /* as etcd's proxy: any key does */
-    client_rpc_start(proxy->client, CLIENT_RANGE, &range, loop_now(proxy->loop) + HEALTH_NS,
+    client_rpc_start(proxy->client, METHOD_RANGE, &range, loop_now(proxy->loop) + HEALTH_NS,
                      on_read, health);
 }
 

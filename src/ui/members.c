@@ -234,7 +234,7 @@ static void learn(struct ui_members *members, const Etcdserverpb__MemberListResp
 /* ---- questions -------------------------------------------------------------------------------- */
 
 /* Asks every endpoint; who is down is given up on in the next phase. */
-static void ask_all(struct survey *survey, enum client_method method, uint64_t timeout_ns,
+static void ask_all(struct survey *survey, enum method_id method, uint64_t timeout_ns,
                     client_rpc_fn *done)
 {
     struct ui_members *members = survey->members;
@@ -295,7 +295,7 @@ static void ask_tolerance(struct survey *survey, const char *endpoint)
     pb_encode(&request, &encoded);
     survey->pending++;
     survey->tolerance_rpc = client_rpc_start_encoded(
-        client, client_endpoint(client, slice_str(endpoint)), CLIENT_REPORT, &encoded,
+        client, client_endpoint(client, slice_str(endpoint)), METHOD_REPORT, &encoded,
         survey->began + MEMBERS_TIMEOUT_NS, on_tolerance, survey);
 }
 
@@ -363,9 +363,9 @@ static void on_list(void *ctx, const struct client_result *result, void *reply)
     struct buf encoded = {0};
     pb_encode(&request, &encoded);
     survey->alarm_rpc = client_rpc_start_encoded(
-        members->client, client_endpoint(members->client, slice_str(first->endpoint)),
-        CLIENT_ALARM_LIST, &encoded, survey->began + MEMBERS_TIMEOUT_NS, on_alarms, survey);
-    ask_all(survey, CLIENT_STATUS, MEMBERS_TIMEOUT_NS, on_status);
+        members->client, client_endpoint(members->client, slice_str(first->endpoint)), METHOD_ALARM,
+        &encoded, survey->began + MEMBERS_TIMEOUT_NS, on_alarms, survey);
+    ask_all(survey, METHOD_STATUS, MEMBERS_TIMEOUT_NS, on_status);
 }
 
 /* ---- endpoints that are down -------------------------------------------------------------------- */
@@ -413,7 +413,7 @@ void ui_members_serve(struct ui_members *members, struct http_request *request)
     survey->request = request;
     survey->began = loop_now(members->ui->options.loop);
     list_add_tail(&members->surveys, &survey->link);
-    ask_all(survey, CLIENT_MEMBER_LIST, LIST_TIMEOUT_NS, on_list);
+    ask_all(survey, METHOD_MEMBER_LIST, LIST_TIMEOUT_NS, on_list);
 }
 
 void ui_members_stop(struct ui_members *members)
