@@ -1,5 +1,5 @@
 /* etcdutl: joins utl_main() to the process. */
-#include "ctl/utl.h"
+#include "ctl/utl/utl.h"
 #include "env/posix.h"
 #include "env/posix_process.h"
 #include "env/posix_tty.h"

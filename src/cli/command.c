@@ -91,7 +91,7 @@ const struct command *command_next_child(const struct command *parent,
 {
     const struct command *next = NULL;
     for (size_t i = 0; i < parent->child_count; i++) {
-        const struct command *child = &parent->children[i];
+        const struct command *child = command_child(parent, i);
         if ((previous == NULL || strcmp(child->name, previous->name) > 0) &&
             (next == NULL || strcmp(child->name, next->name) < 0)) {
             next = child;
@@ -108,7 +108,7 @@ static const struct command *find_child(const struct command *parent, const char
     size_t match_count = 0;
     size_t extra_count = 0;
     for (size_t i = 0; i < parent->child_count; i++) {
-        const struct command *child = &parent->children[i];
+        const struct command *child = command_child(parent, i);
         if (strcmp(child->name, name) == 0) {
             return child;
         }
@@ -182,7 +182,7 @@ void command_suggest(const struct command *parent, const char *typed, struct buf
 {
     bool any = false;
     for (size_t i = 0; i < parent->child_count; i++) {
-        const struct command *child = &parent->children[i];
+        const struct command *child = command_child(parent, i);
         const char *name = child->name;
         size_t distance = child->is_extra ? SUGGEST_DISTANCE_EXTRA : SUGGEST_DISTANCE;
         if (child->is_hidden ||

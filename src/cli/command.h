@@ -35,6 +35,8 @@ struct command {
     const struct pflag_spec *shared_flags; /* for this command and those below it */
     size_t shared_flag_count;
     const struct command *children; /* in the order of suggestions; help sorts by name */
+    const struct command *const
+        *child_pointers; /* replaces `children` if other files define them */
     size_t child_count;
     const char *const *groups; /* titles of lists of children, up to NULL; or NULL: one list */
     const char *group;         /* the title under which the parent lists it */
@@ -87,6 +89,12 @@ struct command_call {
 static inline const struct command *command_of(const struct command_path *path)
 {
     return path->steps[path->depth - 1];
+}
+
+static inline const struct command *command_child(const struct command *parent, size_t index)
+{
+    return parent->child_pointers != NULL ? parent->child_pointers[index]
+                                          : &parent->children[index];
 }
 
 /* Finds and runs what the arguments (without the program's name) ask for; returns the exit code.

@@ -160,8 +160,8 @@ static void append_commands(const struct command *parent, const char *group, str
     const struct command *child = NULL;
     size_t width = NAME_WIDTH_MIN;
     for (size_t i = 0; i < parent->child_count; i++) {
-        size_t len = strlen(parent->children[i].name);
-        width = len > width && !parent->children[i].is_hidden ? len : width;
+        size_t len = strlen(command_child(parent, i)->name);
+        width = len > width && !command_child(parent, i)->is_hidden ? len : width;
     }
     while ((child = command_next_child(parent, child)) != NULL) {
         if (!child->is_hidden &&

@@ -2,7 +2,7 @@
 
 #include "codec/gzip.h"
 #include "codec/json_reader.h"
-#include "ctl/width.h"
+#include "ctl/output/width.h"
 
 #include <stdlib.h>
 

@@ -3,7 +3,7 @@
 #include "ctl/ctl_priv.h"
 
 #include "client/client_rpc.h"
-#include "ctl/backup_read.h"
+#include "ctl/command/backup/backup_read.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -5,8 +5,8 @@
 #include "client/client.h"
 #include "codec/methods.h"
 #include "ctl/ctl.h"
-#include "ctl/kv_op.h"
-#include "ctl/print.h"
+#include "ctl/input/kv_op.h"
+#include "ctl/output/print.h"
 
 /* One run of the program. A command's run() finds it in call->program->ctx. */
 struct ctl {
@@ -130,8 +130,6 @@ void ctl__print_tolerance(uint32_t failures, const char *reason, struct buf *out
 int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);
 /* The same with a StatusRequest; the reply is a StatusResponse. */
 int ctl__ask_status(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);
-#define CTL_WATCH_FLAGS 5
-extern const struct pflag_spec ctl__watch_flags[CTL_WATCH_FLAGS];
 
 bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializable,
                       struct ctl_rpc *rpc);
@@ -146,36 +144,7 @@ int ctl__main(const struct command *root, enum log_format log_format, int argc,
               const char *const *argv, const char *const *environment, struct env *env,
               const struct terminal *terminal);
 
-command_run_fn ctl__put_run, ctl__get_run, ctl__del_run, ctl__compaction_run;
-command_run_fn ctl__txn_run;
-command_run_fn ctl__watch_run;
-command_run_fn ctl__history_run, ctl__revert_run, ctl__undelete_run, ctl__du_run;
-command_run_fn ctl__top_run, ctl__ui_run;
-#define CTL_BACKUP_COMMANDS 4
-extern const struct command ctl__backup_commands[CTL_BACKUP_COMMANDS];
-command_run_fn ctl__backup_run_run, ctl__backup_list_run, ctl__backup_status_run;
-command_run_fn ctl__backup_verify_run;
-command_run_fn ctl__export_run, ctl__import_run;
-command_run_fn ctl__lock_run, ctl__elect_run;
-command_run_fn ctl__check_perf_run, ctl__check_datascale_run;
-command_run_fn ctl__health_run, ctl__status_run, ctl__hashkv_run, ctl__move_leader_run;
-command_run_fn ctl__downgrade_validate_run, ctl__downgrade_enable_run, ctl__downgrade_cancel_run;
-command_run_fn ctl__member_list_run, ctl__member_add_run, ctl__member_remove_run;
-command_run_fn ctl__member_update_run, ctl__member_promote_run;
-command_run_fn ctl__lease_grant_run, ctl__lease_revoke_run, ctl__lease_time_run;
-command_run_fn ctl__lease_list_run, ctl__lease_keep_alive_run;
-command_run_fn ctl__defrag_run, ctl__snapshot_save_run;
-command_run_fn ctl__snapshot_status_run, ctl__snapshot_restore_run;
-command_run_fn ctl__alarm_list_run, ctl__alarm_disarm_run;
-command_run_fn ctl__auth_status_run, ctl__user_list_run, ctl__role_list_run;
-command_run_fn ctl__auth_enable_run, ctl__auth_disable_run;
-command_run_fn ctl__user_add_run, ctl__user_delete_run, ctl__user_get_run, ctl__user_passwd_run;
-command_run_fn ctl__user_grant_run, ctl__user_revoke_run;
-command_run_fn ctl__role_add_run, ctl__role_delete_run, ctl__role_get_run;
-command_run_fn ctl__role_grant_run, ctl__role_revoke_run;
-command_run_fn ctl__version_run, ctl__completion_run, ctl__options_run;
-command_run_fn ctl__migrate_run, ctl__make_mirror_run;
-command_args_fn ctl__migrate_args;
-command_args_fn ctl__completion_args;
+#define CHILDREN(list) .children = (list), .child_count = ARRAY_LEN(list)
+#define FLAGS(list) .flags = (list), .flag_count = ARRAY_LEN(list)
 
 #endif

@@ -7,7 +7,7 @@
 
 #include "client/client_stream.h"
 #include "client/snapshot_digest.h"
-#include "ctl/progress.h"
+#include "ctl/output/progress.h"
 
 struct download {
     struct loop *loop;

@@ -1,7 +1,7 @@
 #include "ctl/guarded.h"
 
 #include "codec/pb.h"
-#include "ctl/readable.h"
+#include "ctl/output/readable.h"
 
 #define KEY_COLUMNS 60
 

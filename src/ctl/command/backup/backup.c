@@ -1,0 +1,89 @@
+/* The commands below `etcdctl backup`. */
+#include "ctl/command/commands.h"
+
+#include "ctl/command/backup/backup_commands.h"
+
+static const struct pflag_spec backup_run_flags[] = {
+    {"delete-sent", 0, PFLAG_BOOL, "false",
+     "delete uploaded files, except the newest snapshot and the newest change file", NULL},
+    {"exec", 0, PFLAG_NONEMPTY, "",
+     "shell command that uploads each complete file: {} is its path, {name} its name", NULL},
+    {"exec-timeout", 0, PFLAG_INTERVAL, "5m",
+     "kill and retry the --exec command after this time, plus 4 s per MB of the file", NULL},
+    {"flush-interval", 0, PFLAG_STRING, "1s",
+     "maximum time until a change is written to a complete file", NULL},
+    {"keep", 0, PFLAG_STRING, "24h", "how long every revision stays restorable (0: forever)", NULL},
+    {"keep-daily", 0, PFLAG_STRING, "90d", "how long one snapshot per day is kept", NULL},
+    {"keep-hourly", 0, PFLAG_STRING, "7d", "how long one snapshot per hour is kept", NULL},
+    {"listen-metrics", 0, PFLAG_STRING, "",
+     "address that serves metrics for Prometheus, such as 127.0.0.1:2390", NULL},
+    {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "time between two snapshots", NULL},
+    {"to", 0, PFLAG_STRING, "", "backup directory; it is created if necessary", NULL},
+};
+static const char backup_run_long[] =
+    "Takes periodic snapshots and records every change in between, until it is stopped. After a\n"
+    "restart or a reconnect it verifies that the cluster continues the recorded history. If the\n"
+    "cluster was restored or rebuilt, it starts a new timeline. If the cluster has compacted "
+    "changes\n"
+    "that are not recorded, it takes a new snapshot, and `backup list` shows the gap. With\n"
+    "authentication enabled, it needs a user with the root role. Keys of the v2 API are not "
+    "included.\n"
+    "\n"
+    "The --exec command gets one file at a time, in the order in which a restore needs them. It "
+    "is\n"
+    "retried until it succeeds, and no file is deleted before that. A larger --flush-interval\n"
+    "produces fewer files. The files are not encrypted, and contain every value.";
+static const struct pflag_spec backup_status_flags[] = {
+    {"older-than", 0, PFLAG_INTERVAL, "5m",
+     "exit with 1 if the backup, or its off-site copy, is older than this", NULL},
+};
+static const struct pflag_spec backup_verify_flags[] = {
+    {"cluster", 0, PFLAG_BOOL, "false",
+     "compare the newest state with that of the cluster at --endpoints, too", NULL},
+};
+static const char backup_verify_long[] = "Reads all files, restores them to a temporary directory "
+                                         "($TMPDIR or /var/tmp), and compares with what\n"
+                                         "the cluster answered to HashKV while the backup was "
+                                         "made. Prints a line for everything that is wrong,\n"
+                                         "and then exits with status 1.";
+static const struct command backup_commands[] = {
+    {.name = "list",
+     .use = "list <folder>",
+     .summary = "Prints from when to when a backup can be restored",
+     .example = "etcdctl backup list /var/backups/etcd",
+     .long_text =
+         "Each line is a period in which every revision can be restored, or a single snapshot.\n"
+         "\"missing\" names revisions that were compacted before they were recorded, or whose file "
+         "is lost.",
+     .run = ctl__backup_list_run},
+    {.name = "run",
+     .use = "run --to=<folder> [options]",
+     .summary = "Keeps a backup up to date",
+     .example = "etcdctl backup run --to=/var/backups/etcd\n"
+                "etcdctl backup run --to=/var/backups/etcd --exec='./encrypt-and-upload {}'",
+     .long_text = backup_run_long,
+     FLAGS(backup_run_flags),
+     .run = ctl__backup_run_run},
+    {.name = "status",
+     .use = "status <folder> [options]",
+     .summary = "Prints how current a backup is, and what holds it up",
+     .example = "etcdctl backup status /var/backups/etcd --older-than=1m",
+     FLAGS(backup_status_flags),
+     .run = ctl__backup_status_run},
+    {.name = "verify",
+     .use = "verify [options] <folder>",
+     .summary = "Checks that all of a backup can be restored and is what the cluster had",
+     .example = "etcdctl backup verify /var/backups/etcd",
+     .long_text = backup_verify_long,
+     FLAGS(backup_verify_flags),
+     .run = ctl__backup_verify_run},
+};
+
+const struct command ctl__backup_command = {
+    .name = "backup",
+    .group = GROUP_STORED,
+    .is_extra = true,
+    .use = "backup <subcommand>",
+    .summary = "Commands about backups that have every change",
+    CHILDREN(backup_commands),
+};

@@ -1,0 +1,131 @@
+/* etcdctl ui: starts the page's server (src/ui) and a browser. */
+#include "ctl/command/commands.h"
+
+#include "base/url.h"
+#include "cli/environment.h"
+#include "ui/ui.h"
+
+static const struct pflag_spec ui_flags[] = {
+    {"listen", 0, PFLAG_STRING, "127.0.0.1:0", "address of the page (port 0: any free one)", NULL},
+    {"listen-cert", 0, PFLAG_STRING, "", "certificate file of the page, which is HTTPS then", NULL},
+    {"listen-key", 0, PFLAG_STRING, "", "key file that belongs to --listen-cert", NULL},
+    {"no-open", 0, PFLAG_BOOL, "false", "print the address, and start no browser", NULL},
+    {"separator", 0, PFLAG_STRING, "/", "what stands between the names in a key", NULL},
+    {"write", 0, PFLAG_BOOL, "false", "let the page change keys and the cluster", NULL},
+};
+
+static const char ui_long[] =
+    "Serves a page on this machine, and opens it in your browser. The page speaks to the cluster\n"
+    "with the certificates and the user that etcdctl was given; without --write it only reads.\n"
+    "The address is good for one browser. An address that other machines can reach needs TLS.";
+
+struct run {
+    struct ctl *ctl;
+    bool is_over;
+};
+
+static void on_interrupt(int signum, void *arg)
+{
+    UNUSED(signum);
+    ((struct run *)arg)->is_over = true;
+}
+
+static void browser_ended(void *arg, int status, int signum)
+{
+    UNUSED(arg);
+    UNUSED(status);
+    UNUSED(signum); /* the address is printed, too, for machines without a browser */
+}
+
+static bool has_display(const struct ctl *ctl)
+{
+    return environment_get(ctl->environment, "DISPLAY")[0] != 0 ||
+           environment_get(ctl->environment, "WAYLAND_DISPLAY")[0] != 0;
+}
+
+/* In a session of its own, so that the browser outlives Ctrl-C here. */
+static void open_browser(struct ctl *ctl, const char *address)
+{
+    const struct terminal *terminal = ctl->terminal;
+    const char *wanted = environment_get(ctl->environment, "BROWSER");
+    /* xdg-open understands lists and patterns of commands. */
+    bool is_command = wanted[0] != 0 && strpbrk(wanted, ": %") == NULL;
+    const char *const argv[] = {"setsid", is_command ? wanted : "xdg-open", address, NULL};
+    const struct terminal_process process = {
+        .argv = argv, .environment = ctl->environment, .done = browser_ended};
+    struct errbuf why = {{0}};
+    if (terminal->run == NULL || terminal->run(terminal->ctx, ctl->env, &process, &why) != ERR_OK) {
+        buf_printf(&ctl->err, "No browser was started: %s\n", why.text);
+    }
+}
+
+static int serve(struct ctl *ctl, const struct command_call *call, const struct ui_options *options)
+{
+    struct run run = {.ctl = ctl};
+    struct ui *ui = NULL;
+    struct errbuf why = {{0}};
+    enum err err = ui_new(options, &ui, &why);
+    if (err != ERR_OK) {
+        return ctl__fail(ctl, err == ERR_INVALID ? CTL_BAD_ARGS : CTL_ERROR, "%s", why.text);
+    }
+    if (ctl->terminal->on_interrupt != NULL) {
+        ctl->terminal->on_interrupt(ctl->terminal->ctx, ctl->env, on_interrupt, &run);
+    }
+    buf_printf(&ctl->out, "%s\n", ui_address(ui));
+    buf_append_str(&ctl->err, "The address is good for one browser. Ctrl-C ends the page.\n");
+    if (!pflag_bool(call->flags, "no-open") && has_display(ctl)) {
+        open_browser(ctl, ui_address(ui));
+    }
+    ctl__flush(ctl);
+    ctl__wait(ctl, &run.is_over);
+    ui_free(&ui);
+    return CTL_OK;
+}
+
+static int ui_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct slice host;
+    struct slice port;
+    struct errbuf why = {{0}};
+    if (pflag_narg(call->flags) > 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "ui takes no arguments");
+    }
+    int code = ctl__setup(ctl, call);
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (host_port_split(slice_str(pflag_str(call->flags, "listen")), &host, &port, &why) !=
+        ERR_OK) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--listen: %s", why.text);
+    }
+    ctl->options.log = NULL; /* the page says what fails */
+    const struct ui_options options = {
+        .env = ctl->env,
+        .loop = ctl->loop,
+        .cluster = ctl->options,
+        .timeout_ns = ctl->command_timeout_ns,
+        .version = call->program->version,
+        .host = arena_strndup(&ctl->arena, (const char *)host.data, host.len),
+        .port = arena_strndup(&ctl->arena, (const char *)port.data, port.len),
+        .cert_file = pflag_str(call->flags, "listen-cert"),
+        .key_file = pflag_str(call->flags, "listen-key"),
+        .separator = pflag_str(call->flags, "separator"),
+        .may_write = pflag_bool(call->flags, "write"),
+    };
+    return serve(ctl, call, &options);
+}
+
+const struct command ctl__ui_command = {
+    .name = "ui",
+    .group = GROUP_OBSERVE,
+    .is_extra = true,
+    .use = "ui [options]",
+    .summary = "Shows keys and members in your browser",
+    .example = "etcdctl ui\n"
+               "etcdctl ui --write\n"
+               "etcdctl ui --no-open --listen 127.0.0.1:8080",
+    .long_text = ui_long,
+    FLAGS(ui_flags),
+    .run = ui_run,
+};

@@ -1,0 +1,50 @@
+/* Hints for users who type a command or a flag of the v2 API. */
+#include "ctl/ctl_priv.h"
+
+#define HINT(here) "This is of the v2 API: set ETCDCTL_API=2 for it. In v3 it is: " here
+
+const char *ctl__hint(const char *word)
+{
+    static const struct {
+        const char *word;
+        const char *text;
+    } hints[] = {
+        {"cluster-health", HINT("etcdctl endpoint health")},
+        {"exec-watch", HINT("etcdctl watch KEY -- PROGRAM")},
+        {"ls", HINT("etcdctl get PREFIX --prefix --keys-only")},
+        {"mk", HINT("etcdctl put")},
+        {"mkdir", HINT("nothing, as keys need no directories")},
+        {"rm", HINT("etcdctl del")},
+        {"rmdir", HINT("etcdctl del PREFIX --prefix")},
+        {"set", HINT("etcdctl put")},
+        {"setdir", HINT("nothing, as keys need no directories")},
+        {"update", HINT("etcdctl put")},
+        {"updatedir", HINT("nothing, as keys need no directories")},
+        {"-C", HINT("--endpoints")},
+        {"-backup-dir", HINT("etcdctl snapshot save")},
+        {"-ca-file", HINT("--cacert")},
+        {"-cert-file", HINT("--cert")},
+        {"-data-dir", HINT("etcdctl snapshot save")},
+        {"-endpoint", HINT("--endpoints")},
+        {"-key-file", HINT("--key")},
+        {"-no-sync", HINT("nothing, as --endpoints are never replaced")},
+        {"-o", HINT("--write-out")},
+        {"-output", HINT("--write-out")},
+        {"-path", HINT("etcdctl role grant-permission ROLE read KEY")},
+        {"-peers", HINT("--endpoints")},
+        {"-recursive", HINT("--prefix")},
+        {"-roles", HINT("etcdctl user grant-role USER ROLE")},
+        {"-timeout", HINT("--command-timeout")},
+        {"-total-timeout", HINT("--command-timeout")},
+        {"-u", HINT("--user")},
+        {"-username", HINT("--user")},
+    };
+    word += word[0] == '-' && word[1] == '-';
+    size_t len = strcspn(word, "=");
+    for (size_t i = 0; i < ARRAY_LEN(hints); i++) {
+        if (strlen(hints[i].word) == len && strncmp(hints[i].word, word, len) == 0) {
+            return hints[i].text;
+        }
+    }
+    return NULL;
+}

@@ -1,0 +1,60 @@
+#include "ctl/output/readable.h"
+
+#include "base/digest.h"
+#include "base/gotext.h"
+#include "base/utf8.h"
+#include "codec/pbjson.h"
+#include "ctl/output/width.h"
+
+/* Unicode's category Cc: U+009B, for one, begins a command to many terminals. */
+static bool is_control(uint32_t rune)
+{
+    return rune < 0x20 || (rune >= 0x7f && rune < 0xa0);
+}
+
+bool readable_is_text(struct slice bytes)
+{
+    while (bytes.len > 0) {
+        uint32_t rune = 0;
+        size_t len = utf8_decode(bytes, &rune);
+        if (len == 0 || (is_control(rune) && rune != '\t' && rune != '\n' && rune != '\r')) {
+            return false;
+        }
+        bytes = slice_skip(bytes, len);
+    }
+    return true;
+}
+
+void readable_line(struct slice bytes, size_t columns, struct buf *out)
+{
+    bool is_plain = true;
+    size_t width = 0;
+    size_t at = 0;
+    while (at < bytes.len && width < columns) {
+        uint32_t rune = 0;
+        size_t len = utf8_decode(slice_skip(bytes, at), &rune);
+        is_plain = is_plain && len > 0 && !is_control(rune);
+        width += len == 0 ? 4 : width_of_rune(rune);
+        /* Marks that take no column must not make a line endless. */
+        width += len > 0 && width_of_rune(rune) == 0;
+        at += len == 0 ? 1 : len;
+    }
+    if (is_plain) {
+        buf_append(out, bytes.data, at);
+    } else {
+        go_quote(slice_of(bytes.data, at), out);
+    }
+    buf_append_str(out, at < bytes.len ? "…" : "");
+}
+
+void readable_member(const char *name, struct slice bytes, struct buf *out)
+{
+    if (readable_is_text(bytes)) {
+        buf_printf(out, "\"%s\":", name);
+        pbjson_append_string(out, bytes);
+    } else {
+        buf_printf(out, "\"%s_base64\":\"", name);
+        base64_encode(bytes, out);
+        buf_append_byte(out, '"');
+    }
+}

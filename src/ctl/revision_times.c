@@ -1,0 +1,131 @@
+#include "ctl/revision_times.h"
+
+#include "ctl/input/time_text.h"
+
+#include "etcdc.pb-c.h"
+
+/* More than any server keeps: a timeline after ten years has a tenth of them. */
+#define POINTS_MAX (1 << 20)
+
+static int64_t clock_ms(const struct ctl *ctl)
+{
+    return env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+}
+
+/* *out is NULL where the server does not know the call. */
+static int ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
+               const Etcdcpb__PointsResponse **out)
+{
+    struct ctl_rpc rpc = {
+        .method = METHOD_POINTS, .request = request, .deadline = ctl__deadline(ctl)};
+    *out = NULL;
+    if (ctl__call(ctl, ctl->client, &rpc)) {
+        const Etcdcpb__PointsResponse *reply = rpc.reply;
+        if (reply->n_times == 0 || reply->n_times != reply->n_revisions) {
+            return ctl__fail(ctl, CTL_ERROR, "the server's answer about times makes no sense");
+        }
+        *out = reply;
+    } else if (rpc.status != GRPC_UNIMPLEMENTED) {
+        return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+    }
+    return CTL_OK;
+}
+
+/* ---- the revision of a time -------------------------------------------------------------------- */
+
+/* A time that can be given to --at and is not before `ms`: those have whole seconds. */
+static const char *print_after(struct ctl *ctl, int64_t ms)
+{
+    struct buf text = {0};
+    time_text_print(ms + 999, &text);
+    const char *copy = arena_printf(&ctl->arena, "%.*s", (int)text.len, (const char *)text.data);
+    buf_fini(&text);
+    return copy;
+}
+
+static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t ms, int64_t *out)
+{
+    size_t at = 0;
+    while (at + 1 < reply->n_times && reply->times[at + 1] <= ms) {
+        at++;
+    }
+    if (reply->times[at] > ms || reply->revisions[at] < reply->compact_revision) {
+        return ctl__fail(ctl, CTL_ERROR, "the oldest time that can be read is '%s'",
+                         print_after(ctl, reply->earliest));
+    }
+    if (at + 1 < reply->n_times && reply->revisions[at + 1] != reply->revisions[at] &&
+        reply->times[at + 1] - reply->times[at] >
+            timeline_distance_max(reply->now - reply->times[at + 1])) {
+        return ctl__fail(
+            ctl, CTL_ERROR,
+            "the server was away at that time: it knows that revision %lld was current "
+            "at '%s', and %lld at '%s'",
+            (long long)reply->revisions[at], print_after(ctl, reply->times[at]),
+            (long long)reply->revisions[at + 1], print_after(ctl, reply->times[at + 1]));
+    }
+    *out = reply->revisions[at];
+    return CTL_OK;
+}
+
+int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out)
+{
+    Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
+    const Etcdcpb__PointsResponse *reply = NULL;
+    struct errbuf why;
+    int64_t ms = 0;
+    if (time_text_parse(slice_str(text), clock_ms(ctl), &ms, &why) != ERR_OK) {
+        return ctl__fail_text(ctl, CTL_BAD_ARGS, slice_str(why.text));
+    }
+    request.time = ms > 0 ? ms : 1;
+    request.limit = 2;
+    int code = ask(ctl, &request, &reply);
+    if (code == CTL_OK && reply == NULL) {
+        return ctl__fail(
+            ctl, CTL_BAD_FEATURE,
+            "this server cannot tell which revision was current at a time (etcd.c can): use %s",
+            instead);
+    }
+    return code == CTL_OK ? choose(ctl, reply, ms, out) : code;
+}
+
+/* ---- the times of all revisions ------------------------------------------------------------------ */
+
+int revision_times_load(struct ctl *ctl, struct revision_times *out)
+{
+    Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
+    const Etcdcpb__PointsResponse *reply = NULL;
+    size_t count = 0;
+    *out = (struct revision_times){0};
+    do {
+        int code = ask(ctl, &request, &reply);
+        if (code != CTL_OK || reply == NULL) {
+            return code;
+        }
+        for (size_t i = 0; i < reply->n_times; i++) {
+            timeline_add(&out->timeline, (struct timeline_point){.ms = reply->times[i],
+                                                                 .revision = reply->revisions[i]});
+        }
+        /* The next page begins with the last point of this one. */
+        request.revision = reply->revisions[reply->n_times - 1] + 1;
+        out->now = reply->now;
+        count += reply->n_times;
+    } while (reply->more && reply->n_times > 1 && count < POINTS_MAX);
+    return CTL_OK;
+}
+
+bool revision_times_of(const struct revision_times *times, int64_t revision, int64_t *ms_out)
+{
+    const struct timeline *timeline = &times->timeline;
+    size_t before = timeline_below(timeline, revision);
+    if (before + 1 >= timeline->count || timeline->points[before].revision >= revision) {
+        return false;
+    }
+    const struct timeline_point *point = &timeline->points[before + 1];
+    *ms_out = point->ms;
+    return point->ms - point[-1].ms <= timeline_distance_max(times->now - point->ms);
+}
+
+void revision_times_fini(struct revision_times *times)
+{
+    timeline_fini(&times->timeline);
+}

@@ -1,0 +1,60 @@
+/* The command `etcdutl backup`. */
+#include "ctl/utl/utl_priv.h"
+
+#include "offline/backup.h"
+
+#include <inttypes.h>
+
+static const struct pflag_spec backup_flags[] = {
+    {"data-dir", 0, PFLAG_STRING, "", "the directory of a member (required)", NULL},
+    {"wal-dir", 0, PFLAG_STRING, "", "its log, if that has a directory of its own", NULL},
+    {"backup-dir", 0, PFLAG_STRING, "", "the directory to make (required)", NULL},
+    {"backup-wal-dir", 0, PFLAG_STRING, "", "a directory of its own for the copy of the log", NULL},
+    {"with-v3", 0, PFLAG_BOOL, "true", "copy the keys of the v3 API too", NULL},
+};
+
+static const char *path_or_null(const struct command_call *call, const char *flag)
+{
+    const char *path = pflag_str(call->flags, flag);
+    return path[0] == 0 ? NULL : path;
+}
+
+static int backup_command_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct errbuf why = {{0}};
+    int code = utl__setup(ctl, call);
+    if (code != CTL_OK) {
+        return code;
+    }
+    const struct backup_options options = {
+        .env = ctl->env,
+        .log = &ctl->log,
+        .data_dir = pflag_str(call->flags, "data-dir"),
+        .wal_dir = path_or_null(call, "wal-dir"),
+        .backup_dir = pflag_str(call->flags, "backup-dir"),
+        .backup_wal_dir = path_or_null(call, "backup-wal-dir"),
+        .with_v3 = pflag_bool(call->flags, "with-v3"),
+    };
+    return backup_run(&options, &why) == ERR_OK ? CTL_OK
+                                                : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+}
+
+static enum err needs_both_dirs(const struct command_call *call, struct buf *why)
+{
+    static const char *const names[] = {"backup-dir", "data-dir", NULL};
+    return utl__need_flags(call, names, why);
+}
+
+const struct command utl__backup_command = {
+    .name = "backup",
+    .use = "backup --data-dir {dir} --backup-dir {output dir} [options]",
+    .summary =
+        "Copies a member's directory with its v2 keys; for v3 keys prefer etcdctl snapshot save",
+    .example = "etcdutl backup --data-dir /var/lib/etcd --backup-dir copy.etcd",
+    .long_text = "The copy becomes a cluster of one member: etcd --data-dir {output dir} "
+                 "--force-new-cluster",
+    FLAGS(backup_flags),
+    .check_args = needs_both_dirs,
+    .run = backup_command_run,
+};
