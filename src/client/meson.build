@@ -9,6 +9,7 @@ client_lib = static_library('client', files(
   'error.c',
   'keeper.c',
   'observer.c',
+  'poller.c',
   'session.c',
   'snapshot_digest.c',
   'watcher.c',

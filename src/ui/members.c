@@ -3,7 +3,7 @@
  * the list has added, is asked for its status, and the leader for the failure tolerance. */
 #include "ui/members.h"
 
-#include "client/client_rpc.h"
+#include "client/poller.h"
 #include "codec/json.h"
 #include "codec/pbjson.h"
 
@@ -12,29 +12,18 @@
 
 #define LIST_TIMEOUT_NS (MEMBERS_TIMEOUT_NS / 2)
 
-struct known_endpoint {
-    const char *text;
-    bool is_given;
-    bool is_down; /* its connection is lost, or could not be made */
-    struct buf why;
-};
-
 struct ui_members {
     struct ui *ui;
-    struct client *client;
-    struct known_endpoint *endpoints;
-    size_t endpoint_count;
+    struct poller poller;
     struct list surveys;
-    struct task give_up; /* on endpoints that are down */
 };
 
 /* One endpoint in one survey. */
 struct probe {
     struct survey *survey;
-    const char *endpoint;
-    struct client_rpc *rpc; /* NULL: none under way */
-    uint64_t member;        /* who has answered; 0: nobody */
-    struct slice status;    /* in JSON */
+    struct poller_poll poll;
+    uint64_t member;     /* who has answered; 0: nobody */
+    struct slice status; /* in JSON */
     const char *error;
 };
 
@@ -78,7 +67,7 @@ static const struct probe *probe_of(const struct survey *survey, const Etcdserve
             return probe;
         }
         for (size_t url = 0; url < member->n_clienturls && probe->member == 0; url++) {
-            failed = strcmp(member->clienturls[url], probe->endpoint) == 0 ? probe : failed;
+            failed = strcmp(member->clienturls[url], probe->poll.endpoint) == 0 ? probe : failed;
         }
     }
     return failed;
@@ -95,7 +84,7 @@ static void append_member(const struct survey *survey, const Etcdserverpb__Membe
     buf_printf(out, "{\"id\":\"%llx\",\"name\":", (unsigned long long)member->id);
     json_append_string(out, slice_str(member->name));
     buf_append_str(out, ",\"endpoint\":");
-    json_append_string(out, slice_str(probe == NULL ? "" : probe->endpoint));
+    json_append_string(out, slice_str(probe == NULL ? "" : probe->poll.endpoint));
     buf_append_str(out, ",\"peerURLs\":");
     append_strings(member->peerurls, member->n_peerurls, out);
     buf_append_str(out, ",\"clientURLs\":");
@@ -147,88 +136,19 @@ static void one_less(struct survey *survey)
 
 /* ---- endpoints -------------------------------------------------------------------------------- */
 
-static struct known_endpoint *find(const struct ui_members *members, struct slice text)
-{
-    for (size_t i = 0; i < members->endpoint_count; i++) {
-        if (slice_eq_str(text, members->endpoints[i].text)) {
-            return &members->endpoints[i];
-        }
-    }
-    return NULL;
-}
-
 bool ui_members_know(const struct ui_members *members, struct slice endpoint)
 {
-    return find(members, endpoint) != NULL;
-}
-
-static void add(struct ui_members *members, const char *text, bool is_given)
-{
-    struct arena arena;
-    struct endpoint parsed;
-    struct errbuf why;
-    arena_init(&arena);
-    if (members->endpoint_count < CLIENT_ENDPOINTS_MAX && find(members, slice_str(text)) == NULL &&
-        !endpoint_is_blank(text) && endpoint_parse(&arena, text, &parsed, &why) == ERR_OK) {
-        members->endpoints[members->endpoint_count++] =
-            (struct known_endpoint){.text = mem_strdup(text), .is_given = is_given};
-    }
-    arena_fini(&arena);
-}
-
-static bool is_advertised(const Etcdserverpb__MemberListResponse *list, const char *text)
-{
-    for (size_t i = 0; i < list->n_members; i++) {
-        for (size_t url = 0; url < list->members[i]->n_clienturls; url++) {
-            if (strcmp(list->members[i]->clienturls[url], text) == 0) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-static void drop(struct ui_members *members, size_t at)
-{
-    struct known_endpoint *endpoint = &members->endpoints[at];
-    mem_free((void *)(uintptr_t)endpoint->text);
-    buf_fini(&endpoint->why);
-    *endpoint = members->endpoints[--members->endpoint_count];
-}
-
-static void connect_all(struct ui_members *members)
-{
-    const char **texts = mem_alloc((members->endpoint_count + 1) * sizeof(*texts));
-    struct errbuf why;
-    for (size_t i = 0; i < members->endpoint_count; i++) {
-        texts[i] = members->endpoints[i].text;
-    }
-    /* Each has been parsed: what else may be wrong shows when it is asked. */
-    (void)!client_set_endpoints(members->client, texts, members->endpoint_count, &why);
-    mem_free(texts);
+    return poller_knows(&members->poller, endpoint);
 }
 
 /* Takes over what members advertise. While another survey runs, whose probes name endpoints, none
  * leaves. */
 static void learn(struct ui_members *members, const Etcdserverpb__MemberListResponse *list)
 {
-    size_t before = members->endpoint_count;
+    struct errbuf why;
     bool is_alone = members->surveys.next == members->surveys.prev;
-    for (size_t i = before; i-- > 0 && is_alone;) {
-        if (!members->endpoints[i].is_given && !is_advertised(list, members->endpoints[i].text)) {
-            drop(members, i);
-        }
-    }
-    bool has_changed = members->endpoint_count != before;
-    before = members->endpoint_count;
-    for (size_t i = 0; i < list->n_members; i++) {
-        for (size_t url = 0; url < list->members[i]->n_clienturls; url++) {
-            add(members, list->members[i]->clienturls[url], false);
-        }
-    }
-    if (has_changed || members->endpoint_count != before) {
-        connect_all(members);
-    }
+    /* Each has been parsed: what else may be wrong shows when it is asked. */
+    (void)!poller_learn(&members->poller, list, is_alone, &why);
 }
 
 /* ---- questions -------------------------------------------------------------------------------- */
@@ -239,25 +159,24 @@ static void ask_all(struct survey *survey, enum method_id method, uint64_t timeo
 {
     struct ui_members *members = survey->members;
     struct arena *arena = http_arena(survey->request);
-    survey->probes = arena_zalloc(arena, (members->endpoint_count + 1) * sizeof(*survey->probes));
-    survey->probe_count = members->endpoint_count;
-    survey->pending += members->endpoint_count;
+    survey->probes =
+        arena_zalloc(arena, (members->poller.endpoint_count + 1) * sizeof(*survey->probes));
+    survey->probe_count = members->poller.endpoint_count;
+    survey->pending += members->poller.endpoint_count;
     for (size_t i = 0; i < survey->probe_count; i++) {
         struct probe *probe = &survey->probes[i];
-        struct buf request = {0};
         probe->survey = survey;
-        probe->endpoint = arena_printf(arena, "%s", members->endpoints[i].text);
-        probe->rpc = client_rpc_start_encoded(
-            members->client, client_endpoint(members->client, slice_str(probe->endpoint)), method,
-            &request, survey->began + timeout_ns, done, probe);
+        probe->poll = (struct poller_poll){
+            .endpoint = arena_printf(arena, "%s", members->poller.endpoints[i].text),
+            .done = done,
+            .ctx = probe};
+        poller_start(&members->poller, &probe->poll, method, NULL, survey->began + timeout_ns);
     }
-    loop_task_add(members->ui->options.loop, LOOP_STEP, &members->give_up);
 }
 
 static void fail(struct probe *probe, uint32_t status, const char *error)
 {
     struct survey *survey = probe->survey;
-    probe->rpc = NULL;
     probe->error = arena_printf(http_arena(survey->request), "%s",
                                 status == GRPC_DEADLINE_EXCEEDED ? "no answer in time" : error);
     if (survey->list == NULL) {
@@ -288,7 +207,7 @@ static void on_tolerance(void *ctx, const struct client_result *result, void *re
 
 static void ask_tolerance(struct survey *survey, const char *endpoint)
 {
-    struct client *client = survey->members->client;
+    struct client *client = survey->members->poller.client;
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
     struct buf encoded = {0};
     request.omits_activity = true;
@@ -313,11 +232,10 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     probe->status =
         slice_of(arena_dup(http_arena(probe->survey->request), json.data, json.len), json.len);
     probe->member = status->header->member_id;
-    probe->rpc = NULL;
     buf_fini(&json);
     if (status->leader == probe->member && probe->survey->tolerance_rpc == NULL &&
         probe->survey->tolerance.len == 0) {
-        ask_tolerance(probe->survey, probe->endpoint);
+        ask_tolerance(probe->survey, probe->poll.endpoint);
     }
     one_less(probe->survey);
 }
@@ -346,7 +264,6 @@ static void on_list(void *ctx, const struct client_result *result, void *reply)
     struct ui_members *members = survey->members;
     struct arena *arena = http_arena(survey->request);
     void *list = NULL;
-    first->rpc = NULL;
     if (reply == NULL ||
         pb_decode_limits(arena, &etcdserverpb__member_list_response__descriptor,
                          pb_encode_arena(reply, arena), PB_LIMITS_NONE, &list, NULL) != ERR_OK) {
@@ -354,7 +271,7 @@ static void on_list(void *ctx, const struct client_result *result, void *reply)
         return;
     }
     for (size_t i = 0; i < survey->probe_count; i++) {
-        client_rpc_abort(&survey->probes[i].rpc);
+        poller_abort(&survey->probes[i].poll);
     }
     survey->list = list;
     survey->pending = 1; /* the alarms */
@@ -363,45 +280,10 @@ static void on_list(void *ctx, const struct client_result *result, void *reply)
     struct buf encoded = {0};
     pb_encode(&request, &encoded);
     survey->alarm_rpc = client_rpc_start_encoded(
-        members->client, client_endpoint(members->client, slice_str(first->endpoint)), METHOD_ALARM,
+        members->poller.client,
+        client_endpoint(members->poller.client, slice_str(first->poll.endpoint)), METHOD_ALARM,
         &encoded, survey->began + MEMBERS_TIMEOUT_NS, on_alarms, survey);
     ask_all(survey, METHOD_STATUS, MEMBERS_TIMEOUT_NS, on_status);
-}
-
-/* ---- endpoints that are down -------------------------------------------------------------------- */
-
-static void on_connection(void *ctx, const char *endpoint, bool is_connected, const char *why)
-{
-    struct ui_members *members = ctx;
-    struct known_endpoint *known = find(members, slice_str(endpoint));
-    if (known != NULL) {
-        known->is_down = !is_connected;
-        buf_reset(&known->why);
-        buf_append_str(&known->why, why);
-        loop_task_add(members->ui->options.loop, LOOP_STEP, &members->give_up);
-    }
-}
-
-/* A call to an endpoint that is down would wait for it until the deadline. */
-static void give_up(struct task *task)
-{
-    struct ui_members *members = CONTAINER_OF(task, struct ui_members, give_up);
-    LIST_FOR_EACH (&members->surveys, node) {
-        struct survey *survey = CONTAINER_OF(node, struct survey, link);
-        size_t count = survey->probe_count;
-        for (size_t i = 0; i < count; i++) {
-            struct probe *probe = &survey->probes[i];
-            struct known_endpoint *known = find(members, slice_str(probe->endpoint));
-            if (probe->rpc != NULL && known != NULL && known->is_down) {
-                bool is_last = survey->pending == 1;
-                client_rpc_abort(&probe->rpc);
-                fail(probe, GRPC_UNAVAILABLE, buf_cstr(&known->why));
-                if (is_last) {
-                    break; /* the survey is gone */
-                }
-            }
-        }
-    }
 }
 
 /* ---- life -------------------------------------------------------------------------------------- */
@@ -421,7 +303,7 @@ void ui_members_stop(struct ui_members *members)
     LIST_FOR_EACH (&members->surveys, node) {
         struct survey *survey = CONTAINER_OF(node, struct survey, link);
         for (size_t i = 0; i < survey->probe_count; i++) {
-            client_rpc_abort(&survey->probes[i].rpc);
+            poller_abort(&survey->probes[i].poll);
         }
         client_rpc_abort(&survey->alarm_rpc);
         client_rpc_abort(&survey->tolerance_rpc);
@@ -437,15 +319,10 @@ FALLIBLE ui_members_new(struct ui *ui, struct ui_members **out, struct errbuf *w
     struct ui_members *members = NEW(struct ui_members);
     struct client_options options = ui->options.cluster;
     members->ui = ui;
-    members->endpoints = mem_alloc(CLIENT_ENDPOINTS_MAX * sizeof(*members->endpoints));
     list_init(&members->surveys);
-    task_init(&members->give_up, give_up);
-    for (size_t i = 0; i < options.endpoint_count; i++) {
-        add(members, options.endpoints[i], true);
-    }
-    options.on_connection = on_connection;
-    options.connection_ctx = members;
-    enum err err = client_new(ui->options.env, ui->options.loop, &options, &members->client, why);
+    poller_init(&members->poller, ui->options.loop, &options);
+    enum err err =
+        client_new(ui->options.env, ui->options.loop, &options, &members->poller.client, why);
     if (err != ERR_OK) {
         ui_members_free(&members);
         return err;
@@ -458,12 +335,8 @@ void ui_members_free(struct ui_members **members)
 {
     if (*members != NULL) {
         ASSERT(list_empty(&(*members)->surveys));
-        client_free(&(*members)->client);
-        loop_task_remove(&(*members)->give_up);
-        while ((*members)->endpoint_count > 0) {
-            drop(*members, (*members)->endpoint_count - 1);
-        }
-        mem_free((*members)->endpoints);
+        client_free(&(*members)->poller.client);
+        poller_fini(&(*members)->poller);
         mem_free(*members);
         *members = NULL;
     }

@@ -1,39 +1,20 @@
 #include "ctl/command/top/members.h"
 
-#include "client/client_rpc.h"
-
 #include <stdlib.h>
 
 /* One endpoint. */
 struct member_probe {
     struct members *members;
-    const char *endpoint;
-    struct member *owner;   /* who advertises it; NULL: it was given */
-    struct client_rpc *rpc; /* NULL: none under way */
+    struct poller_poll poll;
+    struct member *owner; /* who advertises it; NULL: it was given */
     mono_ns asked_at;
     bool has_no_report; /* it leads to a server that knows only the status */
-    bool is_down;
-    struct buf why; /* it is down */
 };
 
 static void set_text(struct buf *text, const char *value)
 {
     buf_reset(text);
     buf_append_str(text, value);
-}
-
-/* ---- connections ----------------------------------------------------------------------------- */
-
-static void on_connection(void *ctx, const char *endpoint, bool is_connected, const char *why)
-{
-    struct members *members = ctx;
-    for (size_t i = 0; i < members->probe_count; i++) {
-        struct member_probe *probe = &members->probes[i];
-        if (strcmp(probe->endpoint, endpoint) == 0) {
-            probe->is_down = !is_connected;
-            set_text(&probe->why, why);
-        }
-    }
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
@@ -117,7 +98,6 @@ static void take(struct member_probe *probe, const char *error,
 static void on_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct member_probe *probe = ctx;
-    probe->rpc = NULL;
     take(probe, result->message, reply, NULL);
 }
 
@@ -127,7 +107,6 @@ static void on_report(void *ctx, const struct client_result *result, void *reply
 {
     struct member_probe *probe = ctx;
     const Etcdcpb__ReportResponse *report = reply;
-    probe->rpc = NULL;
     if (result->status == GRPC_UNIMPLEMENTED) {
         probe->has_no_report = true;
         ask(probe);
@@ -139,18 +118,13 @@ static void on_report(void *ctx, const struct client_result *result, void *reply
 static void ask(struct member_probe *probe)
 {
     struct members *members = probe->members;
-    struct client *client = members->ctl->client;
-    const struct remote *remote = client_endpoint(client, slice_str(probe->endpoint));
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
-    struct buf encoded = {0};
     request.limit = members->client_limit;
-    if (!probe->has_no_report) {
-        pb_encode(&request, &encoded);
-    }
     probe->asked_at = env_now_mono(members->ctl->env);
-    probe->rpc = client_rpc_start_encoded(
-        client, remote, probe->has_no_report ? METHOD_STATUS : METHOD_REPORT, &encoded,
-        members->deadline, probe->has_no_report ? on_status : on_report, probe);
+    probe->poll.done = probe->has_no_report ? on_status : on_report;
+    poller_start(&members->poller, &probe->poll,
+                 probe->has_no_report ? METHOD_STATUS : METHOD_REPORT,
+                 probe->has_no_report ? NULL : &request, members->deadline);
 }
 
 void members_ask(struct members *members, mono_ns deadline)
@@ -166,32 +140,32 @@ void members_ask(struct members *members, mono_ns deadline)
     }
 }
 
-/* A call to an endpoint that is down would wait for it until the deadline. */
-bool members_are_asked(struct members *members)
+bool members_are_asked(const struct members *members)
 {
-    for (size_t i = 0; i < members->probe_count; i++) {
-        struct member_probe *probe = &members->probes[i];
-        if (probe->rpc != NULL && probe->is_down) {
-            client_rpc_abort(&probe->rpc);
-            fail(probe, buf_cstr(&probe->why));
-        }
-    }
     return members->pending == 0;
 }
 
 /* ---- who is there ---------------------------------------------------------------------------- */
 
-static void add_probe(struct members *members, const char *endpoint, struct member *owner)
+static void set_owner(struct members *members, const char *endpoint, struct member *owner)
 {
     for (size_t i = 0; i < members->probe_count; i++) {
-        if (strcmp(members->probes[i].endpoint, endpoint) == 0) {
+        if (strcmp(members->probes[i].poll.endpoint, endpoint) == 0) {
             members->probes[i].owner = owner;
-            return;
         }
     }
-    if (members->probe_count < CLIENT_ENDPOINTS_MAX) {
-        members->probes[members->probe_count++] =
-            (struct member_probe){.members = members, .endpoint = endpoint, .owner = owner};
+}
+
+static void add_probes(struct members *members)
+{
+    members->probe_count = members->poller.endpoint_count;
+    members->probes =
+        arena_zalloc(&members->ctl->arena, members->probe_count * sizeof(*members->probes));
+    for (size_t i = 0; i < members->probe_count; i++) {
+        struct member_probe *probe = &members->probes[i];
+        probe->members = members;
+        probe->poll =
+            (struct poller_poll){.endpoint = members->poller.endpoints[i].text, .ctx = probe};
     }
 }
 
@@ -210,7 +184,7 @@ static void add_member(struct members *members, const Etcdserverpb__Member *told
         struct endpoint parsed;
         struct errbuf why = {{0}};
         if (endpoint_parse(&members->ctl->arena, told->clienturls[i], &parsed, &why) == ERR_OK) {
-            add_probe(members, told->clienturls[i], member);
+            set_owner(members, told->clienturls[i], member);
         } else {
             set_text(&member->error, why.text);
         }
@@ -225,27 +199,14 @@ static int compare_names(const void *left, const void *right)
     return order != 0 ? order : ((*a)->id > (*b)->id) - ((*a)->id < (*b)->id);
 }
 
-static int connect_given(struct members *members)
-{
-    struct ctl *ctl = members->ctl;
-    members->probes = arena_zalloc(&ctl->arena, CLIENT_ENDPOINTS_MAX * sizeof(*members->probes));
-    for (size_t i = 0; i < ctl->options.endpoint_count; i++) {
-        if (!endpoint_is_blank(ctl->options.endpoints[i])) {
-            add_probe(members, ctl->options.endpoints[i], NULL);
-        }
-    }
-    ctl->options.log = NULL; /* the table says what fails */
-    ctl->options.on_connection = on_connection;
-    ctl->options.connection_ctx = members;
-    return ctl__connect(ctl);
-}
-
 int members_open(struct members *members, struct ctl *ctl)
 {
     struct ctl_rpc rpc;
     struct errbuf why = {{0}};
     *members = (struct members){.ctl = ctl};
-    int code = connect_given(members);
+    ctl->options.log = NULL; /* the table says what fails */
+    poller_init(&members->poller, ctl->loop, &ctl->options);
+    int code = ctl__connect(ctl);
     if (code != CTL_OK) {
         return code;
     }
@@ -257,16 +218,14 @@ int members_open(struct members *members, struct ctl *ctl)
     if (told->n_members > 0) {
         qsort(told->members, told->n_members, sizeof(*told->members), compare_names);
     }
+    members->poller.client = ctl->client;
+    if (poller_learn(&members->poller, told, false, &why) != ERR_OK) {
+        return ctl__fail_text(ctl, CTL_ERROR, slice_str(why.text));
+    }
+    add_probes(members);
     members->list = arena_zalloc(&ctl->arena, (told->n_members + 1) * sizeof(*members->list));
     for (size_t i = 0; i < told->n_members; i++) {
         add_member(members, told->members[i]);
-    }
-    const char **endpoints = arena_alloc(&ctl->arena, members->probe_count * sizeof(*endpoints));
-    for (size_t i = 0; i < members->probe_count; i++) {
-        endpoints[i] = members->probes[i].endpoint;
-    }
-    if (client_set_endpoints(ctl->client, endpoints, members->probe_count, &why) != ERR_OK) {
-        return ctl__fail_text(ctl, CTL_ERROR, slice_str(why.text));
     }
     return CTL_OK;
 }
@@ -274,9 +233,7 @@ int members_open(struct members *members, struct ctl *ctl)
 void members_close(struct members *members)
 {
     client_free(&members->ctl->client); /* it calls back when connections change */
-    for (size_t i = 0; i < members->probe_count; i++) {
-        buf_fini(&members->probes[i].why);
-    }
+    poller_fini(&members->poller);
     for (size_t i = 0; i < members->count; i++) {
         buf_fini(&members->list[i].error);
         buf_fini(&members->list[i].version);

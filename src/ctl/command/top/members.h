@@ -9,6 +9,7 @@
 #ifndef CTL_COMMAND_TOP_MEMBERS_H
 #define CTL_COMMAND_TOP_MEMBERS_H
 
+#include "client/poller.h"
 #include "ctl/ctl_priv.h"
 
 #include "etcdc.pb-c.h"
@@ -40,6 +41,7 @@ struct members {
     uint32_t client_limit; /* of each member's report; set by the caller */
     /* Private. */
     struct ctl *ctl;
+    struct poller poller;
     struct member_probe *probes;
     size_t probe_count;
     size_t pending;
@@ -53,8 +55,8 @@ void members_close(struct members *members);
 
 /* Begins a round; the one before must be over. All answers are there, or given up, at `deadline`. */
 void members_ask(struct members *members, mono_ns deadline);
-/* Whether the round is over. From outside the loop's callbacks. */
-bool members_are_asked(struct members *members);
+/* Whether the round is over. */
+bool members_are_asked(const struct members *members);
 
 /* The member that leads; NULL: none that has answered does. */
 const struct member *members_leader(const struct members *members);
