@@ -83,9 +83,7 @@ struct keys2_error {
     struct slice cause;
     uint64_t index;
 };
-#define KEYS2_NOT_FOUND 100
 #define KEYS2_EXISTS_ALREADY 105
-#define KEYS2_OUTDATED 401
 
 struct keys2_result {
     struct keys2_event event; /* with ERR_OK */
