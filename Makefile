@@ -175,29 +175,29 @@ fuzz: fuzz-build ## every fuzz target for TIME seconds; F=wal for one: make fuzz
 bench: deps ## all micro-benchmarks; B=bolt for one; B=list names them
 	$(call configure,bench)
 	@$(NINJA) -C build/bench
-	@tools/bench $(B)
+	@bench/bench-micro $(B)
 
 bench-compare: deps-test release ## measure beside Go etcd into bench/results; ROUNDS=5 KEYS=1000000
-	@tools/bench-compare
-	@tools/bench-cluster
-	@tools/bench-clientv3
+	@bench/bench-compare
+	@bench/bench-cluster
+	@bench/bench-clientv3
 
 bench-conditions: deps-test release ## compare with upstream etcd on slow networks and disks (root, FUSE); P=edge for one profile
-	@tools/bench-conditions $(P)
+	@bench/bench-conditions $(P)
 
 bench-kubernetes: deps-test release ## compare with upstream etcd under a Kubernetes load; options in ARGS=, see ARGS=--help
-	@tools/bench-kubernetes $(ARGS)
+	@bench/bench-kubernetes $(ARGS)
 
 bench-replicas: deps-test release ## measure the CPU time that read replicas take off the voters
-	@tools/bench-replicas $(ARGS)
+	@bench/bench-replicas $(ARGS)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
 	$(call configure,instructions)
 	@$(NINJA) -C build/instructions
-	@tools/bench-instructions
+	@bench/bench-instructions
 
 bench-growth: deps-test release ## how cost grows, beside Go etcd; C=values for one chart
-	@tools/bench-growth $(C)
+	@bench/bench-growth $(C)
 
 cover: deps-test ## line coverage of the unit tests in build/cover/index.html
 	@tools/setup cover

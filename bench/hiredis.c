@@ -1,4 +1,4 @@
-/* What hiredis costs its program, for the comparison of tools/bench-library: hiredis PORT MODE COUNT, as
+/* What hiredis costs its program, for the comparison of bench/bench-library: hiredis PORT MODE COUNT, as
  * library.c beside it. */
 #include <hiredis/hiredis.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* What libetcdclient costs its program: library ENDPOINT MODE COUNT. Prints the CPU time of the client alone, a
- * request, in microseconds; `watches` prints kilobytes and seconds. tools/bench-library runs it, and the
+ * request, in microseconds; `watches` prints kilobytes and seconds. bench/bench-library runs it, and the
  * same with hiredis. */
 #include <etcdclient.h>
 

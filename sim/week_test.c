@@ -3,7 +3,7 @@
  * replaced, and one member is restarted. The database gives its space back, the alarm NOSPACE goes
  * by itself, and at the end all members have the same.
  *
- * One day, with ETCDC_LONG=1 seven. Run by test/e2e/sim_test.py. */
+ * One day, with ETCDC_LONG=1 seven. Run by test/e2e/cluster/sim_test.py. */
 #include "sim_member.h"
 
 #include "client/client_rpc.h"

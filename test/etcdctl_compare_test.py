@@ -7,7 +7,7 @@ on the same ports, and compares exit codes, standard output and errors byte by b
 Both clients get the same ids and revisions, because both servers start from nothing under the same
 URLs. What is compared are the formats that 3.4 (Debian's) and 3.6 (ours) agree on. Taken out of
 standard error: log lines, and the second printing of an error that 3.4 and 3.5 do. Where ours does more on
-purpose, test/e2e/etcdctl_test.py pins it.
+purpose, test/e2e/ctl/etcdctl_test.py pins it.
 """
 import argparse
 import os

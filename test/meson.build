@@ -37,22 +37,22 @@ if not get_option('tests').disabled()
   echo_server = executable('echo_server', files('echo_server.c'), include_directories: inc,
     dependencies: net_dep)
 
-  # Half a member, for test/e2e/peers_test.py.
+  # Half a member, for test/e2e/cluster/peers_test.py.
   executable('peer_member', files('peer_member.c'), include_directories: inc,
     dependencies: peer_dep)
 
-  # What the public library promises, for test/e2e/client_library_test.py.
+  # What the public library promises, for test/e2e/library/client_library_test.py.
   etcdclient_check = executable('etcdclient_check', files('etcdclient_check.c'),
     dependencies: [etcdclient_dep, threads_dep])
   # The same as a binary of the first days has it, which must go on: client-0 has the header of then.
   executable('etcdclient_check_0', files('etcdclient_check.c'),
     include_directories: include_directories('client-0'), link_with: etcdclient_lib,
     dependencies: threads_dep)
-  # For test/e2e/client_forms_test.py.
+  # For test/e2e/library/client_forms_test.py.
   foreach name : ['etcdclient_cluster', 'etcdclient_dispatch', 'etcdclient_forms', 'etcdclient_waiting']
     executable(name, files(name + '.c'), dependencies: [etcdclient_dep, threads_dep])
   endforeach
-  # Whole programs, for test/e2e/client_programs_test.py.
+  # Whole programs, for test/e2e/library/client_programs_test.py.
   foreach name : ['client_loop', 'client_registry']
     executable(name, files(name + '.c'), dependencies: [etcdclient_dep, threads_dep])
   endforeach
@@ -63,7 +63,7 @@ if not get_option('tests').disabled()
         cpp_args: ['-Wall', '-Wextra', '-Wpedantic', '-Wshadow', '-Wconversion', '-Wold-style-cast'])
     endforeach
   endif
-  # And while servers are away, for test/e2e/client_outage_test.py.
+  # And while servers are away, for test/e2e/library/client_outage_test.py.
   executable('etcdclient_outage', files('etcdclient_outage.c'),
     dependencies: [etcdclient_dep, threads_dep])
 

@@ -1,4 +1,4 @@
-/* Half a member, for test/e2e/peers_test.py: it votes, leads and keeps entries in memory, over
+/* Half a member, for test/e2e/cluster/peers_test.py: it votes, leads and keeps entries in memory, over
  * src/peer, in a cluster of two whose other member is an official etcd. It stores nothing.
  *
  * Usage: peer_member ID CLUSTER PORT OTHER_ID OTHER_URL, ids in hexadecimal. Its log begins behind

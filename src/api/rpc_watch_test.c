@@ -1,6 +1,6 @@
 /* The Watch service on a whole member with real sockets: what cannot be brought about from outside
  * of the process, a lost leader and watchers of other services. The rest is
- * test/e2e/watch*_test.py. */
+ * test/e2e/api/watch*_test.py. */
 #include "api/member_fixture.h"
 
 #include "codec/pb.h"

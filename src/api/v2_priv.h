@@ -9,7 +9,7 @@
  *   v2_admin.c    /v2/members, /v2/machines, /v2/stats
  *   v2_discovery.c  /new: tokens for --discovery
  *
- * Compatibility: etcd 3.4.23 is the judge, down to the bytes (test/e2e/v2_differential_test.py). */
+ * Compatibility: etcd 3.4.23 is the judge, down to the bytes (test/e2e/v2/v2_differential_test.py). */
 #ifndef API_V2_PRIV_H
 #define API_V2_PRIV_H
 

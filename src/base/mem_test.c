@@ -83,7 +83,7 @@ TEST(mem, nothing_is_a_valid_size)
     mem_free(text);
 }
 
-/* What is given back cannot be looked at: test/e2e/secrets_test.py does, from outside. */
+/* What is given back cannot be looked at: test/e2e/auth/secrets_test.py does, from outside. */
 TEST(mem, blocks_keep_what_is_in_them_while_there_is_a_secret)
 {
     static const char secret[] = "correct horse battery staple";

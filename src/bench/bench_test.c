@@ -1,5 +1,5 @@
 /* The benchmark program behind a terminal of memory: help, flags, refusals. (Loads on real servers
- * are in test/e2e/benchmark_test.py.) */
+ * are in test/e2e/ctl/benchmark_test.py.) */
 #include "bench/bench.h"
 
 #include "env/posix.h"

@@ -1,4 +1,4 @@
-/* Parsing and help. What etcdctl prints is compared with Debian's in test/e2e/etcdctl_v2_test.py. */
+/* Parsing and help. What etcdctl prints is compared with Debian's in test/e2e/v2/etcdctl_v2_test.py. */
 #include "cli/urfave.h"
 
 #include "base/mem.h"

@@ -10,7 +10,7 @@
  *
  * Each change gives the tree a new index. Compatibility: the same changes give the same indexes,
  * events and statistics as in etcd 3.4, its slips included, because members of both kinds serve the
- * same clients (test/e2e/v2_differential_test.py).
+ * same clients (test/e2e/v2/v2_differential_test.py).
  *
  * It has no clock. When something expires is said by the entry that expires it; `now` only tells
  * clients how many seconds are left.

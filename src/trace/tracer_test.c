@@ -1,4 +1,4 @@
-/* The tracer and its exporter against a collector on a simulated network. test/e2e/tracing_test.py
+/* The tracer and its exporter against a collector on a simulated network. test/e2e/server/tracing_test.py
  * checks the encoding with OpenTelemetry's own decoder. */
 #include "trace/tracer.h"
 

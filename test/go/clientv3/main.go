@@ -1,5 +1,5 @@
 // Go's clientv3 and its concurrency package against the server whose address is the only argument;
-// prints TAP. Built by test/e2e/go_clientv3_test.py with Debian's Go and etcd sources.
+// prints TAP. Built by test/e2e/compatibility/go_clientv3_test.py with Debian's Go and etcd sources.
 package main
 
 import (

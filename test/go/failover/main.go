@@ -1,7 +1,7 @@
 // Go's clientv3 while members of the cluster come and go: puts, a watch, a session and locks, until
 // standard input ends. Then everything acknowledged must be there, told once and in order, and the
 // session alive. Prints "errors N" (puts that failed) and "puts N longest MS". The argument names all
-// endpoints. Built by test/e2e/cluster_clients_test.py with Debian's Go and etcd sources.
+// endpoints. Built by test/e2e/cluster/cluster_clients_test.py with Debian's Go and etcd sources.
 package main
 
 import (

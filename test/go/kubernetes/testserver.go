@@ -1,5 +1,5 @@
 // Package testserver takes the place of the one in k8s.io/apiserver/pkg/storage/etcd3: the storage tests of Kubernetes
-// then get the server that ETCD_BINARY names instead of an embedded one. See test/e2e/kubernetes_test.py.
+// then get the server that ETCD_BINARY names instead of an embedded one. See test/e2e/compatibility/kubernetes_test.py.
 package testserver
 
 import (

@@ -1,6 +1,6 @@
 //go:build !grpc164
 
-// This file has the single workloads of tools/bench-kubernetes. All of them need the objects of k8s-create.
+// This file has the single workloads of bench/bench-kubernetes. All of them need the objects of k8s-create.
 
 package main
 

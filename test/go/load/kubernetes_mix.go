@@ -1,6 +1,6 @@
 //go:build !grpc164
 
-// This file has the sustained mix of tools/bench-kubernetes.
+// This file has the sustained mix of bench/bench-kubernetes.
 
 package main
 

@@ -1,0 +1,99 @@
+"""`etcdctl backup verify`: a good backup passes, and each thing that is wrong is named."""
+import os
+import random
+import subprocess
+
+from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
+import backup_files
+from pbtiny import Client
+
+
+def verify(folder, *args, server=None):
+    """(status, what it printed); nothing is left in the temporary folder."""
+    temporary = scratch("temporary")
+    endpoints = ["--endpoints", server.url] if server else []
+    done = subprocess.run([ETCDCTL, *endpoints, "backup", "verify", folder, *args], capture_output=True, text=True,
+                          env=dict(os.environ, TMPDIR=temporary), check=False)
+    equal(os.listdir(temporary), [])
+    return done.returncode, done.stdout + done.stderr
+
+
+def filled(server, parts=4):
+    """A folder with a snapshot, so many change files with a hash each, and another snapshot in between."""
+    dice = random.Random(pick_seed(3))
+    folder = scratch("backup")
+    client = Client(server)
+    last = backup_files.add_snapshot(folder, server)
+    for part in range(parts):
+        for _ in range(30):
+            backup_files.write_something(client, dice, 0)
+        revision = backup_files.revision_of(client)
+        value, compacted = backup_files.hash_kv(client, revision)
+        backup_files.add_changes(folder, server, last, revision, [backup_files.kv_hash(revision, compacted, value)])
+        last = revision
+        if part == 1:
+            ctl(server, "compact", str(last - 20))
+            backup_files.add_snapshot(folder, server)
+    client.close()
+    return folder, last
+
+
+@test
+def a_good_backup_passes():
+    for binary in binaries():
+        server = Server(binary=binary).start()
+        folder, last = filled(server)
+        equal(verify(folder), (0, "files that are whole: 6; hashes equal to the cluster's: 4\n"))
+        ctl(server, "put", "after", "the backup")
+        ctl(server, "compact", str(last - 1))
+        equal(verify(folder, "--cluster", server=server), (0, "files that are whole: 6; hashes equal to the cluster's: 5\n"))
+        ctl(server, "compact", str(last + 1))
+        status, said = verify(folder, "--cluster", server=server)
+        equal(status, 1)
+        contains(said, f"the cluster cannot tell its hash of revision {last}: ")
+        server.stop()
+
+
+@test
+def what_is_wrong_is_named():
+    server = Server().start()
+    folder, last = filled(server, parts=3)
+    names = sorted(name for name in os.listdir(folder) if name.endswith(".gz"))
+    other = Server().start()
+    ctl(other, "put", "k", "v")
+    value = backup_files.hash_kv(Client(other), 2)[0]
+    found = backup_files.changes(backup_files.events(server, last - 1, last))
+    wrong = backup_files.write_file(folder, last - 1, last, found + [backup_files.kv_hash(last, 0, value)])
+    status, said = verify(folder)
+    equal((status, len(said.splitlines())), (1, 1))
+    contains(said, f"revision {last} is not what the cluster had: HashKV is ")
+    os.unlink(wrong)
+
+    os.rename(os.path.join(folder, names[0]), os.path.join(folder, "aside"))
+    equal(verify(folder)[0], 0)  # as if the older changes had been given up
+    os.rename(os.path.join(folder, "aside"), os.path.join(folder, names[0]))
+    middle = os.path.join(folder, names[1])
+    os.rename(middle, os.path.join(folder, "aside"))
+    first, until = (int(part) for part in names[1].split("_")[0].split("-"))
+    equal(verify(folder), (1, f"revisions {first} to {until - 1} are missing\n"))  # a snapshot follows
+    os.rename(os.path.join(folder, "aside"), middle)
+
+    impossible = backup_files.write_file(folder, last, last + 1, [backup_files.change(last + 1, b"", is_delete=True)])
+    equal(verify(folder), (1, f"{impossible}: a change is no key-value\n"))
+    os.unlink(impossible)
+
+    snapshot = os.path.join(folder, next(name for name in sorted(os.listdir(folder)) if name.endswith(".db")))
+    for path, said in ((middle, "the file is damaged, or no change file"), (snapshot, "the snapshot is corrupt")):
+        with open(path, "r+b") as file:
+            file.seek(os.path.getsize(path) // 2)
+            byte = file.read(1)
+            file.seek(-1, os.SEEK_CUR)
+            file.write(bytes([byte[0] ^ 1]))
+        contains(verify(folder)[1], f"{path}: {said}")
+    equal(len(verify(folder)[1].splitlines()), 2)
+    equal(verify(scratch("empty"))[0], 1)
+    server.stop()
+    other.stop()
+
+
+run()

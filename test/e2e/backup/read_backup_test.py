@@ -1,0 +1,130 @@
+"""--backup of `etcdctl get`, `history`, `export` and `revert`: the answers are those that the cluster gave."""
+import json
+import os
+import random
+import signal
+import subprocess
+import time
+
+from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
+import backup_files
+from pbtiny import Client
+
+
+def etcdctl(*args, server=None):
+    """(status, standard output, standard error); nothing is left in the temporary folder."""
+    temporary = scratch("temporary")
+    endpoints = ["--endpoints", server.url if server else "127.0.0.1:1"]  # nobody is there
+    done = subprocess.run([ETCDCTL, *endpoints, *args], capture_output=True, text=True, errors="replace",
+                          env=dict(os.environ, TMPDIR=temporary), check=False)
+    equal(os.listdir(temporary), [])
+    return done.returncode, done.stdout, done.stderr
+
+
+def filled(server, count=150):
+    """A folder with two snapshots and the changes of so many revisions behind each, the last revision of the first
+    half, and the last of all."""
+    dice = random.Random(pick_seed(11))
+    folder = scratch("backup")
+    client = Client(server)
+    ends = [backup_files.add_snapshot(folder, server)]
+    for _ in range(2):
+        for _ in range(count):
+            backup_files.write_something(client, dice, 0)
+        ends.append(backup_files.revision_of(client))
+        backup_files.add_changes(folder, server, *ends[-2:])
+        backup_files.add_snapshot(folder, server)
+    client.close()
+    return folder, ends[1], ends[2]
+
+
+def without_times(history):
+    changes = [json.loads(line) for line in history.splitlines()]
+    return [{name: value for name, value in change.items() if name != "time"} for change in changes]
+
+
+@test
+def answers_are_those_of_the_cluster():
+    for binary in binaries():
+        server = Server(binary=binary).start()
+        folder, middle, last = filled(server)
+        for revision in (70, middle + 1, last - 5):
+            for args in (("get", "key07"), ("get", "key1", "--prefix"), ("get", "key30", "--from-key"),
+                         ("get", "key05", "key20", "--sort-by=MODIFY"), ("export", "key2", "--details")):
+                args += ("--rev", str(revision))
+                equal(etcdctl(*args, "--backup", folder), etcdctl(*args, server=server), args)
+        for args in (("history", "key07"), ("history", "key1", "--prefix", "--limit=20"), ("history", "key05", "--diff")):
+            args += ("-w", "json")
+            got, want = [without_times(said[1]) for said in (etcdctl(*args, "--backup", folder), etcdctl(*args, server=server))]
+            equal(got, want, args)
+            equal(len(want) > 5, True)
+        equal(etcdctl("get", "", "--prefix", "--backup", folder), etcdctl("get", "", "--prefix", server=server))
+        server.stop()
+
+
+@test
+def a_value_comes_back_from_a_backup():
+    server = Server().start()
+    folder = scratch("backup")
+    first = backup_files.add_snapshot(folder, server)
+    for value in ("good", "bad"):
+        ctl(server, "put", "config", value)
+    backup_files.add_changes(folder, server, first, first + 2)
+    ctl(server, "put", "config", "worse")
+    ctl(server, "compact", str(first + 3))
+    equal(etcdctl("revert", "config", f"--rev={first + 1}", server=server)[0], 1)
+    equal(etcdctl("revert", "config", f"--rev={first + 1}", "--backup", folder, server=server), (0, "OK\n", ""))
+    equal(ctl(server, "get", "config", "--print-value-only")[1], "good\n")
+    status, _, said = etcdctl("revert", "other", f"--rev={first + 1}", "--backup", folder, server=server)
+    equal((status, said), (1, f"Error: other did not exist at revision {first + 1}\n"))
+    status, _, said = etcdctl("get", "config", f"--rev={first + 3}", "--backup", folder)
+    equal((status, said), (1, f"Error: {folder} ends with revision {first + 2}\n"))
+    server.stop()
+
+
+@test
+def times_are_those_of_the_backup():
+    server = Server().start()
+    folder = scratch("backup")
+    now = backup_files.now_ms() // 1000 * 1000
+    first = backup_files.add_snapshot(folder, server, ms=now - 100000)
+    records = []
+    for number in range(1, 6):
+        ctl(server, "put", "k", str(number))
+        records += backup_files.changes(backup_files.events(server, first + number - 1, first + number))
+        records.append(backup_files.point(first + number, now - 60000 + 1000 * number))
+    backup_files.write_file(folder, first, first + 5, records, times=(now - 60000, now - 55000))
+    ctl(server, "put", "k", "newest")
+    backup_files.write_file(folder, first + 5, first + 6,
+                            backup_files.changes(backup_files.events(server, first + 5, first + 6)),
+                            times=(now - 55000, now - 54000), has_end_time=False)
+    server.stop()
+    equal(etcdctl("get", "k", "--at", f"@{now // 1000 - 57}", "--backup", folder)[1], "k\n3\n")
+    _, out, _ = etcdctl("history", "k", "-w", "json", "--backup", folder)
+    seconds = [time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(now / 1000 - 60 + number)) for number in range(1, 7)]
+    equal([json.loads(line)["time"] for line in out.splitlines()], seconds)
+    status, _, said = etcdctl("get", "k", "--at", "1h", "--backup", folder)
+    equal(status, 1)
+    contains(said, "begins later")
+
+
+@test
+def an_interrupt_leaves_no_temporary_folder():
+    server = Server().start()
+    folder, _, _ = filled(server, count=20)
+    server.stop()
+    for pause in (0, 0.01, 0.02, 0.05):
+        temporary = scratch("temporary")
+        process = subprocess.Popen([ETCDCTL, "history", "", "--prefix", "--backup", folder], stdout=subprocess.DEVNULL,
+                                   env=dict(os.environ, TMPDIR=temporary))
+        while not os.listdir(temporary) and process.poll() is None:
+            pass
+        time.sleep(pause)
+        process.send_signal(signal.SIGINT)
+        # The signal kills a process that has already cleaned up and is exiting.
+        status = process.wait(60)
+        equal(status in (0, 128 + signal.SIGINT, -signal.SIGINT), True, status)
+        equal(os.listdir(temporary), [])
+
+
+run()

@@ -1,0 +1,301 @@
+"""`etcdutl snapshot restore --from`: a cluster as it was at a revision or a time, out of a backup's folder."""
+import base64
+import datetime
+import json
+import os
+import random
+import shutil
+import subprocess
+import time
+
+from harness import BUILD, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
+import backup_files
+import pbtiny
+from cluster import Cluster
+from datadir import check_db, db_path
+from backup_files import hash_kv, revision_of, write_something
+from pbtiny import Client, message, parse
+
+ETCDUTL = os.path.join(BUILD, "etcdutl")
+
+
+def restore(folder, *args, server=None, check=True, stdin=None):
+    """(a server that has not been started, what the command said); without a server: one of ours."""
+    server = server or Server()
+    done = subprocess.run([ETCDUTL, "snapshot", "restore", "--from", folder, "--data-dir", server.data_dir,
+                           "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
+                           *args], stdin=stdin, capture_output=True, text=True, check=False)
+    if check:
+        equal(done.returncode, 0, done.stderr)
+    return server, done
+
+
+@test
+def the_hash_at_each_revision_is_the_clusters():
+    for binary in binaries():
+        dice = random.Random(pick_seed(1))
+        server = Server(binary=binary).start()
+        client = Client(server)
+        lease = dict(parse(client.call("/etcdserverpb.Lease/LeaseGrant", message(f1=500))[2]))[2]
+        folder = scratch("backup")
+        for _ in range(50):
+            write_something(client, dice, lease)
+        ctl(server, "compact", "20")
+        last = backup_files.add_snapshot(folder, server)
+        hashes = {}
+        for part in range(3):
+            for _ in range(60):
+                write_something(client, dice, lease)
+                revision = revision_of(client)
+                hashes[revision] = hash_kv(client, revision)
+            backup_files.add_changes(folder, server, last, revision)
+            last = revision
+            if part == 1:
+                ctl(server, "compact", str(last - 10))
+        client.close()
+        for revision in dice.sample(sorted(hashes), 6) + [last]:
+            other, done = restore(folder, "--to-revision", str(revision))
+            contains(done.stdout, f"Restored revision {revision}, written by 20")
+            check_db(db_path(other))
+            other.start()
+            client = Client(other)
+            want, compacted = hashes[revision]
+            if hash_kv(client, revision)[1] < compacted:
+                ctl(other, "compact", str(compacted))
+            equal(hash_kv(client, revision)[0], want, f"{binary}, revision {revision}")
+            client.close()
+            other.stop()
+        server.stop()
+
+
+def started(server):
+    server.start()
+    return server
+
+
+BEGAN = backup_files.now_ms() // 1000
+
+
+def seconds_ago(seconds):
+    """Before the test began. (ms since 1970, the same as --to-time takes it)"""
+    ms = (BEGAN - seconds) * 1000
+    return ms, datetime.datetime.fromtimestamp(ms // 1000).astimezone().isoformat(" ")
+
+
+@test
+def a_time_is_found_and_what_nobody_saw_is_said():
+    server = Server().start()
+    folder = scratch("times")
+    first = backup_files.add_snapshot(folder, server, ms=seconds_ago(1000)[0])
+    for number in range(20):
+        ctl(server, "put", "k", str(number))
+    records = backup_files.changes(backup_files.events(server, first, first + 20))
+    for number in range(20, 0, -1):  # a revision each second, and a minute without a look behind the tenth
+        second = 800 - number - (60 if number > 10 else 0)
+        records.insert(number, backup_files.point(first + number, seconds_ago(second)[0]))
+    backup_files.write_file(folder, first, first + 20, records, times=(seconds_ago(900)[0], seconds_ago(700)[0]))
+    server.stop()
+    for second, revision, said in ((950, 0, ""), (795, 5, ""), (760, 10, "does not know what was current then"),
+                                   (722, 18, ""), (600, 20, f"The backup ends with revision {first + 20} of ")):
+        time = seconds_ago(second)[1]
+        other, done = restore(folder, "--to-time", time)
+        equal(done.stdout, f"Restored revision {first + revision}, current at {time}.\n")
+        contains(done.stderr, said)
+        equal("The backup" in done.stderr, bool(said), done.stderr)
+    equal(ctl(started(other), "get", "k", "--print-value-only")[1], "19\n")
+    equal(ctl(other, "get", "k", "--at", seconds_ago(795)[1], "--print-value-only")[1], "4\n")
+    other.stop()
+    _, done = restore(folder, "--to-time", seconds_ago(2000)[1], check=False)
+    equal(done.returncode, 1)
+    contains(done.stderr, "begins later")
+
+
+@test
+def three_members_restore_the_same_folder_far_above():
+    server = Server().start()
+    folder = scratch("three")
+    first = backup_files.add_snapshot(folder, server)
+    for number in range(5):
+        ctl(server, "put", f"k{number}", "v")
+    backup_files.add_changes(folder, server, first, first + 5)
+    server.stop()
+    cluster = Cluster(3)
+    members = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
+    for member in cluster.members:
+        subprocess.run([ETCDUTL, "snapshot", "restore", "--from", folder, "--to-revision", str(first + 4), "--data-dir",
+                        member.data_dir, "--name", member.name, "--initial-cluster", members, "--initial-advertise-peer-urls",
+                        member.peer_url, "--bump-revision", "1000", "--mark-compacted"], capture_output=True, check=True)
+    cluster.start()
+    for member in cluster.members:
+        reply = json.loads(ctl(member, "get", "", "--prefix", "-w", "json")[1])
+        equal((reply["count"], reply["header"]["revision"]), (4, first + 1004))
+        contains(ctl(member, "get", "", "--prefix", "--rev", str(first + 4), check=False)[2], "has been compacted")
+    cluster.stop()
+
+
+@test
+def old_files_cost_nothing():
+    """A year of hourly files lies in the folder, and none of them is read: they are no files of a backup."""
+    server = Server().start()
+    folder = scratch("year")
+    for number in range(4):
+        ctl(server, "put", "k", str(number))
+    for hour in range(8760):
+        stamp = backup_files.stamp(backup_files.now_ms() - (8760 - hour) * 3600000)
+        for name in (f"{0:012}_{stamp}.db", f"{1:012}-{1:012}_{stamp}.changes.gz"):
+            with open(os.path.join(folder, name), "wb"):
+                pass
+    first = backup_files.add_snapshot(folder, server)
+    ctl(server, "put", "k", "last")
+    backup_files.add_changes(folder, server, first, first + 1)
+    server.stop()
+    began = time.monotonic()
+    other, _ = restore(folder)
+    print(f"# {time.monotonic() - began:.2f} s", flush=True)
+    equal(ctl(started(other), "get", "k", "--print-value-only")[1], "last\n")
+    other.stop()
+
+
+@test
+def leases_that_the_snapshot_lacks_are_made():
+    for binary in binaries():
+        server = Server().start()
+        folder = scratch("leases")
+        early, known, unknown = [json.loads(ctl(server, "lease", "grant", ttl, "-w", "json")[1])["ID"]
+                                 for ttl in ("900", "2000", "3000")]
+        ctl(server, "put", "early", "1", f"--lease={early:x}")
+        first = backup_files.add_snapshot(folder, server)
+        for name, lease in (("early", early), ("known", known), ("unknown", unknown)):
+            ctl(server, "put", name, "2", f"--lease={lease:x}")
+        # As if the last two had been granted behind the snapshot: it says 2000 and 3000 seconds.
+        found = backup_files.changes(backup_files.events(server, first, first + 3))
+        server.stop()
+        found = [record.replace(pbtiny.varint(lease), pbtiny.varint(lease + 1)) if lease + 1 < 1 << 63 else record
+                 for record, lease in zip(found, (early - 1, known, unknown))]
+        backup_files.write_file(folder, first, first + 3, found + [backup_files.lease(known + 1, 400)])
+        other, done = restore(folder, server=Server(binary=binary))
+        contains(done.stderr, f"TTL of 1 leases was not recorded. Their keys expire after one hour, unless you run "
+                              f"`etcdctl lease revoke`: {unknown + 1:016x}\n")
+        other.start()
+        for lease, ttl, key in ((early, 900, "early"), (known + 1, 400, "known"), (unknown + 1, 3600, "unknown")):
+            said = json.loads(ctl(other, "lease", "timetolive", f"{lease:x}", "--keys", "-w", "json")[1])
+            equal((said["granted-ttl"], [base64.b64decode(name).decode() for name in said["keys"]]), (ttl, [key]))
+        ctl(other, "lease", "revoke", f"{known + 1:x}")
+        equal(ctl(other, "get", "", "--prefix", "--keys-only")[1].split(), ["early", "unknown"])
+        other.stop()
+
+
+def refused(folder, *args):
+    """What the restore says; it leaves nothing behind."""
+    server, done = restore(folder, *args, check=False)
+    equal(done.returncode, 1, done.stderr)
+    equal(os.path.exists(server.data_dir), False)
+    return done.stderr.splitlines()[-1]
+
+
+@test
+def damage_is_named_with_its_file_and_nothing_is_left():
+    server = Server().start()
+    folder = scratch("damaged")
+    first = backup_files.add_snapshot(folder, server)
+    for number in range(9):
+        ctl(server, "put", f"k{number}", "v")
+    found = backup_files.changes(backup_files.events(server, first, first + 9))
+    server.stop()
+    equal(refused(scratch("empty")).count("there is no snapshot of a backup"), 1)
+    backup_files.write_file(folder, first, first + 3, found[:3])
+    last = backup_files.write_file(folder, first + 4, first + 9, found[4:])
+    contains(refused(folder), f"revisions {first + 4} to {first + 4} are missing")
+    os.unlink(last)
+    for records, said in ((found[:5], "out of order"), (found[4:], f"revisions {first + 4} to {first + 4} are missing"),
+                          ([backup_files.change(first + 4, b"junk")], "a change is no key-value")):
+        path = backup_files.write_file(folder, first + 3, first + 4 + len(records), records)
+        contains(refused(folder), f"{path}: ")
+        os.unlink(path)
+    path = backup_files.write_file(folder, first + 3, first + 5, found[3:5])
+    with open(path, "r+b") as file:
+        file.truncate(os.path.getsize(path) - 3)
+    contains(refused(folder), f"{path}: the file is cut short")
+    equal(refused(folder, "--to-revision", str(first + 50)), f"Error: {folder} ends with revision {first + 5}")
+    os.unlink(path)
+    path = backup_files.write_file(folder, first + 3, first + 5, found[3:5], cluster=9)
+    contains(refused(folder), f"{path}: is of another cluster than the files before")
+    snapshot = [os.path.join(folder, name) for name in os.listdir(folder) if name.endswith(".db")][0]
+    with open(snapshot, "r+b") as file:
+        file.write(b"x")
+    contains(refused(folder, "--to-revision", str(first)), f"{snapshot}: expected sha256")
+
+
+@test
+def the_files_may_come_through_standard_input_in_any_order():
+    server = Server().start()
+    folder = scratch("input")
+    revisions = [backup_files.add_snapshot(folder, server)]
+    for number in range(1, 7):
+        ctl(server, "put", "k", str(number))
+        ctl(server, "put", "large", "x" * number * 20000)
+        revisions.append(revisions[-1] + 2)
+        backup_files.add_changes(folder, server, *revisions[-2:])
+        if number == 4:
+            backup_files.add_snapshot(folder, server)
+    server.stop()
+    paths = [os.path.join(folder, name) for name in sorted(os.listdir(folder))]
+    for order, number in ((paths, 6), (paths[::-1], 5), (paths[::2] + paths[1::2], 2)):
+        joined = os.path.join(scratch("joined"), "all")
+        with open(joined, "wb") as out:
+            for path in order:
+                with open(path, "rb") as file:
+                    shutil.copyfileobj(file, out)
+        with open(joined, "rb") as stdin:
+            other, done = restore("-", "--to-revision", str(revisions[number]), stdin=stdin)
+        contains(done.stdout, f"Restored revision {revisions[number]}, written by ")
+        equal(os.listdir(other.dir), ["data"])  # and nothing of the temporary folder
+        equal(ctl(started(other), "get", "k", "--print-value-only")[1], f"{number}\n")
+        other.stop()
+    for junk, said in ((b"{}", "has something else than *.db and *.changes.gz of a backup"), (None, "cut short")):
+        with open(joined, "r+b") as file:
+            file.truncate(os.path.getsize(joined) - (0 if junk else 5))
+            file.seek(0, os.SEEK_END)
+            file.write(junk or b"")
+        with open(joined, "rb") as stdin:
+            other, done = restore("-", check=False, stdin=stdin)
+        equal((done.returncode, os.listdir(other.dir)), (1, []))
+        with open(joined, "rb") as stdin:
+            other.data_dir += "/below/"
+            restore("-", check=False, stdin=stdin, server=other)
+        equal(os.listdir(os.path.join(other.dir, "data")), [])
+        contains(done.stderr, "Error: standard input: ")
+        contains(done.stderr, said)
+
+
+@test
+def no_server_starts_from_a_restore_that_was_killed():
+    """It would serve an empty store, as if that had been the backup."""
+    for binary in binaries():
+        server = Server(binary=binary)
+        path = os.path.join(scratch("large"), "snapshot.db")
+        with open(path, "wb") as file:
+            file.truncate((4 << 30) + 32)
+        process = subprocess.Popen([ETCDUTL, "snapshot", "restore", path, "--data-dir", server.data_dir], stderr=subprocess.DEVNULL)
+        while not os.path.exists(os.path.join(server.data_dir, "member/snap/db.tmp.restore")):
+            equal(process.poll(), None)
+            time.sleep(0.001)
+        process.kill()
+        process.wait()
+        server.start(wait=False)
+        equal(server.process.wait(60) != 0, True)
+        server.stop()
+
+
+@test
+def a_wrong_command_line_is_refused():
+    for args, said in (((), "snapshot restore requires exactly one argument"),
+                       (("a.db", "--from", "b"), "give either a file or --from, not both"),
+                       (("a.db", "--to-revision", "5"), "--to-revision and --to-time need --from"),
+                       (("--from", "b", "--to-revision", "5", "--to-time", "1h"), "give one revision or one time"),
+                       (("--from", "b", "--to-revision", "-5"), "give one revision or one time")):
+        done = subprocess.run([ETCDUTL, "snapshot", "restore", *args], capture_output=True, text=True, check=False)
+        equal((done.returncode, done.stderr), (128, f"Error: {said}\n"))
+
+
+run()

@@ -1,0 +1,73 @@
+"""Members whose data differ are found: restored from two snapshots that differ in one value."""
+import os
+import subprocess
+
+from harness import BUILD, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, run, scratch, test
+from cluster import Cluster
+
+_snapshots = []
+
+
+def snapshots():
+    """Of two members with the same revisions and one other value."""
+    while len(_snapshots) < 2:
+        server = Server().start()
+        ctl(server, "put", "same", "1")
+        ctl(server, "put", "a", str(len(_snapshots)))
+        _snapshots.append(os.path.join(scratch("snapshot"), "db"))
+        ctl(server, "snapshot", "save", _snapshots[-1])
+        server.stop()
+    return _snapshots
+
+
+def differing(*flags):
+    """A cluster whose third member has another value than the two."""
+    cluster = Cluster(flags=flags)
+    for member, snapshot in zip(cluster.members, [snapshots()[0]] * 2 + [snapshots()[1]]):
+        subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", snapshot, "--name", member.name, "--data-dir",
+                        member.data_dir, "--initial-cluster", member.flags[1], "--initial-advertise-peer-urls",
+                        member.peer_url], capture_output=True, check=True)
+    return cluster
+
+
+@test
+def a_periodic_check_raises_the_alarm():
+    cluster = differing("--experimental-corrupt-check-time=1s")
+    for member in cluster.members:
+        member.start(wait=False)  # the alarm may come before a member is healthy
+    alarm_comes(cluster.members[0], "alarm:CORRUPT")
+    leader = cluster.leader()
+    contains(leader.logged(), "same compact revision then hashes must match")
+    _, _, said = ctl(leader, "put", "b", "1", check=False)
+    contains(said, "etcdserver: corrupt cluster")
+    cluster.stop()
+
+
+@test
+def a_check_after_a_compaction_names_the_minority():
+    cluster = differing("--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=1s").start()
+    wrong = next(line.split(",")[0] for line in ctl(cluster.members[0], "member", "list")[1].splitlines()
+                 if ", m3," in line)
+    cluster.ctl("compact", "3")
+    alarm_comes(cluster.members[0], "alarm:CORRUPT")
+    alarms = ctl(cluster.members[0], "alarm", "list")[1]
+    if cluster.leader() is not cluster.members[2]:
+        contains(alarms, f"memberID:{int(wrong, 16)} alarm:CORRUPT")
+    cluster.stop()
+
+
+@test
+def a_member_that_differs_does_not_start_when_asked_to_check():
+    cluster = differing()
+    for member in cluster.members[:2]:
+        member.start(wait=False)
+    for member in cluster.members[:2]:
+        member.wait_healthy()
+    wrong = cluster.members[2]
+    wrong.flags.append("--feature-gates=InitialCorruptCheck=true")
+    equal(wrong.start(wait=False).process.wait(STOP_SECONDS), 1)
+    contains(wrong.logged(), "found data inconsistency with peers")
+    cluster.stop()
+
+
+run()

@@ -1,0 +1,177 @@
+"""Members of etcd.c that apply the same entries and come to other data: the one that differs from the majority
+serves no client, takes the leader's database over, and goes on."""
+import os
+import signal
+import subprocess
+import time
+
+from harness import ROOT, alarm_comes, contains, ctl, equal, official, run, test, wait_until
+from cluster import Cluster, Load, same_state, status
+from pbtiny import Client, message
+from peer_gate import PeerGate
+
+DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
+DIFFERS = "the data of this member differ from those of the majority"
+HEALED = "took over the data of the majority"
+
+
+def comes(server, line, seconds=60):
+    end = time.monotonic() + seconds
+    while line not in server.logged():
+        if time.monotonic() > end or server.process.poll() is not None:
+            raise AssertionError(f"{line!r} is not in:\n{server.logged()[-3000:]}")
+        time.sleep(0.02)
+
+
+def damage(member):
+    """On the disk of a stopped member the newest change of the key `sound` is one of `wrong`."""
+    member.stop()
+    subprocess.run([DAMAGE, os.path.join(member.data_dir, "member/snap/db"), "sound", "wrong"], check=True)
+
+
+def lead(cluster, member):
+    leader = cluster.leader()
+    if leader is not member:
+        ctl(leader, "move-leader", f"{status(member)['id']:x}")
+        equal(cluster.leader().name, member.name)
+
+
+@test
+def a_follower_that_differs_is_healed_under_load():
+    cluster = Cluster().start()
+    cluster.ctl("put", "sound", "1")
+    wrong = cluster.others(cluster.leader())[0]
+    ctl(wrong, "get", "sound")
+    damage(wrong)
+    wrong.start()
+    load = Load(cluster.others(wrong), writers=3)
+    ctl(cluster.others(wrong)[0], "put", "sound", "2")  # version 2, but 1 where the key is not there
+    comes(wrong, DIFFERS)
+    comes(wrong, HEALED)
+    load.stop()
+    equal(load.failures(), [])
+    same_state(cluster.members)
+    equal(ctl(wrong, "get", "sound", "-w", "fields")[1].count('"Version" : 2'), 1)
+    equal(ctl(wrong, "get", "wrong")[1], "")
+    for member in cluster.others(wrong):
+        equal(member.logged().count(DIFFERS), 0)
+    wrong.restart()
+    ctl(wrong, "put", "sound", "3")
+    same_state(cluster.members)
+    equal(wrong.logged().count(HEALED), 1)
+    cluster.stop()
+
+
+def corrupt_alarm(member):
+    """An AlarmRequest that activates CORRUPT for it."""
+    return message(f1=1, f2=status(member)["id"], f3=2)
+
+
+@test
+def an_alarm_of_data_that_were_healed_is_cleared():
+    cluster = Cluster().start()
+    cluster.ctl("put", "sound", "1")
+    wrong = cluster.others(cluster.leader())[0]
+    ctl(wrong, "get", "sound")
+    damage(wrong)
+    wrong.start()
+    ctl(cluster.others(wrong)[0], "put", "sound", "2")
+    comes(wrong, HEALED)
+    client = Client(cluster.leader())
+    for _ in range(2):  # a check that began before the healing may come to its end after it
+        equal(client.maintenance("Alarm", corrupt_alarm(wrong))[0], "OK")
+        end = time.monotonic() + 30
+        while ctl(wrong, "put", "b", "1", check=False)[0] != 0:
+            assert time.monotonic() < end, ctl(wrong, "alarm", "list")[1]
+        equal(ctl(wrong, "alarm", "list")[1], "")
+    client.close()
+    cluster.stop()
+
+
+@test
+def a_value_that_changed_on_a_disk_raises_the_alarm_and_is_healed():
+    """No entry writes other rows for it, so only a check can find it, whoever leads."""
+    for leads in (False, True):
+        # Only a leader checks. If `wrong` is to lead, the others must not find it out before it does.
+        checks = ["--corrupt-check-time=1s"]
+        cluster = Cluster(flags=[] if leads else checks).start()
+        cluster.ctl("put", "a", "sound")
+        wrong = cluster.others(cluster.leader())[0]
+        ctl(wrong, "get", "a")
+        damage(wrong)
+        wrong.flags += checks
+        wrong.start(wait=False)
+        if leads:
+            wrong.wait_healthy()
+            lead(cluster, wrong)
+        alarm_comes(cluster.others(wrong)[0], "alarm:CORRUPT")
+        comes(wrong, HEALED)
+        end = time.monotonic() + 30
+        while ctl(wrong, "put", "b", "1", check=False)[0] != 0:
+            assert time.monotonic() < end, ctl(wrong, "alarm", "list")[1]
+        equal(ctl(wrong, "alarm", "list")[1], "")
+        equal(ctl(wrong, "get", "a", "--consistency=s")[1], "a\nsound\n")
+        same_state(cluster.members)
+        cluster.stop()
+
+
+@test
+def a_leader_that_differs_lets_another_lead_and_is_healed():
+    cluster = Cluster().start()
+    cluster.ctl("put", "sound", "1")
+    wrong = cluster.leader()
+    damage(wrong)
+    wrong.start()
+    lead(cluster, wrong)
+    ctl(wrong, "put", "sound", "2", check=False)
+    comes(wrong, DIFFERS)
+    comes(wrong, HEALED)
+    same_state(cluster.members)
+    cluster.ctl("put", "sound", "3")
+    same_state(cluster.members)
+    cluster.stop()
+
+
+@test
+def members_of_an_etcd_are_left_alone():
+    cluster = Cluster(binaries=[None, official("3.6") + "/etcd", None]).start()
+    load = Load(cluster.members, writers=3)
+    for member in cluster.members:
+        lead(cluster, member)
+        time.sleep(0.5)
+    load.stop()
+    same_state(cluster.members)
+    for member in cluster.members:
+        equal([line for line in member.logged().splitlines() if "the data of" in line], [])
+    cluster.stop()
+
+
+@test
+def a_fenced_member_says_so_votes_and_clients_go_on_elsewhere():
+    cluster = Cluster()
+    gate = PeerGate(cluster)
+    leader = cluster.start().leader()
+    wrong, third = cluster.others(leader)
+    ctl(leader, "put", "sound", "1")
+    ctl(wrong, "get", "sound")
+    damage(wrong)
+    wrong.start()
+    gate.refuses_snapshots = True  # it stays fenced
+    ctl(leader, "put", "sound", "2")
+    comes(wrong, DIFFERS)
+    leader.pause()  # the third needs its vote
+    code, _, text = wrong.get("/readyz?verbose")
+    equal(code, 503)
+    contains(text, f"[-]data_corruption failed: {DIFFERS}")
+    contains(ctl(wrong, "get", "sound", "--consistency=s", check=False)[2], f"etcdserver: {DIFFERS}")
+    equal(ctl(wrong, "--endpoints", f"{wrong.url},{third.url}", "get", "sound")[1], "sound\n2\n")
+    gate.refuses_snapshots = False
+    comes(wrong, HEALED)
+    contains(third.logged(), "became leader at term")
+    leader.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: wrong.get("/readyz")[0] == 200, "the healed member is ready")
+    same_state(cluster.members)
+    cluster.stop()
+
+
+run()

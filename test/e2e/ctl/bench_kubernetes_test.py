@@ -1,0 +1,43 @@
+"""bench/bench-kubernetes at a small scale. Its client checks the length of every list and that every watch is complete."""
+import re
+import subprocess
+import sys
+
+from harness import ROOT, Skip, contains, equal, run, test
+
+
+def bench(*arguments):
+    built = subprocess.run([f"{ROOT}/tools/go-load"], capture_output=True, text=True, check=False)
+    if built.returncode == 1:  # Go or its modules are missing.
+        raise Skip(built.stderr.strip())
+    done = subprocess.run([sys.executable, f"{ROOT}/bench/bench-kubernetes", "--server=ours", "--objects=600", *arguments],
+                          capture_output=True, text=True, check=False)
+    equal(done.returncode, 0, done.stdout + done.stderr)
+    contains(done.stdout, "## Failed requests\n\nNone.")
+    return done.stdout
+
+
+@test
+def each_workload_reports_the_cpu_of_the_event_loop():
+    report = bench("leases", "pods", "list", "keys", "--passes=1")
+    equal(len(re.findall(r"^\| [^|]+ \| etcd\.c[^|]* \| [^|]*loop \d", report, re.M)), 4, report)
+
+
+@test
+def the_cold_workload_evicts_the_database_and_reads_it():
+    report = bench("cold", "--objects=200")
+    if skipped := re.search(r"was skipped: (.*)\.", report):
+        raise Skip(skipped[1])
+    assert re.search(r"^\| etcd\.c[^|]* \| [\d,]+ \|", report, re.M), report
+
+
+@test
+def no_request_of_the_mix_fails_on_three_members():
+    # A stalled machine must neither cause an election nor expire an event's lease.
+    report = bench("mix", "--seconds=3", "--list-every=0.3", "--compact-every=1", "--event-ttl=600",
+                   "--flags=--election-timeout=5000")
+    contains(report, "| failed requests | 0 |")
+    assert re.search(r"\| writes per second \| [1-9]", report), report
+
+
+run()

@@ -1,0 +1,173 @@
+"""Times of revisions: `etcdctl get --at`, and the times that `etcdctl history` shows and takes. etcd.c knows them; in
+front of Go's etcd, 3.4 and 3.7, the commands say what to use instead."""
+import datetime
+import json
+import re
+import shutil
+import subprocess
+import time
+
+from harness import BUILD, Server, binaries, contains, ctl, equal, run, test
+from cluster import Cluster
+
+STEP = 1.2  # seconds: a server notes one point a second
+
+
+def iso(seconds: float) -> str:
+    when = datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc)
+    return when.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def put(server: Server, key: str, value: str) -> str:
+    """Returns the time at which it was there, and waits until other writes have a time of their own."""
+    ctl(server, "put", key, value)
+    written = iso(time.time() + 0.001)
+    time.sleep(STEP)
+    return written
+
+
+def value_at(server: Server, key: str, when: str) -> str:
+    return ctl(server, "get", key, "--print-value-only", "--at", when)[1].strip()
+
+
+def refused(server: Server, *args: str) -> str:
+    status, _, error = ctl(server, *args, check=False)
+    assert status != 0, args
+    return error
+
+
+def oldest(server: Server) -> str:
+    """The oldest time that can be read, as the command names it."""
+    sentence = refused(server, "get", "a", "--at", "2020-01-01")
+    match = re.search(r"the oldest time that can be read is '([^']+)'", sentence)
+    assert match, sentence
+    return match.group(1)
+
+
+@test
+def get_reads_the_store_as_of_a_time() -> None:
+    server = Server().start()
+    time.sleep(STEP)
+    times = [put(server, "a", value) for value in ("one", "two", "three")]
+    ctl(server, "del", "a")
+    time.sleep(STEP)
+    equal([value_at(server, "a", when) for when in times], ["one", "two", "three"])
+    equal(value_at(server, "a", "0s"), "")
+    equal(value_at(server, "a", oldest(server)), "")
+    contains(refused(server, "get", "a", "--at", "soon"), "use '10 minutes ago', 1.5h,")
+    for words in (["get", "a", "--at"], ["export", "--at"], ["history", "a", "--since"]):
+        contains(refused(server, *words, ""), "the time must not be empty")
+    contains(refused(server, "top", "--interval", "0s"), "must be greater than zero")
+    contains(refused(server, "top", "--interval", "-1d"), "must not be negative")
+    contains(refused(server, "get", "a", "--at", "2120-01-01"), "is in the future")
+    contains(refused(server, "get", "a", "--at", "1s", "--rev", "2"), "exclude each other")
+    server.stop()
+
+
+@test
+def history_shows_and_takes_times() -> None:
+    server = Server().start()
+    first, second = put(server, "a", "one"), put(server, "a", "two")
+    lines = ctl(server, "history", "a", "-w", "json")[1].splitlines()
+    for line, when in zip(lines, (first, second), strict=True):
+        shown = json.loads(line)["time"]
+        assert shown <= when and shown[:16] >= iso(time.time() - 60)[:16], (shown, when)
+    simple = ctl(server, "history", "a", env={"TZ": "UTC"})[1].splitlines()
+    contains(simple[0], "REVISION  TIME                       CHANGE")
+    contains(simple[1], json.loads(lines[0])["time"][:19].replace("T", " ") + "+00:00  create")
+    since = ctl(server, "history", "a", "--since", first, "-w", "json")[1]
+    equal([json.loads(line)["value"] for line in since.splitlines()], ["two"])
+    contains(refused(server, "history", "a", "--since", "-3"), "is not a valid time")
+    server.stop()
+
+
+@test
+def times_outlive_kills_and_end_with_compaction() -> None:
+    server = Server().start()
+    first, second = put(server, "a", "one"), put(server, "a", "two")
+    server.kill()
+    server.start()
+    third = put(server, "a", "three")
+    equal([value_at(server, "a", when) for when in (first, second, third)], ["one", "two", "three"])
+    ctl(server, "compaction", "3")
+    contains(refused(server, "get", "a", "--at", first), "the oldest time that can be read is")
+    equal(value_at(server, "a", oldest(server)), "two")
+    equal(value_at(server, "a", second), "two")
+    server.stop()
+
+
+@test
+def another_clusters_times_are_not_believed() -> None:
+    one = Server(flags=["--initial-cluster-token", "one"]).start()
+    old = put(one, "a", "one")
+    one.stop()
+    other = Server(flags=["--initial-cluster-token", "other"]).start()
+    for value in ("x", "y", "z"):
+        ctl(other, "put", "a", value)
+    other.stop()
+    shutil.copy(f"{one.data_dir}/member/times", f"{other.data_dir}/member/times")
+    other.start()
+    contains(refused(other, "get", "a", "--at", old), "the oldest time that can be read is")
+    equal(value_at(other, "a", "0s"), "z")
+    other.stop()
+
+
+@test
+def a_restored_backup_has_no_times_from_before() -> None:
+    one = Server().start()
+    old = put(one, "a", "one")
+    ctl(one, "snapshot", "save", f"{one.dir}/backup")
+    one.stop()
+    other = Server()
+    subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", f"{one.dir}/backup", "--data-dir", other.data_dir, "--initial-cluster",
+                    f"default={other.peer_url}", "--initial-advertise-peer-urls", other.peer_url],
+                   check=True, capture_output=True)
+    other.start()
+    contains(refused(other, "get", "a", "--at", old), "the oldest time that can be read is")
+    equal(value_at(other, "a", "0s"), "one")
+    other.stop()
+
+
+@test
+def a_member_says_when_it_was_away() -> None:
+    """It may be away for 5 s without a gap in what it knows."""
+    cluster = Cluster(3).start()
+    away, there = cluster.members[2], cluster.members[0]
+    first = put(away, "a", "one")
+    away.stop()
+    time.sleep(3)
+    missed = put(there, "a", "two")
+    time.sleep(3)
+    away.start()
+    equal(value_at(there, "a", missed), "two")
+    equal(value_at(away, "a", first), "one")
+    contains(refused(away, "get", "a", "--at", missed), "the server was away at that time")
+    cluster.stop()
+
+
+@test
+def users_may_ask_for_times() -> None:
+    server = Server().start()
+    first = put(server, "mine", "one")
+    put(server, "mine", "two")
+    for words in ("user add root:r", "user grant-role root root", "role add reader",
+                  "role grant-permission reader read mine", "user add ann:a", "user grant-role ann reader", "auth enable"):
+        ctl(server, *words.split())
+    equal(ctl(server, "--user", "ann:a", "get", "mine", "--at", first)[1], "mine\none\n")
+    contains(refused(server, "get", "mine", "--at", first), "user name is empty")
+    server.stop()
+
+
+@test
+def gos_etcd_needs_revisions() -> None:
+    for binary in list(binaries())[1:]:
+        server = Server(binary=binary).start()
+        ctl(server, "put", "a", "one")
+        equal(refused(server, "get", "a", "--at", "1m"),
+              "Error: this server cannot tell which revision was current at a time (etcd.c can): use --rev\n")
+        contains(refused(server, "history", "a", "--since", "1m"), "use --since with a revision")
+        contains(ctl(server, "history", "a")[1], "REVISION  CHANGE  VERSION")
+        server.stop()
+
+
+run()

@@ -1,0 +1,51 @@
+"""libetcdclient against Go's etcd and ours, beyond client_library_test.py: settings, limits, the forms that call
+back, and binaries made with the library's first header. The promises are in test/etcdclient_*.c, built with the
+sanitizers."""
+import subprocess
+
+from harness import run, test
+from client_common import beside, sanitized
+
+PROGRAMS = {
+    "etcdclient_cluster": ["leases", "members", "one_member", "snapshots", "users"],
+    "etcdclient_cpp": ["cpp"],
+    "etcdclient_dispatch": ["callbacks_run_only_where_they_are_dispatched", "closing_tells_the_rest",
+                            "a_watch_that_nobody_dispatches_is_held_back", "a_watch_is_closed_by_its_callback",
+                            "leases_locks_and_elections_are_dispatched", "closed_from_another_thread"],
+    "etcdclient_forms": ["settings", "null_is_refused", "hooks", "max_requests", "filters", "results_are_kept", "timeouts",
+                         "whoever_waits_is_canceled", "everything_calls_back", "stm_calls_back"],
+    "etcdclient_waiting": ["calls_alone_do_not_wake_the_handles_thread", "callbacks_stay_on_the_handles_thread",
+                           "other_threads_are_served_beside_a_long_call", "closing_ends_a_long_call"],
+}
+
+
+def check(program, *names):
+    def one(server):
+        done = subprocess.run([sanitized(program), server.url, *names], capture_output=True, text=True, timeout=120,
+                              check=False)
+        if done.returncode != 0 or not all(f"ok - {name}\n" in done.stdout for name in names):
+            raise AssertionError(f"{server.binary}: status {done.returncode}\n{done.stdout}{done.stderr}")
+
+    beside(one)
+
+
+def add(program, name):
+    def one():
+        check(program, name)
+
+    one.__name__ = name
+    test(one)
+
+
+for each, promises in PROGRAMS.items():
+    for promise in promises:
+        add(each, promise)
+
+
+@test
+def a_binary_made_with_the_first_header_goes_on():
+    check("etcdclient_check_0")
+
+
+if __name__ == "__main__":
+    run()

@@ -1,0 +1,163 @@
+"""What all clients together may use: --max-memory-bytes and --max-request-bytes-in-flight."""
+import json
+import subprocess
+import threading
+import time
+
+from grpc import RpcError, StatusCode
+
+from harness import ETCD, IS_SANITIZED, Server, Skip, contains, equal, run, test, wait_until
+from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
+from hostile import HEAD, PUT_HEAD
+from pbtiny import Client, field, parse, put_request, range_request
+from watchlib import create_request
+
+MIB = 1 << 20
+CEILING = 160 * MIB
+MARGIN = 24 * MIB  # what may come between two looks at the memory
+SECONDS = 90
+
+
+def private_memory(server: Server) -> int:
+    """What counts: without pages of the database file."""
+    with open(f"/proc/{server.process.pid}/status", encoding="ascii") as status:
+        return next(int(line.split()[1]) * 1024 for line in status if line.startswith("RssAnon:"))
+
+
+class Peak(threading.Thread):
+    """The most memory that was seen."""
+
+    def __init__(self, server: Server) -> None:
+        super().__init__(daemon=True)
+        self.server, self.most, self.is_over = server, 0, False
+
+    def run(self) -> None:
+        while not self.is_over:
+            self.most = max(self.most, private_memory(self.server))
+            time.sleep(0.002)
+
+
+def series(server: Server, name: str) -> float:
+    return next(float(line.rsplit(" ", 1)[1]) for line in server.get("/metrics")[2].splitlines() if line.startswith(name))
+
+
+class Crowd(threading.Thread):
+    """Puts 1 MiB at a time, many at once, whatever comes back."""
+
+    def __init__(self, server: Server, number: int) -> None:
+        super().__init__(daemon=True)
+        self.client, self.number = Client(server), number
+        self.texts: set[str] = set()
+        self.served = self.refused = 0
+        self.is_over = False
+
+    def run(self) -> None:
+        stub = self.client.channel.unary_unary("/etcdserverpb.KV/Put")
+        value = bytes([self.number]) * MIB
+        while not self.is_over:
+            for answer in [stub.future(put_request(b"large/%d" % self.number, value), timeout=SECONDS) for _ in range(30)]:
+                try:
+                    answer.result()
+                    self.served += 1
+                except RpcError as error:
+                    equal(error.code(), StatusCode.RESOURCE_EXHAUSTED, error.details())
+                    self.refused += 1
+                    self.texts.add(error.details())
+            time.sleep(0.1)
+        self.client.close()
+
+
+def unread_watchers(server: Server, streams: int, each: int) -> list[Peer]:
+    """Watchers of the large keys whose events nobody reads."""
+    request = create_request(key=b"large/", end=b"large0")
+    message = b"\0" + len(request).to_bytes(4, "big") + request
+    head = HEAD.replace(literal(b":path", b"/etcdserverpb.KV/Range"), literal(b":path", b"/etcdserverpb.Watch/Watch"))
+    peers = []
+    for _ in range(streams):
+        peer = Peer(server.port)
+        peer.send(frame(1, 4, 1, head) + frame(0, 0, 1, message * each))
+        peers.append(peer)
+    return peers
+
+
+@test
+def near_the_ceiling_large_requests_are_refused_and_small_ones_served():
+    if IS_SANITIZED:
+        raise Skip("a sanitizer's own memory exceeds the limit")
+    server = Server(flags=["--max-memory-bytes", str(CEILING)]).start()
+    control = Client(server)
+    lease = dict(parse(control.call("/etcdserverpb.Lease/LeaseGrant", field(1, 60))[2]))[2]
+    watchers = unread_watchers(server, 50, 100)
+    peak = Peak(server)
+    peak.start()
+    crowd = [Crowd(server, number) for number in range(5)]
+    for one in crowd:
+        one.start()
+    renew = control.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
+    rounds, end = 0, time.monotonic() + SECONDS
+    while time.monotonic() < end and (rounds < 50 or sum(one.refused for one in crowd) < 100):
+        equal(control.kv("Put", put_request(b"small", b"%d" % rounds))[:2], ("OK", ""))
+        renewed = next(renew(iter([field(1, lease)])))
+        equal(dict(parse(renewed))[3], 60, "the lease lives")
+        rounds += 1
+    for one in crowd:
+        one.is_over = True
+    for one in crowd:
+        one.join()
+    peak.is_over = True
+    served, refused = sum(one.served for one in crowd), sum(one.refused for one in crowd)
+    print(f"# {served} large puts served, {refused} refused, {rounds} rounds of small ones; peak {peak.most / MIB:.0f} MiB")
+    equal(peak.most < CEILING + MARGIN, True, f"{peak.most / MIB:.0f} MiB")
+    equal(served > 0 and refused > 0 and rounds >= 50, True)
+    contains(min(text for one in crowd for text in one.texts), "(--max-memory-bytes=167772160)")
+    contains(server.logged(), "refusing requests: memory is short")
+    equal(series(server, 'etcdc_server_refused_total{limit="memory"}') >= refused, True)
+    for peer in watchers:
+        peer.close()
+    while control.kv("Put", put_request(b"large", b"v" * MIB))[0] != "OK":  # it comes down again
+        equal(time.monotonic() < end + SECONDS, True, f"{private_memory(server) / MIB:.0f} MiB")
+        time.sleep(0.1)
+    control.close()
+    equal(server.stop(), -15)
+
+
+@test
+def bytes_of_requests_are_counted_over_all_clients():
+    server = Server(flags=["--max-request-bytes-in-flight", str(4 * MIB)]).start()
+    client = Client(server)
+    part = b"\0" + MIB.to_bytes(4, "big") + bytes(16379)
+    start = PREFACE + settings() + frame(SETTINGS, ACK, 0)  # the server's windows hold for who has acknowledged them
+    peers = [Peer(server.port, start) for _ in range(4)]
+    for peer in peers:  # 3 MiB and more in requests that do not end
+        peer.send(frame(1, 4, 1, PUT_HEAD) + frame(0, 0, 1, part) + frame(0, 0, 1, bytes(16384)) * 49)
+    end = time.monotonic() + SECONDS
+    while series(server, "etcdc_server_request_bytes_in_flight") < 3 * MIB and time.monotonic() < end:
+        time.sleep(0.02)
+    code, text, _ = client.kv("Put", put_request(b"k", b"v" * MIB))
+    equal(code, "RESOURCE_EXHAUSTED")
+    contains(text, "etcdserver: too many requests: ")
+    contains(text, "(--max-request-bytes-in-flight=4194304)")
+    equal(client.kv("Put", put_request(b"k", b"v"))[0], "OK")
+    equal(client.kv("Range", range_request(b"k"))[0], "OK")
+    status, _, body = server.get("/v3/kv/put", "POST", data=b'{"key":"aw==","value":"' + b"A" * MIB + b'"}')
+    equal(status, 429)
+    equal(json.loads(body)["code"], 8)
+    contains(json.loads(body)["message"], "etcdserver: too many requests: ")
+    for peer in peers:
+        peer.close()
+    while client.kv("Put", put_request(b"k", b"v" * MIB))[0] != "OK":
+        equal(time.monotonic() < end, True)
+        time.sleep(0.02)
+    wait_until(lambda: series(server, "etcdc_server_request_bytes_in_flight") == 0, "no bytes in flight")
+    client.close()
+    equal(server.stop(), -15)
+
+
+@test
+def a_ceiling_that_nothing_fits_under_is_refused():
+    done = subprocess.run([ETCD, "--max-memory-bytes=1000"], capture_output=True, text=True, check=False, timeout=SECONDS)
+    equal(done.returncode != 0, True)
+    contains(done.stdout + done.stderr, "--max-memory-bytes must be 0, which is no ceiling, or at least 67108864 (set to 1000)")
+
+
+run()

@@ -1,0 +1,49 @@
+"""The README's two commands on a minimal Debian 12, in either order. Each order takes as long as CI, so only with
+ETCDC_LONG=1."""
+import os
+import re
+import signal
+import time
+
+from harness import STOP_SECONDS, Server, ctl, equal, run, test
+from fresh_system import FreshSystem
+
+
+def make_run_serves(system: FreshSystem) -> None:
+    """On ports of our own: the system shares this host's network."""
+    server = Server()
+    process = system.start(f"make run ARGS='--listen-client-urls={server.url} --advertise-client-urls={server.url} "
+                           f"--listen-peer-urls={server.peer_url}'")
+    try:
+        while "ready to serve client requests" not in system.output():
+            equal(process.poll(), None, system.output()[-6000:])
+            time.sleep(1)
+        ctl(server, "put", "greeting", "hello")
+        equal(ctl(server, "get", "greeting")[1], "greeting\nhello\n")
+    finally:
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGINT)
+        process.wait(STOP_SECONDS)
+
+
+def make_test_passes(system: FreshSystem) -> None:
+    last = system.run("make test").splitlines()[-1]
+    print(f"# {last}", flush=True)
+    assert re.fullmatch(r"[1-9]\d* passed, 0 failed, \d+ skipped", last), last
+
+
+@test
+def make_run_then_make_test() -> None:
+    system = FreshSystem("bookworm")
+    make_run_serves(system)
+    make_test_passes(system)
+
+
+@test
+def make_test_then_make_run() -> None:
+    system = FreshSystem("bookworm")
+    make_test_passes(system)
+    make_run_serves(system)
+
+
+run()

@@ -1,0 +1,149 @@
+"""A green run can be trusted: tools/run-tests and the harness are given made-up test programs, and must report each
+lost write, crash and unexpected exit, retry nothing, and account for every skip."""
+import os
+import re
+import shutil
+import subprocess
+import sys
+import textwrap
+
+from harness import BUILD, ROOT, contains, equal, run, scratch, test, which
+
+HEAD = """import os, signal, subprocess, threading, time
+from harness import *
+
+
+def until_dead(server):
+    while server.process.poll() is None:
+        time.sleep(0.01)
+
+
+"""
+
+
+def outcome(body, is_test=True, seed=""):
+    """(exit status, output) of the runner in a tree whose only program has this body."""
+    tree = scratch("tree")
+    for path in "tools/run-tests", "test/e2e/support/harness.py":
+        os.makedirs(os.path.dirname(f"{tree}/{path}"))
+        shutil.copy(f"{ROOT}/{path}", f"{tree}/{path}")
+    body = textwrap.dedent(body)
+    if is_test:
+        body = f"@test\ndef it():\n{textwrap.indent(body, '    ')}\nrun()\n"
+    with open(f"{tree}/test/e2e/support/made_up_test.py", "w", encoding="utf-8") as program:
+        program.write(HEAD + body)
+    done = subprocess.run([sys.executable, f"{tree}/tools/run-tests", "e2e"], capture_output=True, text=True, check=False,
+                          env=dict(os.environ, ETCDC_BUILD=BUILD, ETCDC_SEED=seed, TMPDIR=tree))
+    return done.returncode, done.stdout + done.stderr
+
+
+def is_red(body, reason, **options):
+    status, output = outcome(body, **options)
+    equal(status, 1, output)
+    contains(output, reason)
+    assert re.fullmatch(r"\d+ passed, [1-9]\d* failed, \d+ skipped", output.splitlines()[-1]), output
+
+
+def is_green(body, **options):
+    status, output = outcome(body, **options)
+    equal(status, 0, output)
+    return output
+
+
+@test
+def exits_that_a_test_asks_for_are_green():
+    is_green("""
+        server = Server().start()
+        server.restart()
+        server.restart(signal.SIGKILL)
+        equal(ctl(server, "no-such-command", check=False)[0], 1)
+        equal(Server(flags=["--no-such-flag"]).start(wait=False).process.wait(30), 2)
+        server.process.expect_exit(-signal.SIGABRT)
+        os.kill(server.process.pid, signal.SIGABRT)
+        until_dead(server)
+    """)
+
+
+@test
+def a_failure_on_the_first_run_is_red():
+    is_red("""
+        is_first_run = not os.path.exists("seen")
+        open("seen", "w").close()
+        assert not is_first_run, "a write was lost"
+    """, "a write was lost")
+
+
+@test
+def a_failure_in_another_thread_is_red():
+    is_red("""
+        thread = threading.Thread(target=equal, args=(1, 2, "a write was lost"))
+        thread.start()
+        thread.join()
+    """, "a write was lost")
+
+
+@test
+def a_crash_is_red_however_the_test_continues():
+    crash = "server = Server().start()\nos.kill(server.process.pid, signal.SIGABRT)\nserver.process.wait()\n"
+    for then in "", "server.restart()", "raise Skip('no tool')":
+        is_red(crash + then, "crashed with SIGABRT")
+    is_red(crash + "print('1..1\\nok 1 - prints its own TAP')", "crashed with SIGABRT", is_test=False)
+    is_red("subprocess.run(['sh', '-c', 'sh -c \\'kill -SEGV $$\\'; exit $?'])", "crashed with SIGSEGV")
+
+
+@test
+def an_exit_that_nobody_asked_for_is_red():
+    is_red("""
+        server = Server(data_dir="/dev/null/data").start(wait=False)
+        until_dead(server)
+        server.stop()
+    """, "exited with status 1, which the test did not ask for")
+    is_red("""
+        server = Server().start()
+        os.kill(server.process.pid, signal.SIGKILL)  # as the OOM killer does
+        until_dead(server)
+        server.restart()
+    """, "exited with status -9")
+    is_red("""
+        with subprocess.Popen(["etcd", "--no-such-flag"], env={"PATH": BUILD}, stderr=subprocess.DEVNULL):
+            pass
+    """, "exited with status 2")
+
+
+@test
+def a_sanitizer_report_is_red_even_if_status_and_output_are_discarded():
+    source = os.path.join(scratch("overflow"), "overflow.c")
+    with open(source, "w", encoding="ascii") as file:
+        file.write("#include <stdlib.h>\nint main(void) { volatile char *p = malloc(1); return p[1]; }\n")
+    subprocess.run([which("cc"), "-fsanitize=address", "-o", source[:-2], source], check=True)
+    is_red(f"subprocess.run('{source[:-2]} 2>/dev/null | cat', shell=True)", "heap-buffer-overflow")
+
+
+@test
+def a_program_that_stops_early_or_has_no_tests_is_red():
+    is_red("os._exit(0)", "a planned test did not run")
+    is_red("run()", "the program has no tests", is_test=False)
+    is_red("built('/no/such/program')", "is not built")
+
+
+@test
+def skips_are_grouped_by_reason():
+    output = is_green("""
+        for name in "one", "two":
+            def skips():
+                which("no-such-tool")
+            test(skips)
+        test(lambda: skipped_part("a comparison", "no upstream"))
+        run()
+    """, is_test=False)
+    equal(output.splitlines()[-3:], ["skipped 2: no-such-tool is not installed (made_up)", "skipped 1: no upstream (made_up)",
+                                     "1 passed, 0 failed, 3 skipped"])
+
+
+@test
+def a_seed_is_printed_and_accepted():
+    assert re.search(r"ETCDC_SEED=\d+", is_green("pick_seed()"))
+    contains(is_green("equal((pick_seed(), pick_seed(3)), (77, 77))", seed="77"), "ETCDC_SEED=77")
+
+
+run()

@@ -1,0 +1,67 @@
+"""`etcd grpc-proxy start` between a fast cluster and a slow client."""
+import re
+import time
+
+from harness import Server, equal, run, test
+from grpc_proxy import Proxy
+from pbtiny import Client, put_request
+from watchlib import Response, Stream, create_request
+
+VALUES, VALUE_BYTES = 400, 100_000
+SMALL_WINDOW = [("grpc.http2.bdp_probe", 0)]
+
+
+def watch_metric(server: Server, name: str) -> int:
+    found = re.search(name + r'\{[^}]*grpc_method="Watch"[^}]*\} (\S+)', server.get("/metrics")[2])
+    return int(float(found.group(1)))
+
+
+@test
+def a_slow_watcher_gets_the_history_from_one_watch_and_delays_no_other() -> None:
+    server = Server().start()
+    proxy = Proxy([server]).start()
+    client = Client(server)
+
+    def put(value: bytes) -> None:
+        equal(client.kv("Put", put_request(b"k", value))[0], "OK")
+
+    for _ in range(VALUES):
+        put(b"v" * VALUE_BYTES)
+    slow = Stream(proxy, reading=False, options=SMALL_WINDOW)
+    revisions: list[int] = []
+
+    def read_slowly(count: int) -> None:
+        while len(revisions) < count:
+            revisions.extend(event.mod for event in Response(next(slow.call)).events)
+            time.sleep(0.01)
+
+    began = time.monotonic()
+    slow.send(create_request(key=b"k", start=1))
+    read_slowly(VALUES // 2)
+    fast = Stream(proxy)
+    equal(fast.create(key=b"k").created, True)
+    put(b"new")
+    equal([event.value for event in fast.events(1)], [b"new"])
+    fast.close()
+    read_slowly(VALUES + 1)
+    equal(revisions, list(range(2, VALUES + 3)))
+    # The slow watch moves to a dedicated stream, and may return after each second without a pause. Each move costs at
+    # most a create and a cancel request.
+    requests = watch_metric(server, "grpc_server_msg_received_total")
+    assert requests <= 7 + 4 * int(time.monotonic() - began), f"{requests} watch requests"
+
+    # The watch has caught up. No event may be lost when it returns to the shared stream, which usually happens here.
+    streams, end = watch_metric(server, "grpc_server_started_total"), time.monotonic() + 3
+    while time.monotonic() < end and watch_metric(server, "grpc_server_started_total") == streams:
+        put(b"small")
+        read_slowly(len(revisions) + 1)
+    put(b"last")
+    read_slowly(len(revisions) + 1)
+    equal(revisions, list(range(2, len(revisions) + 2)))
+    slow.close()
+    client.close()
+    proxy.stop()
+    server.stop()
+
+
+run()
