@@ -97,14 +97,15 @@ static char *join_list(const struct config *config, struct arena *arena)
 static void bootstrap_on_poll(struct grpc_call *call, struct slice request)
 {
     const struct bootstrap *bootstrap = grpc_call_server_ctx(call);
-    Etcdcpb__PollResponse response = ETCDCPB__POLL_RESPONSE__INIT;
+    Etcdcpb__PollResponse *response =
+        pb_new(grpc_call_arena(call), &etcdcpb__poll_response__descriptor);
     struct buf row = {0};
     UNUSED(request);
     member_encode_row(own_entry(bootstrap), &row);
-    response.member = pb_binary(buf_slice(&row));
-    response.plan = bootstrap->plan.cluster_id;
-    response.endpoints = join_list(bootstrap->config, grpc_call_arena(call));
-    grpc_call_send_copy(call, pb_encode_arena(&response, grpc_call_arena(call)));
+    response->member = pb_binary(buf_slice(&row));
+    response->plan = bootstrap->plan.cluster_id;
+    response->endpoints = join_list(bootstrap->config, grpc_call_arena(call));
+    grpc_call_send_copy(call, pb_encode_arena(response, grpc_call_arena(call)));
     grpc_call_finish(call, GRPC_OK, NULL);
     buf_fini(&row);
 }
