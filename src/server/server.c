@@ -155,6 +155,7 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
         .reads = SERVER_READ_UNITS,
         .sources = SERVER_SOURCE_UNITS,
     };
+    server->log_bytes_max = SERVER_LOG_BYTES_MAX;
     server->compaction_hash_bytes_max = SERVER_COMPACTION_HASH_BYTES_MAX;
     map_init(&server->proposed);
     for (size_t i = 0; i < REQUEST_STATE_COUNT; i++) {

@@ -142,3 +142,27 @@ TEST(server_backpressure, compaction_keeps_pace_with_updates_at_full_speed)
         close_world(&w, &config);
     }
 }
+
+TEST(server_backpressure, the_raft_log_in_memory_is_bounded_in_bytes)
+{
+    enum { VALUE_LEN = 10000, LIMIT_ENTRIES = 40 };
+    struct world w;
+    struct config *config = world_config("100000");
+    char *value = mem_zalloc(VALUE_LEN + 1);
+    memset(value, 'v', VALUE_LEN);
+    config->snapshot_catchup_entries = 5000;
+    world_open(&w, config, sim_disk_new());
+    w.server->log_bytes_max = (uint64_t)LIMIT_ENTRIES * VALUE_LEN;
+    for (unsigned i = 0; i < 10 * LIMIT_ENTRIES; i++) {
+        struct raft_status raft;
+        call_end(&w, call_submit(&w, call_put("key", value)), STATUS_OK);
+        raft_status(node_raft(w.server->node), &raft);
+        assert_in_range(w.server->machine->applied - raft.first_index, 0, 2 * LIMIT_ENTRIES);
+    }
+    world_restart(&w);
+    assert_int_equal(mvcc_revision(w.server->machine->mvcc), 1 + 10 * LIMIT_ENTRIES);
+    world_close(&w);
+    sim_disk_free(&w.disk);
+    config_free(&config);
+    mem_free(value);
+}

@@ -53,6 +53,10 @@
  * largest quota that upstream etcd suggests. */
 #define SERVER_COMPACTION_HASH_BYTES_MAX ((uint64_t)8 << 30)
 
+/* Entries of this many bytes trigger a snapshot, however few they are. Half as many stay in memory after
+ * it, unless a member lacks more. By their count alone, large transactions would take gigabytes. */
+#define SERVER_LOG_BYTES_MAX ((uint64_t)256 << 20)
+
 struct server_units {
     uint64_t apply;
     uint64_t reads;
@@ -156,6 +160,7 @@ struct server {
     struct replicas *replicas;
     struct roster *roster;
     struct snapshotter *snapshotter;
+    uint64_t log_bytes_max; /* tests lower it */
     struct space *space;
     struct server_stats *stats; /* NULL: the v2 API is not served */
     struct timekeeper *timekeeper;

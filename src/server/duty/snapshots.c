@@ -1,6 +1,6 @@
 /* Snapshots of the member: a .snap file, its record in the log, and the log made shorter.
  *
- * Every --snapshot-count entries, in this order, each step only when the one before is durable:
+ * Every --snapshot-count entries, or earlier if they are large, in this order, each step only when the one before is durable:
  *
  *   1. the database is committed at least up to the snapshot's index
  *   2. the .snap file is written and synced (on the pool)
@@ -41,7 +41,7 @@ struct snapshotter {
     raft_index last_index; /* of the newest snapshot */
     uint64_t kept_bytes;   /* of entries up to it that raft has still; only among others */
     raft_index compact_to; /* the Raft log is being compacted up to here; 0: it is not */
-    raft_index counted;    /* with --max-memory-bytes: up to here */
+    raft_index counted;    /* fresh_bytes has the entries up to here */
     uint64_t fresh_bytes;  /* entries behind the newest snapshot take so much */
     bool is_busy;
     bool is_committing; /* busy, and waits for the database */
@@ -112,10 +112,10 @@ static uint64_t entry_bytes_max(const struct server *server)
     return ceiling == 0 ? UINT64_MAX : ceiling / MEMORY_PARTS;
 }
 
-/* The last entry to be forgotten, from `to` on, so that those up to `last` fit in the limit. */
-static raft_index forget_to(const struct server *server, raft_index to, raft_index last)
+/* The last entry to be forgotten, from `to` on, so that those up to `last` fit in `max` bytes. */
+static raft_index forget_to(const struct server *server, raft_index to, raft_index last,
+                            uint64_t max)
 {
-    uint64_t max = entry_bytes_max(server);
     uint64_t bytes = 0;
     for (raft_index i = last; max != UINT64_MAX && i > to; i--) {
         bytes += bytes_of(node_raft(server->node), i - 1, i);
@@ -169,7 +169,12 @@ static void compact_log(struct snapshotter *s)
     kept_max = kept_max == 0 ? server->config->snapshot_catchup_bytes : kept_max;
     kept_max = budget_least(kept_max, entry_bytes_max(server));
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
-    to = forget_to(server, to, s->record.index);
+    to = forget_to(server, to, s->record.index, entry_bytes_max(server));
+    /* Large entries are kept for catching up only while a member may lack them. */
+    raft_index spare =
+        budget_least(forget_to(server, to, s->record.index, server->log_bytes_max / 2),
+                     held_by_all(server, true));
+    to = spare > to ? spare : to;
     if (!machine_is_alone(server->machine)) {
         s->kept_bytes += bytes_of(raft, s->last_index, s->record.index);
         raft_index held = held_by_all(server, s->kept_bytes <= kept_max);
@@ -349,11 +354,8 @@ static void prepare(struct snapshotter *s, raft_index index, raft_term term, boo
 /* Whether entries behind the newest snapshot take more memory than they may. */
 static bool is_heavy(struct snapshotter *s)
 {
-    uint64_t max = entry_bytes_max(s->server);
+    uint64_t max = budget_least(entry_bytes_max(s->server), s->server->log_bytes_max);
     raft_index applied = s->server->machine->applied;
-    if (max == UINT64_MAX) {
-        return false;
-    }
     s->fresh_bytes += bytes_of(node_raft(s->server->node), s->counted, applied);
     s->counted = applied;
     return s->fresh_bytes > max;
