@@ -88,8 +88,6 @@ struct node {
     struct outflow outflow;
     struct throughput throughput;
     struct pacer pacer;
-    mono_ns paced_at; /* when it got its last sample */
-    bool is_paced;    /* this leader waits for a follower */
     struct node_stats stats;
     struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
     size_t change_count;
@@ -456,7 +454,7 @@ static uint64_t window_bytes(const struct node *node)
 static bool is_log_full(const struct node *node)
 {
     uint64_t max = window_bytes(node);
-    return max > 0 && (raft_unapplied_bytes(node->raft) >= max || node->is_paced) &&
+    return max > 0 && (raft_unapplied_bytes(node->raft) >= max || node->pacer.waits) &&
            !PLANTED(unbounded_log);
 }
 
@@ -572,38 +570,13 @@ static void tick(struct node *node)
     }
 }
 
-static void pace(struct node *node)
-{
-    struct raft_peer_status voters[RAFT_MEMBERS_MAX];
-    struct raft_status raft;
-    size_t count = 0;
-    mono_ns now = loop_now(node->options.loop);
-    raft_status(node->raft, &raft);
-    if (raft.state != RAFT_LEADER) {
-        node->is_paced = false;
-        node->pacer.samples = node->pacer.saturated_samples = node->pacer.follower_count = 0;
-        return;
-    }
-    /* Ticks are not exactly one interval apart. */
-    if (now - node->paced_at + node->options.tick_ms * NS_PER_MS / 2 <
-        node->options.stall_ns / PACER_SAMPLES_PER_TIMEOUT) {
-        return;
-    }
-    node->paced_at = now;
-    for (size_t i = 0; i < raft_peer_count(node->raft) && count < ARRAY_LEN(voters); i++) {
-        raft_peer(node->raft, i, &voters[count]);
-        count += !voters[count].is_learner;
-    }
-    node->is_paced =
-        pacer_sample(&node->pacer, raft.hard_state.commit, voters, count, node->proposal_count > 0);
-}
-
 static void on_tick(struct timer *timer)
 {
     struct node *node = CONTAINER_OF(timer, struct node, tick);
     tick(node);
     advance_throughput(node);
-    pace(node);
+    pacer_tick(&node->pacer, node->raft, node->options.tick_ms * NS_PER_MS, node->options.stall_ns,
+               node->proposal_count > 0);
     prune_proposals(node); /* also while there is no leader or no room */
     /* A process that was stopped for a while does not make up for the ticks it missed: they would
      * come in one burst and look like an election timeout. */

@@ -73,3 +73,27 @@ bool pacer_sample(struct pacer *pacer, raft_index commit, const struct raft_peer
     }
     return is_any_starving && pacer->saturated_samples >= PACER_SAMPLES_PER_TIMEOUT;
 }
+
+void pacer_tick(struct pacer *pacer, const struct raft *raft, uint64_t tick_ns,
+                uint64_t election_ns, bool is_saturated)
+{
+    struct raft_peer_status voters[RAFT_MEMBERS_MAX];
+    struct raft_status status;
+    size_t count = 0;
+    raft_status(raft, &status);
+    if (status.state != RAFT_LEADER) {
+        pacer->waits = false;
+        pacer->samples = pacer->saturated_samples = pacer->follower_count = 0;
+        return;
+    }
+    pacer->elapsed_ns += tick_ns;
+    if (pacer->elapsed_ns < election_ns / PACER_SAMPLES_PER_TIMEOUT) {
+        return;
+    }
+    pacer->elapsed_ns = 0;
+    for (size_t i = 0; i < raft_peer_count(raft) && count < ARRAY_LEN(voters); i++) {
+        raft_peer(raft, i, &voters[count]);
+        count += !voters[count].is_learner;
+    }
+    pacer->waits = pacer_sample(pacer, status.hard_state.commit, voters, count, is_saturated);
+}

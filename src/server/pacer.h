@@ -13,7 +13,7 @@
  *   3. It receives entries at a third of the commit rate or more.
  *   4. It is less than three election timeouts behind, which also bounds the wait.
  *
- * It has no clock: the owner takes PACER_SAMPLES_PER_TIMEOUT samples per election timeout. */
+ * It has no clock, and takes PACER_SAMPLES_PER_TIMEOUT samples per election timeout. */
 #ifndef SERVER_PACER_H
 #define SERVER_PACER_H
 
@@ -29,8 +29,10 @@ struct pacer_follower {
     raft_index match[PACER_SAMPLES];
 };
 
-/* Zero is a pacer without samples. Reset it when the member stops leading. */
+/* Zero is a pacer without samples. */
 struct pacer {
+    bool waits;          /* the leader is to admit no proposals */
+    uint64_t elapsed_ns; /* since the last sample */
     uint64_t samples;
     uint64_t saturated_samples; /* in a row, up to the last */
     raft_index commit[PACER_SAMPLES];
@@ -39,6 +41,9 @@ struct pacer {
 };
 
 void pacer_forwarded(struct pacer *pacer, raft_id from);
+/* Call it at each of raft's ticks. It takes a sample if one is due, and updates `waits`. */
+void pacer_tick(struct pacer *pacer, const struct raft *raft, uint64_t tick_ns,
+                uint64_t election_ns, bool is_saturated);
 /* Takes a sample, and returns true if the leader is to wait until the next one. `voters` may include the
  * leader. `is_saturated`: proposals are waiting. */
 bool pacer_sample(struct pacer *pacer, raft_index commit, const struct raft_peer_status *voters,
