@@ -98,7 +98,7 @@ def a_member_that_is_away_is_a_red_light_with_its_page():
     browser.find(".light.bad")
     browser.check(allowed="status of 503")  # a request may have been on its way to the killed member
     browser.click(".sign a", "docs/runbooks/lost-machine.md")
-    browser.find("h1", "A minority of the machines is lost")
+    browser.find("h1", "Replace a failed machine")
     page.stop()
     cluster.stop()
 
