@@ -6,21 +6,28 @@
 FALLIBLE posix_files_read(struct disk *disk, struct slice paths, struct buf *contents,
                           struct errbuf *why)
 {
+    enum err first = ERR_OK;
     while (paths.len > 0) {
         const char *path = (const char *)paths.data;
+        struct errbuf why_not = {""};
+        enum err err = ERR_OK;
         size_t at = contents->len;
         size_t len = 0;
         buf_append(contents, &len, sizeof(len));
         if (path[0] != 0) {
-            TRY(disk == posix_disk()
-                    ? posix_reread_file(path, POSIX_FILES_LEN_MAX, contents, why)
-                    : disk_read_file(disk, path, POSIX_FILES_LEN_MAX, contents, why));
+            err = disk == posix_disk()
+                      ? posix_reread_file(path, POSIX_FILES_LEN_MAX, contents, &why_not)
+                      : disk_read_file(disk, path, POSIX_FILES_LEN_MAX, contents, &why_not);
+        }
+        if (err != ERR_OK) {
+            contents->len = at + sizeof(len);
+            first = first != ERR_OK ? first : errf(why, err, "%s", why_not.text);
         }
         len = contents->len - at - sizeof(len);
         memcpy(contents->data + at, &len, sizeof(len));
         paths = slice_skip(paths, strlen(path) + 1);
     }
-    return ERR_OK;
+    return first;
 }
 
 static enum err read_real_files(struct slice paths, struct buf *contents, struct errbuf *why)

@@ -8,9 +8,10 @@
 
 #include "env/posix_blocking.h"
 
-#define POSIX_FILES_LEN_MAX ((size_t)4 << 20) /* per file; a system's CA bundle has 0.2 MiB */
+#define POSIX_FILES_LEN_MAX ((size_t)128 << 20) /* per file: a CRL of three million certificates */
 
-/* Reads on the calling thread. */
+/* Reads on the calling thread. A file that cannot be read gets empty content, and the first error is
+ * returned after all files have been tried. */
 FALLIBLE posix_files_read(struct disk *disk, struct slice paths, struct buf *contents,
                           struct errbuf *why);
 /* Reads in a blocking call, which is stored in *call_out. A simulated environment cannot block: there

@@ -204,7 +204,14 @@ bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_valid
                             .validity = out};
     /* A candidate that fails must not leave errors that the handshake would report. */
     ERR_set_mark();
-    bool is_accepted = search.path != NULL && sk_X509_push(search.path, leaf) > 0 &&
+    const STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(handshake);
+    int syntax = X509_V_OK;
+    for (int i = 0; i < sk_X509_num(sent) && syntax == X509_V_OK; i++) {
+        syntax = tls__check_syntax(sk_X509_value(sent, i));
+    }
+    search.error = syntax == X509_V_OK ? search.error : syntax;
+    bool is_accepted = syntax == X509_V_OK && search.path != NULL &&
+                       sk_X509_push(search.path, leaf) > 0 &&
                        (is_trusted(handshake, leaf) ? accepts_path(&search) : extend(&search));
     ERR_pop_to_mark();
     sk_X509_free(search.path);

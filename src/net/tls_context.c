@@ -122,7 +122,7 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
         }
         X509_free(cert);
     }
-    return count > 0 || tls->context == NULL
+    return count > 0 || tls->context == NULL || !tls->is_ca_changed
                ? ERR_OK
                : errf(why, ERR_INVALID, "%s: there is no certificate in it", tls->options.ca_file);
 }
@@ -460,7 +460,13 @@ FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct err
         SSL_CTX_new(tls->options.is_server ? TLS_server_method() : TLS_client_method());
     swap(files, tls->files); /* fill() reads them there */
     ERR_clear_error();
-    enum err err = fill(context, tls, why);
+    tls->is_ca_changed =
+        !slice_eq(buf_slice(&files[TLS_FILE_CA]), buf_slice(&tls->files[TLS_FILE_CA]));
+    enum err err = context != NULL
+                       ? fill(context, tls, why)
+                       : errf(why, ERR_UNSUPPORTED,
+                              "tls: OpenSSL cannot be initialized; check its configuration "
+                              "(openssl.cnf, OPENSSL_CONF)");
     tls->next = err == ERR_OK ? context : NULL;
     if (err != ERR_OK) {
         swap(files, tls->files); /* looked at again next time */

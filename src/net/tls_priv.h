@@ -40,6 +40,7 @@ struct tls {
     struct list waiting;              /* tls_sock.link: handshakes that wait for it */
     struct buf files[TLS_FILE_COUNT]; /* what `context` is made from; the job's while it runs */
     SSL_CTX *next;                    /* the job's result; NULL: nothing has changed, or why_not */
+    bool is_ca_changed;               /* during tls__load() */
     struct errbuf why_not;
     struct errbuf told; /* the last why_not in the log: said once */
     /* Unfinished handshakes, the oldest first. */
@@ -99,6 +100,8 @@ bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_valid
 
 /* tls_rules.c: returns X509_V_OK, or the reason why Go rejects a chain that OpenSSL has verified. */
 int tls__check_rules(const STACK_OF(X509) * chain, bool is_client);
+/* Returns X509_V_OK, or the reason why Go cannot parse the certificate. It parses all that a peer sends. */
+int tls__check_syntax(X509 *cert);
 #define TLS_ERR_NEGATIVE_SERIAL X509_V_ERR_APPLICATION_VERIFICATION
 /* Returns why our own certificate, or a CA's, may fail where it works with upstream etcd; NULL: there is no reason. */
 const char *tls__find_caveat(X509 *cert, bool is_own);

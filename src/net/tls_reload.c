@@ -1,7 +1,10 @@
 /* Reloading of the certificate, key, CA and CRL files before a handshake.
  *
  *   tls_refresh -> read (a blocking call) -> on_read -> parse_files (pool) -> finish_refresh
- *                                                   +-- unchanged or unreadable ------^
+ *                                                   +-- unchanged --------------------^
+ *
+ * The key pair, the CAs and the CRLs are replaced independently of each other: an unusable CA file must
+ * not delay a revocation or a renewal.
  *
  * The files may be on a file system that hangs, so reading holds no pool thread and no reference:
  * freeing the `struct tls` abandons it. */
@@ -67,11 +70,41 @@ static void report_and_resume(struct tls *tls)
     tls__unref(tls);
 }
 
+/* Loads the files [first, last] as they were read, together with the last usable other ones. */
+static void load_some(struct tls *tls, enum tls_file first, enum tls_file last)
+{
+    struct buf files[TLS_FILE_COUNT] = {{0}};
+    struct errbuf why = {""};
+    SSL_CTX *before = tls->next;
+    bool has_changed = false;
+    for (size_t i = first; i <= last; i++) {
+        has_changed = has_changed || !slice_eq(buf_slice(&tls->read[i]), buf_slice(&tls->files[i]));
+    }
+    if (!has_changed) {
+        return;
+    }
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_append_slice(&files[i],
+                         buf_slice(i >= first && i <= last ? &tls->read[i] : &tls->files[i]));
+    }
+    if (tls__load(tls, files, &why) == ERR_OK) {
+        SSL_CTX_free(before);
+        return;
+    }
+    tls->next = before;
+    if (tls->why_not.text[0] == 0) { /* An error of reading names the cause better. */
+        tls->why_not = why;
+    }
+}
+
 static void parse_files(struct job *job)
 {
     struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
-    if (tls__load(tls, tls->read, &tls->why_not) == ERR_OK) {
-        tls->why_not.text[0] = 0;
+    load_some(tls, TLS_FILE_CERT, TLS_FILE_KEY);
+    load_some(tls, TLS_FILE_CA, TLS_FILE_CA);
+    load_some(tls, TLS_FILE_CRL, TLS_FILE_CRL);
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_fini(&tls->read[i]);
     }
 }
 
@@ -96,7 +129,7 @@ static void on_read(enum err err, struct slice response, const char *why, void *
     tls->is_overdue = false;
     tls->refs++;
     errf(&tls->why_not, err, "%s", err == ERR_OK ? "" : why);
-    if (err != ERR_OK || !have_files_changed(tls, response)) {
+    if (response.len == 0 || !have_files_changed(tls, response)) { /* 0: no thread has read them */
         finish_refresh(&tls->refresh);
         return;
     }

@@ -7,6 +7,9 @@
  * Threads: any. */
 #include "net/tls_priv.h"
 
+#include "base/url.h"
+
+#include <openssl/core_names.h>
 #include <openssl/x509v3.h>
 
 /* ---- one certificate ------------------------------------------------------------------------- */
@@ -85,12 +88,22 @@ static int check_extensions(const X509 *cert)
     return X509_V_OK;
 }
 
+static bool has_small_exponent(const EVP_PKEY *key)
+{
+    BIGNUM *exponent = NULL;
+    bool is_small = EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &exponent) == 1 &&
+                    BN_num_bits(exponent) <= 31;
+    BN_free(exponent);
+    return is_small;
+}
+
 static bool is_supported_key(const EVP_PKEY *key)
 {
     static const int curves[] = {NID_secp224r1, NID_X9_62_prime256v1, NID_secp384r1, NID_secp521r1};
     char name[64];
     if (key == NULL || !EVP_PKEY_is_a(key, "EC")) {
-        return key != NULL && (EVP_PKEY_is_a(key, "RSA") || EVP_PKEY_is_a(key, "ED25519"));
+        return key != NULL && ((EVP_PKEY_is_a(key, "RSA") && has_small_exponent(key)) ||
+                               EVP_PKEY_is_a(key, "ED25519"));
     }
     return EVP_PKEY_get_group_name(key, name, sizeof(name), NULL) == 1 &&
            is_one_of(OBJ_sn2nid(name), curves, ARRAY_LEN(curves));
@@ -183,6 +196,88 @@ static bool has_excluded_name(const X509 *cert, const X509 *issuer)
     return has;
 }
 
+/* ---- syntax ---------------------------------------------------------------------------------- */
+
+/* It has printable ASCII characters only, and no empty label; it may be empty as a whole. */
+static bool is_domain(struct slice name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        bool ends_label = i + 1 == name.len || name.data[i + 1] == '.';
+        if (name.data[i] <= ' ' || name.data[i] > '~' ||
+            (name.data[i] == '.' && (i == 0 || ends_label))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_ascii(struct slice text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] > 127) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_uri(struct slice text, bool is_constrained)
+{
+    struct arena arena;
+    struct url url;
+    struct errbuf why;
+    arena_init(&arena);
+    bool is_valid = url_parse(&arena, text, &url, &why) == ERR_OK &&
+                    is_domain(slice_str(url.host)) &&
+                    (!is_constrained || (url.host[0] != 0 && !tls__is_address(url.hostname)));
+    arena_fini(&arena);
+    return is_valid;
+}
+
+static bool is_mailbox(struct slice text)
+{
+    const uint8_t *at = text.len == 0 ? NULL : memrchr(text.data, '@', text.len);
+    return at != NULL && at > text.data &&
+           is_domain(slice_skip(text, (size_t)(at - text.data) + 1));
+}
+
+/* Below a CA with name constraints of any type, Go parses every name more strictly. */
+static bool are_names_valid(const X509 *cert, bool is_constrained)
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    bool is_valid = true;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names) && is_valid; i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        if (!is_known_name(name) || name->type == GEN_IPADD) {
+            continue;
+        }
+        struct slice text = text_of(name);
+        is_valid =
+            is_ascii(text) &&
+            (name->type == GEN_URI
+                 ? is_uri(text, is_constrained)
+                 : !is_constrained || (name->type == GEN_DNS ? is_domain(text) : is_mailbox(text)));
+    }
+    GENERAL_NAMES_free(names);
+    return is_valid;
+}
+
+int tls__check_syntax(X509 *cert)
+{
+    enum { POINT_UNCOMPRESSED = 4 };
+    const EVP_PKEY *key = X509_get0_pubkey(cert);
+    const ASN1_BIT_STRING *bits = X509_get0_pubkey_bitstr(cert);
+    if (key != NULL && EVP_PKEY_is_a(key, "EC") &&
+        (!is_supported_key(key) || ASN1_STRING_length(bits) == 0 ||
+         ASN1_STRING_get0_data(bits)[0] != POINT_UNCOMPRESSED)) {
+        return X509_V_ERR_UNSUPPORTED_SIGNATURE_ALGORITHM;
+    }
+    if (ASN1_STRING_type(X509_get0_serialNumber(cert)) == V_ASN1_NEG_INTEGER) {
+        return TLS_ERR_NEGATIVE_SERIAL;
+    }
+    return are_names_valid(cert, false) ? X509_V_OK : X509_V_ERR_UNSUPPORTED_NAME_SYNTAX;
+}
+
 /* ---- a chain --------------------------------------------------------------------------------- */
 
 static int check_certificate(const STACK_OF(X509) * chain, int depth, bool is_client)
@@ -199,10 +294,15 @@ static int check_certificate(const STACK_OF(X509) * chain, int depth, bool is_cl
         (!is_anchor && !is_supported_signature(cert))) {
         return X509_V_ERR_UNSUPPORTED_SIGNATURE_ALGORITHM;
     }
-    if (ASN1_STRING_type(X509_get0_serialNumber(cert)) == V_ASN1_NEG_INTEGER) {
-        return TLS_ERR_NEGATIVE_SERIAL;
+    int syntax = tls__check_syntax(cert);
+    if (syntax != X509_V_OK) {
+        return syntax;
     }
+    bool has_constraints = constrained_types(cert) != 0;
     for (int i = 0; i < depth; i++) {
+        if (has_constraints && !are_names_valid(sk_X509_value(chain, i), true)) {
+            return X509_V_ERR_UNSUPPORTED_NAME_SYNTAX;
+        }
         if (has_excluded_name(sk_X509_value(chain, i), cert)) {
             return X509_V_ERR_EXCLUDED_VIOLATION;
         }
@@ -229,6 +329,10 @@ const char *tls__find_caveat(X509 *cert, bool is_own)
     }
     if (!is_own && X509_get_version(cert) < X509_VERSION_3 && X509_check_ca(cert) == 0) {
         return "it is a version 1 certificate that is not self-signed, so it cannot act as a CA";
+    }
+    if (X509_get_ext_by_NID(cert, NID_proxyCertInfo, -1) >= 0 ||
+        X509_get_ext_by_NID(cert, NID_sbgp_ipAddrBlock, -1) >= 0) {
+        return "it has proxyCertInfo or an RFC 3779 address block, which upstream etcd ignores";
     }
     if (is_own && key != NULL && EVP_PKEY_is_a(key, "EC") &&
         (X509_get_key_usage(cert) & KU_DIGITAL_SIGNATURE) == 0) {

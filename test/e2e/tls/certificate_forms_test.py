@@ -117,6 +117,7 @@ ACCEPTED = [
     {"middle": {}, "shape": "root sent first"}, {"shape": "leaf trusted"},
     {"root": {"nameConstraints": "critical,permitted;DNS:corp.test"}, "leaf": {"name": "/CN=jane.doe"}},
     {"root": {"nameConstraints": "permitted;DNS:corp.test"}, "leaf": {"subjectAltName": "IP:127.0.0.1,DNS:*.corp.test"}},
+    {"leaf": {"subjectAltName": "IP:127.0.0.1,DNS:x.b.test.,URI:urn:uuid:1,URI:spiffe://a.test/x,email:root"}},
     {"root": V1}, {"root": {"args": "-sha1"}}, {"root": {"key": "ed25519"}}, {"root": {"keyUsage": None}},
     {"root": {"key": "rsa"}, "leaf": {"args": "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"}},
     {"middle": {"certificatePolicies": "1.2.3", "policyConstraints": "requireExplicitPolicy:0"},
@@ -144,6 +145,9 @@ REJECTED = [
     {"root": {"nameConstraints": "excluded;email:corp.test"}, "leaf": {"subjectAltName": "IP:127.0.0.1,email:a@b.corp.test"}},
     {"root": {"nameConstraints": "excluded;URI:corp.test"}, "leaf": {"subjectAltName": "IP:127.0.0.1,URI:x://b.corp.test:1/c"}},
     {"middle": {"certificatePolicies": "1.2.3", "policyConstraints": "requireExplicitPolicy:0"}},
+    *({"root": {"nameConstraints": "excluded;DNS:b.test"}, "leaf": {"subjectAltName": f"IP:127.0.0.1,{name}"}}
+      for name in ("DNS:x.b.test.", "DNS:x..a.test", "URI:urn:uuid:1", "URI:https://10.0.0.1/", "email:root")),
+    *({"leaf": {"subjectAltName": f"IP:127.0.0.1,{name}"}} for name in ("DNS:bücher.test", "URI:10.0.0.1:2379", "URI:https://etcd.test./")),
 ]
 OWN = Chain()
 

@@ -85,6 +85,31 @@ def every_layout_is_enforced_after_a_reload():
 
 
 @test
+def a_large_list_is_enforced():
+    path = crl_file(EMPTY)
+    server = all_ports(path)
+    replace(path, b"comment\n" * 700_000 + EVE)
+    equal([is_admitted(server, "http", client) for client in (bob, eve)], [True, False])
+    server.stop()
+
+
+@test
+def an_unusable_ca_file_does_not_delay_a_revocation():
+    trusted = TRUSTED.read_bytes()
+    for spoil in TRUSTED.unlink, lambda: TRUSTED.write_bytes(b""):
+        path = crl_file(EMPTY)
+        server = all_ports(path)
+        try:
+            spoil()
+            replace(path, EVE)
+            equal([is_admitted(server, "http", client) for client in (bob, eve)], [True, False])
+            wait_for_log(server, str(TRUSTED) + ": ")
+        finally:
+            TRUSTED.write_bytes(trusted)
+        server.stop()
+
+
+@test
 def a_malformed_later_list_is_not_ignored():
     lines = EVE.splitlines(keepends=True)
     damaged = (EVE[:-60], b"".join(lines[:2]) + EVE, b"".join(lines[:1] + lines[2:]), b"".join(lines[1:]),
