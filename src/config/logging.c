@@ -236,15 +236,26 @@ static enum err open_file(struct output *output, struct errbuf *why)
 static enum err rotate(struct output *output, int64_t now_ns)
 {
     struct disk *disk = output->logging->options.disk;
+    struct buf path = {0};
+    struct file_info old = {0};
+    enum err err = ERR_OK;
     file_close(&output->file);
     if (output->size > 0) {
-        struct buf path = {0};
         backup_path(output, now_ns, &path);
-        enum err err = disk_rename(disk, output->path, buf_cstr(&path), NULL);
-        buf_fini(&path);
-        TRY(err);
+        err = disk_rename(disk, output->path, buf_cstr(&path), NULL);
     }
-    TRY(open_file(output, NULL));
+    err = err == ERR_OK ? open_file(output, NULL) : err;
+    /* Whoever could read the old file, such as a log shipper's group, can read the new one. */
+    if (err == ERR_OK && path.len > 0 && disk_stat(disk, buf_cstr(&path), &old, NULL) == ERR_OK) {
+        if (disk == posix_disk()) {
+            posix_log_copy_owner(buf_cstr(&path), output->path);
+        }
+        enum err ignored =
+            disk_chmod(disk, output->path, old.mode, NULL); /* Not every file system can. */
+        UNUSED(ignored);
+    }
+    buf_fini(&path);
+    TRY(err);
     start_sweep(output, now_ns);
     return ERR_OK;
 }
@@ -308,7 +319,7 @@ static enum err check_file(const struct logging *logging, const char *path, stru
     struct slice dir = split_name(path).dir;
     char *folder =
         dir.len == 0 ? mem_strdup(".") : mem_printf("%.*s", (int)dir.len, (const char *)dir.data);
-    enum err err = disk_exists(disk, folder) ? ERR_OK : ERR_NOT_FOUND;
+    enum err err = logging->options.rotate || disk_exists(disk, folder) ? ERR_OK : ERR_NOT_FOUND;
     mem_free(folder);
     return err == ERR_OK
                ? ERR_OK
@@ -324,7 +335,14 @@ static enum err add_file(struct logging *logging, const char *path, const struct
                          strlen(path)); /* a blocked thread may outlive the options */
     *output = (struct output){.path = path, .logging = logging, .rotation = *rotation};
     bool existed = disk_exists(logging->options.disk, path);
-    enum err err = open_file(output, why);
+    struct slice dir = split_name(path).dir;
+    enum err err = ERR_OK;
+    if (rotation->on && dir.len > 0) { /* Compatibility: only rotation creates the directory. */
+        err = disk_mkdir_all(logging->options.disk,
+                             arena_strndup(&logging->arena, (const char *)dir.data, dir.len), 0755,
+                             why);
+    }
+    err = err == ERR_OK ? open_file(output, why) : err;
     if (err != ERR_OK) {
         return err_wrap(why, logging_open_error(err, path, why), "open sink \"%s\"", path);
     }
@@ -408,16 +426,15 @@ static const char *rotation_stranger(struct arena *arena, const struct json *roo
 static enum err rotation_number(const struct json *root, const char *name, uint64_t max,
                                 uint64_t *out, struct errbuf *why)
 {
-    enum err err = json_to_u64(rotation_member(root, name), out);
-    if (err == ERR_NOT_FOUND) {
-        *out = 0;
-        return ERR_OK;
+    const struct json *member = rotation_member(root, name);
+    uint64_t value = 0;
+    enum err err = json_to_u64(member, &value);
+    if (err != ERR_OK && err != ERR_NOT_FOUND && member->kind != JSON_INT) {
+        return errf(why, ERR_INVALID, "invalid log rotation config: %s must be a whole number",
+                    name);
     }
-    if (err != ERR_OK || *out > max) {
-        return errf(why, ERR_INVALID,
-                    "invalid log rotation config: %s must be a whole number from 0 to %llu", name,
-                    (unsigned long long)max);
-    }
+    /* Compatibility: upstream takes any number, and a negative one means no limit, like 0. */
+    *out = value < max ? value : max;
     return ERR_OK;
 }
 

@@ -268,8 +268,8 @@ TEST(logging, what_cannot_be_is_refused)
         {"f", true, "[]", "invalid log rotation config: it must be a JSON object"},
         {"f", true, "{\"maxsize\": \"a\"}",
          "invalid log rotation config: maxsize must be a whole number from 0 to "},
-        {"f", true, "{\"maxage\": -1}",
-         "invalid log rotation config: maxage must be a whole number from 0 to 36500"},
+        {"f", true, "{\"maxage\": 1.5}",
+         "invalid log rotation config: maxage must be a whole number"},
         {"f", true, "{\"maxbackups\": 1e30}", "invalid log rotation config: maxbackups must be"},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

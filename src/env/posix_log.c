@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* Per sink; some 4,000 lines. Further lines are dropped. */
@@ -149,7 +150,10 @@ static void writer_main(void *ctx)
     struct log_queue *queue = writer->queue;
     sigset_t signals;
     sigemptyset(&signals);
-    sigaddset(&signals, SIGPIPE); /* as in Go, a closed standard stream ends the process */
+    /* As in Go, a closed standard stream ends the process, and any other closed pipe does not. */
+    if (writer->sink.fn == posix_log_stdout || writer->sink.fn == posix_log_stderr) {
+        sigaddset(&signals, SIGPIPE);
+    }
     sigaddset(&signals, SIGPROF); /* posix_profile.c */
     pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
     is_writer_thread = true;
@@ -329,4 +333,13 @@ bool posix_log_queue_close(struct log_queue **queue_ptr)
     posix_monitor_free(&queue->monitor);
     mem_free(queue);
     return true;
+}
+
+void posix_log_copy_owner(const char *from, const char *to)
+{
+    struct stat old;
+    if (stat(from, &old) == 0) {
+        int failed = chown(to, old.st_uid, old.st_gid); /* It may be a group that we are not in. */
+        UNUSED(failed);
+    }
 }

@@ -147,6 +147,34 @@ def rotated_logs_are_compressed():
         server.stop()
 
 
+@test
+def rotation_creates_the_directory_and_keeps_the_mode():
+    for binary in SERVERS:
+        path = f"{scratch('logs')}/new/etcd.log"
+        server = Server(binary=binary, flags=["--log-outputs", path, "--enable-log-rotation", "--log-rotation-config-json",
+                                              '{"maxsize":1,"maxage":-1,"maxbackups":99999999}']).start()
+        server.stop()
+        with open(path, "ab") as file:
+            file.write(b"earlier\n" * ((2**20 - 1000 - os.path.getsize(path)) // 8))
+        os.chmod(path, 0o640)
+        server.start().stop()
+        equal((len(os.listdir(os.path.dirname(path))), os.stat(path).st_mode & 0o777), (2, 0o640), binary)
+
+
+@test
+def the_member_outlives_the_reader_of_a_log_fifo():
+    server = Server(flags=["--log-level", "debug"])
+    fifo = os.path.join(server.dir, "fifo")
+    reader = small_fifo(fifo)
+    server.flags += ["--log-outputs", fifo]
+    server.start()
+    os.close(reader)
+    for _ in range(20):
+        log_long_line(server)
+    equal(ctl(server, "put", "k", "v")[1], "OK\n")
+    server.stop()
+
+
 def fed_once(content):
     """Returns the path of a FIFO that delivers the content to its first reader."""
     path = os.path.join(scratch("fifo"), "fifo")
