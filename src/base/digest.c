@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 
+#include <openssl/crypto.h>
 #include <openssl/evp.h>
 
 #define XXH_INLINE_ALL
@@ -24,8 +25,19 @@ uint64_t hash64(uint64_t seed, struct slice data)
 
 static void digest(const EVP_MD *kind, struct slice data, uint8_t *out)
 {
-    ASSERT(EVP_Digest(data.data, data.len, out, NULL, kind, NULL) == 1);
+    if (EVP_Digest(data.data, data.len, out, NULL, kind, NULL) != 1) {
+        fatal("OpenSSL provides no %s; check its configuration (openssl.cnf, OPENSSL_CONF)",
+              EVP_MD_get0_name(kind));
+    }
 }
+
+#ifdef STATIC_PROGRAMS
+/* The host's configuration is for another OpenSSL, and may name providers that cannot be loaded. */
+__attribute__((constructor)) static void ignore_host_configuration(void)
+{
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
+}
+#endif
 
 void sha1(struct slice data, uint8_t out[SHA1_LEN])
 {
