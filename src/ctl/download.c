@@ -6,6 +6,8 @@
 
 #include <stdio.h>
 
+#define RETRY_NS (25 * NS_PER_MS) /* Source: clientv3's defaultBackoffWaitBetween. */
+
 static void fail(struct download *download, const char *why)
 {
     if (!download->has_failed) {
@@ -84,6 +86,12 @@ static void check_digest(struct download *download)
 static void on_end(struct client_stream *stream, const struct client_result *result)
 {
     struct download *download = CONTAINER_OF(stream, struct download, stream);
+    if (result->status == GRPC_UNAVAILABLE && download->digest.size == 0 && download->retries > 0) {
+        download->retries--;
+        LOG_WARN(download->log, "retrying the snapshot request", log_error(result->error));
+        timer_start(download->loop, &download->retry, loop_now(download->loop) + RETRY_NS);
+        return;
+    }
     end_progress(download);
     if (result->status != GRPC_OK) {
         fail(download, result->error);
@@ -116,16 +124,23 @@ static void on_finished(struct task *task)
     download->done(download);
 }
 
-void download_start(struct download *download)
+static void open_stream(struct timer *retry)
 {
+    struct download *download = CONTAINER_OF(retry, struct download, retry);
     download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
                                               .handler = &download_handler,
                                               .deadline = download->deadline};
-    snapshot_digest_init(&download->digest);
-    task_init(&download->end, on_finished);
     client_stream_open(download->client, &download->stream);
     client_stream_send(&download->stream, SLICE_EMPTY); /* a SnapshotRequest has no fields */
     client_stream_close_send(&download->stream);
+}
+
+void download_start(struct download *download)
+{
+    snapshot_digest_init(&download->digest);
+    task_init(&download->end, on_finished);
+    timer_init(&download->retry, open_stream);
+    open_stream(&download->retry);
 }
 
 void download_cancel(struct download *download)
@@ -133,6 +148,7 @@ void download_cancel(struct download *download)
     if (download->digest.sha != NULL) {
         client_stream_cancel(&download->stream);
         loop_task_remove(&download->end);
+        timer_stop(download->loop, &download->retry);
         release(download);
     }
 }

@@ -15,6 +15,7 @@ struct download {
     const struct log *log;
     struct file *file; /* empty, open for reading and writing */
     mono_ns deadline;
+    unsigned retries; /* of an Unavailable before the first byte, such as a load balancer's */
     struct progress progress;                /* shown unless its ctl is NULL */
     void (*done)(struct download *download); /* once, from the loop */
     /* Set when done() is called. */
@@ -26,6 +27,7 @@ struct download {
     /* Private. */
     struct client_stream stream;
     struct task end;
+    struct timer retry;
 };
 
 void download_start(struct download *download);

@@ -131,7 +131,9 @@ static const char *basic_authorization(struct arena *arena, const char *authorit
     const char *end = memrchr(authority, '@', strcspn(authority, "/?#"));
     for (const char *at = authority; end != NULL && at < end; at++) {
         uint64_t byte = (uint8_t)*at;
-        if (*at == '%' && end - at > 2 && slice_hex_to_u64(slice_of(at + 1, 2), &byte) == ERR_OK) {
+        if (*at == '%' && end - at > 2 && hex_value((uint8_t)at[1]) >= 0 &&
+            hex_value((uint8_t)at[2]) >= 0) {
+            byte = (uint64_t)(hex_value((uint8_t)at[1]) << 4 | hex_value((uint8_t)at[2]));
             at += 2;
         }
         buf_append_byte(&plain, (uint8_t)byte);

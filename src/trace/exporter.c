@@ -222,8 +222,11 @@ static void parse_target(struct exporter *exporter, struct slice target)
         host = slice_starts(host, SLICE("//")) ? slice_skip(host, 2) : host;
         port = SLICE("unix");
     } else {
-        if (slice_starts(target, SLICE("dns:///"))) {
-            target = slice_skip(target, strlen("dns:///"));
+        static const char *const schemes[] = {"dns:///", "passthrough:///"};
+        for (size_t i = 0; i < ARRAY_LEN(schemes); i++) {
+            if (slice_starts(target, slice_str(schemes[i]))) {
+                target = slice_skip(target, strlen(schemes[i]));
+            }
         }
         struct errbuf why;
         if (host_port_split(target, &host, &port, &why) != ERR_OK) {

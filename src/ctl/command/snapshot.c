@@ -47,6 +47,7 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
                                      .client = ctl->client,
                                      .log = &ctl->log,
                                      .deadline = deadline,
+                                     .retries = 100, /* as clientv3 */
                                      .progress = {.ctl = ctl},
                                      .done = on_saved}};
     struct download *download = &save.download;

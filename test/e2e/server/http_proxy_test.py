@@ -10,7 +10,7 @@ import socketserver
 import subprocess
 import threading
 
-from harness import ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, free_port, if_official, run, test, which
+from harness import ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, free_port, if_official, run, scratch, test, which
 import h2raw
 from certificates import Authority, SecureServer
 
@@ -101,9 +101,9 @@ def grpc_uses_a_tunnel_with_the_credentials_of_the_url():
     for binary in CLIENTS:
         for target in ("member.invalid:2379", "[2001:db8::1]:2379"):
             proxy = Proxy(server.port)
-            equal(call(binary, target, *PUT, https_proxy=f"ann:p%40ss@127.0.0.1:{proxy.port}"), (0, "OK\n"))
+            equal(call(binary, target, *PUT, https_proxy=f"ann:p%40s%2Fs%2f@127.0.0.1:{proxy.port}"), (0, "OK\n"))
             contains(proxy.heads[0], f"CONNECT {target} HTTP/1.1\r\n")
-            contains(proxy.heads[0], f"Proxy-Authorization: Basic {base64.b64encode(b'ann:p@ss').decode()}\r\n")
+            contains(proxy.heads[0], f"Proxy-Authorization: Basic {base64.b64encode(b'ann:p@s/s/').decode()}\r\n")
     server.stop()
 
 
@@ -198,7 +198,7 @@ def peers_and_the_grpc_proxy_use_the_proxy():
 
 
 def load_balancer(pages):
-    """Serves one (status, content type, body) of `pages` to each Range call, and then empty gRPC responses."""
+    """Serves one (status, content type, body) of `pages` to each Range or Snapshot call, and then empty gRPC responses."""
     def serve(client):
         reader = client.makefile("rb")
         reader.read(len(h2raw.PREFACE))
@@ -209,7 +209,7 @@ def load_balancer(pages):
             if head[3] == h2raw.HEADERS:
                 paths[stream] = dict(decoder.decode(payload))[":path"]
             if head[3] == h2raw.DATA and head[4] & h2raw.END_STREAM:
-                page = pages.pop(0) if pages and paths[stream].endswith("/Range") else None
+                page = pages.pop(0) if pages and paths[stream].endswith(("/Range", "/Snapshot")) else None
                 status, kind, body = page or (200, b"application/grpc", b"\0\0\0\0\2\n\0")
                 fields = h2raw.literal(b":status", b"%d" % status) + (h2raw.literal(b"content-type", kind) if kind else b"")
                 out = h2raw.frame(h2raw.HEADERS, h2raw.END_HEADERS | (0 if body else h2raw.END_STREAM), stream, fields)
@@ -235,6 +235,15 @@ def a_read_is_retried_after_error_pages_that_mean_unavailable():
                  (429, b"application/grpcx", b"slow down")]
         status, output = call(binary, load_balancer(pages), *GET)
         equal((status, pages), (0, []), output)
+
+
+@test
+def a_snapshot_is_retried_before_its_first_byte():
+    for binary in CLIENTS:
+        pages = [(502, b"text/html", b"<html>Bad Gateway</html>"), (503, b"", b""), (403, b"text/plain", b"last")]
+        status, output = call(binary, load_balancer(pages), "--dial-timeout=60s", "snapshot", "save", f"{scratch('saved')}/db")
+        equal((status != 0, pages), (True, []), output)
+        contains(output, "403 (Forbidden)")
 
 
 @test
