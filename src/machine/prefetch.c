@@ -8,6 +8,7 @@ typedef Etcdserverpb__RangeRequest RangeRequest;
 
 struct search {
     struct mvcc *mvcc;
+    const struct watch_hub *watch;
     struct prefetch *prefetch;
     bool wants_reply;
     bool is_read_only; /* such a transaction reads the row of every compare */
@@ -55,14 +56,16 @@ static void add_range(const struct search *search, const RangeRequest *range, ui
 
 static void add_put(const struct search *search, const Etcdserverpb__PutRequest *put)
 {
-    if ((put->prev_kv && search->wants_reply) || put->ignore_value || put->ignore_lease) {
+    if ((put->prev_kv && search->wants_reply) || put->ignore_value || put->ignore_lease ||
+        watch_hub_may_want_prev(search->watch, pb_bytes(put->key))) {
         add_newest(search, pb_bytes(put->key), SLICE_EMPTY, 1);
     }
 }
 
 static void add_delete(const struct search *search, const Etcdserverpb__DeleteRangeRequest *delete)
 {
-    if (delete->prev_kv && search->wants_reply) {
+    if ((delete->prev_kv && search->wants_reply) ||
+        watch_hub_may_want_prev(search->watch, pb_bytes(delete->key))) {
         add_newest(search, pb_bytes(delete->key), pb_bytes(delete->range_end),
                    TXN_EXEC_COPY_ROWS_MAX);
     }
@@ -121,6 +124,7 @@ void prefetch_request(struct machine *machine, enum request_kind kind, const voi
 {
     const struct search search = {
         .mvcc = machine->mvcc,
+        .watch = machine->watch,
         .prefetch = prefetch,
         .wants_reply = true,
         .is_read_only = kind == REQUEST_TXN_READ,
@@ -139,7 +143,8 @@ void prefetch_request(struct machine *machine, enum request_kind kind, const voi
 void prefetch_entry(struct machine *machine, const struct raft_entry *entry,
                     struct prefetch *prefetch)
 {
-    const struct search search = {.mvcc = machine->mvcc, .prefetch = prefetch};
+    const struct search search = {
+        .mvcc = machine->mvcc, .watch = machine->watch, .prefetch = prefetch};
     Etcdserverpb__InternalRaftRequest *request = NULL;
     struct errbuf why;
     struct arena arena;
@@ -153,6 +158,8 @@ void prefetch_entry(struct machine *machine, const struct raft_entry *entry,
                          &why) == ERR_OK) {
         if (request->put != NULL) {
             add_put(&search, request->put);
+        } else if (request->delete_range != NULL) {
+            add_delete(&search, request->delete_range);
         } else if (request->txn != NULL) {
             add_txn(&search, request->txn, 0);
         }

@@ -16,6 +16,7 @@
 #include "machine/permit.h"
 #include "machine/request_kind.h"
 
+struct backend_read;
 struct peer_call;
 struct server_request;
 struct txn_summary;
@@ -90,9 +91,10 @@ struct server_request {
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */
-    uint64_t committed;       /* when a renewal did not find its lease: up to here it may come */
-    bool is_prefetched;       /* a read's rows have been looked for */
-    struct server_read *read; /* while it is RANGING */
+    uint64_t committed;        /* when a renewal did not find its lease: up to here it may come */
+    struct backend_read *rows; /* that a read waits for while it is WORKING, or NULL */
+    bool is_prefetched;        /* a read's rows have been looked for */
+    struct server_read *read;  /* while it is RANGING */
     struct lease_question *question; /* to the leader, while it is WAITING */
     struct peer_call *call;          /* the same while it is PROMOTING */
     mono_ns handed_at;               /* raft has it; 0: not yet, or it needs none */

@@ -442,6 +442,76 @@ TEST(server_cold, no_watcher_makes_the_loop_wait_for_the_disk)
     pair_close(&p);
 }
 
+TEST(server_cold, the_prev_kvs_of_a_large_deletion_are_prefetched_in_steps)
+{
+    struct pair p;
+    Etcdserverpb__DeleteRangeRequest all = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    char value[1000] = "";
+    pair_open(&p, 6);
+    memset(value, 'v', sizeof(value) - 1);
+    for (unsigned i = 0; i < 4500; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "m%04u", i);
+        call_end(&p.warm.w, call_submit(&p.warm.w, call_put(key, value)), STATUS_OK);
+        call_end(&p.cold.w, call_submit(&p.cold.w, call_put(key, value)), STATUS_OK);
+    }
+    evict(&p);
+    watch_both(&p, "m", "n", 0);
+    all.key = pb_binary(SLICE("m"));
+    all.range_end = pb_binary(SLICE("n"));
+    ask_both(&p, REQUEST_DELETE_RANGE, &all.base);
+    assert_same_events(&p, 4500);
+    assert_int_equal(cache.loop_misses, 0);
+    pair_close(&p);
+}
+
+TEST(server_cold, a_compaction_right_after_a_put_does_not_cancel_its_watcher)
+{
+    struct pair p;
+    Etcdserverpb__CompactionRequest compaction = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    pair_open(&p, 7);
+    watch_both(&p, "k", "l", 0);
+    for (unsigned i = 0; i < 5; i++) {
+        put(&p, 7 * i, false);
+        assert_int_equal(p.cold.events, i + 1);
+    }
+    compaction.revision = mvcc_revision(p.warm.w.server->machine->mvcc);
+    ask_both(&p, REQUEST_COMPACT, &compaction.base);
+    assert_same_events(&p, 5);
+    pair_close(&p);
+}
+
+TEST(server_cold, abandoned_reads_delay_no_write_and_skip_their_rows)
+{
+    struct pair p;
+    struct call *calls[KEYS];
+    Etcdserverpb__PutRequest write = ETCDSERVERPB__PUT_REQUEST__INIT;
+    pair_open(&p, 8);
+    uint64_t rows = cold_stats(&p).reader_rows;
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[16];
+        (void)key_of(i, key);
+        calls[i] = call_get(key);
+        calls[i]->request.is_serializable = true;
+        (void)call_submit(&p.cold.w, calls[i]);
+    }
+    loop_turn(p.cold.w.loop, false);
+    write.key = pb_binary(SLICE("k299"));
+    write.prev_kv = true;
+    call_end(&p.cold.w, call_submit(&p.cold.w, call_new(REQUEST_PUT, &write.base)), STATUS_OK);
+    assert_int_equal(calls[KEYS / 2]->done, 0);
+    for (unsigned i = 0; i < KEYS; i++) {
+        server_cancel(p.cold.w.server, &calls[i]->request, STATUS_TIMEOUT);
+    }
+    for (unsigned i = 0; i < KEYS; i++) {
+        assert_true(call_wait(&p.cold.w, calls[i]) == STATUS_OK ||
+                    calls[i]->request.reply.len == 0);
+        call_free(calls[i]);
+    }
+    assert_in_range(cold_stats(&p).reader_rows - rows, 1, KEYS / 2);
+    pair_close(&p);
+}
+
 TEST(server_cold, everything_progresses_when_prefetched_rows_are_evicted_again)
 {
     struct pair p;

@@ -38,6 +38,7 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
     if (read_list_is_empty(&prefetch.cold)) {
         return false;
     }
+    prefetch.cold.is_urgent = true;
     server->is_prefetching = true;
     server->working++;
     (void)backend_read_start(&prefetch.cold, on_entries_prefetched, server);
@@ -45,25 +46,6 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
-
-struct waiting_read {
-    struct server *server;
-    struct server_request *request;
-};
-
-/* A read that runs later than it could have is still linearizable. */
-static void on_read_prefetched(void *ctx)
-{
-    const struct waiting_read *read = ctx;
-    struct server *server = read->server;
-    server->working--;
-    if (server->is_stopping || digests_is_fenced(server->digests)) {
-        server__finish(server, read->request, server->is_stopping ? STATUS_STOPPED : STATUS_FENCED);
-    } else {
-        server__move(server, read->request, REQUEST_LOCAL);
-    }
-    server__kick(server);
-}
 
 bool server__prefetch_read(struct server *server, struct server_request *request)
 {
@@ -77,10 +59,6 @@ bool server__prefetch_read(struct server *server, struct server_request *request
     if (read_list_is_empty(&prefetch.cold)) {
         return false;
     }
-    struct waiting_read *read = ARENA_NEW(request->arena, struct waiting_read);
-    *read = (struct waiting_read){.server = server, .request = request};
-    server__move(server, request, REQUEST_WORKING);
-    server->working++;
-    (void)backend_read_start(&prefetch.cold, on_read_prefetched, read);
+    server__await_rows(server, request, &prefetch.cold, false);
     return true;
 }

@@ -194,6 +194,7 @@ void watch__free_watcher(struct watcher *watcher)
     stream->key_bytes -= key_bytes(&range);
     hub->key_bytes -= key_bytes(&range);
     hub->watcher_count--;
+    hub->prev_count -= (watcher->flags & WATCH_PREV_KV) != 0;
     watch__group_unref(hub, watcher->group);
     slab_free(&hub->slabs, watcher, watcher_size(has_extra));
 }
@@ -297,6 +298,7 @@ static struct watcher *watcher_new(struct watch_stream *stream, struct watch_gro
     }
     linmap_insert(&stream->ids, &watcher->by_id);
     hub->watcher_count++;
+    hub->prev_count += (watcher->flags & WATCH_PREV_KV) != 0;
     return watcher;
 }
 

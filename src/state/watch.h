@@ -160,6 +160,8 @@ bool watch_hub_step(struct watch_hub *hub);
 /* More has changed than could be looked at at once, and who is hit by it is still being looked for
  * in the store's rows: compaction must not take a step. */
 bool watch_hub_is_looking(const struct watch_hub *hub);
+/* False if no watcher wants the prev_kv of `key`; true may also be a guess. */
+bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key);
 /* The store was replaced (a snapshot was installed): every watcher goes on from its cursor. */
 void watch_hub_restored(struct watch_hub *hub, struct mvcc *store);
 

@@ -225,7 +225,7 @@ struct watch_hub {
     struct chunk_pool pool;        /* for rows of history */
     struct backend_read *prefetch; /* that the window of history waits for; NULL: none */
     unsigned prefetches;           /* since the window has last got a row */
-    bool has_prefetched_prev;      /* for the whole window */
+    size_t prev_prefetched;        /* events of the window whose prev_kv has been looked for */
 
     struct body_cache cache[WINDOW_COUNT][VARIANT_MASK + 1];
     uint64_t serial;
@@ -236,6 +236,7 @@ struct watch_hub {
     size_t watcher_count;
     size_t key_bytes; /* of all watchers, shared or not */
     size_t behind_count;
+    size_t prev_count; /* watchers with WATCH_PREV_KV */
     uint64_t event_count;
     uint64_t row_count;
     uint64_t body_count;
@@ -277,7 +278,8 @@ bool watch__window_fill(struct watch_hub *hub);
 /* watch_prefetch.c */
 /* Takes the list. Unless it is empty, the window of history waits for its rows, and true is returned. */
 bool watch__prefetch(struct watch_hub *hub, struct read_list *cold);
-/* The same for the prev_kvs of the window of history, which is whole, if a member wants them. */
+/* One step of the same for the prev_kvs of the window of history, which is whole. Returns false when
+ * the window can be delivered. */
 bool watch__prefetch_prev(struct watch_hub *hub);
 /* True if a prev_kv of the group's events in this turn is not in memory. */
 bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group);

@@ -343,7 +343,7 @@ static void close_window(struct watch_hub *hub)
     ASSERT(list_empty(&hub->members));
     backend_read_cancel(&hub->prefetch);
     hub->prefetches = 0;
-    hub->has_prefetched_prev = false;
+    hub->prev_prefetched = 0;
     watch__cache_drop(hub, WINDOW_HISTORY);
     watch__window_end(hub, &hub->history);
     chunk_pool_cut(&hub->pool);

@@ -135,6 +135,21 @@ static void groups_of(const struct watch_hub *hub, struct slice key, group_fn *e
     itree_stab(&hub->spans, key, each_span, &spans);
 }
 
+static void note_group(void *is_watched, struct watch_group *group)
+{
+    UNUSED(group);
+    *(bool *)is_watched = true;
+}
+
+bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key)
+{
+    bool is_watched = false;
+    if (hub->prev_count > 0) {
+        groups_of(hub, key, note_group, &is_watched);
+    }
+    return is_watched;
+}
+
 /* ---- the turn's window ---------------------------------------------------------------------- */
 
 struct turn_match {

@@ -8,13 +8,19 @@
  * leave them in the process's resident memory. */
 #include "storage/backend_read.h"
 
+#include "base/budget.h"
 #include "storage/backend_priv.h"
 
 #include <stdatomic.h>
 #include <stdlib.h>
 
-/* Reads in flight: 32,000 per second on a disk with a latency of 1 ms. Threads start on demand. */
-#define THREADS 32
+/* Each lane has a queue and threads of its own, so that a backlog of cold lists delays neither the
+ * applying of entries nor lists that are in memory. Threads start on demand. */
+enum lane { LANE_URGENT, LANE_WARM, LANE_COLD, LANE_COUNT };
+#define URGENT_THREADS 16
+#define WARM_THREADS 8
+#define COLD_THREADS 32 /* 32,000 reads per second on a disk with a latency of 1 ms */
+#define THREADS (URGENT_THREADS + WARM_THREADS + COLD_THREADS)
 /* Parts of a read that is expected to wait for the disk. Others are not split, because waking a thread
  * costs the loop as much as several rows. */
 #define COLD_PARTS 16
@@ -35,7 +41,7 @@ struct reader_slot {
 };
 
 struct readers {
-    struct executor *threads;
+    struct executor *lanes[LANE_COUNT];
     mono_ns slow_until;
     struct reader_slot slots[THREADS + 1]; /* the loop takes one at a time, too */
 };
@@ -46,6 +52,7 @@ struct read_part {
     struct bolt_tx *tx;
     struct row_read *rows; /* in the read's list */
     size_t count;          /* 0: the part is the scan */
+    size_t read_count;     /* fewer if the read was abandoned */
     uint64_t took_ns;
     enum err err;
     struct errbuf why;
@@ -57,6 +64,7 @@ struct backend_read {
     uint64_t pin_count;
     backend_done_fn *done; /* NULL: canceled */
     void *ctx;
+    atomic_bool is_abandoned;
     size_t parts_left;
     struct read_part parts[];
 };
@@ -179,6 +187,11 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
     return ERR_OK;
 }
 
+static bool is_abandoned(const struct read_part *part)
+{
+    return atomic_load_explicit(&part->read->is_abandoned, memory_order_relaxed);
+}
+
 static FALLIBLE read_rows(struct read_part *part, struct bolt_bucket *bucket)
 {
     struct reader_slot *slot = slot_take(part->read->readers);
@@ -197,8 +210,8 @@ static FALLIBLE read_rows(struct read_part *part, struct bolt_bucket *bucket)
     slot->txid = bolt_tx_id(part->tx);
     slot->is_used = true;
     sort_rows(part->rows, part->count);
-    for (size_t i = 0; i < part->count && err == ERR_OK; i++) {
-        err = read_row(part, slot->walk, &part->rows[i]);
+    while (part->read_count < part->count && err == ERR_OK && !is_abandoned(part)) {
+        err = read_row(part, slot->walk, &part->rows[part->read_count++]);
     }
     bolt_walk_enter(slot->walk, NULL);
     slot_release(slot);
@@ -255,7 +268,7 @@ static void part_done(struct job *job)
         part->took_ns > part->count * SLOW_ROW_NS) {
         read->readers->slow_until = env_now_mono(backend->options.env) + SLOW_NS;
     }
-    backend->reader_rows += part->count;
+    backend->reader_rows += part->read_count;
     backend_snapshot_end(backend, &part->tx);
     if (--read->parts_left > 0) {
         return;
@@ -267,39 +280,32 @@ static void part_done(struct job *job)
     mem_free(read);
 }
 
-/* A part is slow on a busy processor, too, so a sample has to confirm it. */
+/* A part is slow on a busy processor, too, so a sample has to confirm it. As a long read, the sample
+ * maps no pages. */
 static bool is_likely_cold(const struct read_list *list)
 {
     struct backend *backend = list->backend;
     struct slice unused;
-    if (env_now_mono(backend->options.env) >= backend->readers->slow_until) {
-        return false;
-    }
-    if (backend_try_row(backend, list->rows[list->count / 2].rev, &unused) == ERR_AGAIN) {
-        return true;
-    }
-    backend->readers->slow_until = 0;
-    return false;
-}
-
-static size_t row_parts_of(const struct read_list *list)
-{
-    if (list->count <= 1) {
-        return list->count;
-    }
-    size_t parts = list->is_cold || is_likely_cold(list) ? COLD_PARTS : 1;
-    return parts < list->count ? parts : list->count;
+    return env_now_mono(backend->options.env) < backend->readers->slow_until &&
+           backend_try_row_near(backend, list->rows[list->count / 2].rev, true, &unused) ==
+               ERR_AGAIN;
 }
 
 struct backend_read *backend_read_start(struct read_list *list, backend_done_fn *done, void *ctx)
 {
+    static const unsigned threads[LANE_COUNT] = {URGENT_THREADS, WARM_THREADS, COLD_THREADS};
     struct backend *backend = list->backend;
     ASSERT(!read_list_is_empty(list));
     if (backend->readers == NULL) {
         backend->readers = NEW(struct readers);
-        backend->readers->threads = env_executor_new(backend->options.env, "reader", THREADS);
+        for (size_t i = 0; i < LANE_COUNT; i++) {
+            backend->readers->lanes[i] =
+                env_executor_new(backend->options.env, "reader", threads[i]);
+        }
     }
-    size_t row_parts = row_parts_of(list);
+    bool is_cold = list->is_cold || list->count == 0 || is_likely_cold(list);
+    enum lane lane = list->is_urgent ? LANE_URGENT : (is_cold ? LANE_COLD : LANE_WARM);
+    size_t row_parts = (size_t)budget_least(is_cold ? COLD_PARTS : 1, list->count);
     size_t parts = row_parts + (list->scan_from.main > 0);
     struct backend_read *read = mem_zalloc(sizeof(*read) + parts * sizeof(read->parts[0]));
     *read = (struct backend_read){
@@ -322,13 +328,21 @@ struct backend_read *backend_read_start(struct read_list *list, backend_done_fn 
         part->job = (struct job){.run = part_run, .done = part_done};
         part->read = read;
         part->tx = backend_snapshot_begin(backend);
-        executor_submit(backend->readers->threads, &part->job);
+        executor_submit(backend->readers->lanes[lane], &part->job);
     }
     return read;
 }
 
+void backend_read_abandon(struct backend_read *read)
+{
+    if (read != NULL) {
+        atomic_store_explicit(&read->is_abandoned, true, memory_order_relaxed);
+    }
+}
+
 void backend_read_cancel(struct backend_read **read)
 {
+    backend_read_abandon(*read);
     if (*read != NULL) {
         (*read)->done = NULL;
         *read = NULL;
@@ -356,7 +370,9 @@ void backend__readers_close(struct backend *backend)
     if (readers == NULL) {
         return;
     }
-    executor_close(&readers->threads);
+    for (size_t i = 0; i < LANE_COUNT; i++) {
+        executor_close(&readers->lanes[i]);
+    }
     for (size_t i = 0; i < ARRAY_LEN(readers->slots); i++) {
         bolt_walk_free(&readers->slots[i].walk);
     }

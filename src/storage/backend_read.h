@@ -30,6 +30,7 @@ struct read_list {
     size_t cap;
     struct revision scan_from; /* main 0: no scan */
     bool is_cold;              /* the rows are known not to be in memory: read them in parallel */
+    bool is_urgent;            /* the read does not queue after those of clients */
 };
 
 /* Adds a copy of a row that exists. One that is not committed yet is copied immediately instead. */
@@ -47,7 +48,9 @@ void read_list_fini(struct read_list *list);
  * and at the latest while the backend is closed. The result is valid until then. */
 struct backend_read;
 struct backend_read *backend_read_start(struct read_list *list, backend_done_fn *done, void *ctx);
-/* Suppresses done() of a read that only prefetches. NULLs; safe on NULL. */
+/* Skips the rows that have not been read yet. done() is still called. Safe on NULL. */
+void backend_read_abandon(struct backend_read *read);
+/* Abandons a read that only prefetches, and suppresses its done(). NULLs; safe on NULL. */
 void backend_read_cancel(struct backend_read **read);
 
 #endif

@@ -137,6 +137,9 @@ void server__refuse_waiting(struct server *server, enum status status)
     for (size_t i = 0; i < ARRAY_LEN(states); i++) {
         server__finish_all(server, states[i], status);
     }
+    LIST_FOR_EACH (&server->requests[REQUEST_WORKING], link) {
+        server__abandon_rows(CONTAINER_OF(link, struct server_request, link), status);
+    }
     server__stop_sources(server);
     server__finish_all(server, REQUEST_REMOVING, status);
 }

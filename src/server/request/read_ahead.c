@@ -24,9 +24,9 @@ struct read_ahead_pool {
 struct batch {
     struct list link;
     struct read_ahead_pool *pool;
-    struct read_ahead *owner; /* NULL: it has let go */
-    uint32_t refs;            /* the owner's, the readers' and the pieces' */
-    bool is_read;
+    struct read_ahead *owner;  /* NULL: it has let go */
+    uint32_t refs;             /* the owner's, the readers' and the pieces' */
+    struct backend_read *read; /* NULL: all its bytes are there */
     size_t len;
     size_t cap;
     uint8_t bytes[];
@@ -131,6 +131,7 @@ static void let_go(struct read_ahead *ahead, struct batch *batch)
     list_del(&batch->link);
     ahead->bytes -= batch->cap;
     batch->owner = NULL;
+    backend_read_abandon(batch->read);
     batch_unref(batch);
 }
 
@@ -171,7 +172,7 @@ void read_ahead_wake(struct read_ahead *ahead)
 static void on_batch_read(void *ctx)
 {
     struct batch *batch = ctx;
-    batch->is_read = true;
+    batch->read = NULL;
     if (batch->owner != NULL && batch == first_batch(batch->owner)) {
         read_ahead_wake(batch->owner);
     }
@@ -183,13 +184,12 @@ void read_ahead_end(struct read_ahead *ahead, size_t len, struct read_list *list
     struct batch *batch = CONTAINER_OF(ahead->batches.prev, struct batch, link);
     ASSERT(len <= batch->cap);
     batch->len = len;
-    batch->is_read = read_list_is_empty(list);
     if (len == 0) {
-        ASSERT(batch->is_read);
+        ASSERT(read_list_is_empty(list));
         let_go(ahead, batch);
-    } else if (!batch->is_read) {
+    } else if (!read_list_is_empty(list)) {
         batch->refs++;
-        (void)backend_read_start(list, on_batch_read, batch);
+        batch->read = backend_read_start(list, on_batch_read, batch);
     }
 }
 
@@ -201,7 +201,7 @@ bool read_ahead_is_empty(const struct read_ahead *ahead)
 bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *out)
 {
     struct batch *batch = first_batch(ahead);
-    if (batch == NULL || !batch->is_read) {
+    if (batch == NULL || batch->read != NULL) {
         return false;
     }
     size_t len = (size_t)budget_least(want, batch->len - ahead->taken);
@@ -213,7 +213,7 @@ bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *
         ahead->taken = 0;
         let_go(ahead, batch);
         bool is_receiver_slow = !list_empty(&ahead->batches) &&
-                                CONTAINER_OF(ahead->batches.prev, struct batch, link)->is_read;
+                                CONTAINER_OF(ahead->batches.prev, struct batch, link)->read == NULL;
         if (is_receiver_slow && ahead->window > WINDOW_FIRST &&
             ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 4) {
             ahead->window /= 2;
@@ -225,7 +225,7 @@ bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *
 bool read_ahead_wait(struct read_ahead *ahead, void (*wake)(void *arg), void *arg)
 {
     const struct batch *batch = first_batch(ahead);
-    if (batch == NULL || batch->is_read) {
+    if (batch == NULL || batch->read == NULL) {
         return false;
     }
     if (ahead->wake == NULL && ahead->window < WINDOW_MAX) {

@@ -117,6 +117,12 @@ void server__time_written(void *ctx, const struct raft_entry *entries, size_t co
 raft_index server__time_and_apply(void *ctx, const struct raft_entry *entries, size_t count);
 
 /* source.c */
+/* Makes the request wait until the list has been read. Then it is finished if `is_reply`, and otherwise
+ * runs again. */
+void server__await_rows(struct server *server, struct server_request *request,
+                        struct read_list *list, bool is_reply);
+/* If it is a read that waits so, its rows are skipped and it ends with `status`. */
+void server__abandon_rows(struct server_request *request, enum status status);
 /* Answers with a stream, whose parts lie in the request's arena. */
 void server__answer_stream(struct server *server, struct server_request *request,
                            struct reply_stream *stream);

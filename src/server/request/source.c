@@ -209,17 +209,49 @@ void server__stop_sources(struct server *server)
     }
 }
 
-struct whole_reply {
+struct awaited_rows {
     struct server *server;
     struct server_request *request;
+    bool is_reply;
 };
 
-static void on_whole_read(void *ctx)
+/* A read that runs later than it could have is still linearizable. */
+static void on_rows_read(void *ctx)
 {
-    const struct whole_reply *whole = ctx;
-    whole->server->working--;
-    server__finish(whole->server, whole->request, STATUS_OK);
-    server__kick(whole->server);
+    const struct awaited_rows *awaited = ctx;
+    struct server *server = awaited->server;
+    struct server_request *request = awaited->request;
+    server->working--;
+    request->rows = NULL;
+    if (request->status != STATUS_OK) {
+        request->reply = SLICE_EMPTY; /* It has gaps. */
+    }
+    if (request->status != STATUS_OK || awaited->is_reply) {
+        server__finish(server, request, request->status);
+    } else {
+        server__move(server, request, REQUEST_LOCAL);
+    }
+    server__kick(server);
+}
+
+void server__await_rows(struct server *server, struct server_request *request,
+                        struct read_list *list, bool is_reply)
+{
+    struct awaited_rows *awaited = ARENA_NEW(request->arena, struct awaited_rows);
+    *awaited = (struct awaited_rows){.server = server, .request = request, .is_reply = is_reply};
+    server__move(server, request, REQUEST_WORKING);
+    server->working++;
+    request->status = STATUS_OK;
+    request->rows = backend_read_start(list, on_rows_read, awaited);
+}
+
+/* A write has happened, and is acknowledged as such. */
+void server__abandon_rows(struct server_request *request, enum status status)
+{
+    if (request->rows != NULL && status != STATUS_OK && !request_is_write(request->kind)) {
+        request->status = status;
+        backend_read_abandon(request->rows);
+    }
 }
 
 static void answer_whole(struct server *server, struct server_request *request,
@@ -231,13 +263,9 @@ static void answer_whole(struct server *server, struct server_request *request,
     request->reply = reply_stream_take_deferring(stream, request->arena, &deferred);
     if (read_list_is_empty(&deferred.list)) {
         server__finish(server, request, STATUS_OK);
-        return;
+    } else {
+        server__await_rows(server, request, &deferred.list, true);
     }
-    struct whole_reply *whole = ARENA_NEW(request->arena, struct whole_reply);
-    *whole = (struct whole_reply){.server = server, .request = request};
-    server__move(server, request, REQUEST_WORKING);
-    server->working++;
-    (void)backend_read_start(&deferred.list, on_whole_read, whole);
 }
 
 void server__answer_stream(struct server *server, struct server_request *request,

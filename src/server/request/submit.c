@@ -125,6 +125,7 @@ void server_submit(struct server *server, struct server_request *request)
     request->attachment = NULL;
     request->by_id.hash = 0;
     request->read = NULL;
+    request->rows = NULL;
     request->is_prefetched = false;
     request->question = NULL;
     request->call = NULL;
@@ -145,6 +146,7 @@ void server_submit(struct server *server, struct server_request *request)
 
 void server_cancel(struct server *server, struct server_request *request, enum status why)
 {
+    server__abandon_rows(request, why);
     if (request->state == REQUEST_DONE || request->state == REQUEST_WORKING) {
         return; /* done() is due, or comes with the job, which reads the request */
     }
