@@ -15,12 +15,12 @@ tests:
         eval_time: 17m
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: b}
-            exp_annotations: {summary: b does not run}
+            exp_annotations: {summary: b is down}
       - alertname: EtcdQuorumLost
         eval_time: 23m
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd}
-            exp_annotations: {summary: "etcd: only 1 members run, too few to write or read"}
+            exp_annotations: {summary: "etcd: only 1 members are up, too few for a quorum; reads and writes fail"}
 
   # Read replicas neither make up for lost voters, nor count as lost ones.
   - interval: 1m
@@ -38,7 +38,7 @@ tests:
         eval_time: 9m
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd-lost}
-            exp_annotations: {summary: "etcd-lost: only 0 members run, too few to write or read"}
+            exp_annotations: {summary: "etcd-lost: only 0 members are up, too few for a quorum; reads and writes fail"}
 
   # A link between two followers breaks, and the leader changes later. A single member tolerates no failure by design.
   - interval: 1m
@@ -55,7 +55,7 @@ tests:
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd}
-            exp_annotations: {summary: etcd survives only 0 more failures; see etcdctl member list --status}
+            exp_annotations: {summary: etcd tolerates only 0 more failures; see etcdctl member list --status}
 
   # Two of four are no majority; a lone member that runs is one.
   - interval: 1m
@@ -70,7 +70,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd-even}
-            exp_annotations: {summary: "etcd-even: only 2 members run, too few to write or read"}
+            exp_annotations: {summary: "etcd-even: only 2 members are up, too few for a quorum; reads and writes fail"}
 
   # A database of 1 GB grows to its quota of 2 GB; one without a quota grows beyond that.
   - interval: 1m
@@ -86,12 +86,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: a}
             exp_annotations:
-              summary: "a: if the database goes on growing like this, its quota is used up within 4 hours"
+              summary: "a: at the current growth rate, the database will exceed its quota within 4 hours"
       - alertname: EtcdQuotaNear
         eval_time: 210m
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd, instance: a}
-            exp_annotations: {summary: "a: the database is at 1.714GiB; at its quota writes are refused"}
+            exp_annotations: {summary: "a: the database is at 1.714GiB, close to its quota; writes are rejected at the quota"}
 
   # A disk that takes half a second for each sync, and one that takes a millisecond.
   - interval: 1m
@@ -106,7 +106,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: a}
-            exp_annotations: {summary: "a: the disk takes 509.4ms to keep what each write waits for"}
+            exp_annotations: {summary: "a: high WAL fsync latency: 509.4ms; every write waits for it"}
 
   # A tenth of the puts fails; refusals that are the client's own doing do not count.
   - interval: 1m

@@ -12,38 +12,38 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: only {{ $value }} members run, too few to write or read"
+          summary: "{{ $labels.job }}: only {{ $value }} members are up, too few for a quorum; reads and writes fail"
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no leader and takes no writes"
+          summary: "{{ $labels.instance }} has no leader and cannot accept writes"
       - alert: EtcdMemberDown
         expr: up{job=~".*etcd.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not run"
+          summary: "{{ $labels.instance }} is down"
       - alert: EtcdMemberNotReached
         expr: etcd_network_active_peers{job=~".*etcd.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not reach the member {{ $labels.Remote }}"
+          summary: "{{ $labels.instance }} cannot reach member {{ $labels.Remote }}"
       # Only the leader exports these two; the other members export -1 for both.
       - alert: EtcdFailureToleranceReduced
         expr: min by (job) (etcdc_server_failure_tolerance{job=~".*etcd.*"} < etcdc_server_failure_tolerance_max{job=~".*etcd.*"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} survives only {{ $value }} more failures; see etcdctl member list --status"
+          summary: "{{ $labels.job }} tolerates only {{ $value }} more failures; see etcdctl member list --status"
       - alert: EtcdLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) >= 4
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanize }} changes of the leader in 15 minutes"
+          summary: "{{ $labels.job }}: {{ $value | humanize }} leader changes in 15 minutes"
 
       # ---- space
       - alert: EtcdQuotaNear
@@ -51,19 +51,19 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the database is at {{ $value | humanize1024 }}B; at its quota writes are refused"
+          summary: "{{ $labels.instance }}: the database is at {{ $value | humanize1024 }}B, close to its quota; writes are rejected at the quota"
       - alert: EtcdQuotaSoonUsedUp
         expr: predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}[4h], 4 * 3600) > (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: if the database goes on growing like this, its quota is used up within 4 hours"
+          summary: "{{ $labels.instance }}: at the current growth rate, the database will exceed its quota within 4 hours"
       - alert: EtcdSpaceUnused
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"} / etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} < 0.5 and etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} > 200e6
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the database file is in use; a defragmentation gives the rest back"
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the database file is in use; defragment to reclaim the rest"
 
       # ---- slowness and where it comes from
       - alert: EtcdLogSlow
@@ -71,31 +71,31 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the disk takes {{ $value | humanizeDuration }} to keep what each write waits for"
+          summary: "{{ $labels.instance }}: high WAL fsync latency: {{ $value | humanizeDuration }}; every write waits for it"
       - alert: EtcdDatabaseSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: a commit to the database takes {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: high database commit latency: {{ $value | humanizeDuration }}"
       - alert: EtcdNetworkSlow
         expr: histogram_quantile(0.99, sum by (job, instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*etcd.*"}[5m]))) > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the way to member {{ $labels.To }} and back takes {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: the round trip to member {{ $labels.To }} takes {{ $value | humanizeDuration }}"
       - alert: EtcdLoopHeldUp
         expr: increase(etcdc_loop_stall_seconds_count{job=~".*etcd.*"}[5m]) - ignoring (le) increase(etcdc_loop_stall_seconds_bucket{job=~".*etcd.*", le="0.262144"}[5m]) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answered nobody for more than 0.26 s, {{ $value | humanize }} times in 5 minutes"
+          summary: "{{ $labels.instance }}: the event loop stalled for more than 0.26 s, {{ $value | humanize }} times in 5 minutes"
       - alert: EtcdWatcherLate
         expr: etcdc_watch_lag_revisions{job=~".*etcd.*"} > 100000
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: a client is {{ $value }} revisions behind with its watch"
+          summary: "{{ $labels.instance }}: a watcher is {{ $value }} revisions behind"
 
       # ---- clients
       - alert: EtcdRequestsFail
@@ -111,7 +111,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the descriptors are taken; beyond them clients wait"
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the file descriptors are in use; at the limit, new connections wait"
 
       # ---- backup, of the job that scrapes `etcdctl backup run --listen-metrics`
       # abs() catches a timestamp in the future. The second clause keeps the alert firing while the
