@@ -70,7 +70,7 @@ function verbs({ canRead, canWrite }) {
   return canRead && canWrite ? 'read and write' : canRead ? 'read' : 'write';
 }
 
-const NO_USERS = 'Users are switched off: whoever reaches a member may read and write every key. docs/users.md tells how to switch them on.';
+const NO_USERS = 'Authentication is disabled: any client that reaches a member can read and write every key. See docs/users.md to enable it.';
 
 /** @param {Rights} rights @param {Bytes} key @returns {Node} what roles give, also while users are switched off */
 function whoMayTable(rights, key) {
@@ -82,7 +82,7 @@ function whoMayTable(rights, key) {
     const canWrite = isRoot || granted.some((permission) => permission.canWrite);
     return canRead || canWrite ? [[user, verbs({ start: '', end: '', canRead, canWrite }), isRoot ? ROOT : fitting.join(', ')]] : [];
   });
-  return rows.length > 0 ? table(['User', 'May', 'By the role'], rows) : h('p', {}, 'No user may use this key.');
+  return rows.length > 0 ? table(['User', 'May', 'Granted by role'], rows) : h('p', {}, 'No user has access to this key.');
 }
 
 /** @param {Bytes} key @returns {HTMLElement} filled when the answer is there */
@@ -97,8 +97,8 @@ function rangeNodes({ start, end }) {
   if (end === END && (start === '' || start === '\0')) {
     return h('span', {}, 'all keys');
   }
-  return h('span', {}, h('code', {}, keyNodes(start)), end === '' ? '' : end === prefixEnd(start) ? ' and what begins with it'
-    : end === END ? ' and all behind it' : [' up to ', h('code', {}, keyNodes(end))]);
+  return h('span', {}, h('code', {}, keyNodes(start)), end === '' ? '' : end === prefixEnd(start) ? ' and all keys with this prefix'
+    : end === END ? ' and all keys after it' : [' up to ', h('code', {}, keyNodes(end))]);
 }
 
 export class AccessView {
@@ -116,12 +116,12 @@ export class AccessView {
       type: 'text', id: 'search', spellcheck: false, autocomplete: 'off', 'aria-label': 'Key', placeholder: 'A key, such as config/app',
       input: () => {
         const key = parseTyped(ask.value);
-        replace(result, key === null ? 'A backslash begins an escape, as in \\n, \\xff or \\\\.' : key !== '' && whoMayTable(rights, key));
+        replace(result, key === null ? 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.' : key !== '' && whoMayTable(rights, key));
       },
     });
     replace(content,
       !rights.enabled && h('p', { class: 'notice' }, withDocs(NO_USERS)),
-      h('h2', {}, 'Who may use a key'), h('div', { class: 'bar' }, ask), result,
+      h('h2', {}, 'Check access to a key'), h('div', { class: 'bar' }, ask), result,
       h('h2', {}, 'Users'), rights.users.size > 0
         ? table(['User', 'Roles'], [...rights.users].map(([user, roles]) => [user, roles.join(', ') || 'none']))
         : h('p', { class: 'quiet' }, 'There are none.'),

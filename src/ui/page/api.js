@@ -18,20 +18,20 @@ import { SESSION_HEADERS } from './session.js';
 /** @type {[RegExp | number, string][]} */
 const ADVICE = [
   [/authentication failed|invalid auth|user name is empty/i,
-    'Start etcdctl ui again with --user NAME:PASSWORD. docs/users.md tells about users and their logins.'],
+    'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
   // These say themselves what to do.
   [/etcdctl ui/i, ''],
-  [/read-?only/i, 'Start etcdctl ui again with --write if this page may change data.'],
-  [/permission denied/i, 'The user of this page may not do that. docs/users.md tells how roles are given.'],
-  [/space exceeded/i, 'The quota is used up: compact, delete keys, then disarm the alarm. docs/disk-space.md leads through it.'],
-  [/compacted/i, 'That part of the history is gone. Choose a later revision.'],
-  [/no leader/i, 'Too few members run or reach each other. docs/runbooks/lost-majority.md tells what to do.'],
-  [/too large/i, 'A value may have up to --max-request-bytes, 1.5 MB by default. docs/limits.md has the limits.'],
-  [/corrupt/i, 'The data of members differ. docs/reliability.md tells how that is mended.'],
-  [16, 'Start etcdctl ui again with --user NAME:PASSWORD. docs/users.md tells about users and their logins.'],
-  [7, 'The user of this page may not do that. docs/users.md tells how roles are given.'],
-  [14, 'See whether the members run, and whether --endpoints of etcdctl ui are right. docs/trouble.md explains messages.'],
-  [4, 'No answer in time. `etcdctl endpoint health` says which member answers; docs/trouble.md explains messages.'],
+  [/read-?only/i, 'Restart etcdctl ui with --write to allow changes.'],
+  [/permission denied/i, 'The current user lacks the required permission. See docs/users.md to grant roles.'],
+  [/space exceeded/i, 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/disk-space.md for the steps.'],
+  [/compacted/i, 'That revision has been compacted. Choose a later revision.'],
+  [/no leader/i, 'The cluster has no quorum: too many members are down or unreachable. See docs/runbooks/lost-majority.md for recovery.'],
+  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MB by default. See docs/limits.md for all limits.'],
+  [/corrupt/i, 'Data inconsistency detected between members. See docs/reliability.md for recovery.'],
+  [16, 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
+  [7, 'The current user lacks the required permission. See docs/users.md to grant roles.'],
+  [14, 'Check that the members are running and that --endpoints of etcdctl ui is correct. See docs/trouble.md for troubleshooting.'],
+  [4, 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/trouble.md for troubleshooting.'],
 ];
 
 /** A request that was not done: the message is a sentence with the cause, `advice` says what to do. */
@@ -63,8 +63,8 @@ async function send(path, options) {
     if (options.signal?.aborted) {
       throw error;
     }
-    throw new Refusal('etcdctl ui does not answer.', 14,
-      'It has ended, or its machine cannot be reached. Start it again and open the address that it prints.');
+    throw new Refusal('etcdctl ui does not respond.', 14,
+      'It has exited, or its host is unreachable. Restart it and open the address that it prints.');
   }
   if (!response.ok) {
     throw refusal(await response.json().catch(() => null), response.status);

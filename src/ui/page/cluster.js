@@ -27,12 +27,12 @@ const SPAN_SECONDS_MIN = 120;
  * `least` is the top of an idle cluster's plot; `readings` are those that a point covers, 1 if absent: members measure the way to each other every 30 s */
 /** @type {Chart[]} */
 const CHARTS = [
-  { title: 'Changes a second', names: ['etcd_mvcc_put_total', 'etcd_mvcc_delete_total'], kind: 'rate', least: 10, format: count },
-  { title: 'Requests a second', names: ['grpc_server_handled_total'], kind: 'rate', least: 10, format: count },
-  { title: 'Log sync, 99th percentile', names: ['etcd_disk_wal_fsync_duration_seconds'], kind: 'p99', least: 0.01, format: duration },
+  { title: 'Changes per second', names: ['etcd_mvcc_put_total', 'etcd_mvcc_delete_total'], kind: 'rate', least: 10, format: count },
+  { title: 'Requests per second', names: ['grpc_server_handled_total'], kind: 'rate', least: 10, format: count },
+  { title: 'WAL fsync, 99th percentile', names: ['etcd_disk_wal_fsync_duration_seconds'], kind: 'p99', least: 0.01, format: duration },
   { title: 'Database commit, 99th percentile', names: ['etcd_disk_backend_commit_duration_seconds'], kind: 'p99', least: 0.01, format: duration },
   { title: 'Peer round trip, 99th percentile', names: ['etcd_network_peer_round_trip_time_seconds'], kind: 'p99', least: 0.001, format: duration, readings: 8 },
-  { title: 'Sent to clients a second', names: ['etcd_network_client_grpc_sent_bytes_total'], kind: 'rate', least: 1000, format: size },
+  { title: 'Bytes sent to clients per second', names: ['etcd_network_client_grpc_sent_bytes_total'], kind: 'rate', least: 1000, format: size },
   { title: 'CPUs in use', names: ['process_cpu_seconds_total'], kind: 'rate', least: 0.1, format: (value) => value.toFixed(2) },
   { title: 'Memory', names: ['process_resident_memory_bytes'], kind: 'value', least: 1e6, format: size },
 ];
@@ -93,14 +93,14 @@ function sizeCell({ status }) {
   const used = Number(status?.dbSize ?? 0);
   const quota = Number(status?.dbSizeQuota ?? 0);
   return [size(used), quota > 0 && [` of ${size(quota)} `, h('meter', {
-    min: 0, max: 1, low: 0.6, high: 0.8, optimum: 0, value: used / quota, 'aria-label': 'Part of the quota in use',
+    min: 0, max: 1, low: 0.6, high: 0.8, optimum: 0, value: used / quota, 'aria-label': 'Quota usage',
   })]];
 }
 
 /** @param {Members} cluster @returns {HTMLElement} how many more voters may fail, and why not more */
 function toleranceLine({ failureTolerance }) {
   const [value, meaning] = !failureTolerance ? ['unknown', 'No leader reports it.']
-    : [failureTolerance.failures, failureTolerance.reason ? `${failureTolerance.reason}.` : 'That many more voters may fail.'];
+    : [failureTolerance.failures, failureTolerance.reason ? `${failureTolerance.reason}.` : 'This many more voters can fail without quorum loss.'];
   return h('p', { class: 'tolerance' }, h('strong', {}, `Failure tolerance: ${value}.`), ` ${meaning}`);
 }
 
@@ -108,11 +108,11 @@ export class ClusterView {
   /** @param {HTMLElement} element */
   constructor(element) {
     this.signs = h('div', { 'aria-live': 'polite' });
-    this.members = h('div', {}, h('p', { class: 'quiet' }, 'Asking the members …'));
+    this.members = h('div', {}, h('p', { class: 'quiet' }, 'Querying the members …'));
     this.signsText = '';
     this.plots = CHARTS.map(({ title, least, format }) => new Plot(title, least, format));
     replace(element, h('div', { class: 'page' }, h('h1', {}, 'Cluster'), this.signs, this.members,
-      h('h2', {}, 'Last minutes'), h('div', { class: 'plots' }, this.plots.map((plot) => plot.element))));
+      h('h2', {}, 'Recent metrics'), h('div', { class: 'plots' }, this.plots.map((plot) => plot.element))));
   }
 
   /** @param {Members | null} cluster @param {unknown} error */
@@ -126,7 +126,7 @@ export class ClusterView {
     // Unchanged signs stay, so that a screen reader does not tell them again.
     if (text !== this.signsText) {
       this.signsText = text;
-      replace(this.signs, signs.length === 0 ? h('p', { class: 'sign good' }, h('strong', {}, 'All members answer, one leads, no alarm.'))
+      replace(this.signs, signs.length === 0 ? h('p', { class: 'sign good' }, h('strong', {}, 'All members respond, a leader is elected, and no alarm is active.'))
         : signs.map(({ level, title, meaning, docs }) => h('div', { class: `sign ${level}` },
           h('strong', {}, title), h('p', {}, `${meaning} `, withDocs(`See ${docs}.`)))));
     }

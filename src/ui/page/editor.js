@@ -38,7 +38,7 @@ export function editor({ key, prefix = '', value, base, onDone, onCancel }) {
   const save = h('button', { class: 'main', type: 'submit' }, key === null ? 'Create' : 'Save');
 
   area.addEventListener('input', () => {
-    note.textContent = json && !parseJson(area.value) ? 'This is no valid JSON any more.' : '';
+    note.textContent = json && !parseJson(area.value) ? 'The value is no longer valid JSON.' : '';
   });
 
   /** @param {Bytes} target @param {Entry | null} from */
@@ -46,7 +46,7 @@ export function editor({ key, prefix = '', value, base, onDone, onCancel }) {
     const isStillJson = isCompact && parseJson(area.value) !== null;
     const bytes = isText ? fromText(isStillJson ? compactJson(area.value) : area.value) : fromHex(area.value);
     if (bytes === null) {
-      replace(outcome, errorBox('The bytes are not written as pairs of the digits 0 to 9 and a to f.'));
+      replace(outcome, errorBox('Invalid hexadecimal: write each byte as two digits from 0 to 9 and a to f.'));
       return;
     }
     save.disabled = true;
@@ -67,7 +67,7 @@ export function editor({ key, prefix = '', value, base, onDone, onCancel }) {
     event.preventDefault();
     const target = key ?? parseTyped(name.value);
     if (target === null || target === '') {
-      replace(outcome, errorBox(target === '' ? 'A key has at least one byte.' : 'A backslash begins an escape: \\\\ \\n \\t \\xff \\u{1f600}.'));
+      replace(outcome, errorBox(target === '' ? 'The key must not be empty.' : 'A backslash starts an escape sequence: \\\\ \\n \\t \\xff \\u{1f600}.'));
     } else {
       void write(target, base);
     }
@@ -83,8 +83,8 @@ export function editor({ key, prefix = '', value, base, onDone, onCancel }) {
     },
   },
   key === null && labelled('Key', name, 'With escapes where needed: \\n, \\xff, \\\\ for a backslash.'),
-  labelled(isText ? 'Value' : 'Value in hexadecimal: it is no plain text', area,
-    isCompact ? 'Stored on one line, as it was.' : undefined),
+  labelled(isText ? 'Value' : 'Value in hexadecimal, because it is not plain text', area,
+    isCompact ? 'Saved on one line, like the original.' : undefined),
   note, outcome,
   h('div', { class: 'actions' }, save, h('button', { type: 'button', click: onCancel }, 'Cancel'),
     h('span', { class: 'quiet wide' }, 'Ctrl+Enter saves, Escape cancels')));
@@ -94,10 +94,10 @@ export function editor({ key, prefix = '', value, base, onDone, onCancel }) {
 function conflict(current, mine, onOverwrite, onTake) {
   return h('div', { class: 'conflict', role: 'alert' },
     h('strong', {}, current ? `Somebody else has changed this key, at revision ${current.mod}.` : 'Somebody else has deleted this key.'),
-    h('p', {}, 'Nothing is written yet.', current && ' What is there (−) and what you would write (+):'),
+    h('p', {}, 'Your change has not been saved.', current && ' Current value (−) and your value (+):'),
     current && diffView(current.value, mine),
-    h('div', { class: 'actions' }, h('button', { type: 'button', class: 'danger', click: onOverwrite }, 'Write mine all the same'),
-      h('button', { type: 'button', click: onTake }, 'Keep what is there')));
+    h('div', { class: 'actions' }, h('button', { type: 'button', class: 'danger', click: onOverwrite }, 'Overwrite with my value'),
+      h('button', { type: 'button', click: onTake }, 'Keep the current value')));
 }
 
 /**
@@ -126,11 +126,11 @@ export function confirm(question, verb, act) {
 
 /** @param {Entry} entry @param {() => void} onDone */
 export function confirmDelete(entry, onDone) {
-  confirm(h('p', {}, 'Delete ', h('code', {}, keyNodes(entry.key)), '? Until the next compaction its history can bring it back.'),
+  confirm(h('p', {}, 'Delete ', h('code', {}, keyNodes(entry.key)), '? It can be restored from its history until the next compaction.'),
     'Delete', async () => {
       const result = await change(entry.key, null, entry);
       if (!result.isDone && result.current) {
-        throw new Error(`Somebody else has changed this key, at revision ${result.current.mod}. Nothing is deleted: look at it first.`);
+        throw new Error(`Somebody else has changed this key, at revision ${result.current.mod}. It was not deleted: review the change first.`);
       }
       onDone();
     });
@@ -144,7 +144,7 @@ export function confirmRestore(old, current, onDone) {
   current ? 'Revert' : 'Undelete', async () => {
     const result = await change(old.key, old.value, current);
     if (!result.isDone) {
-      throw new Error('Somebody else has changed this key meanwhile. Nothing is written: look at it first.');
+      throw new Error('Somebody else has changed this key meanwhile. Nothing was written: review the change first.');
     }
     onDone();
   });

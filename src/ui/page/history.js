@@ -118,8 +118,8 @@ export class History {
     replace(this.list, revisions.map((revision, i) => this.drawChange(revision, this.changes.get(revisions[i + 1]) ?? null)));
     replace(this.foot, this.ahead.size > 0
       ? h('button', { type: 'button', click: () => this.read() }, 'Older')
-      : h('p', { class: 'quiet' }, revisions.length === 0 ? 'Nothing is known of this key. ' : '',
-        this.first > 0 ? `History before revision ${this.first} has been compacted.` : 'That is all since the store began.'));
+      : h('p', { class: 'quiet' }, revisions.length === 0 ? 'This key has no history. ' : '',
+        this.first > 0 ? `History before revision ${this.first} has been compacted.` : 'This is the complete history.'));
   }
 
   /** @param {number} revision @param {Entry | null} before @returns {HTMLElement} */
@@ -136,7 +136,7 @@ export class History {
         h('button', { type: 'button', class: 'plain', click: () => this.options.onOpen(revision) }, 'Open'),
         onRestore && h('button', { type: 'button', class: 'plain', click: () => onRestore(entry) }, 'Restore')),
       entry.version > 1 && before ? diffView(before.value, entry.value, DIFF_LINES)
-        : h('p', { class: 'preview' }, previewNodes(entry.value, 200), !isKnown && h('span', { class: 'quiet' }, ' (what was before is not read yet, or compacted)')));
+        : h('p', { class: 'preview' }, previewNodes(entry.value, 200), !isKnown && h('span', { class: 'quiet' }, ' (the previous value is not loaded yet, or was compacted)')));
   }
 
   close() {

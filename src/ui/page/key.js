@@ -98,7 +98,7 @@ export class KeyPanel {
           !isPast && entry && h('button', { type: 'button', click: () => confirmDelete(entry, () => this.changed()) }, 'Delete'),
           isPast && entry && h('button', { type: 'button', click: () => this.restore(entry) }, 'Restore this value'))),
       isPast && h('p', { class: 'notice' }, `As of revision ${this.revision}. `,
-        h('a', { href: link('keys', this.key) }, 'Show the present')),
+        h('a', { href: link('keys', this.key) }, 'Show the latest revision')),
       this.notice, entry && this.facts(entry),
       h('div', { class: 'tabs', role: 'group', 'aria-label': 'Of this key' }, /** @type {Part[]} */ (['Value', 'History', 'Access']).map((part) =>
         h('button', { type: 'button', 'aria-pressed': String(part === this.part), click: () => this.choose(part) }, part))),
@@ -194,7 +194,7 @@ export async function showFolder(element, prefix, revision, onCreate) {
       h('a', { class: 'button', href: link('live', prefix) }, 'Follow changes'))),
   sum, h('h3', {}, 'Access'), whoMay(prefix));
   try {
-    replace(sum, `${count(await countKeys(prefix, revision))} keys begin with this${revision > 0 ? `, as of revision ${revision}` : ''}.`);
+    replace(sum, `${count(await countKeys(prefix, revision))} keys have this prefix${revision > 0 ? `, as of revision ${revision}` : ''}.`);
   } catch (error) {
     replace(sum, error instanceof Refusal ? errorBox(error) : '');
   }

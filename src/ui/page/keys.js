@@ -26,7 +26,7 @@ export class KeysView {
     this.timer = undefined;
 
     this.search = h('input', {
-      type: 'search', id: 'search', placeholder: 'Search by prefix', title: 'Press / to come here', autocomplete: 'off', spellcheck: false,
+      type: 'search', id: 'search', placeholder: 'Search by prefix', title: 'Press / to search', autocomplete: 'off', spellcheck: false,
       'aria-label': 'Keys that begin with', input: () => this.later(() => this.list()),
       keydown: (/** @type {KeyboardEvent} */ event) => this.onSearchKey(event),
     });
@@ -101,21 +101,21 @@ export class KeysView {
     replace(this.panelElement, h('div', { class: 'welcome' }, h('h2', {}, 'Choose a key'),
       h('dl', {}, line('/', 'search by prefix'), line('↑ ↓', 'move'), line('→ ←', 'open and close a folder'),
         line('Enter', 'show a key'), line('Esc', 'leave a field, then the key')),
-      !this.info.write && h('p', { class: 'quiet' }, 'This page only reads. Start etcdctl ui with --write to change data.')));
+      !this.info.write && h('p', { class: 'quiet' }, 'The web UI is read-only. Start etcdctl ui with --write to change data.')));
   }
 
   /** Lists the tree for the prefix that is typed. */
   async list() {
     const prefix = parseTyped(this.search.value);
     if (prefix === null) {
-      replace(this.message, h('p', { class: 'notice' }, 'A backslash begins an escape, as in \\n, \\xff or \\\\.'));
+      replace(this.message, h('p', { class: 'notice' }, 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.'));
       return;
     }
     this.prefix = prefix;
     replace(this.message);
     await this.tree.show(prefix, this.revision);
     if (this.prefix === prefix && this.tree.rows.length === 0) {
-      replace(this.message, h('p', { class: 'quiet' }, prefix === '' ? 'The store has no keys.' : 'No key begins with this.'));
+      replace(this.message, h('p', { class: 'quiet' }, prefix === '' ? 'The store has no keys.' : 'No key has this prefix.'));
     }
   }
 
@@ -205,7 +205,7 @@ export class KeysView {
     replace(this.message, errorBox(error));
     if (error instanceof Refusal && error.code === 7 && this.info.user !== '') {
       const ranges = await readableRanges(this.info.user).catch(() => []);
-      replace(this.message, h('p', {}, `The user ${this.info.user} may not read this. Readable are:`),
+      replace(this.message, h('p', {}, `The user ${this.info.user} has no permission to read this range. Readable ranges:`),
         h('ul', { class: 'plain-list' }, ranges.map(({ start, end }) => h('li', {}, h('button', {
           type: 'button', click: () => {
             this.search.value = keyText(start);

@@ -59,7 +59,7 @@ export class LeasesView {
     this.locks = h('div', {}, h('p', { class: 'quiet' }, 'Reading leases …'));
     this.leases = h('div', {});
     replace(element, h('div', { class: 'page' },
-      h('div', { class: 'panel-head' }, h('h1', {}, 'Locks and elections'), h('button', { type: 'button', click: () => this.read() }, 'Read again')),
+      h('div', { class: 'panel-head' }, h('h1', {}, 'Locks and elections'), h('button', { type: 'button', click: () => this.read() }, 'Refresh')),
       this.locks, h('h1', {}, 'Leases'), this.leases));
     void this.read();
   }
@@ -110,7 +110,7 @@ export class LeasesView {
 
   /** @param {Lease} lease */
   revoke(lease) {
-    confirm(h('p', {}, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${count(lease.keys.length)} keys at once.`),
+    confirm(h('p', {}, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${count(lease.keys.length)} keys immediately.`),
       'Revoke', async () => {
         await call('lease/revoke', { ID: lease.id });
         await this.read();

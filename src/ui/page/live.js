@@ -33,7 +33,7 @@ export class LiveView {
     const restart = () => this.start();
     this.prefix = h('input', { type: 'text', id: 'search', spellcheck: false, autocomplete: 'off', placeholder: 'All keys, or a prefix', 'aria-label': 'Below the prefix', change: restart });
     this.from = h('input', { type: 'text', inputmode: 'numeric', size: 9, placeholder: 'now', 'aria-label': 'From revision', change: restart });
-    this.filter = h('input', { type: 'text', spellcheck: false, autocomplete: 'off', placeholder: 'Only lines with …', 'aria-label': 'Only keys and values with this text', input: () => this.draw() });
+    this.filter = h('input', { type: 'text', spellcheck: false, autocomplete: 'off', placeholder: 'Filter by text …', 'aria-label': 'Only keys and values with this text', input: () => this.draw() });
     this.kind = h('select', { 'aria-label': 'Kind of change', change: () => this.draw() },
       ['all changes', 'created', 'changed', 'deleted'].map((kind) => h('option', {}, kind)));
     this.pause = h('button', { type: 'button', 'aria-pressed': 'false', click: () => this.togglePause() }, 'Pause');
@@ -58,7 +58,7 @@ export class LiveView {
     const prefix = parseTyped(this.prefix.value);
     const revision = Number(this.from.value.trim() || 0);
     if (prefix === null || !Number.isSafeInteger(revision) || revision < 0) {
-      replace(this.state, prefix === null ? 'A backslash begins an escape, as in \\n, \\xff or \\\\.' : 'A revision is a number, such as 42.');
+      replace(this.state, prefix === null ? 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.' : 'A revision is a number, such as 42.');
       return;
     }
     this.control.abort();
@@ -77,7 +77,7 @@ export class LiveView {
             break;
           }
           if (answer.canceled) {
-            throw new Refusal(answer.cancel_reason || 'The server has ended the watch.', 7);
+            throw new Refusal(answer.cancel_reason || 'The server canceled the watch.', 7);
           }
           this.isWatching = true;
           next = next || Number(answer.header.revision) + 1;
@@ -156,7 +156,7 @@ export class LiveView {
   togglePause() {
     this.isPaused = !this.isPaused;
     this.pause.setAttribute('aria-pressed', String(this.isPaused));
-    this.pause.textContent = this.isPaused ? 'Go on' : 'Pause';
+    this.pause.textContent = this.isPaused ? 'Resume' : 'Pause';
     this.draw();
   }
 

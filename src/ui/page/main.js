@@ -61,7 +61,7 @@ function onCluster(cluster, error) {
   const level = !cluster || signs.some((sign) => sign.level === 'bad') ? 'bad' : signs.length > 0 ? 'warn' : 'good';
   const light = byId('light');
   light.className = `light ${level}`;
-  replace(light, !cluster ? 'no answer' : signs.length === 0 ? 'healthy' : signs.length === 1 ? signs[0].title : `${signs.length} problems`);
+  replace(light, !cluster ? 'no response' : signs.length === 0 ? 'healthy' : signs.length === 1 ? signs[0].title : `${signs.length} problems`);
   light.title = light.textContent ?? '';
   view?.onCluster?.(cluster, error);
 }

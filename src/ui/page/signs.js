@@ -42,23 +42,23 @@ export function signsOf(cluster) {
     const isLost = voters.filter(({ status }) => status).length * 2 <= voters.length;
     signs.push({
       level: 'bad', title: 'No leader', docs: isLost ? 'docs/runbooks/lost-majority.md' : 'docs/monitoring.md',
-      meaning: isLost ? 'Too few members answer to elect one, so nothing can be written. Start those that are away.'
-        : 'Nothing is written until the members elect one. If it lasts, they do not reach each other.',
+      meaning: isLost ? 'Too few members respond to elect a leader, so writes fail. Start the members that are down.'
+        : 'Writes fail until a leader is elected. If this persists, check the network between the members.',
     });
   }
   for (const { memberID, alarm } of cluster.alarms) {
     signs.push(alarm === 'CORRUPT' ? {
       level: 'bad', title: `Alarm CORRUPT of ${byAlarm(memberID)}`, docs: 'docs/reliability.md',
-      meaning: 'A check found that its data differ from those of the others.',
+      meaning: 'A consistency check found that its data differs from that of the other members.',
     } : {
       level: 'bad', title: `Alarm ${alarm ?? 'NONE'} of ${byAlarm(memberID)}`, docs: 'docs/disk-space.md',
-      meaning: 'Its quota is used up or its disk is full. The cluster takes no more writes until there is room and the alarm is disarmed.',
+      meaning: 'Its quota is exceeded or its disk is full. The cluster rejects writes until space is freed and the alarm is disarmed.',
     });
   }
   for (const member of away) {
     signs.push({
-      level: 'bad', title: `${nameOf(member)} does not answer`, docs: 'docs/runbooks/lost-machine.md',
-      meaning: `${member.error || 'It is away'}. Start it again; if its machine or disk is lost, replace it.`,
+      level: 'bad', title: `${nameOf(member)} does not respond`, docs: 'docs/runbooks/lost-machine.md',
+      meaning: `${member.error || 'It is unreachable'}. Restart it; if its machine or disk is lost, replace it.`,
     });
   }
   for (const member of members) {
@@ -67,21 +67,21 @@ export function signsOf(cluster) {
     if (used >= QUOTA_NEAR) {
       signs.push({
         level: 'warn', title: `${nameOf(member)} has used ${Math.round(used * 100)} % of its quota`, docs: 'docs/disk-space.md',
-        meaning: `At ${size(Number(status?.dbSizeQuota))} the cluster stops taking writes. Compact, delete keys, or raise the quota.`,
+        meaning: `At ${size(Number(status?.dbSizeQuota))} the cluster rejects writes. Compact, delete keys, or raise the quota.`,
       });
     }
     const lag = lagOf(member, leader);
     if (lag !== null && lag > LAG_MAX) {
       signs.push({
         level: 'warn', title: `${nameOf(member)} is ${count(lag)} entries behind`, docs: 'docs/tuning.md',
-        meaning: 'It has just started, or its disk or network is slower than what is written.',
+        meaning: 'It has just started, or its disk or network cannot keep up with the write rate.',
       });
     }
   }
   if (new Set(members.flatMap(({ status }) => status?.raftTerm ?? [])).size > 1) {
     signs.push({
       level: 'warn', title: 'Members are in different terms', docs: 'docs/trouble.md',
-      meaning: 'There is an election. When it is frequent, the disk, the network or the time parameters are too slow.',
+      meaning: 'An election is in progress. Frequent elections indicate a slow disk or network, or an election timeout that is too short.',
     });
   }
   return signs;

@@ -45,7 +45,7 @@ def it_works_in_front_of_each_kind_of_server():
         browser.click(".tabs button", "History")
         browser.shows("deleted", ".timeline")
         browser.shows("created", ".timeline")
-        browser.shows("That is all since the store began.")
+        browser.shows("This is the complete history.")
         browser.click(".timeline button", "Restore")
         browser.click("dialog button", "Undelete")
         browser.until(lambda at=server: value_of(at, "config/app") == b"by hand")
@@ -54,13 +54,13 @@ def it_works_in_front_of_each_kind_of_server():
         put(server, "config/motd", "closed")
         browser.shows("config/motd", ".live")
         browser.go("#/cluster")
-        browser.shows("All members answer")
+        browser.shows("All members respond")
         browser.until(lambda: browser.script("return document.querySelectorAll('path.line[d^=M]').length >= 3"))
         browser.go("#/leases")
         contains(browser.find("tr", "election/cron").text, "host-0")
         browser.shows("services/web/10.0.0.7")
         browser.go("#/access")
-        browser.shows("Users are switched off")
+        browser.shows("Authentication is disabled")
         # The page asks every server, and Go's do not know these.
         equal([why for why in browser.complaints() if not re.search("auth/status|timeline/points", why)], [])
         browser.check()
@@ -87,13 +87,13 @@ def a_member_that_is_away_is_a_red_light_with_its_page():
     leader = cluster.leader()
     page = Page(cluster.endpoints)
     browser.open(page, "#/cluster")
-    browser.shows("All members answer")
+    browser.shows("All members respond")
     browser.until(lambda: browser.script("return document.querySelector('.leader').closest('tr').textContent").startswith(leader.name))
     browser.until(lambda: browser.script("return document.querySelectorAll('path.line[d^=M]').length >= 3"))
     browser.shows("Failure tolerance: 1.")
     away = cluster.others(leader)[0]
     away.kill()
-    browser.shows(f"{away.name} does not answer")
+    browser.shows(f"{away.name} does not respond")
     browser.shows(f"Failure tolerance: 0. {away.name} (")
     browser.find(".light.bad")
     browser.check(allowed="status of 503")  # a request may have been on its way to the killed member
@@ -120,7 +120,7 @@ def users_see_what_they_may_and_a_refused_login_says_so():
     page.stop()
     page = Page(server.url, "--user", "ann:a")
     browser.open(page)
-    browser.shows("The user ann may not read this")
+    browser.shows("The user ann has no permission to read this range")
     browser.click(".tree-message button", "team/")
     browser.click(".tree-row", "a")
     browser.shows("1", ".value")
@@ -143,8 +143,8 @@ def an_alarm_says_what_it_means_and_which_page_helps():
     page = Page(server.url)
     member = call(server, "maintenance/status")["header"]["member_id"]
     for alarm, meaning, helps, title in (
-            ("NOSPACE", "The cluster takes no more writes until there is room", "docs/disk-space.md", "Disk space"),
-            ("CORRUPT", "its data differ from those of the others", "docs/reliability.md", "Reliability")):
+            ("NOSPACE", "The cluster rejects writes until space is freed", "docs/disk-space.md", "Disk space"),
+            ("CORRUPT", "its data differs from that of the other members", "docs/reliability.md", "Reliability")):
         call(server, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm=alarm)
         browser.open(page, "#/cluster")
         browser.shows(f"Alarm {alarm} of default", ".sign.bad")
@@ -172,7 +172,7 @@ def a_database_near_its_quota_is_a_yellow_light_with_its_page():
     page = Page(server.url)
     browser.open(page, "#/cluster")
     browser.shows("of its quota", ".sign.warn")
-    contains(browser.text(".sign.warn"), "the cluster stops taking writes. Compact, delete keys, or raise the quota.")
+    contains(browser.text(".sign.warn"), "the cluster rejects writes. Compact, delete keys, or raise the quota.")
     browser.find(".light.warn", "default has used")
     browser.check()
     browser.click(".sign a", "docs/disk-space.md")
@@ -390,7 +390,7 @@ def a_page_whose_etcdctl_has_ended_says_so():
     browser.find(".tree-row", "config/")
     page.stop()
     browser.click(".tree-row", "config/")
-    browser.shows("etcdctl ui does not answer")
+    browser.shows("etcdctl ui does not respond")
 
 
 def keep_busy(server, end):
