@@ -327,13 +327,13 @@ static FALLIBLE run_member(struct process *p, struct errbuf *why)
 static const char *title(const struct process *p, const char *why)
 {
     if (strncmp(why, "listen ", 7) == 0) {
-        return "cannot listen on an address";
+        return "cannot listen on the configured address";
     }
     switch (p->stage) {
     case STAGE_FINDING:
         return "discovery failed";
     case STAGE_BINDING:
-        return "certificates cannot be used";
+        return "cannot load the TLS certificates";
     case STAGE_OPENING:
         return "the member cannot start";
     }

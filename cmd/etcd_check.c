@@ -30,7 +30,7 @@ static void check_founding(struct check *check)
     struct url_map map;
     if (config->initial_cluster[0] != 0 && config->join.count == 0 &&
         !config_is_proxy(config, disk) && !disk_exists(disk, config_member_dir(config))) {
-        judge(check, "the cluster cannot be founded",
+        judge(check, "cannot bootstrap the cluster",
               config_bootstrap(config, check->env->resolver, &map, &why), &why);
     }
 }
@@ -48,7 +48,7 @@ static void check_certificates(struct check *check, const struct config_tls *set
         return;
     }
     enum err err = read(check->env, check->loop, check->config, &check->log, &tls, &why);
-    judge(check, "certificates cannot be used", err, &why);
+    judge(check, "cannot load the TLS certificates", err, &why);
     tls_free(&tls);
 }
 
@@ -58,7 +58,7 @@ static void check_tokens(struct check *check)
     struct signed_tokens *tokens = NULL;
     enum err err = signed_tokens_new(check->env, check->loop, &check->log,
                                      check->config->auth_token, &tokens, &why);
-    judge(check, "the key of signed tokens cannot be used", err, &why);
+    judge(check, "cannot load the JWT key", err, &why);
     signed_tokens_free(&tokens);
 }
 

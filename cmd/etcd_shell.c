@@ -36,7 +36,7 @@ static const struct command shell_commands[SHELL_COMMANDS] = {
      .run = command_completion_run},
     {.name = "__complete",
      .use = "__complete [words]",
-     .summary = "Answers the completion scripts",
+     .summary = "Returns candidates to the completion scripts",
      .run = command_complete_run,
      .is_hidden = true,
      .flags_are_raw = true},
@@ -95,7 +95,7 @@ static int complete(const char *const *args, size_t count)
     const struct command root = {
         .name = "etcd",
         .use = "etcd",
-        .summary = "a member of a cluster that keeps keys and values",
+        .summary = "a distributed key-value store",
         .flags = specs,
         .flag_count = flag_count,
         .children = commands,
@@ -117,7 +117,7 @@ static void print_manual(void)
 {
     struct buf page = {0};
     struct config_flag flag;
-    manual_begin("etcd", "member of a cluster that keeps keys and values",
+    manual_begin("etcd", "distributed key-value store",
                  "etcd [options]\netcd gateway start [options]\netcd grpc-proxy start [options]\n"
                  "etcd completion bash|zsh|fish|powershell",
                  &page);

@@ -20,8 +20,8 @@ static void cluster_on_log(void *ctx, const struct sim_member *member, struct sl
     cluster->snapshots += strstr(text, "\"sending database snapshot") != NULL;
     cluster->dropped += strstr(text, "sending buffer is full") != NULL;
     cluster->transfers += strstr(text, "leadership transfer starting") != NULL;
-    cluster->fences += strstr(text, "differ from those of the majority") != NULL;
-    cluster->disk_warnings += strstr(text, "a write to the log has not ended") != NULL;
+    cluster->fences += strstr(text, "this member differs from the majority") != NULL;
+    cluster->disk_warnings += strstr(text, "a WAL write has stalled") != NULL;
     if (getenv("LOG") != NULL) {
         fprintf(stderr, "%.3f %s %.*s", (double)sim_now(cluster->sim) / (double)NS_PER_SEC,
                 sim_host_name(member->host), (int)line.len, (const char *)line.data);

@@ -53,8 +53,7 @@ static void on_log(void *ctx, const struct sim_member *member, struct slice line
     }
     SAY(world, sim_host_name(member->host), "%.*s", (int)len, text + skip);
     /* Members compare what they have applied, and heal one that differs: here none may. */
-    if (memmem(line.data, line.len, "\"the data of ", 13) != NULL ||
-        memmem(line.data, line.len, "data inconsistency", 18) != NULL) {
+    if (memmem(line.data, line.len, "data inconsistency", 18) != NULL) {
         verdict_fail(world->verdict, "%s says: %.*s", sim_host_name(member->host), (int)len,
                      text + skip);
     }

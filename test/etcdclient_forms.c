@@ -9,7 +9,7 @@ static void settings(void)
     struct etcd_client *client = NULL;
     struct etcd_error error;
     IS(etcd_config_set(config, "no-such", "1", &error), ETCD_INVALID_ARGUMENT);
-    CHECK(strcmp(error.text, "there is no setting \"no-such\"") == 0);
+    CHECK(strcmp(error.text, "unknown setting \"no-such\"") == 0);
     IS(etcd_config_set(config, "dial-timeout", "5", &error), ETCD_INVALID_ARGUMENT);
     CHECK(strstr(error.text, "missing unit in duration") != NULL);
     IS(etcd_config_set(config, "callbacks", "loop", &error), ETCD_INVALID_ARGUMENT);

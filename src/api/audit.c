@@ -153,7 +153,7 @@ static inline uint8_t *put_number(uint8_t *at, struct slice name, uint64_t numbe
 
 static void warn_missing(const struct audit *audit)
 {
-    LOG_WARN(&audit->log, "the audit log lacks lines: its disk is full or slow",
+    LOG_WARN(&audit->log, "dropped audit log records because the disk is full or slow",
              log_u64("lines", audit->missing));
 }
 

@@ -247,10 +247,10 @@ static const struct {
     enum pprof_kind kind;
     const char *summary;
 } profiles[] = {
-    {"profile", PPROF_CPU, "where the processor's time goes during ?seconds=30"},
-    {"goroutine", PPROF_THREADS, "where each thread is now; ?debug=1 as text"},
-    {"heap", PPROF_HEAP, "what malloc() has given out and keeps; ?debug=1 as text"},
-    {"symbol", PPROF_SYMBOLS, "names of functions at ?0x...+0x..."},
+    {"profile", PPROF_CPU, "CPU profile over ?seconds=30"},
+    {"goroutine", PPROF_THREADS, "current stack of each thread; ?debug=1 for text"},
+    {"heap", PPROF_HEAP, "memory that malloc() has allocated or retains; ?debug=1 for text"},
+    {"symbol", PPROF_SYMBOLS, "function names for the addresses ?0x...+0x..."},
     {"allocs", PPROF_HEAP, NULL},
     {"threadcreate", PPROF_THREADS, NULL},
 };
@@ -258,11 +258,13 @@ static const struct {
 static void index_page(const struct web *web, struct http_request *request)
 {
     struct buf page = {0};
-    buf_append_str(&page,
-                   "<html>\n<head><title>/debug/pprof/</title></head>\n<body>\n"
-                   "<p>/debug/pprof/</p>\n<table>\n"
-                   "<tr><td><a href=\"cmdline\">cmdline</a></td><td>the command line of this "
-                   "process, its words ended by zero bytes</td></tr>\n");
+    buf_append_str(&page, "<html>\n"
+                          "<head><title>/debug/pprof/</title></head>\n"
+                          "<body>\n"
+                          "<p>/debug/pprof/</p>\n"
+                          "<table>\n"
+                          "<tr><td><a href=\"cmdline\">cmdline</a></td><td>the command line of "
+                          "this process, with NUL-separated arguments</td></tr>\n");
     for (size_t i = 0; i < ARRAY_LEN(profiles); i++) {
         if (profiles[i].summary != NULL) {
             buf_printf(&page, "<tr><td><a href=\"%s\">%s</a></td><td>%s</td></tr>\n",
@@ -338,11 +340,12 @@ void web__pprof(const struct web *web, struct http_request *request, struct slic
     }
     for (size_t i = 0; i < ARRAY_LEN(absent); i++) {
         if (slice_eq_str(name, absent[i])) {
-            web__reply_error(web, request, 501,
-                             arena_printf(http_arena(request),
-                                          "there is no %s profile of a program written in C: its "
-                                          "threads share no locks",
-                                          absent[i]));
+            web__reply_error(
+                web, request, 501,
+                arena_printf(
+                    http_arena(request),
+                    "the %s profile is not available in etcd.c: its threads share no locks",
+                    absent[i]));
             return;
         }
     }

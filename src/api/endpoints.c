@@ -351,10 +351,10 @@ static const char *hint(const struct web *web, struct slice path)
         return ": the v2 API is served with --enable-v2";
     }
     if (slice_eq_str(path, "/new") && !config->enable_discovery_service) {
-        return ": discovery URLs are made with --enable-v2 and --enable-discovery-service";
+        return ": discovery URLs require --enable-v2 and --enable-discovery-service";
     }
     if (slice_starts(path, SLICE("/v3/")) && !config->enable_grpc_gateway) {
-        return ": the JSON gateway is off, see --enable-grpc-gateway";
+        return ": the JSON gateway is disabled, see --enable-grpc-gateway";
     }
     if (is_under(path, "/v3alpha", &rest)) {
         return ": the JSON gateway is at /v3";

@@ -106,7 +106,7 @@ static const char *check_corruption(struct probe *probe)
         }
     }
     if (server_is_fenced(server)) {
-        return "the data of this member differ from those of the majority";
+        return "data inconsistency detected: this member differs from the majority";
     }
     return NULL;
 }
@@ -123,7 +123,7 @@ static const char *check_log_disk(struct probe *probe)
     uint64_t hangs_ns = server_log_hangs_ns(probe->web->api->server);
     return hangs_ns == 0 ? NULL
                          : arena_printf(http_arena(probe->http),
-                                        "the disk has not finished a write to the log for %llu s",
+                                        "a WAL write has been stalled on the disk for %llu s",
                                         (unsigned long long)(hangs_ns / NS_PER_SEC));
 }
 

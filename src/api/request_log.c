@@ -58,7 +58,7 @@ void web__log_answer(const struct web *web, const struct http_request *request, 
 {
     const struct api *api = web->api;
     uint64_t took = loop_now(api->options.loop) - http_started(request);
-    LOG_DEBUG(server_log(api->server), "HTTP request answered",
+    LOG_DEBUG(server_log(api->server), "HTTP request completed",
               log_duration("time spent", (int64_t)took), log_str("remote", http_peer(request)),
               log_slice("method", http_method(request)), log_slice("path", http_path(request)),
               log_u64("status", status));

@@ -77,7 +77,7 @@ static void replace_login(struct api *api, struct server_request *request)
     Etcdserverpb__InternalAuthenticateRequest *out =
         pb_new(request->arena, &etcdserverpb__internal_authenticate_request__descriptor);
     out->name = login->name;
-    LOG_DEBUG(server_log(api->server), "password accepted, a token is made",
+    LOG_DEBUG(server_log(api->server), "password accepted; issuing a token",
               log_str("user", login->name));
     char *drawn = arena_zalloc(request->arena, LETTERS + 1);
     for (size_t i = 0; i < LETTERS;) {
@@ -270,7 +270,7 @@ void rpc__password_hash(struct rpc_password *password)
         return;
     }
     request->text = arena_printf(request->arena,
-                                 "etcdserver: too many requests: %zu passwords wait to be checked",
+                                 "etcdserver: too many requests: %zu password checks are queued",
                                  password_turns_waiting(api->password_turns));
     finish(password, STATUS_TOO_MANY_REQUESTS);
 }

@@ -244,10 +244,11 @@ static void read_done(struct job *job)
 static void on_stall(struct timer *timer)
 {
     struct snapshot_stream *stream = CONTAINER_OF(timer, struct snapshot_stream, stall);
-    LOG_WARN(server_log(stream->api->server), "a client has stopped to take a snapshot",
+    LOG_WARN(server_log(stream->api->server),
+             "aborting a snapshot download because the client has stalled",
              log_str("remote", grpc_call_peer(stream->call)), log_u64("total-bytes", stream->size),
              log_duration("stalled", stream->api->config->snapshot_stall_timeout_ns));
-    stream_end(stream, GRPC_ABORTED, "etcd.c: the snapshot was not taken for too long");
+    stream_end(stream, GRPC_ABORTED, "etcd.c: the snapshot download stalled for too long");
 }
 
 static void on_pinned(void *ctx, struct bolt_tx *tx)

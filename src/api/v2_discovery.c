@@ -31,7 +31,8 @@ struct token_call {
 
 static void refuse(struct token_call *call, const char *why)
 {
-    LOG_WARN(server_log(call->web->api->server), "no discovery token was made", log_error(why));
+    LOG_WARN(server_log(call->web->api->server), "failed to create a discovery token",
+             log_error(why));
     web__reply_error(call->web, call->http, 400,
                      arena_printf(http_arena(call->http), "Unable to generate token: %s", why));
 }
@@ -112,7 +113,7 @@ static void on_access(struct v2_access *access, bool is_allowed)
     mem_free(
         v2store_names(server_v2store(call->web->api->server), SLICE(V2_KEYS REGISTRY), &count));
     if (count >= TOKENS_MAX) {
-        refuse(call, "there are 1000 tokens already, and each lasts for 7 days");
+        refuse(call, "the limit of 1000 tokens is reached; each token expires after 7 days");
         return;
     }
     call->token = arena_printf(http_arena(call->http), "%016" PRIx64 "%016" PRIx64,

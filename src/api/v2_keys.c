@@ -191,7 +191,8 @@ static bool check_path(const struct keys_call *call, struct slice path, struct r
     bool is_set = slice_eq_str(http_method(call->http), "PUT") && !message->has_prevexist &&
                   message->previndex == 0 && message->prevvalue.len == 0;
     if (is_set && is_reserved(path)) {
-        return refuse(out, V2_RESERVED, "a key cannot end like those of the cluster's members");
+        return refuse(out, V2_RESERVED,
+                      "the key's suffix is reserved for cluster membership records");
     }
     return true;
 }

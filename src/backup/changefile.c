@@ -290,14 +290,14 @@ static FALLIBLE fill_text(struct changefile_reader *reader, struct errbuf *why)
     }
     enum err err = fill_in(reader, why);
     if (err == ERR_EOF && (!reader->is_member_end || reader->is_inside || reader->text.len > 0)) {
-        return damaged(reader, why, "the file is cut short");
+        return damaged(reader, why, "the file is truncated");
     }
     TRY(err);
     struct slice in = changefile_reader_rest(reader);
     size_t before = in.len;
     size_t len = reader->text.len;
     if (gzip_reader_add(reader->gzip, &in, &reader->text, &reader->is_member_end) != ERR_OK) {
-        return damaged(reader, why, "the file is damaged, or no change file");
+        return damaged(reader, why, "the file is corrupt, or is not a change file");
     }
     reader->in_at += before - in.len;
     reader->is_full = reader->text.len - len == GZIP_READER_STEP;
@@ -338,11 +338,11 @@ static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Be
                             struct changefile_record *out, struct errbuf *why)
 {
     if (begin->format != FORMAT) {
-        return errf(why, ERR_CORRUPT, "%s: format %" PRIu32 " is not known to this version",
+        return errf(why, ERR_CORRUPT, "%s: format %" PRIu32 " is not supported by this version",
                     reader->source.name, begin->format);
     }
     if (reader->is_inside || begin->revision < 0 || begin->revision > REVISION_MAIN_MAX) {
-        return damaged(reader, why, "a beginning is wrong");
+        return damaged(reader, why, "a header record is invalid");
     }
     reader->is_inside = true;
     reader->changes = 0;
@@ -377,7 +377,7 @@ static FALLIBLE check_point(struct changefile_reader *reader, const Backuppb__Po
                             struct changefile_record *out, struct errbuf *why)
 {
     if (!reader->is_inside || point->revision < reader->last.main) {
-        return damaged(reader, why, "a time is out of order");
+        return damaged(reader, why, "a timestamp is out of order");
     }
     out->kind = CHANGEFILE_POINT;
     out->point = (struct changefile_point){.revision = point->revision,
@@ -425,7 +425,7 @@ static FALLIBLE read_record(struct changefile_reader *reader, struct slice bytes
         return check_end(reader, record->end, out, why);
     }
     if ((record->lease == NULL && record->hash == NULL) || !reader->is_inside) {
-        return damaged(reader, why, "a record is of no known kind");
+        return damaged(reader, why, "a record has an unknown type");
     }
     if (record->hash != NULL) {
         out->kind = CHANGEFILE_HASH;

@@ -25,7 +25,7 @@ static FALLIBLE copy_row(struct extract *e, const struct bolt_item *item, int64_
     bool is_tombstone;
     if (revision_decode(item->key, &revision, &is_tombstone) != ERR_OK ||
         kv_row_decode(item->value, &row) != ERR_OK) {
-        return errf(e->why, ERR_CORRUPT, "%s: a row is no key-value", e->snapshot);
+        return errf(e->why, ERR_CORRUPT, "%s: a row is not a valid key-value pair", e->snapshot);
     }
     return revision.main == newest || backup_range_has(e->replay->range, row.key)
                ? batch_put(&e->batch, BUCKET_KEY, item->key, item->value)
@@ -42,7 +42,7 @@ static FALLIBLE copy_keys(struct extract *e)
     enum err err =
         bolt_bucket(bolt_root(e->tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket);
     if (err != ERR_OK) {
-        return errf(e->why, ERR_CORRUPT, "%s is no database of etcd", e->snapshot);
+        return errf(e->why, ERR_CORRUPT, "%s is not an etcd database", e->snapshot);
     }
     bolt_cursor_init(&cursor, bucket);
     err = bolt_cursor_last(&cursor, &item);

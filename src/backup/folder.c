@@ -251,7 +251,8 @@ static FALLIBLE no_snapshot(const struct backup_folder *folder, struct errbuf *w
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     if (folder->count == folder->all_count) {
-        return errf(why, ERR_NOT_FOUND, "%s: there is no snapshot of a backup", folder->path);
+        return errf(why, ERR_NOT_FOUND, "%s: the directory contains no backup snapshot",
+                    folder->path);
     }
     return errf(why, ERR_NOT_FOUND,
                 "%s: timeline %s has no snapshot; choose another with --timeline", folder->path,

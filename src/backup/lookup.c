@@ -193,7 +193,8 @@ FALLIBLE backup_moment_at(struct backup_folder *folder, int64_t ms, bool in_all_
         backup_folder_select_first(folder);
     }
     if (folder->count == 0) {
-        return errf(why, ERR_NOT_FOUND, "%s: there is no snapshot of a backup", folder->path);
+        return errf(why, ERR_NOT_FOUND, "%s: the directory contains no backup snapshot",
+                    folder->path);
     }
     const char *first = folder->files[0].name;
     do {

@@ -62,10 +62,11 @@ static FALLIBLE check_database(struct replay *r)
     }
     TRY(batch_explain(&r->batch, err));
     if (revision_decode(item.key, &last, &is_tombstone) != ERR_OK) {
-        return damaged(r, "the last key is no revision");
+        return damaged(r, "the last key is not a valid revision");
     }
-    return last.main <= chain->after ? ERR_OK
-                                     : damaged(r, "has later revisions than its name says");
+    return last.main <= chain->after
+               ? ERR_OK
+               : damaged(r, "contains later revisions than its file name indicates");
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -153,7 +154,7 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
     }
     if (kv_row_decode(record->row, &row) != ERR_OK || row.key.len == 0 ||
         (!record->is_delete && !is_put_of(&row, record->revision.main))) {
-        return damaged(r, "a change is no key-value");
+        return damaged(r, "a change is not a valid key-value pair");
     }
     if (changefile_checksums_conflict(r->checksum, record->checksum_before)) {
         return damaged(r, "continues a different history than the previous file");
@@ -172,7 +173,7 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
 static FALLIBLE on_begin(struct replay *r, const struct changefile_record *record)
 {
     if (r->cluster_id != 0 && record->origin.cluster_id != r->cluster_id) {
-        return damaged(r, "is of another cluster than the files before");
+        return damaged(r, "belongs to a different cluster than the previous files");
     }
     if (record->origin.timeline != r->folder->timeline) {
         return damaged(r, "belongs to a different timeline than its name");
@@ -250,7 +251,7 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
     }
     if (err == ERR_EOF) {
         bool is_short = r->last.main < file->last && r->last.main < r->options->revision;
-        err = is_short ? damaged(r, "ends before the revision that its name says") : ERR_OK;
+        err = is_short ? damaged(r, "ends before the revision in its file name") : ERR_OK;
     }
     r->folder->unreadable = err == ERR_CORRUPT ? file : NULL;
     return err;

@@ -110,7 +110,7 @@ static FALLIBLE copy_snapshot(struct split *s, uint64_t len)
         uint64_t left = len - s->written;
         TRY(fill(s, left < STEP ? (size_t)left : STEP));
         if (s->in.len == 0) {
-            return damaged(s, "a snapshot is cut short");
+            return damaged(s, "a snapshot is truncated");
         }
         size_t count = s->in.len < left ? s->in.len : (size_t)left;
         TRY(append(s, slice_of(s->in.data, count)));
@@ -127,7 +127,7 @@ static FALLIBLE take_snapshot(struct split *s)
     struct backup_snapshot_info info;
     TRY(fill(s, BOLT_HEAD_LEN));
     if (!bolt_copy_len(buf_slice(&s->in), &len)) {
-        return damaged(s, "has something else than *.db and *.changes.gz of a backup");
+        return damaged(s, "contains data other than the *.db and *.changes.gz files of a backup");
     }
     backup_snapshot_read_label(buf_slice(&s->in), &file);
     TRY(begin_file(s));

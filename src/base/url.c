@@ -96,7 +96,7 @@ static enum err unescape(struct arena *arena, struct slice text, enum part part,
             return quoted_error(why, "invalid character ", slice_of(&c, 1), " in host name");
         }
         if (c == 0) {
-            return errf(why, ERR_INVALID, "a URL must not hide a zero byte");
+            return errf(why, ERR_INVALID, "a URL must not contain an encoded NUL byte");
         }
         copy[len++] = (char)c;
     }
@@ -547,7 +547,7 @@ FALLIBLE url_map_parse(struct arena *arena, struct slice text, struct url_map *o
                     URL_COUNT_MAX, most);
     }
     if (text.len > 0 && memchr(text.data, 0, text.len) != NULL) {
-        return errf(why, ERR_INVALID, "a member's name must not have a zero byte in it");
+        return errf(why, ERR_INVALID, "a member name must not contain a NUL byte");
     }
     struct named *pairs = arena_alloc(arena, most * sizeof(*pairs));
     size_t count = split_pairs(text, pairs);

@@ -72,7 +72,7 @@ TEST(url, errors_are_net_urls)
         {"http://h\x01:1", "parse \"http://h\\x01:1\": net/url: invalid control character in URL"},
         {"http://u\"@h:1", "parse \"http://(hidden)@h:1\": invalid URL; special characters in its "
                            "user and password must be percent-encoded"},
-        {"http://h:1/%00", "parse \"http://h:1/%00\": a URL must not hide a zero byte"},
+        {"http://h:1/%00", "parse \"http://h:1/%00\": a URL must not contain an encoded NUL byte"},
     };
     struct arena arena;
     arena_init(&arena);
@@ -198,7 +198,7 @@ TEST(url, names_that_only_differ_behind_a_zero_byte_are_refused)
     struct errbuf why;
     assert_int_equal(url_map_parse(&arena, SLICE("a\0a=http://a:1,a=http://a:3"), &map, &why),
                      ERR_INVALID);
-    assert_string_equal(why.text, "a member's name must not have a zero byte in it");
+    assert_string_equal(why.text, "a member name must not contain a NUL byte");
     arena_fini(&arena);
 }
 

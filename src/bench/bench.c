@@ -100,8 +100,9 @@ static int check_flags(struct bench *bench, const struct pflag_set *flags)
         return code;
     }
     if (pflag_i64(flags, "auto-sync-interval") != 0) {
-        return bench__fail(bench, "this load keeps to its --endpoints: --auto-sync-interval is for "
-                                  "watch, watch-latency, watch-get, stm and lease-keepalive");
+        return bench__fail(bench,
+                           "this benchmark uses only its --endpoints: --auto-sync-interval is for "
+                           "watch, watch-latency, watch-get, stm and lease-keepalive");
     }
     if (pflag_i64(flags, "total") < 0) {
         return bench__fail(bench, "--total must not be negative");

@@ -37,7 +37,7 @@ static void revision_read(void *ctx, const char *error, struct slice reply)
     enum err err = pb_decode_limits(&arena, &etcdserverpb__range_response__descriptor, reply,
                                     PB_LIMITS_NONE, &answer, &why);
     if (err != ERR_OK || answer->header == NULL) {
-        complain(bench, "compaction", "the server's answer makes no sense");
+        complain(bench, "compaction", "the server's response is malformed");
     } else if (answer->header->revision - bench->compact_delta > bench->compacted) {
         bench->compacted = answer->header->revision - bench->compact_delta;
         Etcdserverpb__CompactionRequest *request =

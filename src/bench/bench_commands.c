@@ -94,7 +94,8 @@ static enum err range_args(const struct command_call *call, struct buf *why)
         return ERR_INVALID;
     }
     if (pflag_narg(flags) > 2 || (pflag_narg(flags) == 0 && !pflag_bool(flags, "prefix"))) {
-        buf_append_str(why, "range needs a key and may have an end: range key [end-range]");
+        buf_append_str(
+            why, "range requires a key and accepts an optional range end: range key [end-range]");
         return ERR_INVALID;
     }
     if (pflag_bool(flags, "count-only") && pflag_bool(flags, "keys-only")) {
@@ -197,7 +198,7 @@ static int mixed_run(const struct command_call *call)
         return COMMAND_EXIT_ERROR;
     }
     if (!isfinite(ratio) || ratio < 0) {
-        return bench__fail(bench, "--rw-ratio must be a number from 0 on");
+        return bench__fail(bench, "--rw-ratio must be a non-negative number");
     }
     set_read_op(bench, call->flags, is_serializable);
     bench->read_share = ratio / (1 + ratio);
@@ -222,15 +223,15 @@ static int mixed_run(const struct command_call *call)
 static const char *const consistencies[] = {"l", "s", NULL};
 
 #define RATE_AND_TOTAL(things)                                                                     \
-    {"rate", 0, PFLAG_INT64, "0", "at most so many " things " a second (0: no limit)", NULL},      \
+    {"rate", 0, PFLAG_INT64, "0", "maximum number of " things " per second (0: no limit)", NULL},  \
     {                                                                                              \
-        "total", 0, PFLAG_INT64, "10000", "how many " things " to send", NULL                      \
+        "total", 0, PFLAG_INT64, "10000", "total number of " things " to send", NULL               \
     }
 #define KEY_AND_VALUE                                                                              \
-    {"key-size", 0, PFLAG_INT64, "8", "bytes of a key", NULL},                                     \
-        {"val-size", 0, PFLAG_INT64, "8", "bytes of a value", NULL},                               \
+    {"key-size", 0, PFLAG_INT64, "8", "key size in bytes", NULL},                                  \
+        {"val-size", 0, PFLAG_INT64, "8", "value size in bytes", NULL},                            \
     {                                                                                              \
-        "key-space-size", 0, PFLAG_INT64, "1", "how many different keys", NULL                     \
+        "key-space-size", 0, PFLAG_INT64, "1", "number of distinct keys", NULL                     \
     }
 #define CONSISTENCY                                                                                \
     {                                                                                              \
@@ -241,110 +242,116 @@ static const char *const consistencies[] = {"l", "s", NULL};
 static const struct pflag_spec put_flags[] = {
     KEY_AND_VALUE,
     RATE_AND_TOTAL("puts"),
-    {"sequential-keys", 0, PFLAG_BOOL, "false", "keys in order instead of at random", NULL},
-    {"prefix", 0, PFLAG_STRING, "", "text in front of every key", NULL},
+    {"sequential-keys", 0, PFLAG_BOOL, "false", "use sequential keys instead of random keys", NULL},
+    {"prefix", 0, PFLAG_STRING, "", "prefix of every key", NULL},
     {"compact-interval", 0, PFLAG_DURATION, "0s",
-     "how often to compact during the load (0: never; not together with the server's own)", NULL},
+     "compaction interval during the run (0: never; do not combine with the server's "
+     "auto-compaction)",
+     NULL},
     {"compact-index-delta", 0, PFLAG_INT64, "1000",
-     "how many revisions before the current one a compaction leaves", NULL},
-    {"check-hashkv", 0, PFLAG_BOOL, "false", "show the hash of the store at the end", NULL},
+     "number of recent revisions that each compaction retains", NULL},
+    {"check-hashkv", 0, PFLAG_BOOL, "false", "print the hash of the key-value store after the run",
+     NULL},
 };
 
 static const struct pflag_spec range_flags[] = {
     RATE_AND_TOTAL("reads"),
     CONSISTENCY,
-    {"limit", 0, PFLAG_INT64, "0", "at most so many keys in an answer (0: no limit)", NULL},
-    {"count-only", 0, PFLAG_BOOL, "false", "ask for the number of keys alone", NULL},
-    {"keys-only", 0, PFLAG_BOOL, "false", "ask for keys without values", NULL},
-    {"stream", 0, PFLAG_BOOL, "false", "receive each answer in many messages (etcd 3.7)", NULL},
+    {"limit", 0, PFLAG_INT64, "0", "maximum number of keys per response (0: no limit)", NULL},
+    {"count-only", 0, PFLAG_BOOL, "false", "return only the number of keys", NULL},
+    {"keys-only", 0, PFLAG_BOOL, "false", "return only keys, without values", NULL},
+    {"stream", 0, PFLAG_BOOL, "false", "receive each response as a stream of messages (etcd 3.7)",
+     NULL},
     {"paginate", 0, PFLAG_BOOL, "false", "read in pages of 10000 keys, or --limit", NULL},
-    {"prefix", 0, PFLAG_BOOL, "false", "read all keys that start with the key", NULL},
+    {"prefix", 0, PFLAG_BOOL, "false", "read all keys with the given key as prefix", NULL},
 };
 
 static const struct pflag_spec txn_put_flags[] = {
     KEY_AND_VALUE,
     RATE_AND_TOTAL("transactions"),
-    {"txn-ops", 0, PFLAG_INT64, "1", "puts in a transaction", NULL},
+    {"txn-ops", 0, PFLAG_INT64, "1", "number of puts per transaction", NULL},
 };
 
 static const struct pflag_spec mixed_flags[] = {
     KEY_AND_VALUE,
     RATE_AND_TOTAL("transactions"),
     CONSISTENCY,
-    {"end-key", 0, PFLAG_STRING, "", "where reads end (empty: they read all keys)", NULL},
-    {"limit", 0, PFLAG_INT64, "1000", "at most so many keys in an answer", NULL},
-    {"rw-ratio", 0, PFLAG_FLOAT64, "1", "reads for each write", NULL},
+    {"end-key", 0, PFLAG_STRING, "", "end of the range to read (empty: all keys)", NULL},
+    {"limit", 0, PFLAG_INT64, "1000", "maximum number of keys per response", NULL},
+    {"rw-ratio", 0, PFLAG_FLOAT64, "1", "number of reads per write", NULL},
 };
 
 #define STREAMS_AND_PUTS                                                                           \
     {"streams", 0, PFLAG_INT64, "10", "watch streams", NULL},                                      \
-        {"put-total", 0, PFLAG_INT64, "1000", "how many puts to send", NULL},                      \
+        {"put-total", 0, PFLAG_INT64, "1000", "total number of puts", NULL},                       \
     {                                                                                              \
-        "key-size", 0, PFLAG_INT64, "32", "bytes of a key", NULL                                   \
+        "key-size", 0, PFLAG_INT64, "32", "key size in bytes", NULL                                \
     }
 
 static const struct pflag_spec watch_flags[] = {
     STREAMS_AND_PUTS,
-    {"watch-per-stream", 0, PFLAG_INT64, "100", "watches on each stream", NULL},
-    {"watched-key-total", 0, PFLAG_INT64, "1", "how many different keys are watched", NULL},
-    {"put-rate", 0, PFLAG_INT64, "0", "at most so many puts a second (0: one at a time)", NULL},
+    {"watch-per-stream", 0, PFLAG_INT64, "100", "number of watches per stream", NULL},
+    {"watched-key-total", 0, PFLAG_INT64, "1", "number of distinct keys to watch", NULL},
+    {"put-rate", 0, PFLAG_INT64, "0", "maximum number of puts per second (0: one at a time)", NULL},
 };
 
 static const struct pflag_spec watch_latency_flags[] = {
     STREAMS_AND_PUTS,
-    {"watchers-per-stream", 0, PFLAG_INT64, "10", "watches on each stream", NULL},
-    {"put-rate", 0, PFLAG_INT64, "100", "at most so many puts a second (0: one at a time)", NULL},
-    {"val-size", 0, PFLAG_INT64, "32", "bytes of a value", NULL},
-    {"prevkv", 0, PFLAG_BOOL, "false", "ask for what was there before", NULL},
+    {"watchers-per-stream", 0, PFLAG_INT64, "10", "number of watches per stream", NULL},
+    {"put-rate", 0, PFLAG_INT64, "100", "maximum number of puts per second (0: one at a time)",
+     NULL},
+    {"val-size", 0, PFLAG_INT64, "32", "value size in bytes", NULL},
+    {"prevkv", 0, PFLAG_BOOL, "false", "request the previous key-value pair with each event", NULL},
 };
 
 static const struct pflag_spec watch_get_flags[] = {
-    {"watchers", 0, PFLAG_INT64, "10000", "watches, each of the same key", NULL},
+    {"watchers", 0, PFLAG_INT64, "10000", "number of watchers, all on the same key", NULL},
     {"streams", 0, PFLAG_INT64, "1", "watch streams", NULL},
-    {"events", 0, PFLAG_INT64, "8", "events that each watch has to catch up with", NULL},
+    {"events", 0, PFLAG_INT64, "8", "number of past events that each watcher must catch up on",
+     NULL},
 };
 
 static const struct pflag_spec stm_flags[] = {
     {"isolation", 0, PFLAG_STRING, "r",
-     "read committed (c), repeatable reads (r), serializable (s) or snapshot (ss)",
+     "isolation level: read committed (c), repeatable reads (r), serializable (s) or snapshot (ss)",
      bench__isolations},
-    {"keys", 0, PFLAG_INT64, "1", "how many different keys", NULL},
-    {"total", 0, PFLAG_INT64, "10000", "how many transactions to complete", NULL},
-    {"keys-per-txn", 0, PFLAG_INT64, "1", "keys that a transaction reads", NULL},
-    {"txn-wr-percent", 0, PFLAG_INT64, "50", "how many of them it overwrites, in percent", NULL},
+    {"keys", 0, PFLAG_INT64, "1", "number of distinct keys", NULL},
+    {"total", 0, PFLAG_INT64, "10000", "total number of transactions", NULL},
+    {"keys-per-txn", 0, PFLAG_INT64, "1", "number of keys read per transaction", NULL},
+    {"txn-wr-percent", 0, PFLAG_INT64, "50",
+     "percentage of the keys read that each transaction overwrites", NULL},
     {"stm-locker", 0, PFLAG_STRING, "stm",
-     "what is put around a transaction: nothing (stm), a lock by the client (lock-client) or by "
-     "the "
-     "Lock service (lock-rpc)",
+     "locking around each transaction: none (stm), client-side lock (lock-client) or Lock service "
+     "(lock-rpc)",
      bench__lockers},
-    {"val-size", 0, PFLAG_INT64, "8", "bytes of a value", NULL},
-    {"rate", 0, PFLAG_INT64, "0", "at most so many transactions a second (0: no limit)", NULL},
+    {"val-size", 0, PFLAG_INT64, "8", "value size in bytes", NULL},
+    {"rate", 0, PFLAG_INT64, "0", "maximum number of transactions per second (0: no limit)", NULL},
 };
 
 static const struct pflag_spec keepalive_flags[] = {
-    {"total", 0, PFLAG_INT64, "10000", "how many renewals to send", NULL},
+    {"total", 0, PFLAG_INT64, "10000", "total number of lease renewals", NULL},
 };
 
 static const struct pflag_spec global_flags[] = {
-    {"endpoints", 0, PFLAG_STRINGS, "127.0.0.1:2379",
-     "addresses of the servers, with commas between them", NULL},
-    {"conns", 0, PFLAG_UINT64, "1", "connections, each to every endpoint", NULL},
-    {"clients", 0, PFLAG_UINT64, "1", "clients that share them, each with one request out", NULL},
-    {"precise", 0, PFLAG_BOOL, "false", "print numbers in full", NULL},
-    {"sample", 0, PFLAG_BOOL, "false", "print a table of seconds too", NULL},
-    {"cert", 0, PFLAG_STRING, "", "certificate file to show to servers", NULL},
-    {"key", 0, PFLAG_STRING, "", "key file that belongs to --cert", NULL},
-    {"cacert", 0, PFLAG_STRING, "", "authorities to trust", NULL},
-    {"insecure-skip-tls-verify", 0, PFLAG_BOOL, "false", "do not check the certificates of servers",
+    {"endpoints", 0, PFLAG_STRINGS, "127.0.0.1:2379", "comma-separated gRPC endpoints", NULL},
+    {"conns", 0, PFLAG_UINT64, "1",
+     "number of gRPC connections; each one connects to every endpoint", NULL},
+    {"clients", 0, PFLAG_UINT64, "1",
+     "number of concurrent clients; each has one request in flight", NULL},
+    {"precise", 0, PFLAG_BOOL, "false", "print numbers with full precision", NULL},
+    {"sample", 0, PFLAG_BOOL, "false", "also print latency and throughput for each second", NULL},
+    {"cert", 0, PFLAG_STRING, "", "TLS client certificate file", NULL},
+    {"key", 0, PFLAG_STRING, "", "private key file for --cert", NULL},
+    {"cacert", 0, PFLAG_STRING, "", "CA bundle for verifying server certificates", NULL},
+    {"insecure-skip-tls-verify", 0, PFLAG_BOOL, "false", "skip verification of server certificates",
      NULL},
     {"user", 0, PFLAG_STRING, "",
-     "name[:password] to log in with; asks for a password that is not there", NULL},
-    {"dial-timeout", 0, PFLAG_DURATION, "0s", "how long to wait for connections (0: 10s)", NULL},
+     "username[:password] for authentication; prompts if the password is omitted", NULL},
+    {"dial-timeout", 0, PFLAG_DURATION, "0s", "connection timeout (0: 10s)", NULL},
     {"auto-sync-interval", 0, PFLAG_DURATION, "0s",
-     "how often to ask for the members' addresses (watches, stm and lease-keepalive; 0: never)",
-     NULL},
+     "endpoint refresh interval (watch benchmarks, stm and lease-keepalive; 0: never)", NULL},
     {"report-perfdash", 0, PFLAG_BOOL, "false",
-     "also write a file for perfdash, into the folder that ARTIFACTS names or _artifacts", NULL},
+     "also write a perfdash report to the directory $ARTIFACTS (default: _artifacts)", NULL},
 };
 
 #define FLAGS(table) .flags = (table), .flag_count = ARRAY_LEN(table)
@@ -366,25 +373,25 @@ static const struct command commands[] = {
      .run = range_run},
     {.name = "txn-put",
      .use = "txn-put",
-     .summary = "Measures writes by transactions",
+     .summary = "Measures transactional writes",
      .example = "benchmark txn-put --txn-ops=10 --key-space-size=1000",
      FLAGS(txn_put_flags),
      .run = txn_put_run},
     {.name = "txn-mixed",
      .use = "txn-mixed",
-     .summary = "Measures reads and writes by transactions, mixed",
+     .summary = "Measures a mix of transactional reads and writes",
      .example = "benchmark txn-mixed --rw-ratio=4 --key-space-size=1000 --clients=100",
      FLAGS(mixed_flags),
      .run = mixed_run},
     {.name = "watch",
      .use = "watch",
-     .summary = "Measures how watches are made and events delivered",
+     .summary = "Measures watch creation and event delivery",
      .example = "benchmark watch --streams=10 --watch-per-stream=100 --put-total=10000",
      FLAGS(watch_flags),
      .run = bench__watch_run},
     {.name = "watch-latency",
      .use = "watch-latency",
-     .summary = "Measures how long events take from their put",
+     .summary = "Measures the latency from a put to its watch event",
      .example = "benchmark watch-latency --put-rate=1000 --put-total=10000",
      FLAGS(watch_latency_flags),
      .run = bench__watch_latency_run},
@@ -396,13 +403,13 @@ static const struct command commands[] = {
      .run = bench__watch_get_run},
     {.name = "stm",
      .use = "stm",
-     .summary = "Measures transactions that are tried until nobody came in between",
+     .summary = "Measures software transactional memory (STM): transactions that retry on conflict",
      .example = "benchmark stm --keys=100 --clients=10 --isolation=s",
      FLAGS(stm_flags),
      .run = bench__stm_run},
     {.name = "lease-keepalive",
      .use = "lease-keepalive",
-     .summary = "Measures renewals of leases",
+     .summary = "Measures lease renewals",
      .example = "benchmark lease-keepalive --total=100000 --clients=100",
      FLAGS(keepalive_flags),
      .run = bench__lease_keepalive_run},
@@ -421,7 +428,7 @@ static const struct command commands[] = {
      .use_is_complete = true},
     {.name = "__complete",
      .use = "__complete [words]",
-     .summary = "Answers the completion scripts",
+     .summary = "Returns candidates to the completion scripts",
      .run = command_complete_run,
      .is_hidden = true,
      .flags_are_raw = true},
@@ -430,7 +437,7 @@ static const struct command commands[] = {
 const struct command bench__root = {
     .name = "benchmark",
     .use = "benchmark",
-    .summary = "A load tool for etcd.",
+    .summary = "A benchmark tool for etcd.",
     .shared_flags = global_flags,
     .shared_flag_count = ARRAY_LEN(global_flags),
     .children = commands,

@@ -211,7 +211,8 @@ static FALLIBLE wait_for_links(struct bench_load *load, uint64_t timeout_ns, str
             return errf(why, ERR_TIMEOUT, "%s", load->lost_why.text);
         }
         if (env_now_mono(load->env) >= deadline) {
-            return errf(why, ERR_TIMEOUT, "%zu of %zu connections stand after the dial timeout",
+            return errf(why, ERR_TIMEOUT,
+                        "only %zu of %zu connections were established within the dial timeout",
                         load->up_count, load->link_count);
         }
         turn_briefly(load);

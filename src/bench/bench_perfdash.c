@@ -57,7 +57,7 @@ void bench__write_perfdash(struct bench *bench, const struct bench_report *repor
     append_report(bench_report_stats(report), operation, &text);
     if (disk_mkdir_all(disk, folder, 0755, &why) != ERR_OK ||
         disk_write_file(disk, path, buf_slice(&text), &why) != ERR_OK) {
-        bench__fail(bench, "no report for perfdash: %s", why.text);
+        bench__fail(bench, "cannot write the perfdash report: %s", why.text);
     } else {
         buf_printf(&said, "Successfully created a JSON perf report at %s\n", path);
         bench__print(bench, TERMINAL_STDOUT, buf_slice(&said));

@@ -246,7 +246,7 @@ static void has_read(void *ctx, const struct client_result *result, void *reply)
     }
     if (txn->n_responses != 1 ||
         txn->responses[0]->response_case != ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE) {
-        txn_over(line, "the server's answer makes no sense");
+        txn_over(line, "the server's response is malformed");
         return;
     }
     const Etcdserverpb__RangeResponse *range = txn->responses[0]->response_range;

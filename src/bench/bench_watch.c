@@ -141,9 +141,9 @@ static void on_response(struct client_stream *stream, struct slice message)
     }
     run->heard_at = now;
     if (it.err != ERR_OK) {
-        fail_with(run, "a response makes no sense", SLICE("malformed"));
+        fail_with(run, "a watch response is malformed", SLICE("malformed"));
     } else if (is_canceled) {
-        fail_with(run, "a watch has ended", reason);
+        fail_with(run, "a watch was canceled unexpectedly", reason);
     } else if (is_created) {
         run->made++;
         if (run->creation != NULL) {
@@ -156,7 +156,7 @@ static void on_response(struct client_stream *stream, struct slice message)
 static void on_end(struct client_stream *stream, const struct client_result *result)
 {
     struct watch_line *line = CONTAINER_OF(stream, struct watch_line, stream);
-    fail_with(line->run, "a watch stream has ended", slice_str(result->error));
+    fail_with(line->run, "a watch stream closed unexpectedly", slice_str(result->error));
 }
 
 static void on_writable(struct client_stream *stream)
@@ -243,7 +243,7 @@ static bool turn(struct watch_run *run)
 {
     loop_turn(run->bench->loop, true);
     if (run->failure == NULL && env_now_mono(run->bench->env) - run->heard_at > QUIET_NS) {
-        run->failure = "the events stopped coming";
+        run->failure = "timed out waiting for watch events";
     }
     return run->failure == NULL;
 }

@@ -157,6 +157,7 @@ void command_manual(const struct command *root, struct buf *out)
         buf_append_str(out, ".SH COMMANDS\n");
         append_commands(root, NULL, root->name, out);
     }
-    buf_append_str(out, ".SH OPTIONS\nEvery command takes these, too.\n");
+    buf_append_str(out, ".SH OPTIONS\n"
+                        "These options apply to every command.\n");
     append_flags(root->shared_flags, root->shared_flag_count, out);
 }

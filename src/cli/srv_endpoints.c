@@ -53,7 +53,8 @@ FALLIBLE srv_endpoints(struct arena *arena, const struct srv_endpoints_options *
     struct buf errors = {0};
     enum err err = ERR_OK;
     if (options->resolver == NULL) {
-        return errf(why, ERR_UNSUPPORTED, "--discovery-srv: there is no DNS here");
+        return errf(why, ERR_UNSUPPORTED,
+                    "--discovery-srv: DNS lookups are not available in this environment");
     }
     ask(&found, "https", "etcd-client-ssl", ignored, &errors);
     ask(&found, "http", "etcd-client", ignored, &errors);

@@ -46,7 +46,7 @@ static void log_endpoint(struct remote *remote, bool is_connected, const char *w
     }
     remote->is_logged_down = !is_connected;
     if (is_connected) {
-        LOG_INFO(remote->client->log, "connected to an endpoint again",
+        LOG_INFO(remote->client->log, "reconnected to an endpoint",
                  log_str("endpoint", remote->endpoint.text));
     } else {
         LOG_WARN(remote->client->log, "cannot reach an endpoint",

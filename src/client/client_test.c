@@ -751,7 +751,7 @@ TEST(client, endpoints_that_are_none_are_refused_by_name)
         {"[::1:2379", "endpoint \"[::1:2379\": missing port in address"},
         {"[:1", "endpoint \"[:1\": missing port in address"},
         {"ftp://node:1", "endpoint \"ftp://node:1\": unknown scheme: use http, https or unix"},
-        {"unix://", "endpoint \"unix://\": no path to a socket"},
+        {"unix://", "endpoint \"unix://\": the socket path is missing"},
     };
     struct arena arena;
     arena_init(&arena);

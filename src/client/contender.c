@@ -324,7 +324,8 @@ static bool answered(const Etcdserverpb__TxnResponse *txn, size_t index,
     return *out != NULL;
 }
 
-#define BAD_ANSWER "rpc error: code = Internal desc = the server has not answered what it was asked"
+#define BAD_ANSWER                                                                                 \
+    "rpc error: code = Internal desc = the server's response does not match the request"
 
 static void on_update(struct client_watch *watch, const struct client_watch_update *update,
                       void *ctx)

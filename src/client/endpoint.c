@@ -37,7 +37,7 @@ static FALLIBLE parse_unix(struct arena *arena, const char *text, const char *re
     const char *slashes = behind(rest, "//");
     const char *path = slashes == NULL ? rest : slashes;
     if (path[0] == 0) {
-        return refuse(why, text, "no path to a socket");
+        return refuse(why, text, "the socket path is missing");
     }
     const char *base = strrchr(path, '/');
     base = base == NULL || base[1] == 0 ? path : base + 1;

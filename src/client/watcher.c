@@ -386,8 +386,9 @@ static void on_created(struct client_watcher *watcher, const Etcdserverpb__Watch
     }
     watcher->auth_attempts = 0;
     if (find(watcher, response->watch_id) != NULL) {
-        end_stream(watcher, "rpc error: code = Internal desc = the server has given two watches "
-                            "one id");
+        end_stream(
+            watcher,
+            "rpc error: code = Internal desc = the server assigned the same ID to two watches");
         return;
     }
     if (watch->is_orphan) {

@@ -722,9 +722,9 @@ TEST(watcher, nonsense_of_a_server_ends_all)
     expect(&world, "create a @0;create b @0;");
     send_created(&world, 0, 10);
     send_created(&world, 0, 10);
-    expect_told(&told[0],
-                "end 13 rpc error: code = Internal desc = the server has given two watches one "
-                "id;");
+    expect_told(
+        &told[0],
+        "end 13 rpc error: code = Internal desc = the server assigned the same ID to two watches;");
     client_watch_free(&told[0].watch);
     client_watch_free(&told[1].watch);
     start(&world, &told[0], "c", 0);

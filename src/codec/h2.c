@@ -348,7 +348,8 @@ static int on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame
 static void on_reset_send(struct h2 *h2, uint32_t code)
 {
     if (code == NGHTTP2_FLOW_CONTROL_ERROR && h2->has_new_window) {
-        h2_terminate(h2, H2_FLOW_CONTROL_ERROR, "the initial window takes a stream over 2^31 - 1");
+        h2_terminate(h2, H2_FLOW_CONTROL_ERROR,
+                     "the initial window size makes a stream's window exceed 2^31 - 1");
     } else if (code != NGHTTP2_NO_ERROR && !h2_guard_reset_take(&h2->guard, h2->now_ns)) {
         h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too_many_resets");
     }

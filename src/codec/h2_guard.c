@@ -167,7 +167,7 @@ static bool stream_check(struct h2_guard *guard, uint8_t type, uint8_t flags, ui
         return refuse(out, H2_STREAM_CLOSED, "a frame on a stream that its client has ended");
     }
     if (is_message && *state == STREAM_PASSED_OVER) {
-        return refuse(out, H2_PROTOCOL_ERROR, "a frame on a stream that was passed over");
+        return refuse(out, H2_PROTOCOL_ERROR, "a frame on a stream ID that was skipped");
     }
     if (type == FRAME_RST_STREAM) {
         *state = STREAM_RESET;

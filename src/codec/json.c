@@ -32,7 +32,7 @@ static void build_children(struct builder *builder, struct json *out, int depth)
     struct json **tail = &out->children.first;
     struct slice name;
     if (depth == builder->depth_max) {
-        json_reader_fail(reader, "a value that may stand so deep");
+        json_reader_fail(reader, "a value within the nesting limit");
         return;
     }
     if (out->kind == JSON_ARRAY) {
@@ -62,7 +62,7 @@ static void read_number(struct json_reader *reader, struct json *out)
     } else if (go_parse_float(text, &out->number, NULL) == ERR_OK) {
         out->kind = JSON_DOUBLE;
     } else {
-        json_reader_fail(reader, "a number that fits");
+        json_reader_fail(reader, "a number within range");
     }
 }
 

@@ -256,7 +256,7 @@ uint64_t json_reader_u64(struct json_reader *reader)
 {
     uint64_t number = 0;
     if (!take_word(reader, "null") && slice_to_u64(json_reader_number(reader), &number) != ERR_OK) {
-        json_reader_fail(reader, "a whole number that is not negative");
+        json_reader_fail(reader, "a non-negative integer");
     }
     return number;
 }
@@ -265,7 +265,7 @@ int64_t json_reader_i64(struct json_reader *reader)
 {
     int64_t number = 0;
     if (!take_word(reader, "null") && slice_to_i64(json_reader_number(reader), &number) != ERR_OK) {
-        json_reader_fail(reader, "a whole number");
+        json_reader_fail(reader, "an integer");
     }
     return number;
 }
@@ -316,8 +316,7 @@ FALLIBLE json_reader_finish(struct json_reader *reader, struct errbuf *why)
     if (reader->what == NULL && json_reader_peek(reader) != 0) {
         json_reader_fail(reader, "the end of the text");
     }
-    return reader->what == NULL
-               ? ERR_OK
-               : errf(why, ERR_CORRUPT, "byte %zu of the JSON text is not the beginning of %s",
-                      reader->len, reader->what);
+    return reader->what == NULL ? ERR_OK
+                                : errf(why, ERR_CORRUPT, "invalid JSON at byte %zu: expected %s",
+                                       reader->len, reader->what);
 }

@@ -95,13 +95,13 @@ static FALLIBLE read_keys(struct jwt_key *key, struct slice private_key, struct 
     if (private_key.len > 0) {
         key->pair = read_private(private_key);
         if (key->pair == NULL || !fits(key->method, key->pair)) {
-            return errf(why, ERR_INVALID, "auth: priv-key holds no private key for %s", name);
+            return errf(why, ERR_INVALID, "auth: priv-key contains no private key for %s", name);
         }
     }
     if (public_key.len > 0) {
         key->public = read_public(public_key);
         if (key->public == NULL || !fits(key->method, key->public)) {
-            return errf(why, ERR_INVALID, "auth: pub-key holds no public key for %s", name);
+            return errf(why, ERR_INVALID, "auth: pub-key contains no public key for %s", name);
         }
     }
     if (key->pair != NULL && key->public != NULL && EVP_PKEY_eq(key->pair, key->public) != 1) {

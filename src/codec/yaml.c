@@ -71,7 +71,7 @@ static enum err parser_error(struct loader *loader)
     }
     struct buf cause = {0};
     if (strstr(problem, "cannot start any token") != NULL) {
-        buf_append_str(&cause, " (a tab in front, or an unquoted @, ` or %)");
+        buf_append_str(&cause, " (a tab as indentation, or an unquoted @, ` or %)");
     } else {
         blame_blank(loader->text, &cause);
     }
@@ -136,7 +136,8 @@ static void anchor_close(struct anchor *anchor, const struct yaml_node *node)
 static enum err too_many_nodes(struct loader *loader)
 {
     return errf(loader->why, ERR_TOO_LARGE,
-                "yaml: the document has more than %d values, aliases written out", YAML_NODES_MAX);
+                "yaml: the document has more than %d values after expanding aliases",
+                YAML_NODES_MAX);
 }
 
 /* Makes room for `size` more nodes. */

@@ -152,8 +152,8 @@ TEST(yaml, errors_are_go_yamls_sentences)
          "d\ne: f\n",
          "yaml: line 3: could not find expected ':' (line 2 has a no-break "
          "space)"},
-        {"a:\n\t- b\n", "yaml: line 2: found character that cannot start any token (a tab in "
-                        "front, or an unquoted @, ` or %)"},
+        {"a:\n\t- b\n", "yaml: line 2: found character that cannot start any token (a tab as "
+                        "indentation, or an unquoted @, ` or %)"},
         {"a: *nobody", "yaml: unknown anchor 'nobody' referenced"},
         {"a: &x [*x]", "yaml: anchor 'x' value contains itself"},
         {"[1]: 2", "yaml: line 1: invalid map key"},
@@ -194,7 +194,7 @@ TEST(yaml, a_bomb_of_aliases_is_refused)
     }
     assert_int_equal(load(&f, buf_cstr(&text)), ERR_TOO_LARGE);
     assert_string_equal(f.why.text,
-                        "yaml: the document has more than 100000 values, aliases written out");
+                        "yaml: the document has more than 100000 values after expanding aliases");
     arena_fini(&f.arena);
     buf_fini(&text);
 }

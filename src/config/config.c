@@ -225,7 +225,7 @@ static void print_usage(const struct config *config, const char *sentence)
         if (nearest != NULL) {
             buf_printf(&text, "Did you mean --%s?\n", nearest);
         } else if (is_about_duration(sentence)) {
-            buf_append_str(&text, "A duration has a unit: 100ms, 5m.\n");
+            buf_append_str(&text, "A duration requires a unit, such as 100ms or 5m.\n");
         }
     }
     config__usage(&text);
@@ -345,8 +345,10 @@ static enum err from_file(struct config *config, struct errbuf *why)
                  "environment variables will be ignored if provided",
                  log_str("path", path));
         if (ignored_count > 0) {
-            LOG_WARN(&log, "settings have no effect beside a configuration file",
-                     log_strs("settings", ignored, ignored_count));
+            LOG_WARN(
+                &log,
+                "flags and environment variables are ignored because a configuration file is used",
+                log_strs("settings", ignored, ignored_count));
         }
     }
     if (priv->file != NULL) {

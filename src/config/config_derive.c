@@ -209,7 +209,8 @@ static enum err derive_retention(struct config *config, struct errbuf *why)
     }
     if (go_parse_int(slice_str(text), 10, 64, &number, NULL) == ERR_OK && number >= 0) {
         if (!is_revision && __builtin_mul_overflow(number, GO_NS_PER_HOUR, &number)) {
-            return errf(why, ERR_INVALID, "--auto-compaction-retention=%s hours do not fit", text);
+            return errf(why, ERR_INVALID, "--auto-compaction-retention=%s hours is out of range",
+                        text);
         }
         config->compaction_retention = number;
         return ERR_OK;

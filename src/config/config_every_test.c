@@ -230,8 +230,9 @@ TEST(config_every, settings_without_effect_are_taken_and_said)
     run_arg(&run, "--log-package-levels=etcdmain=DEBUG");
     run_go(&run);
     assert_int_equal(run.verdict, CONFIG_RUN);
-    expect_in(&run.err, "\"msg\":\"setting has no effect\",\"setting\":"
-                        "\"--log-package-levels\",\"reason\":\"packages have no levels");
+    expect_in(&run.err,
+              "\"msg\":\"setting has no effect\",\"setting\":"
+              "\"--log-package-levels\",\"reason\":\"per-package log levels are not supported");
     run_fini(&run);
     run_line(&run, "--enable-distributed-tracing --distributed-tracing-sampling-rate=1000001");
     expect_refusal(&run, "distributed tracing configurition is not valid: (tracing sampling rate "

@@ -53,7 +53,7 @@ static const struct {
     [NAME_FIRST_GATE + CONFIG_GATE_TXN_MODE_WRITE_WITH_SHARED_BUFFER] =
         {"TxnModeWriteWithSharedBuffer", STAGE_BETA, true,
          "experimental-txn-mode-write-with-shared-buffer",
-         "Without effect: there is no such buffer."},
+         "Without effect: etcd.c does not use this buffer."},
 };
 
 void config__gates_help(struct buf *out, const char *indent)

@@ -6,37 +6,27 @@
 void config__usage(struct buf *out)
 {
     buf_append_str(
-        out, "Usage:\n"
-             "\n"
+        out, "Usage:\n\n"
              "  etcd [flags]\n"
-             "    Run an etcd member.\n"
-             "\n"
+             "    Run an etcd member.\n\n"
              "  etcd --version\n"
-             "    Say which version this is.\n"
-             "\n"
+             "    Print the version.\n\n"
              "  etcd -h | --help\n"
-             "    Explain every flag.\n"
-             "\n"
+             "    Describe every flag.\n\n"
              "  etcd --config-file\n"
-             "    Take every setting from a YAML file; other flags and the environment then do "
-             "not count.\n"
-             "\n"
+             "    Read all settings from a YAML file; other flags and environment variables are "
+             "ignored.\n\n"
              "  etcd --check-config [flags]\n"
-             "    Judge the settings of file, flags or environment, and start nothing.\n"
-             "\n"
+             "    Validate the configuration file, flags or environment variables, and exit.\n\n"
              "  etcd gateway\n"
-             "    Forward TCP connections to a cluster.\n"
-             "\n"
+             "    Forward TCP connections to a cluster.\n\n"
              "  etcd grpc-proxy\n"
-             "    Answer for a cluster, sharing its watches.\n"
-             "\n"
-             "Examples:\n"
-             "\n"
+             "    Run a gRPC proxy that coalesces watches.\n\n"
+             "Examples:\n\n"
              "  etcd --name=m1 --data-dir=/var/lib/etcd\n"
              "  etcd --check-config --config-file=/etc/etcd/etcd.conf.yml\n"
              "  etcd gateway start --endpoints=10.0.0.1:2379,10.0.0.2:2379\n"
-             "  etcd grpc-proxy start --endpoints=10.0.0.1:2379 --listen-addr=127.0.0.1:23790\n"
-             "\n");
+             "  etcd grpc-proxy start --endpoints=10.0.0.1:2379 --listen-addr=127.0.0.1:23790\n\n");
 }
 
 static void append_help(struct buf *out, const char *help)
@@ -62,11 +52,12 @@ static const struct config_flag general[] = {
     {.section = "General",
      .name = "config-file",
      .initial = "",
-     .help = "YAML file with every setting; other flags and the environment then do not count."},
+     .help =
+         "YAML configuration file; if given, other flags and environment variables are ignored."},
     {.name = "check-config",
      .initial = "false",
      .help =
-         "Judge the settings and start nothing. The exit status is 0 when they are valid, else 1.",
+         "Validate the configuration and exit. The exit status is 0 if it is valid, otherwise 1.",
      .is_bool = true},
 };
 
@@ -80,7 +71,7 @@ static bool is_past(const struct config_row *row)
 static const struct config_row *row_at(size_t index, const char **section_out)
 {
     for (int past = 0; past < 2; past++) {
-        const char *section = past ? "Older names, and flags without effect" : NULL;
+        const char *section = past ? "Deprecated aliases, and flags without effect" : NULL;
         for (size_t i = 0; i < config__row_count; i++) {
             const struct config_row *row = &config__rows[i];
             section = row->section != NULL && !past ? row->section : section;
@@ -132,7 +123,7 @@ void config__help(struct buf *out)
             config__gates_help(out, INDENT);
         }
     }
-    buf_append_str(out,
-                   "\nTake care with the unsafe flags: with them the promises of the consensus "
-                   "protocol may not hold.\n\n");
+    buf_append_str(out, "\n"
+                        "Use the unsafe flags with caution: they can break the guarantees of the "
+                        "consensus protocol.\n\n");
 }

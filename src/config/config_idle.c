@@ -7,7 +7,7 @@ struct idle {
 };
 
 static const struct idle idle[] = {
-    {"log-package-levels", "packages have no levels of their own: see --log-level"},
+    {"log-package-levels", "per-package log levels are not supported: use --log-level"},
 };
 
 static bool differs(const struct config *config, const struct config_row *row)

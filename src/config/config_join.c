@@ -65,7 +65,7 @@ static FALLIBLE set_listen(struct config *config, const struct side *side, const
             return ERR_OK;
         }
     }
-    return errf(why, ERR_INVALID, "other hosts cannot reach %s %s: leave it out, or give %s",
+    return errf(why, ERR_INVALID, "other hosts cannot reach %s %s: omit the flag, or specify %s",
                 config__typed(config, config__row(side->listen_flag)),
                 url_list_text(arena, side->listen), text);
 }
@@ -84,7 +84,8 @@ static FALLIBLE advertise_listened(struct config *config, const struct side *sid
         return url_list_parse(arena, slice_str(url_text(arena, url->scheme, name, url->port)),
                               side->advertise, why);
     }
-    return errf(why, ERR_INVALID, "--%s is needed: no address listened on can be told to others",
+    return errf(why, ERR_INVALID,
+                "--%s is required: no listen address can be advertised to other hosts",
                 side->advertise_flag);
 }
 
@@ -105,7 +106,7 @@ static FALLIBLE set_advertised(struct config *config, const struct side *side, c
             !config_is_loopback(host)) {
             buf_fini(&text);
             return errf(
-                why, ERR_INVALID, "other hosts cannot reach %s %s: leave it out, or give %s",
+                why, ERR_INVALID, "other hosts cannot reach %s %s: omit the flag, or specify %s",
                 config__typed(config, config__row(side->advertise_flag)), url->text, better);
         }
         buf_printf(&text, "%s%s", i == 0 ? "" : ",", is_replaced ? better : url->text);
@@ -145,7 +146,7 @@ FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf 
         TRY(set_listen(config, &sides[i], host, why));
         TRY(set_advertised(config, &sides[i], host, why));
     }
-    LOG_INFO(&log, "this member's addresses, with that of this host where none was given",
+    LOG_INFO(&log, "using this host's address for the URLs that were not specified",
              log_str("host", host),
              log_str("peer-urls",
                      url_list_text(&config->priv->arena, &config->initial_advertise_peer_urls)),

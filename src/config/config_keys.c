@@ -146,7 +146,7 @@ static const char *odd_character(struct slice text)
         }
         if (rune == 0xa0 || rune == 0x202f || (rune >= 0x2000 && rune <= 0x200d) ||
             rune == 0xfeff) {
-            return "a blank that is not the usual one";
+            return "a non-ASCII space";
         }
         text = slice_skip(text, len);
     }
@@ -160,7 +160,7 @@ const char *config__oddity(const char *value)
     if (is_quoted) {
         return "quotes around it";
     }
-    return len > 0 && value[len - 1] == '\r' ? "the end of a Windows line"
+    return len > 0 && value[len - 1] == '\r' ? "a Windows line ending"
                                              : odd_character(slice_str(value));
 }
 
@@ -174,8 +174,8 @@ static void check_value(const struct log *log, const char *path, const struct ya
     }
     if (odd != NULL) {
         LOG_WARN(log,
-                 "a value of the configuration file has an unusual character, which is taken as "
-                 "a part of it",
+                 "a value in the configuration file contains an unusual character, which is used "
+                 "as part of the value",
                  log_str("key", path), log_u64("line", node->line), log_str("character", odd));
     }
 }
@@ -186,7 +186,7 @@ static void check_duration(const struct log *log, const struct config_row *row,
 {
     if (row->kind == CONFIG_KIND_DURATION && node->kind == YAML_KIND_INT && node->i64 > 0 &&
         node->i64 < DURATION_LEAST_NS) {
-        LOG_WARN(log, "a duration without a unit counts nanoseconds",
+        LOG_WARN(log, "a duration without a unit is interpreted as nanoseconds",
                  log_str("key", config__key(row)), log_u64("line", node->line));
     }
 }
@@ -244,7 +244,7 @@ size_t config__warn_of_keys(const struct config *config, const struct yaml_node 
     size_t unknown = 0;
     if (root->kind == YAML_KIND_NULL) {
         struct log log = config_log(config);
-        LOG_WARN(&log, "the configuration file has no settings: every one has its default");
+        LOG_WARN(&log, "the configuration file has no settings: using the defaults");
     }
     check_map(config, root, "", 1, &unknown);
     return unknown;

@@ -105,9 +105,13 @@ TEST(config, help_lists_every_flag_on_standard_output)
             snprintf(line, sizeof(line), "\n  --%s '", config__rows[row].name);
             expect_in(&run.out, line);
         }
-        expect_in(&run.out, "\nMember:\n  --name 'default'\n    Name of this member");
+        expect_in(&run.out, "\n"
+                            "Member:\n"
+                            "  --name 'default'\n"
+                            "    Human-readable name of this member");
         const char *older =
-            strstr(buf_cstr(&run.out), "\n\nOlder names, and flags without effect:\n");
+            strstr(buf_cstr(&run.out), "\n\n"
+                                       "Deprecated aliases, and flags without effect:\n");
         assert_non_null(older);
         assert_non_null(strstr(older, "\n  --experimental-corrupt-check-time '"));
         assert_null(strstr(older, "\n  --corrupt-check-time '"));
@@ -148,9 +152,10 @@ TEST(config, a_wrong_flag_is_gos_sentence_and_the_usage_with_status_two)
         {"--max-concurrent-streams x",
          "invalid value \"x\" for flag -max-concurrent-streams: strconv.ParseUint: parsing \"x\": "
          "invalid syntax\n"},
-        {"--backend-batch-interval 5", "invalid value \"5\" for flag -backend-batch-interval: "
-                                       "parse error\nA duration has a unit: 100ms, "
-                                       "5m.\nUsage:\n"},
+        {"--backend-batch-interval 5",
+         "invalid value \"5\" for flag -backend-batch-interval: parse error\n"
+         "A duration requires a unit, such as 100ms or 5m.\n"
+         "Usage:\n"},
         {"--initial-cluster-state old", "invalid value \"old\" for flag -initial-cluster-state: "
                                         "invalid value (it is new or existing)\n"},
         {"--discovery-fallback x",
@@ -249,11 +254,12 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
          "(discovery-token, discovery-endpoints, discovery-cert, discovery-key, discovery-cacert, "
          "discovery-user, discovery-password) are set"},
         {"--join http://a:1 --discovery-srv example.com",
-         "--join and --discovery-srv exclude each other: a member that joins asks the cluster "
-         "for its members"},
-        {"--join http://ann:s3cret@a:1", "a URL of --join has a user: give it as --join-user"},
-        {"--dead-member-timeout 1h", "--dead-member-timeout needs --cluster-size, the number of "
-                                     "voters below which it removes none"},
+         "--join and --discovery-srv exclude each other: a joining member gets the member list "
+         "from the cluster"},
+        {"--join http://ann:s3cret@a:1",
+         "a URL of --join contains a user name: specify it with --join-user"},
+        {"--dead-member-timeout 1h",
+         "--dead-member-timeout needs --cluster-size, the minimum number of voters to keep"},
         {"--leader-priority 1001", "--leader-priority must be between 0 and 1000"},
         {"--move-leader-hold 721h", "--move-leader-hold must be between 0s and 720h"},
         {"--read-replica", "--read-replica requires --join with the client URLs of the cluster"},
@@ -468,7 +474,7 @@ TEST(config, what_a_file_of_variables_adds_to_a_value_is_told)
     run_go(&run);
     assert_int_equal(run.verdict, CONFIG_RUN);
     expect_in(&run.err, "\"variable-name\":\"ETCD_NAME\",\"part\":\"quotes around it\"}");
-    expect_in(&run.err, "\"ETCD_INITIAL_CLUSTER_TOKEN\",\"part\":\"the end of a Windows line\"}");
+    expect_in(&run.err, "\"ETCD_INITIAL_CLUSTER_TOKEN\",\"part\":\"a Windows line ending\"}");
     assert_string_equal(run.config->auth_token, "simple,a=b");
     run_fini(&run);
 }
@@ -524,9 +530,10 @@ TEST(config, a_file_takes_the_place_of_flags_and_environment)
     assert_string_equal(run.config->initial_cluster, "m1=http://localhost:2380");
     expect_in(&run.err, "\"msg\":\"loaded server configuration, other configuration command line "
                         "flags and environment variables will be ignored if provided\",\"path\":");
-    expect_in(&run.err,
-              "\"msg\":\"settings have no effect beside a configuration file\",\"settings\":"
-              "[\"--name\",\"ETCD_NAME\",\"--max-txn-ops\",\"--feature-gates\"]}");
+    expect_in(
+        &run.err,
+        "\"msg\":\"flags and environment variables are ignored because a configuration file is "
+        "used\",\"settings\":[\"--name\",\"ETCD_NAME\",\"--max-txn-ops\",\"--feature-gates\"]}");
     run_fini(&run);
 
     run_init(&run);
@@ -703,8 +710,8 @@ TEST(config, a_file_means_the_same_however_it_was_saved)
     run_fini(&run);
     run_file(&run, "warning-apply-duration: 100\nbackend-batch-interval: 5000000\n");
     assert_int_equal(run.config->warning_apply_duration_ns, 100);
-    expect_in(&run.err, "\"msg\":\"a duration without a unit counts nanoseconds\",\"key\":"
-                        "\"warning-apply-duration\",\"line\":1}");
+    expect_in(&run.err, "\"msg\":\"a duration without a unit is interpreted as "
+                        "nanoseconds\",\"key\":\"warning-apply-duration\",\"line\":1}");
     expect_not_in(&run.err, "\"key\":\"backend-batch-interval\"");
     run_fini(&run);
 }
@@ -740,7 +747,7 @@ TEST(config, a_wrong_file_is_refused)
         {"log-outputs: {a: b}",
          "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal object into Go "
          "struct field configYAML.log-outputs of type []string (line 1)"},
-        {"name: \"a\\0b\"", "the value of name has a zero byte in it"},
+        {"name: \"a\\0b\"", "the value of name contains a NUL byte"},
         {"peer-transport-security: x",
          "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal string into Go "
          "struct field configYAML.peer-transport-security of type embed.securityConfig"},

@@ -139,18 +139,18 @@ static enum err check_join(const struct config *config, struct errbuf *why)
     static const char *const others[] = {"discovery", "discovery-srv", "discovery-endpoints"};
     for (size_t i = 0; i < config->join.count; i++) {
         if (redact_find_userinfo(slice_str(config->join.items[i])).len > 0) {
-            return errf(why, ERR_INVALID, "a URL of %s has a user: give it as --join-user",
+            return errf(why, ERR_INVALID,
+                        "a URL of %s contains a user name: specify it with --join-user",
                         config__typed(config, config__row("join")));
         }
     }
     for (size_t i = 0; config->join.count > 0 && i < ARRAY_LEN(others); i++) {
         if (config__given(config, others[i])) {
-            return errf(
-                why, ERR_INVALID,
-                "%s and %s exclude each other: a member that joins asks the cluster for its "
-                "members",
-                config__typed(config, config__row("join")),
-                config__typed(config, config__row(others[i])));
+            return errf(why, ERR_INVALID,
+                        "%s and %s exclude each other: a joining member gets the member list from "
+                        "the cluster",
+                        config__typed(config, config__row("join")),
+                        config__typed(config, config__row(others[i])));
         }
     }
     return check_join_password(config, why);
@@ -253,8 +253,7 @@ static enum err check_memory(const struct config *config, struct errbuf *why)
 {
     if (config->max_memory_bytes > 0 && config->max_memory_bytes < CONFIG_MEMORY_LEAST) {
         return errf(why, ERR_INVALID,
-                    "--max-memory-bytes must be 0, which is no ceiling, or at least %llu (set to "
-                    "%llu)",
+                    "--max-memory-bytes must be 0 (unlimited) or at least %llu (set to %llu)",
                     (unsigned long long)CONFIG_MEMORY_LEAST,
                     (unsigned long long)config->max_memory_bytes);
     }
@@ -285,7 +284,7 @@ static enum err check_size(const struct config *config, struct errbuf *why)
 {
     if (config->dead_member_timeout_ns > 0 && config->cluster_size == 0) {
         return errf(why, ERR_INVALID,
-                    "%s needs --cluster-size, the number of voters below which it removes none",
+                    "%s needs --cluster-size, the minimum number of voters to keep",
                     config__typed(config, config__row("dead-member-timeout")));
     }
     return ERR_OK;

@@ -455,7 +455,7 @@ static enum err node_text(const struct config_row *row, const struct yaml_node *
         return wrong_kind(row, node, "string", why);
     }
     if (memchr(node->text.data, 0, node->text.len) != NULL) {
-        return errf(why, ERR_INVALID, "the value of %s has a zero byte in it", row->name);
+        return errf(why, ERR_INVALID, "the value of %s contains a NUL byte", row->name);
     }
     *out = (const char *)node->text.data;
     return ERR_OK;

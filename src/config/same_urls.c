@@ -110,7 +110,7 @@ const char *same_urls_differ(struct same_urls *same, const struct url_list *a,
             k++;
         }
         if (k == b->count) {
-            reason = arena_printf(same->arena, "resolved urls: \"%s\" is at none of %s",
+            reason = arena_printf(same->arena, "resolved urls: \"%s\" matches none of %s",
                                   a->items[i].text, quote_list(same->arena, b));
         } else {
             theirs[k].is_taken = true;

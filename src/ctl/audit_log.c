@@ -216,7 +216,7 @@ static FALLIBLE read_file(struct reading *reading, struct file *file, struct err
         offset += len;
     }
     if (err == ERR_OK && !is_whole) {
-        err = errf(why, ERR_CORRUPT, "%s: damaged, or cut off", file->path);
+        err = errf(why, ERR_CORRUPT, "%s: the file is corrupt or truncated", file->path);
     }
     take_line(reading, buf_slice(&reading->text)); /* without an end */
     gzip_reader_free(&gzip);

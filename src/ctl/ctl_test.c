@@ -125,15 +125,16 @@ TEST(ctl, wrong_command_lines_end_with_their_words_and_codes)
         {"get|foo|--keys-only|--count-only", 128,
          "Error: `--keys-only` and `--count-only` cannot be set at the same time, choose one\n"},
         {"get|foo|--consistency=x", 4,
-         "Error: unknown consistency flag \"x\" (there are l and s)\n"},
+         "Error: unknown consistency flag \"x\" (valid values: l and s)\n"},
         {"get|foo|--sort-by=bad", 4,
-         "Error: bad sort target bad (there are CREATE, KEY, MODIFY, VALUE and VERSION)\n"},
-        {"get|foo|--order=bad", 4, "Error: bad sort order bad (there are ASCEND and DESCEND)\n"},
+         "Error: bad sort target bad (valid values: CREATE, KEY, MODIFY, VALUE and VERSION)\n"},
+        {"get|foo|--order=bad", 4,
+         "Error: bad sort order bad (valid values: ASCEND and DESCEND)\n"},
         {"get|foo|--min-create-rev=5|--max-create-rev=4", 4,
          "Error: getMinCreateRev(=5) > getMaxCreateRev(=4)\n"},
         {"-w|bad|get|foo", 4,
-         "Error: unsupported output format (there are fields, json, json-hex, protobuf, simple and "
-         "table)\n"},
+         "Error: unsupported output format (valid values: fields, json, json-hex, protobuf, simple "
+         "and table)\n"},
         {"put", 128, "Error: put command needs 1 argument and input from stdin or 2 arguments\n"},
         {"put|k", 128, "Error: put command needs 1 argument and input from stdin or 2 arguments\n"},
         {"put|k|v|--lease=xyz", 128,
@@ -150,7 +151,7 @@ TEST(ctl, wrong_command_lines_end_with_their_words_and_codes)
         {"alarm|list|x", 128, "Error: alarm list command accepts no arguments\n"},
         {"alarm|disarm|x", 128, "Error: alarm disarm command accepts no arguments\n"},
         {"member|list|--consistency=x", 4,
-         "Error: unknown consistency flag \"x\" (there are l and s)\n"},
+         "Error: unknown consistency flag \"x\" (valid values: l and s)\n"},
         {"member|add", 128, "Error: member name not provided\n"},
         {"member|add|a|b", 128, "Error: too many arguments\n"},
         {"member|add|a|http://x:1|HTTP://y", 128,
@@ -173,7 +174,7 @@ TEST(ctl, wrong_command_lines_end_with_their_words_and_codes)
         {"get|foo|--endpoints=", 2, "Error: etcdclient: no available endpoints\n"},
         {"get|foo|--cacert=/x|--endpoints=h:1", 2, "Error: open /x: no such file or directory\n"},
         {"get|foo|--discovery-srv=example.org", 1,
-         "Error: --discovery-srv: there is no DNS here\n"},
+         "Error: --discovery-srv: DNS lookups are not available in this environment\n"},
         {"get|foo|--max-request-bytes=9|--max-recv-bytes=8", 2,
          "Error: gRPC message recv limit (8 bytes) must be greater than send limit (9 bytes)\n"},
     };
@@ -225,26 +226,24 @@ TEST(ctl, help_has_etcdctls_layout)
     run(&terminal, "endpoint|hashkv|--help");
     assert_int_equal(terminal.code, 0);
     assert_int_equal(terminal.err.len, 0);
-    assert_true(slice_starts(buf_slice(&terminal.out),
-                             SLICE("Prints a hash of the keys' history for each endpoint\n"
-                                   "\n"
-                                   "Usage:\n"
-                                   "  etcdctl endpoint hashkv [flags]\n"
-                                   "\n"
-                                   "Examples:\n"
-                                   "  etcdctl endpoint hashkv --cluster\n"
-                                   "\n"
-                                   "Flags:\n"
-                                   "  -h, --help      help for hashkv\n"
-                                   "      --rev int   hash the store up to this revision (0: all "
-                                   "of it)\n"
-                                   "\n"
-                                   "Global Flags:\n"
-                                   "      --cluster   ask every member")));
+    assert_true(slice_starts(
+        buf_slice(&terminal.out),
+        SLICE("Prints a hash of the key-value history of each endpoint\n\n"
+              "Usage:\n"
+              "  etcdctl endpoint hashkv [flags]\n\n"
+              "Examples:\n"
+              "  etcdctl endpoint hashkv --cluster\n\n"
+              "Flags:\n"
+              "  -h, --help      help for hashkv\n"
+              "      --rev int   hash the store up to this revision (0: the latest)\n\n"
+              "Global Flags:\n"
+              "      --cluster   use the endpoints of all members")));
     run(&terminal, "options");
-    assert_true(contains(&terminal.out, "\n      --cacert string                CA certificates"));
-    assert_true(contains(&terminal.out, "\n      --endpoints strings            addresses"));
-    assert_true(contains(&terminal.out, "\n      --insecure-skip-tls-verify     speak TLS"));
+    assert_true(contains(&terminal.out, "\n"
+                                        "      --cacert string                CA bundle"));
+    assert_true(
+        contains(&terminal.out, "\n      --endpoints strings            comma-separated gRPC"));
+    assert_true(contains(&terminal.out, "\n      --insecure-skip-tls-verify     use TLS"));
     assert_true(contains(&terminal.out,
                          "\n  -w, --write-out string             output format: "
                          "fields, json, json-hex, protobuf, simple or table (default "
@@ -260,7 +259,7 @@ TEST(ctl, help_has_etcdctls_layout)
                                    "Key-value commands\n"
                                    "  compaction  Deletes the history before a revision\n")));
     assert_false(contains(&terminal.out, "__complete"));
-    assert_true(contains(&terminal.out, "\n\nAuthentication commands\n  auth        Commands"));
+    assert_true(contains(&terminal.out, "\n\nAuthentication commands\n  auth        Manages"));
     assert_true(contains(&terminal.out, "\n  watch       Prints"));
     fini(&terminal);
 }
@@ -324,7 +323,7 @@ TEST(ctl, variables_set_global_flags)
     struct screen terminal = {0};
     run_in(&terminal, NOWHERE, environment);
     assert_string_equal(buf_cstr(&terminal.err),
-                        "Error: unsupported output format (there are fields, json, json-hex, "
+                        "Error: unsupported output format (valid values: fields, json, json-hex, "
                         "protobuf, simple and table)\n");
     assert_int_equal(terminal.code, 4);
     static const char *const endpoints[] = {"ETCDCTL_ENDPOINTS=http://,x", NULL};
@@ -427,9 +426,8 @@ TEST(ctl, a_password_that_is_not_there_is_asked_for)
 TEST(ctl, a_transaction_that_cannot_be_read_is_code_3)
 {
     static const char ends_early[] =
-        "Error: EOF: the input ends too early. A transaction has three parts (compares, requests "
-        "if "
-        "they hold, requests if not), and an empty line ends each, also the last one\n";
+        "Error: EOF: the input is incomplete. A transaction has three parts (compares, success "
+        "requests, failure requests), and each must end with an empty line, including the last\n";
     static const struct {
         const char *in;
         const char *err;
@@ -442,7 +440,7 @@ TEST(ctl, a_transaction_that_cannot_be_read_is_code_3)
         {"\xff\xfe\n", "Error: the input is UTF-16 or binary: save it as UTF-8\n", 3},
         {"bogus\n\n\n\n", "Error: malformed comparison: bogus\n", 3},
         {"\nput k\nput l m\n\n\n",
-         "Error: EOF: a put without a value has taken the rest of the input for it\n", 3},
+         "Error: EOF: a put without a value consumed the rest of the input as its value\n", 3},
         {"\nbad op\n\n\n", "Error: invalid txn request: bad op\n", 3},
         {"\xef\xbb\xbf"
          "bogus\r\n",
@@ -476,7 +474,8 @@ TEST(ctl, completes_words)
         {"__complete|ge", "get\tReads a key or a range of keys\n:4\n"},
         {"__complete|alarm|", "disarm\tDisarms all alarms\nlist\tLists the active alarms\n"
                               ":4\n"},
-        {"__complete|get|--pre", "--prefix\tall keys that begin with the given one\n:4\n"},
+        {"__complete|get|--pre", "--prefix\tselect all keys with the given prefix\n"
+                                 ":4\n"},
         {"__complete|get|-w|", "fields\njson\njson-hex\nprotobuf\nsimple\ntable\n:4\n"},
         {"__complete|get|--write-out=j", "json\njson-hex\n:4\n"},
         {"__complete|get|--order|A", "ASCEND\n:4\n"},
@@ -484,7 +483,8 @@ TEST(ctl, completes_words)
         {"__complete|get|--cacert|", ":0\n"},
         {"__complete|completion|z", "zsh\n:4\n"},
         {"__complete|nosuch|x", ":0\n"},
-        {"__complete|-w|json|endpoint|hea", "health\tChecks that each endpoint serves\n:4\n"},
+        {"__complete|-w|json|endpoint|hea", "health\tChecks the health of each endpoint\n"
+                                            ":4\n"},
     };
     struct screen terminal = {0};
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -79,7 +79,7 @@ static void check_digest(struct download *download)
              (unsigned long long)download->digest.size);
         fail(download, why.text);
     } else if (!snapshot_digest_matches(&download->digest)) {
-        fail(download, "the snapshot arrived damaged: its sha256 does not match");
+        fail(download, "the downloaded snapshot is corrupt: its sha256 does not match");
     }
 }
 

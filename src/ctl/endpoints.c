@@ -41,7 +41,7 @@ int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char 
     int code = ctl__setup(ctl, call);
     if (code == CTL_OK && pflag_narg(call->flags) > 0) {
         /* Compatibility: arguments are ignored, as by etcdctl, but not silently. */
-        buf_printf(&ctl->err, "Warning: \"%s\" is ignored: --endpoints says which members to ask\n",
+        buf_printf(&ctl->err, "Warning: \"%s\" is ignored: use --endpoints to select the members\n",
                    pflag_arg(call->flags, 0));
     }
     return code == CTL_OK ? list_endpoints(ctl, call, endpoints, count) : code;

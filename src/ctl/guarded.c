@@ -66,7 +66,7 @@ static int refuse(struct guarded *guarded)
     if (guarded->count > 1) {
         buf_printf(&why, " or one of the %zu keys written with it", guarded->count - 1);
     }
-    buf_append_str(&why, " has been changed by somebody else meanwhile: not written");
+    buf_append_str(&why, " was modified concurrently: not written");
     int code = ctl__fail_text(guarded->ctl, CTL_ERROR, buf_slice(&why));
     buf_fini(&why);
     return code;

@@ -1,7 +1,8 @@
 /* Hints for users who type a command or a flag of the v2 API. */
 #include "ctl/ctl_priv.h"
 
-#define HINT(here) "This is of the v2 API: set ETCDCTL_API=2 for it. In v3 it is: " here
+#define HINT(here)                                                                                 \
+    "This belongs to the v2 API: set ETCDCTL_API=2 to use it. The v3 equivalent is: " here
 
 const char *ctl__hint(const char *word)
 {
@@ -13,13 +14,13 @@ const char *ctl__hint(const char *word)
         {"exec-watch", HINT("etcdctl watch KEY -- PROGRAM")},
         {"ls", HINT("etcdctl get PREFIX --prefix --keys-only")},
         {"mk", HINT("etcdctl put")},
-        {"mkdir", HINT("nothing, as keys need no directories")},
+        {"mkdir", HINT("not needed, because v3 keys have no directories")},
         {"rm", HINT("etcdctl del")},
         {"rmdir", HINT("etcdctl del PREFIX --prefix")},
         {"set", HINT("etcdctl put")},
-        {"setdir", HINT("nothing, as keys need no directories")},
+        {"setdir", HINT("not needed, because v3 keys have no directories")},
         {"update", HINT("etcdctl put")},
-        {"updatedir", HINT("nothing, as keys need no directories")},
+        {"updatedir", HINT("not needed, because v3 keys have no directories")},
         {"-C", HINT("--endpoints")},
         {"-backup-dir", HINT("etcdctl snapshot save")},
         {"-ca-file", HINT("--cacert")},
@@ -27,7 +28,7 @@ const char *ctl__hint(const char *word)
         {"-data-dir", HINT("etcdctl snapshot save")},
         {"-endpoint", HINT("--endpoints")},
         {"-key-file", HINT("--key")},
-        {"-no-sync", HINT("nothing, as --endpoints are never replaced")},
+        {"-no-sync", HINT("not needed, because --endpoints are never replaced")},
         {"-o", HINT("--write-out")},
         {"-output", HINT("--write-out")},
         {"-path", HINT("etcdctl role grant-permission ROLE read KEY")},

@@ -22,7 +22,8 @@ static int ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
     if (ctl__call(ctl, ctl->client, &rpc)) {
         const Etcdcpb__PointsResponse *reply = rpc.reply;
         if (reply->n_times == 0 || reply->n_times != reply->n_revisions) {
-            return ctl__fail(ctl, CTL_ERROR, "the server's answer about times makes no sense");
+            return ctl__fail(ctl, CTL_ERROR,
+                             "the server's response about revision times is malformed");
         }
         *out = reply;
     } else if (rpc.status != GRPC_UNIMPLEMENTED) {
@@ -50,7 +51,7 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
         at++;
     }
     if (reply->times[at] > ms || reply->revisions[at] < reply->compact_revision) {
-        return ctl__fail(ctl, CTL_ERROR, "the oldest time that can be read is '%s'",
+        return ctl__fail(ctl, CTL_ERROR, "the oldest time available is '%s'",
                          print_after(ctl, reply->earliest));
     }
     if (at + 1 < reply->n_times && reply->revisions[at + 1] != reply->revisions[at] &&
@@ -58,8 +59,7 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
             timeline_distance_max(reply->now - reply->times[at + 1])) {
         return ctl__fail(
             ctl, CTL_ERROR,
-            "the server was away at that time: it knows that revision %lld was current "
-            "at '%s', and %lld at '%s'",
+            "the server was down at that time: it recorded revision %lld at '%s', and %lld at '%s'",
             (long long)reply->revisions[at], print_after(ctl, reply->times[at]),
             (long long)reply->revisions[at + 1], print_after(ctl, reply->times[at + 1]));
     }
@@ -80,10 +80,9 @@ int revision_times_find(struct ctl *ctl, const char *text, const char *instead, 
     request.limit = 2;
     int code = ask(ctl, &request, &reply);
     if (code == CTL_OK && reply == NULL) {
-        return ctl__fail(
-            ctl, CTL_BAD_FEATURE,
-            "this server cannot tell which revision was current at a time (etcd.c can): use %s",
-            instead);
+        return ctl__fail(ctl, CTL_BAD_FEATURE,
+                         "this server does not record revision times (only etcd.c does): use %s",
+                         instead);
     }
     return code == CTL_OK ? choose(ctl, reply, ms, out) : code;
 }

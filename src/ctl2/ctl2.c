@@ -313,7 +313,7 @@ int ctl2__ask_password(struct ctl2 *ctl, const char *prompt, const char **out)
     buf_append_str(&ctl->out, prompt);
     ctl2__flush(ctl);
     enum err err = ctl->terminal->read_password == NULL
-                       ? errf(&why, ERR_IO, "there is no terminal")
+                       ? errf(&why, ERR_IO, "no terminal is available")
                        : ctl->terminal->read_password(ctl->terminal->ctx, &password, &why);
     buf_append_byte(&ctl->out, '\n');
     if (err == ERR_OK) {

@@ -116,7 +116,7 @@ static int read_value(struct ctl2 *ctl, const struct urfave_call *call, struct s
     size_t got = 1;
     if (urfave_narg(call) > 2) { /* etcdctl stores the first word */
         return ctl2__fail(ctl, CTL2_BAD_ARGS,
-                          "too many arguments: a value with blanks needs quotes");
+                          "too many arguments: a value with spaces must be quoted");
     }
     if (urfave_narg(call) > 1) {
         *out = slice_str(urfave_arg(call, 1));

@@ -291,14 +291,14 @@ static void wait_for_database(struct embed *member)
     bool is_told = false;
     while (member->options.sleep_ms != NULL && is_locked(env->disk, path)) {
         if (!is_told) {
-            LOG_WARN(&log, "the database is in use by another process; waiting until it is free",
+            LOG_WARN(&log, "the database is in use by another process; waiting for its lock",
                      log_str("path", path));
             is_told = true;
         }
         member->options.sleep_ms(LOCK_RETRY_MS);
     }
     if (is_told) {
-        LOG_INFO(&log, "the database is free", log_str("path", path),
+        LOG_INFO(&log, "the database lock was released", log_str("path", path),
                  log_duration("took", (int64_t)(env_now_mono(env) - began)));
     }
 }
@@ -451,7 +451,7 @@ FALLIBLE embed_start(const struct embed_options *options, struct embed **out, st
 
 void embed_reload(struct embed *member)
 {
-    LOG_INFO(&member->log, "reading certificates and keys anew");
+    LOG_INFO(&member->log, "reloading certificates and keys");
     tls_refresh(member->tls_for_clients);
     tls_refresh(member->tls_for_peers);
     tls_refresh(member->tls_to_peers);

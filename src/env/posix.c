@@ -58,7 +58,7 @@ static void posix_random(struct env *env, void *out, size_t len)
             if (errno == EINTR) {
                 continue;
             }
-            fatal("the system gives no random bytes (getrandom): errno %d", errno);
+            fatal("cannot get random bytes from the system (getrandom): errno %d", errno);
         }
         next += got;
         len -= (size_t)got;

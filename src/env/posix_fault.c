@@ -35,8 +35,8 @@ static void on_unreadable(int signum, siginfo_t *info, void *context)
     char path[4096];
     UNUSED(context);
     if (find_mapped_file((uintptr_t)info->si_addr, path, sizeof(path))) {
-        fatal("cannot read %s: the disk gives an error, or another program has cut the file short; "
-              "repair the disk, then start again, or restore this member from a snapshot",
+        fatal("cannot read %s: the disk returned an error, or another program truncated the file; "
+              "repair the disk and restart, or restore this member from a snapshot",
               path);
     }
     signal(signum, SIG_DFL); /* comes again, and ends the process */

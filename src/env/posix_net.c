@@ -201,7 +201,7 @@ struct posix_sock *posix__sock_new(struct posix_net *net, int fd, int family)
     }
     int failed = uv_poll_init(&net->env->uv, &sock->poll, fd);
     if (failed != 0) {
-        fatal("cannot watch a socket: %s", uv_strerror(failed));
+        fatal("cannot poll a socket: %s", uv_strerror(failed));
     }
     net->sock_count++;
     return sock;
@@ -632,7 +632,7 @@ static enum err listen_on(struct net *base, const char *host, const char *port,
     getsockname(fd, &listener->addr.any, &len);
     int failed = uv_poll_init(&net->env->uv, &listener->poll, fd);
     if (failed != 0) {
-        fatal("cannot watch a listening socket: %s", uv_strerror(failed));
+        fatal("cannot poll a listening socket: %s", uv_strerror(failed));
     }
     net->sock_count++;
     listener_arm(listener);

@@ -407,8 +407,9 @@ void posix_offload_metrics(struct env *env, struct metrics *metrics)
     struct posix_offload *pool = CONTAINER_OF(env, struct posix_env, env)->offload;
     struct metric *threads =
         metrics_gauge(metrics, "etcdc_io_threads", "Number of threads for socket I/O and TLS.", "");
-    struct metric *connections = metrics_gauge(
-        metrics, "etcdc_io_connections", "Number of connections that I/O threads serve now.", "");
+    struct metric *connections =
+        metrics_gauge(metrics, "etcdc_io_connections",
+                      "Current number of connections served by I/O threads.", "");
     struct metric *received = metrics_counter(metrics, "etcdc_io_received_bytes_total",
                                               "Plaintext bytes read by I/O threads.", "");
     struct metric *sent = metrics_counter(metrics, "etcdc_io_sent_bytes_total",

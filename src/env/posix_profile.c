@@ -136,7 +136,7 @@ static FALLIBLE begin(struct errbuf *why)
 {
     bool was_taken = false;
     if (!atomic_compare_exchange_strong(&is_taken, &was_taken, true)) {
-        return errf(why, ERR_EXISTS, "another profile is under way");
+        return errf(why, ERR_EXISTS, "another profile is in progress");
     }
     struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART};
     sigemptyset(&action.sa_mask);
@@ -218,7 +218,7 @@ static enum err profile_start(unsigned rate_hz, struct errbuf *why)
         struct profile none;
         end(&none);
         profile_fini(&none);
-        return errf(why, ERR_UNSUPPORTED, "the system gives no timers for threads");
+        return errf(why, ERR_UNSUPPORTED, "per-thread timers are not available on this system");
     }
     return ERR_OK;
 }

@@ -163,7 +163,7 @@ static FALLIBLE lookup_srv(struct arena *arena, const char *service, const char 
     if (err != ERR_OK) {
         return errf(why, err, "lookup %s: %s", name,
                     err == ERR_NOT_FOUND ? "no such host"
-                    : err == ERR_CORRUPT ? "the answer makes no sense"
+                    : err == ERR_CORRUPT ? "malformed DNS response"
                                          : "server misbehaving");
     }
     return ERR_OK;

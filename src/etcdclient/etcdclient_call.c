@@ -51,8 +51,7 @@ bool etcd__is_current(const struct etcd_client *client)
 
 int etcd__wrong_thread(struct etcd_error *error)
 {
-    return etcd__error(error, ETCD_WRONG_THREAD,
-                       "a function that waits was called from a callback");
+    return etcd__error(error, ETCD_WRONG_THREAD, "a blocking function was called from a callback");
 }
 
 bool etcd__is_forked(const struct etcd_client *client)

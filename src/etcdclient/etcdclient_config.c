@@ -201,7 +201,7 @@ int etcd_config_set(struct etcd_config *config, const char *name, const char *va
         mem_free(text);
         return code;
     }
-    char *text = mem_printf("there is no setting \"%.100s\"", name);
+    char *text = mem_printf("unknown setting \"%.100s\"", name);
     etcd__error(error, ETCD_INVALID_ARGUMENT, text);
     mem_free(text);
     return ETCD_INVALID_ARGUMENT;

@@ -76,11 +76,12 @@ static void op_start(struct etcd__call *call)
     const struct remote *remote = client_endpoint(client->client, buf_slice(&op->endpoint));
     mono_ns deadline = etcd__deadline(client, call->timeout_ms);
     if (client->config.requests_max != 0 && !op->call.is_counted) {
-        etcd__finish(call, ETCD_RESOURCE_EXHAUSTED, "too many requests are under way");
+        etcd__finish(call, ETCD_RESOURCE_EXHAUSTED, "too many requests are in flight");
     } else if (!op->is_good) {
-        etcd__finish(call, ETCD_INVALID_ARGUMENT, "this is no request, or no transaction");
+        etcd__finish(call, ETCD_INVALID_ARGUMENT, "invalid request or transaction");
     } else if (op->endpoint.len > 0 && remote == NULL) {
-        etcd__finish(call, ETCD_INVALID_ARGUMENT, "this is no endpoint of the client");
+        etcd__finish(call, ETCD_INVALID_ARGUMENT,
+                     "the endpoint is not one of the client's endpoints");
     } else if (op->kind == ETCD_LEASE_RENEW) {
         renew(op, deadline);
     } else {

@@ -140,7 +140,7 @@ static void on_end(struct client_stream *stream, const struct client_result *res
         snapshot_finish(snapshot, (int)result->status, result->error);
     } else if (!snapshot_digest_matches(&snapshot->digest)) {
         snapshot_finish(snapshot, ETCD_DATA_LOSS,
-                        "the snapshot arrived damaged: its sha256 does not match");
+                        "the downloaded snapshot is corrupt: its sha256 does not match");
     } else {
         snapshot_finish(snapshot, ETCD_OK, "");
     }
@@ -163,7 +163,8 @@ static void snapshot_start(struct etcd__call *call)
     const struct remote *remote = client_endpoint(client, buf_slice(&snapshot->endpoint));
     timer_init(&snapshot->timer, on_deadline);
     if (snapshot->endpoint.len > 0 && remote == NULL) {
-        snapshot_finish(snapshot, ETCD_INVALID_ARGUMENT, "this is no endpoint of the client");
+        snapshot_finish(snapshot, ETCD_INVALID_ARGUMENT,
+                        "the endpoint is not one of the client's endpoints");
         return;
     }
     snapshot->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),

@@ -322,7 +322,7 @@ static bool run_once(struct etcd_stm *stm, etcd_stm_fn *apply, void *ctx, int *c
         return true;
     }
     if (*code_out != ETCD_OK) {
-        etcd__error(error, *code_out, "the transaction was given up by its body");
+        etcd__error(error, *code_out, "the transaction was aborted by its callback");
         return true;
     }
     struct etcd_txn *txn = make_txn(stm);
@@ -492,7 +492,7 @@ static void run_step(struct run *run)
     if (!list_empty(&run->stm.missing)) {
         run_fetch(run);
     } else if (code != ETCD_OK) {
-        run_fail(run, code, "the transaction was given up by its body");
+        run_fail(run, code, "the transaction was aborted by its callback");
     } else {
         run_ask(run, make_txn(&run->stm), run_committed);
     }

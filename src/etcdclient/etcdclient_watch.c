@@ -437,11 +437,12 @@ int etcd_watch_next(struct etcd_watch *watch, uint32_t timeout_ms,
         return code;
     }
     if (watch->fn != NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT, "this watch calls back");
+        return etcd__error(error, ETCD_INVALID_ARGUMENT,
+                           "this watch delivers its events to a callback");
     }
     response_free(&watch->last);
     if (!await(watch, etcd__deadline(watch->client, timeout_ms))) {
-        return etcd__error(error, ETCD_DEADLINE_EXCEEDED, "no change within the time");
+        return etcd__error(error, ETCD_DEADLINE_EXCEEDED, "timed out waiting for a change");
     }
     watch->last = take(watch);
     if (watch->last != NULL) {

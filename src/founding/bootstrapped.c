@@ -78,7 +78,7 @@ static void on_members(void *ctx, const struct peer_answer *answer)
     struct founder_check *check = question->check;
     struct founder_check_options *options = &check->options;
     question->call = NULL;
-    LOG_DEBUG(options->log, "asked another founder for the members",
+    LOG_DEBUG(options->log, "requested the member list from another initial member",
               log_u64("status", answer->status), log_slice("members", answer->body),
               log_error(answer->why));
     if (answer->status == 200 && has_published(answer->body, options->member_id) &&

@@ -33,7 +33,8 @@ FALLIBLE founding_init(struct founding *out, const struct url_map *map, const ch
     arena_fini(&arena);
     if (err != ERR_OK) {
         founding_fini(&founding);
-        return errf(why, ERR_INVALID, "--initial-cluster has two members of one id, or too many");
+        return errf(why, ERR_INVALID,
+                    "--initial-cluster has duplicate member IDs or too many members");
     }
     *out = founding;
     return ERR_OK;

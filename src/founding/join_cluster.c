@@ -121,8 +121,8 @@ static void refuse(struct join_cluster *join)
 
 static void wait_for(struct join_cluster *join, const char *what, const char *error)
 {
-    LOG_WARN(&join->log, "waiting for the cluster to join", log_str("step", what), log_error(error),
-             log_duration("backoff", (int64_t)join->pause_ns));
+    LOG_WARN(&join->log, "waiting for the cluster to accept this member", log_str("step", what),
+             log_error(error), log_duration("backoff", (int64_t)join->pause_ns));
     after(join, join->pause_ns, join->again);
     join->pause_ns = join->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS : join->pause_ns * 2;
 }
@@ -172,7 +172,7 @@ static bool is_same_cluster(struct join_cluster *join, const Etcdserverpb__Respo
     }
     errf(&join->refusal, ERR_INVALID,
          "the endpoints of --join belong to different clusters, %" PRIx64 " and %" PRIx64
-         ": give those of one",
+         ": list the endpoints of only one",
          join->cluster_id, id);
     refuse(join);
     return false;
@@ -217,9 +217,8 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
         is_ip ? arena_strndup(&join->arena, (const char *)host.data, host.len) : "127.0.0.1";
     if (join->on_loopback != NULL && !config_is_loopback(text)) {
         errf(&join->refusal, ERR_INVALID,
-             "member %s of the cluster, which only its own host can reach: let it listen on an "
-             "address of the network too (--listen-peer-urls), and tell the others with `etcdctl "
-             "member update ID --peer-urls=...`",
+             "member %s, which only its own host can reach: add a network address to its "
+             "--listen-peer-urls, and advertise it with `etcdctl member update ID --peer-urls=...`",
              join->on_loopback);
         refuse(join);
         return;
@@ -231,7 +230,7 @@ static void on_silence(struct join_cluster *join)
 {
     const struct target *target = &join->targets[join->next_target - 1];
     net_connect_cancel(&join->dial);
-    errf(&join->unreached, ERR_IO, "%s:%s does not answer", target->host, target->port);
+    errf(&join->unreached, ERR_IO, "%s:%s does not respond", target->host, target->port);
     dial_next(join);
 }
 
@@ -269,8 +268,8 @@ static void add_peer(struct join_cluster *join, const Etcdserverpb__Member *memb
     const struct config_tls *tls = &join->config->peer_tls;
     if (strcmp(url.scheme, "https") == 0 && tls->cert_file[0] == 0 && !tls->auto_tls) {
         errf(&join->refusal, ERR_INVALID,
-             "the members of the cluster speak TLS with each other: give --peer-cert-file, "
-             "--peer-key-file and --peer-trusted-ca-file, too");
+             "the cluster uses peer TLS: also specify --peer-cert-file, --peer-key-file and "
+             "--peer-trusted-ca-file");
     }
 }
 
@@ -311,7 +310,7 @@ static void on_login(struct client *client, const struct client_result *result, 
 {
     struct join_cluster *join = ctx;
     UNUSED(client);
-    if (is_answered(join, result, "log in this member")) {
+    if (is_answered(join, result, "authenticate this member")) {
         ask_members(join, on_members_seen);
     }
 }
@@ -419,7 +418,7 @@ static void finish(struct join_cluster *join, uint64_t self, Etcdserverpb__Membe
     if (err != ERR_OK || member_set_find(join->result.members, self) == NULL) {
         member_set_free(&join->result.members);
         join->result = (struct joined){0};
-        wait_for(join, "add this member", "its list of members makes no sense");
+        wait_for(join, "add this member", "its member list is invalid");
         return;
     }
     if (record_result(join, &join->refusal) != ERR_OK) {
@@ -510,7 +509,7 @@ static void on_removed(void *ctx, const struct client_result *result, void *repl
     struct join_cluster *join = ctx;
     UNUSED(reply);
     if (result->status == GRPC_NOT_FOUND ||
-        is_answered(join, result, "remove this member's former self")) {
+        is_answered(join, result, "remove the previous member at this address")) {
         add_self(join);
     }
 }
@@ -529,19 +528,18 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
         if (err != ERR_OK) {
             errf(&join->refusal, ERR_INVALID,
                  "member %" PRIx64
-                 " (%s) of the cluster has the peer URL %s, which is not known to "
-                 "lead to this host: give this member a URL of its own "
-                 "(--initial-advertise-peer-urls), or remove the other with `etcdctl member remove "
-                 "%" PRIx64 "`",
+                 " (%s) of the cluster has the peer URL %s, which is not known to refer to this "
+                 "host: give this member its own URL (--initial-advertise-peer-urls), or remove "
+                 "the other with `etcdctl member remove %" PRIx64 "`",
                  former->id, former->name, urls->items[i].text, former->id);
             refuse(join);
             return;
         }
     }
-    LOG_WARN(
-        &join->log,
-        "removing the member that had this one's address, whose data are gone; it is added anew",
-        log_hex("removed-member-id", former->id), log_str("name", former->name));
+    LOG_WARN(&join->log,
+             "removing the previous member at this address, whose data is lost; rejoining as a new "
+             "member",
+             log_hex("removed-member-id", former->id), log_str("name", former->name));
     remove.id = former->id;
     client_rpc_start(join->client, METHOD_MEMBER_REMOVE, &remove, loop_now(join->loop) + ANSWER_NS,
                      on_removed, join);
@@ -679,7 +677,7 @@ void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *don
              log_bool("may-bootstrap", join->may_bootstrap));
     if (join->config->initial_cluster[0] != 0) {
         LOG_INFO(&join->log, "with --join, --initial-cluster does not bootstrap a cluster: that "
-                             "takes --cluster-size and as many empty hosts in --join");
+                             "requires --cluster-size and as many empty hosts in --join");
     }
     begin(join, find_cluster, done, ctx);
 }

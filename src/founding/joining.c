@@ -150,7 +150,7 @@ static FALLIBLE match(struct joining *joining, const struct json *members, struc
     /* Each entry has its member, and one entry is this one's; but a stranger may have sent the ids. */
     return joined->member_id != 0
                ? ERR_OK
-               : errf(why, ERR_INVALID, "the list of members gives this one no id");
+               : errf(why, ERR_INVALID, "the member list has no ID for this member");
 }
 
 static void ask_next(struct joining *joining);
@@ -288,7 +288,7 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     if (tls_to_peers(env, loop, config, &joining->log, &joining->tls, &why) == ERR_OK) {
         http_client_use_tls(joining->client, joining->tls);
     } else {
-        LOG_WARN(&joining->log, "asking other members without TLS", log_error(why.text));
+        LOG_WARN(&joining->log, "contacting other members without TLS", log_error(why.text));
     }
     joining->done = done;
     joining->ctx = ctx;

@@ -109,7 +109,8 @@ FALLIBLE alarms_open(struct backend *backend, struct alarms **out, struct errbuf
     backend_scan(backend, BUCKET_ALARM, SLICE_EMPTY, SLICE_EMPTY, load, &loading);
     if (loading.err != ERR_OK) {
         alarms_close(&alarms);
-        return errf(why, ERR_CORRUPT, "bucket alarm: a row is no alarm; restore from a snapshot");
+        return errf(why, ERR_CORRUPT,
+                    "bucket alarm: a row is not a valid alarm; restore from a snapshot");
     }
     *out = alarms;
     return ERR_OK;

@@ -35,13 +35,13 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
     enum err err = version_read(SLICE(CONFIG_ETCD_VERSION), &own);
     ASSERT(err == ERR_OK);
     if (version_read(text, &version) != ERR_OK) {
-        fatal("the log sets the cluster's version to \"%.*s\", which is none; the log is damaged: "
-              "restore this member from a snapshot or replace it",
+        fatal("the Raft log sets the invalid cluster version \"%.*s\"; the WAL is corrupt: restore "
+              "this member from a snapshot or replace it",
               (int)(text.len < 32 ? text.len : 32), (const char *)text.data);
     }
     if (writes && version_cmp(version, own) > 0) {
         fatal("invalid downgrade; server version is lower than determined cluster version: the "
-              "cluster has version %u.%u, and this member speaks " CONFIG_ETCD_MINOR
+              "cluster has version %u.%u, and this member supports " CONFIG_ETCD_MINOR
               "; start that version here, or downgrade the cluster first",
               version.major, version.minor);
     }
@@ -77,7 +77,7 @@ enum status machine__apply_downgrade_set(struct machine *machine, const void *me
     machine->downgrade = (struct version){0};
     if (set->enabled) {
         if (version_read(slice_str(set->ver), &machine->downgrade) != ERR_OK) {
-            fatal("the log holds a downgrade to a version that cannot be read; the log is damaged: "
+            fatal("the Raft log contains a downgrade to an invalid version; the WAL is corrupt: "
                   "restore this member from a snapshot or replace it");
         }
         version_write(machine->downgrade, text);
@@ -108,7 +108,7 @@ FALLIBLE machine__load_downgrade(struct machine *machine, struct errbuf *why)
     arena_fini(&arena);
     return err == ERR_OK ? ERR_OK
                          : errf(why, ERR_CORRUPT,
-                                "%s holds a downgrade that cannot be read: restore this member "
-                                "from a snapshot or replace it",
+                                "%s contains an invalid downgrade record: restore this member from "
+                                "a snapshot or replace it",
                                 config_backend_path(machine->options.config));
 }

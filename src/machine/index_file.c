@@ -174,7 +174,8 @@ void machine_save_index(struct machine *machine)
     }
     char *path = path_of(machine, "");
     if (save(machine, path, &why) != ERR_OK) {
-        LOG_WARN(&machine->options.log, "the key index is not saved: the next start takes longer",
+        LOG_WARN(&machine->options.log,
+                 "cannot save the key index; the next startup will take longer",
                  log_str("path", path), log_error(why.text));
     }
     mem_free(path);
@@ -200,7 +201,7 @@ static FALLIBLE block_read(struct index_reader *reader, struct slice *out, struc
     uint32_t len = get_le32(head);
     reader->at += sizeof(head);
     if (len == 0 || len > reader->size - reader->at) {
-        return errf(why, ERR_CORRUPT, "it is cut short");
+        return errf(why, ERR_CORRUPT, "it is truncated");
     }
     buf_reset(&reader->block);
     TRY(file_pread_all(reader->file, buf_extend(&reader->block, len), len, reader->at, why));
@@ -272,7 +273,7 @@ static FALLIBLE read_file(struct index_reader *reader, struct errbuf *why)
         TRY(block_read(reader, &block, why));
         enum err err = block_take(reader, block);
         if (err != ERR_OK) {
-            return errf(why, err, "a block makes no sense");
+            return errf(why, err, "a block is malformed");
         }
     }
     return ERR_OK;
@@ -292,7 +293,7 @@ FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why)
         file_close(&reader.file);
         buf_fini(&reader.block);
         if (reader.has_ended) {
-            LOG_INFO(&machine->options.log, "read the key index that the last stop saved",
+            LOG_INFO(&machine->options.log, "loaded the key index saved at the last shutdown",
                      log_str("path", path), log_u64("bytes", reader.size));
         }
         enum err ignored = disk_unlink(disk, path, NULL); /* the next commit makes it void anyway */

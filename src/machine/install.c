@@ -120,7 +120,7 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
     ASSERT(snapshot->index >= machine->applied);
     if (backend_is_defragmenting(machine->backend)) {
         backend_defrag_cancel(machine->backend, ERR_CANCELED, "a snapshot replaces the database");
-        return errf(why, ERR_AGAIN, "a defragmentation is being given up");
+        return errf(why, ERR_AGAIN, "a defragmentation is being aborted");
     }
     uint64_t budget = UINT64_MAX;
     while (machine->entry.is_on && !machine_step(machine, &budget)) {

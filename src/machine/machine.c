@@ -253,7 +253,8 @@ FALLIBLE machine_load(struct machine *machine, struct errbuf *why)
     TRY(open_state(machine, why));
     enum err err = machine__read_index(machine, why);
     if (err != ERR_OK) {
-        LOG_WARN(&machine->options.log, "the saved key index is of no use; reading all keys",
+        LOG_WARN(&machine->options.log,
+                 "the saved key index is unusable; rebuilding it from the database",
                  log_error(why->text));
         mvcc_close(&machine->mvcc);
         lessor_close(&machine->lessor);

@@ -40,7 +40,7 @@ static void look_for_index(void *ctx, enum log_level level, struct slice text)
 {
     UNUSED(ctx);
     UNUSED(level);
-    indexes_read += memmem(text.data, text.len, "read the key index", 18) != NULL;
+    indexes_read += memmem(text.data, text.len, "loaded the key index", 20) != NULL;
 }
 
 static int64_t clock_zero(void *ctx)

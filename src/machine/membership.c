@@ -210,8 +210,8 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     enum status status = STATUS_OK;
     FAILPOINT(beforeApplyOneConfChange);
     if (raft_conf_change_decode(entry->type, raft_payload_slice(entry->payload), &conf) != ERR_OK) {
-        fatal("log entry %" PRIu64 " is a membership change that cannot be read; the log is "
-              "damaged: restore this member from a snapshot or replace it",
+        fatal("log entry %" PRIu64 " is a membership change that cannot be read; the WAL is "
+                                   "corrupt: restore this member from a snapshot or replace it",
               entry->index);
     }
     /* Changes that raft proposes itself name no member, or have no context: the membership ignores them. */
@@ -265,8 +265,8 @@ static void apply_v2_attributes(struct machine *machine, member_id id, struct sl
     struct member attributes = {0};
     struct errbuf why;
     if (member_decode_attributes(json, &attributes, &why) != ERR_OK) {
-        fatal("the log holds member attributes that cannot be read (%s); restore this member from "
-              "a snapshot or replace it",
+        fatal("the Raft log contains invalid member attributes (%s); restore this member from a "
+              "snapshot or replace it",
               why.text);
     }
     apply_attributes(machine, id, slice_str(attributes.name), &attributes.client_urls, writes);

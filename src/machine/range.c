@@ -47,7 +47,8 @@ static void row_load(struct range *range, struct revision mod, uint32_t row_len,
                      struct mvcc_row *out, uint64_t *budget)
 {
     if (mvcc_row_parse(row_read(range, mod, row_len, budget), out) != ERR_OK) {
-        fatal("the database holds a row that is no key-value; restore it from a snapshot");
+        fatal("the database holds a row that is not a valid key-value pair; restore it from a "
+              "snapshot");
     }
 }
 

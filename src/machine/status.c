@@ -113,8 +113,9 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_DOWNGRADE_UNDER_WAY] = {GRPC_FAILED_PRECONDITION,
                                     "etcdserver: cluster has a downgrade job in progress"},
     /* Not etcd's. Clients ask another member. */
-    [STATUS_FENCED] = {GRPC_UNAVAILABLE,
-                       "etcdserver: the data of this member differ from those of the majority"},
+    [STATUS_FENCED] =
+        {GRPC_UNAVAILABLE,
+         "etcdserver: data inconsistency detected: this member differs from the majority"},
     /* Not upstream's. Clients log in again and resume. */
     [STATUS_REAUTHENTICATE] = {GRPC_UNAVAILABLE,
                                "etcdserver: authentication has changed; open a new stream"},

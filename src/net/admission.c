@@ -92,8 +92,8 @@ static uint64_t share(uint64_t limit, enum admission_class class)
 static void refused(struct admission *admission, enum limit limit, uint64_t used, uint64_t max)
 {
     static const char *const messages[LIMIT_COUNT] = {
-        [LIMIT_REQUESTS] = "refusing requests: too many bytes of them are under way",
-        [LIMIT_MEMORY] = "refusing requests: memory is short",
+        [LIMIT_REQUESTS] = "rejecting requests: the in-flight request size limit is reached",
+        [LIMIT_MEMORY] = "rejecting requests: memory usage is near the limit",
     };
     mono_ns now = loop_now(admission->options.loop);
     admission->unsaid[limit]++;
@@ -128,8 +128,9 @@ bool admission_has_memory(struct admission *admission, enum admission_class clas
     }
     refused(admission, LIMIT_MEMORY, used, max);
     errf(why, ERR_TOO_LARGE,
-         "etcdserver: memory is short: %" PRIu64 " bytes are in use or promised, and this request "
-         "is served below %" PRIu64 " (--max-memory-bytes=%" PRIu64 ")",
+         "etcdserver: memory is short: %" PRIu64
+         " bytes are in use or reserved, and this request is accepted only below %" PRIu64
+         " (--max-memory-bytes=%" PRIu64 ")",
          used, share(max, class), max);
     return false;
 }
@@ -147,8 +148,9 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
     if (bytes > old && held > share(max, class)) {
         refused(admission, LIMIT_REQUESTS, admission->held, max);
         errf(why, ERR_TOO_LARGE,
-             "etcdserver: too many requests: %" PRIu64 " bytes of them are under way, and this one "
-             "is served up to %" PRIu64 " (--max-request-bytes-in-flight=%" PRIu64 ")",
+             "etcdserver: too many requests: %" PRIu64
+             " bytes are in flight, and this request is accepted only up to %" PRIu64
+             " (--max-request-bytes-in-flight=%" PRIu64 ")",
              admission->held, share(max, class), max);
         return false;
     }
@@ -194,12 +196,11 @@ static void series_add(struct admission *admission, struct metrics *metrics)
             "The total number of requests and watchers refused because a limit was reached.",
             limits[i]);
     }
-    admission->held_gauge =
-        metrics_gauge(metrics, "etcdc_server_request_bytes_in_flight",
-                      "Bytes of the requests of all clients that are under way.", "");
+    admission->held_gauge = metrics_gauge(metrics, "etcdc_server_request_bytes_in_flight",
+                                          "Total size of in-flight client requests, in bytes.", "");
     admission->memory_gauge = metrics_gauge(
         metrics, "etcdc_server_memory_bytes",
-        "Memory that counts for --max-memory-bytes: without pages of the database file.", "");
+        "Memory counted against --max-memory-bytes, excluding pages of the database file.", "");
     metrics_on_collect(metrics, collect, admission);
 }
 

@@ -496,7 +496,7 @@ static void on_lost(struct stream *stream, enum err err)
     const char *alert = tls_read_error(stream->sock);
     char text[400];
     if (err == ERR_TIMEOUT) {
-        conn_lost(conn, "the server takes no bytes");
+        conn_lost(conn, "the server is not reading from the connection");
         return;
     }
     snprintf(text, sizeof(text),
@@ -537,7 +537,7 @@ static void on_silence(struct timer *timer)
     if (lost_at > loop_now(conn->loop)) {
         timer_start(conn->loop, timer, lost_at);
     } else {
-        conn_lost(conn, "the server does not answer");
+        conn_lost(conn, "the server does not respond");
     }
 }
 

@@ -117,7 +117,7 @@ static void source_done(struct grpc_call *call, enum err err)
 {
     grpc_call__source_close(call);
     if (err != ERR_OK) {
-        grpc_call__local_end(call, GRPC_INTERNAL, "the answer could not be completed");
+        grpc_call__local_end(call, GRPC_INTERNAL, "the response could not be completed");
         return;
     }
     if (call->sink->piece == NULL) {

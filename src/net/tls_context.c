@@ -124,7 +124,8 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
     }
     return count > 0 || tls->context == NULL || !tls->is_ca_changed
                ? ERR_OK
-               : errf(why, ERR_INVALID, "%s: there is no certificate in it", tls->options.ca_file);
+               : errf(why, ERR_INVALID, "%s: the file contains no certificate",
+                      tls->options.ca_file);
 }
 
 /* ---- judging a peer's certificate ------------------------------------------------------------ */
@@ -275,7 +276,7 @@ static const char *reason_of_chain(long result)
         return "x509: certificate has expired or is not yet valid";
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
-        return "x509: certificate is not valid for the address that was asked for";
+        return "x509: certificate is not valid for the requested address";
     case TLS_ERR_NEGATIVE_SERIAL:
         return "x509: negative serial number";
     case X509_V_ERR_INVALID_PURPOSE:
@@ -368,8 +369,9 @@ static FALLIBLE use_ciphers(SSL_CTX *context, const struct tls_names *names, str
     }
     bool is_set = SSL_CTX_set_cipher_list(context, buf_cstr(&list)) == 1;
     buf_fini(&list);
-    return is_set ? ERR_OK
-                  : errf(why, ERR_INVALID, "tls: none of the cipher suites can be used here");
+    return is_set
+               ? ERR_OK
+               : errf(why, ERR_INVALID, "tls: none of the configured cipher suites is supported");
 }
 
 /* As Go's server that knows h2 alone: it is chosen wherever the client has it; one that has HTTP/1.1 is

@@ -220,9 +220,9 @@ TEST(tls, a_server_with_another_name_or_authority_is_refused)
     world_init(&w, &(struct tls_options){0});
     client_init(&w, &(struct tls_options){0});
     connect_until_over(&w, "etcd.example");
-    assert_string_equal(w.why.text, TLS_HANDSHAKE_FAILED
-                        "tls: failed to verify certificate: x509: certificate is not valid for the "
-                        "address that was asked for");
+    assert_string_equal(w.why.text,
+                        TLS_HANDSHAKE_FAILED "tls: failed to verify certificate: x509: certificate "
+                                             "is not valid for the requested address");
     tls_free(&w.client);
     client_init(&w, &(struct tls_options){.trusts_any = true});
     connect_until_over(&w, "etcd.example");

@@ -89,7 +89,7 @@ static void empty_entries(struct backup *b)
             count++;
         }
     }
-    LOG_INFO(b->options->log, "copying the log", log_u64("entries", b->log.entry_count),
+    LOG_INFO(b->options->log, "copying the WAL", log_u64("entries", b->log.entry_count),
              log_u64("emptied-entries", count));
 }
 
@@ -155,8 +155,8 @@ static FALLIBLE copy_database(struct backup *b, const char *target)
     struct bolt *db = NULL;
     enum err err = bolt_open(b->disk, source, &options, &db, b->why);
     if (err == ERR_LOCKED) {
-        return errf(b->why, err, "%s is in use; stop the server, or leave the database out",
-                    source);
+        return errf(b->why, err,
+                    "%s is in use; stop the server, or omit the database from the backup", source);
     }
     TRY(err);
     struct bolt_tx *tx = bolt_read_begin(db);

@@ -209,8 +209,8 @@ static FALLIBLE read_rows(struct migration *m, struct slice text)
         struct kv_row row = {0};
         struct slice bytes = reader_bytes(&reader, reader_le64(&reader));
         if (reader.err != ERR_OK || kv_row_decode(bytes, &row) != ERR_OK || row.mod_revision <= 0) {
-            return errf(m->why, ERR_CORRUPT,
-                        "the transformer's output is no run of keys behind %zu of them", m->count);
+            return errf(m->why, ERR_CORRUPT, "the transformer's output is malformed after %zu keys",
+                        m->count);
         }
         add_row(m, &row);
     }
@@ -289,8 +289,8 @@ static FALLIBLE check_log(struct migration *m, uint64_t consistent)
         while (pbwire_next(&it, &field)) {
             if (field.number == FIELD_HEADER) {
                 return errf(m->why, ERR_INVALID,
-                            "the log has v3 requests that the database lacks: start the member "
-                            "once more, and stop it cleanly");
+                            "the WAL has v3 requests that the database lacks: start the member "
+                            "again, and stop it cleanly");
             }
         }
     }

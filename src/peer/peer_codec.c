@@ -212,14 +212,14 @@ static FALLIBLE decode_message(struct arena *arena, struct slice in, struct raft
     struct raftpb_message pb;
     *is_known = false;
     if (!has_few_entries(in) || raftpb_message_decode(arena, in, &pb) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "no raft message");
+        return errf(why, ERR_CORRUPT, "not a Raft message");
     }
     enum err err = raftconv_message_from(arena, &pb, out);
     if (err == ERR_UNSUPPORTED) {
         return ERR_OK;
     }
     *is_known = err == ERR_OK;
-    return err == ERR_OK ? ERR_OK : errf(why, err, "a raft message that makes no sense");
+    return err == ERR_OK ? ERR_OK : errf(why, err, "malformed Raft message");
 }
 
 /* The frame is whole, and its lengths add up. */
@@ -243,7 +243,7 @@ static FALLIBLE decode_entries(struct peer_decoder *decoder, struct slice frame,
         if (raftpb_entry_decode(bytes, &entry) != ERR_OK ||
             raftconv_entry_from(&entry, &message.entries[message.entry_count]) != ERR_OK) {
             raftconv_message_release(&message);
-            return errf(why, ERR_CORRUPT, "no raft entry");
+            return errf(why, ERR_CORRUPT, "not a Raft entry");
         }
         at = bytes.data + bytes.len;
     }

@@ -221,13 +221,13 @@ TEST(peer_codec, what_makes_no_sense_ends_the_stream)
         {PEER_STREAM_MSGAPP, "010000000000000001ffffffffffffffff", ERR_TOO_LARGE,
          "a message of 18446744073709551615 bytes is too large"},
         {PEER_STREAM_MSGAPP, "0100000000000000010000000000000001ff0000000000000000", ERR_CORRUPT,
-         "no raft entry"},
+         "not a Raft entry"},
         {PEER_STREAM_MESSAGE, "ffffffffffffffff", ERR_TOO_LARGE,
          "a message of 18446744073709551615 bytes is too large"},
-        {PEER_STREAM_MESSAGE, "0000000000000001ff", ERR_CORRUPT, "no raft message"},
+        {PEER_STREAM_MESSAGE, "0000000000000001ff", ERR_CORRUPT, "not a Raft message"},
         /* An entry of type 9. */
         {PEER_STREAM_MESSAGE, "000000000000000608033a020809", ERR_CORRUPT,
-         "a raft message that makes no sense"},
+         "malformed Raft message"},
         /* A message of type 99: later versions may have it. */
         {PEER_STREAM_MESSAGE, "00000000000000020863", ERR_OK, ""},
         /* The length of the second is not here yet. */

@@ -52,12 +52,12 @@ static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
     arena_init(&arena);
     enum err err = json_parse(&arena, buf_slice(&probe->answer), &json, why);
     if (err == ERR_OK && !json_bool_or(json_get(json, "OK"), false)) {
-        err = errf(why, ERR_INVALID, "the peer does not call itself well");
+        err = errf(why, ERR_INVALID, "the peer reports that it is unhealthy");
     }
     if (err == ERR_OK &&
         (go_parse_time(json_string_or(json_get(json, "Now"), SLICE_EMPTY), &theirs) != ERR_OK ||
          theirs < 0)) {
-        err = errf(why, ERR_INVALID, "the peer's time makes no sense");
+        err = errf(why, ERR_INVALID, "the peer reports an invalid time");
     }
     arena_fini(&arena);
     if (err == ERR_OK) {

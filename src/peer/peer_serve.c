@@ -240,7 +240,7 @@ static bool gather(struct inbound *inbound, struct slice bytes)
     if (bytes.len > INBOUND_BYTES_MAX - peers->inbound_bytes) {
         LOG_WARN(&peers->log, "failed to read Raft message",
                  log_str("local-member-id", peers->id_text),
-                 log_error("too many bytes of messages are on their way"));
+                 log_error("too many message bytes are in flight"));
         peers__refuse(peers, inbound_free(inbound), 400, "error reading raft message");
         return false;
     }

@@ -156,7 +156,7 @@ static FALLIBLE look_through(struct disk *disk, const char *path, raft_index ind
     if (err == ERR_OK && backend_snapshot_index(tx) > index && !backend_snapshot_has_digest(tx)) {
         /* The sender has restarted (server/server_deliver.c), which may happen to a Go member, too.
          * It tries again. A busy etcd.c leader may be ahead at every try, so its database is taken. */
-        err = errf(why, ERR_INVALID, "the database is ahead of its message");
+        err = errf(why, ERR_INVALID, "the database is newer than its snapshot message");
     }
     bolt_read_end(&tx);
     bolt_close(&db);
@@ -352,13 +352,14 @@ static void on_body(struct http_request *request, struct slice bytes, bool is_la
 
 static void on_kept(struct timer *timer)
 {
-    refuse(CONTAINER_OF(timer, struct peer_arrival, keep_timer), 0, "the sender has not come back");
+    refuse(CONTAINER_OF(timer, struct peer_arrival, keep_timer), 0,
+           "the sender did not resume the transfer");
 }
 
 /* The connection is gone; the sender may come back with another. */
 static void break_off(struct peer_arrival *arrival)
 {
-    static const char why[] = "the sender has left in the middle";
+    static const char why[] = "the sender disconnected during the transfer";
     struct loop *loop = arrival->peers->options.loop;
     if (arrival->id == 0 || arrival->taken < PEER_SNAPSHOT_KEPT_MIN) {
         refuse(arrival, 400, why);
@@ -445,7 +446,7 @@ void peers__serve_snapshot(struct peers *peers, struct http_request *request, ra
         go_on(peers, request, at);
         return;
     }
-    peers__drop_arrivals(peers, "another snapshot is coming");
+    peers__drop_arrivals(peers, "another snapshot transfer is in progress");
     struct peer_arrival *arrival = NEW(struct peer_arrival);
     struct peer *peer = peers__find(peers, from);
     arrival->peers = peers;

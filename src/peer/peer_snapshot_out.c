@@ -208,7 +208,8 @@ static void break_off(struct peer_snapshot *snapshot, const char *why)
         snapshot->stuck_since = loop_now(peers->options.loop);
     }
     timer_stop(peers->options.loop, &snapshot->timer);
-    LOG_WARN(&peers->log, "a database snapshot broke off; asking how much has come",
+    LOG_WARN(&peers->log,
+             "a database snapshot transfer was interrupted; requesting the offset to resume from",
              log_hex("remote-peer-id", snapshot->to), log_error(why));
     if (!snapshot->is_reading) {
         ask_soon(snapshot);
@@ -236,7 +237,7 @@ static void on_arrived(void *ctx, const struct peer_answer *answer)
             snapshot->arrived = arrived;
             snapshot->stuck_since = 0;
         }
-        LOG_INFO(&peers->log, "going on with a database snapshot",
+        LOG_INFO(&peers->log, "resuming a database snapshot transfer",
                  log_hex("remote-peer-id", snapshot->to), log_u64("from", arrived),
                  log_u64("bytes", snapshot->size));
         snapshot->at = arrived;
@@ -287,7 +288,7 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
     if (err != ERR_OK) {
         errf(&trouble, err, "%s", why);
     } else if (snapshot->status != 204) {
-        errf(&trouble, ERR_INVALID, "the peer answered %s: %.*s",
+        errf(&trouble, ERR_INVALID, "the peer responded with %s: %.*s",
              http1_status_text(snapshot->status), (int)snapshot->answer.len,
              snapshot->answer.len == 0 ? "" : (const char *)snapshot->answer.data);
     }

@@ -17,17 +17,16 @@
 #define LISTEN_BACKLOG 4096
 
 const struct pflag_spec proxy__gateway_flags[GATEWAY_FLAGS] = {
-    {"discovery-srv", 0, PFLAG_STRING, "", "domain whose SRV records name the endpoints", NULL},
-    {"discovery-srv-name", 0, PFLAG_STRING, "", "suffix of the service's name in those records",
-     NULL},
+    {"discovery-srv", 0, PFLAG_STRING, "", "DNS domain whose SRV records list the endpoints", NULL},
+    {"discovery-srv-name", 0, PFLAG_STRING, "",
+     "suffix of the SRV service name queried for --discovery-srv", NULL},
     {"endpoints", 0, PFLAG_STRINGS, "127.0.0.1:2379", "comma separated etcd cluster endpoints",
      NULL},
     {"insecure-discovery", 0, PFLAG_BOOL, "false", "accept insecure SRV records", NULL},
     {"listen-addr", 0, PFLAG_STRING, "127.0.0.1:23790", "listen address", NULL},
     {"retry-delay", 0, PFLAG_DURATION, "1m0s", "duration of delay before retrying failed endpoints",
      NULL},
-    {"trusted-ca-file", 0, PFLAG_STRING, "",
-     "authorities that discovered endpoints must have a certificate of", NULL},
+    {"trusted-ca-file", 0, PFLAG_STRING, "", "CA bundle for verifying discovered endpoints", NULL},
 };
 
 struct gateway {
@@ -133,7 +132,7 @@ static int find_servers(struct gateway *gateway)
         bool has_http = discover(gateway, "http", "etcd-client", takes_http, &errors);
         if (has_http && !takes_http) {
             LOG_WARN(&gateway->proxy->log,
-                     "ignored endpoints without TLS; --insecure-discovery takes them",
+                     "ignored endpoints without TLS; use --insecure-discovery to accept them",
                      log_str("domain", domain));
         }
         if (!has_https && !has_http) {
@@ -144,7 +143,8 @@ static int find_servers(struct gateway *gateway)
             return 1;
         }
         if (gateway->count == 0) {
-            LOG_WARN(&gateway->proxy->log, "no discovered endpoint can be used; --endpoints are",
+            LOG_WARN(&gateway->proxy->log,
+                     "no discovered endpoint is usable; falling back to --endpoints",
                      log_str("domain", domain));
         }
     }

@@ -197,7 +197,8 @@ void leasing__reset(struct leasing *leasing, const char *why)
     struct grpc_proxy *proxy = leasing->proxy;
     uint64_t pause_ns = leasing->is_failing ? REFUSED_NS : RETRY_NS;
     if (!leasing->is_failing) {
-        LOG_WARN(proxy->log, "this proxy owns no keys for now; all reads go to the cluster",
+        LOG_WARN(proxy->log,
+                 "this proxy currently leases no keys; forwarding all reads to the cluster",
                  log_error(why));
     }
     leasing->is_failing = true;
@@ -301,7 +302,7 @@ struct leasing *leasing_new(struct grpc_proxy *proxy, struct slice prefix)
     leasing->keeper = client_keeper_new(proxy->client);
     leasing->watcher = client_watcher_new(proxy->client, proxy->has_several);
     leasing->hits = metrics_counter(proxy->metrics, "etcdc_grpc_proxy_owned_reads_total",
-                                    "Linearizable reads answered from memory.", "");
+                                    "Linearizable reads served from the proxy's cache.", "");
     timer_init(&leasing->retry, open_session);
     open_session(&leasing->retry);
     return leasing;

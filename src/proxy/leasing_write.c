@@ -271,7 +271,7 @@ static void give_up_keys(struct leasing *leasing, const struct leased_write *wri
     for (size_t i = 0; i < write->count; i++) {
         const struct owned_range *range = &write->ranges[i];
         if (range->end.len > 0) {
-            leasing__reset(leasing, "a write of many keys has no answer");
+            leasing__reset(leasing, "a multi-key write received no response");
             return;
         }
         const struct owned_key *owned = owned_keys_find(&leasing->keys, range->from);
@@ -383,7 +383,7 @@ static void on_written(struct client_call *step, const struct client_result *res
 {
     static const struct client_result senseless = {
         .status = GRPC_INTERNAL,
-        .message = "the cluster's answer to a transaction makes no sense",
+        .message = "the cluster's response to a transaction is malformed",
         .error = ""};
     struct leased_call *leased = step->ctx;
     struct leasing *leasing = leased->leasing;

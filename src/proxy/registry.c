@@ -41,7 +41,7 @@ static struct slice name_json(const struct registry *registry, struct arena *are
 static void retry(struct registry *registry, const char *error)
 {
     struct loop *loop = registry->proxy->loop;
-    LOG_WARN(registry->proxy->log, "failed to register this proxy; it is tried again",
+    LOG_WARN(registry->proxy->log, "failed to register this proxy; retrying",
              log_str("prefix", registry->prefix), log_error(error));
     client_session_free(&registry->session);
     timer_start(loop, &registry->timer, loop_now(loop) + RETRY_NS);

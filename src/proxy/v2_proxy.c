@@ -367,7 +367,7 @@ static void on_failure(struct passage *passage, bool has_arrived, const char *wh
     v2_members_failed(proxy->members, url);
     if (has_arrived && !passage->is_repeatable) {
         count_dropped(passage, "failed_getting_response");
-        refuse(passage, 502, "a member has not answered; the request may have been served");
+        refuse(passage, 502, "a member did not respond; the request may have been applied");
     } else if (passage->next < passage->url_count) {
         ask(passage);
     } else {
@@ -390,7 +390,7 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
     } else if (err != ERR_OK) {
         on_failure(passage, strncmp(why, "dial ", 5) != 0, why);
     } else if (passage->status == LOOP_DETECTED) {
-        on_failure(passage, false, "this URL leads back to the proxy itself");
+        on_failure(passage, false, "this URL points to the proxy itself");
     } else {
         reply_whole(passage);
     }
@@ -457,7 +457,7 @@ static void pass_on(struct v2_proxy *proxy, struct http_request *request)
                1);
     if (!take_fields(passage)) {
         refuse(passage, LOOP_DETECTED,
-               "the request has come back: a member advertises an address of this proxy");
+               "proxy loop detected: a member advertises an address of this proxy");
         return;
     }
     passage->url_count = v2_members_urls(proxy->members, arena, &passage->urls);

@@ -11,7 +11,7 @@
 #include "client/client_rpc.h"
 
 #define ID_NONE (-1)
-#define OTHER_TOKEN "the cluster wants another token"
+#define OTHER_TOKEN "the cluster requires a new auth token"
 #define ASK_AGAIN_NS (100 * NS_PER_MS)
 #define WATCH_URGENCY 2 /* RFC 9218: before replies in bulk, as at a member */
 #define COMPACTED "etcdserver: mvcc: required revision has been compacted"

@@ -172,10 +172,9 @@ void proxy__on_request(struct http_request *request, void *ctx)
         own_metrics(proxy, request);
     } else if (slice_starts(path, SLICE("/debug/pprof/")) &&
                pflag_bool(proxy->flags, "enable-pprof")) {
-        http_reply_error(
-            request, 501,
-            "This proxy is written in C and takes no profiles of itself. From outside: "
-            "perf record -g -p $(pidof etcd) -- sleep 30; perf report");
+        http_reply_error(request, 501,
+                         "This proxy does not support pprof profiles. Profile it with perf: perf "
+                         "record -g -p $(pidof etcd) -- sleep 30; perf report");
     } else {
         http_reply_error(request, 404, "404 page not found");
     }

@@ -299,7 +299,7 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
         startup_log_alone(server->config, &self, server->leader);
     }
     node_stop(server->node);
-    backend_defrag_cancel(server->machine->backend, ERR_CLOSED, "the member stops");
+    backend_defrag_cancel(server->machine->backend, ERR_CLOSED, "stopping the member");
     server__refuse_waiting(server, STATUS_STOPPED);
     loop_hook_add(server->loop, LOOP_CLOSE, &server->stop_hook, on_stopping);
     server__kick(server);

@@ -55,9 +55,7 @@ static FALLIBLE make_dir(struct boot *boot, const char *path)
     TRY(disk_stat(boot->disk, path, &info, boot->why));
     if (!info.is_dir) {
         return errf(boot->why, ERR_INVALID,
-                    "%s is not a directory; move it away or choose "
-                    "another --data-dir",
-                    path);
+                    "%s is not a directory; move it or choose another --data-dir", path);
     }
     if ((info.mode & 077) != 0) {
         LOG_WARN(&boot->server->log, "check file permission", log_str("path", path),
@@ -92,7 +90,7 @@ static FALLIBLE start_without_file(struct boot *boot, const struct wal_position 
     if (count == 0 || positions[count - 1].index == 0) {
         return ERR_OK;
     }
-    LOG_WARN(&boot->server->log, "no snapshot file that the log knows can be read",
+    LOG_WARN(&boot->server->log, "none of the snapshot files recorded in the WAL can be read",
              log_str("dir", dir));
     TRY(server__wal_is_complete(boot->disk, config_wal_dir(boot->config), positions, count,
                                 &is_complete, boot->why));
@@ -143,8 +141,8 @@ static FALLIBLE load_snapshot(struct boot *boot)
     enum err err =
         snap_load_matching(boot->disk, dir, positions, count, &boot->snap, &broken, boot->why);
     if (broken > 0) {
-        LOG_WARN(&boot->server->log, "set aside snapshot files that cannot be read",
-                 log_str("dir", dir), log_u64("count", broken));
+        LOG_WARN(&boot->server->log, "moved unreadable snapshot files aside", log_str("dir", dir),
+                 log_u64("count", broken));
     }
     bool has_file = err != ERR_NOT_FOUND;
     if (!has_file) {
@@ -194,7 +192,7 @@ static void warn_of_unlocked(const struct server *server)
     uint64_t all = 0;
     uint64_t locked = backend_locked_bytes(server->machine->backend, &all);
     if (server->config->memory_mlock && locked < all) {
-        LOG_WARN(&server->log, "the database may be swapped out: not all of it can be locked",
+        LOG_WARN(&server->log, "cannot lock the whole database in memory; it may be swapped out",
                  log_u64("locked-bytes", locked), log_u64("mapped-bytes", all),
                  log_str("remedy", "raise the limit of locked memory (ulimit -l, LimitMEMLOCK=)"));
     }
@@ -210,7 +208,7 @@ static FALLIBLE place_received(struct boot *boot, const char *path, bool *is_pla
     enum err err = ERR_OK;
     *is_placed_out = boot->has_snap && disk_exists(boot->disk, received);
     if (*is_placed_out) {
-        LOG_INFO(&boot->server->log, "taking over the database of a received snapshot",
+        LOG_INFO(&boot->server->log, "installing the database of a received snapshot",
                  log_str("path", received), log_u64("snapshot-index", boot->snap.index));
         err = disk_rename(boot->disk, received, path, boot->why);
     }
@@ -245,8 +243,8 @@ static FALLIBLE open_backend(struct boot *boot)
     }
     if (boot->has_snap && !disk_exists(boot->disk, path)) {
         return errf(boot->why, ERR_NOT_FOUND,
-                    "the database %s is missing, and the log begins after its first entries; put "
-                    "it back, restore this member from a snapshot, or replace the member",
+                    "the database %s is missing, and the WAL lacks its first entries; put the file "
+                    "back, restore this member from a snapshot, or replace the member",
                     path);
     }
     struct backend_options options = {
@@ -291,7 +289,7 @@ static FALLIBLE open_backend(struct boot *boot)
         return errf(boot->why, ERR_CORRUPT,
                     "failed to find database snapshot file (snap: snapshot file doesn't exist): "
                     "the database %s ends at entry %" PRIu64 ", before the snapshot at %" PRIu64
-                    "; it is older than its log: put the right file back or replace the member",
+                    "; it is older than its WAL: put the right file back or replace the member",
                     path, consistent, boot->snap.index);
     }
     return ERR_OK;
@@ -327,8 +325,8 @@ static FALLIBLE check_log_reaches_database(struct boot *boot, raft_index last)
         return ERR_OK;
     }
     return errf(boot->why, ERR_CORRUPT,
-                "the log in %s %s, but the database %s holds entries up to %" PRIu64
-                "; put the log back (is it in another --wal-dir?), restore this member from a "
+                "the WAL in %s %s, but the database %s holds entries up to %" PRIu64
+                "; put the WAL back (is it in another --wal-dir?), restore this member from a "
                 "snapshot, or replace it",
                 config_wal_dir(boot->config), boot->has_log ? "ends too early" : "is missing",
                 config_backend_path(boot->config), consistent);
@@ -351,7 +349,7 @@ static FALLIBLE open_log(struct boot *boot)
     enum err err = wal_open(&config, start, &boot->wal, &boot->contents, boot->why);
     TRY(err == ERR_EOF ? check_log_reaches_database(boot, 0) : err);
     if (boot->contents.repaired != NULL) {
-        LOG_WARN(&boot->server->log, "cut the torn end of the log",
+        LOG_WARN(&boot->server->log, "truncated a torn write at the end of the WAL",
                  log_str("copy", boot->contents.repaired));
     }
     return ERR_OK;
@@ -365,8 +363,8 @@ static FALLIBLE identity_from_log(struct boot *boot)
     if (raftpb_metadata_decode(buf_slice(&boot->contents.metadata), &metadata) != ERR_OK ||
         metadata.node_id == 0) {
         return errf(boot->why, ERR_CORRUPT,
-                    "the log in %s does not say whose it is; its first segment is damaged: restore "
-                    "this member from a snapshot or replace it",
+                    "the WAL in %s has no member ID; its first segment is corrupt: restore this "
+                    "member from a snapshot or replace it",
                     config_wal_dir(boot->config));
     }
     machine_identify(boot->server->machine, metadata.node_id, metadata.cluster_id);
@@ -406,10 +404,9 @@ static FALLIBLE identity_again(struct boot *boot)
     TRY(identity_from_flags(boot));
     if (server->machine->member_id != own_id || server->machine->cluster_id != cluster_id) {
         return errf(boot->why, ERR_INVALID,
-                    "the log in %s was begun with other flags, by member %" PRIx64
+                    "the WAL in %s was created with other flags, by member %" PRIx64
                     " of cluster %" PRIx64
-                    ", and holds no entry; start with those flags, or remove "
-                    "the data directory",
+                    ", and holds no entry; start with those flags, or remove the data directory",
                     config_wal_dir(boot->config), own_id, cluster_id);
     }
     return ERR_OK;
@@ -523,7 +520,7 @@ static FALLIBLE found(struct boot *boot, struct raft *raft)
     for (size_t i = 0; i < count; i++) {
         raft_payload_unref(&payloads[i]);
     }
-    return err == ERR_OK ? ERR_OK : errf(boot->why, err, "cannot found a cluster in this log");
+    return err == ERR_OK ? ERR_OK : errf(boot->why, err, "cannot bootstrap a cluster in this WAL");
 }
 
 /* Loads the members as of the snapshot. Without one the log has them all. */
@@ -676,9 +673,10 @@ static void add_remedy(enum err err, struct errbuf *why)
 {
     if (err == ERR_PERM) {
         say_remedy(why, err,
-                   "let etcd read and write it (owner, mode, read-only mount), and start again");
+                   "give etcd read and write access (check owner, mode and read-only mounts), and "
+                   "restart");
     } else if (err == ERR_NOSPACE) {
-        say_remedy(why, err, "make room on its file system, and start again");
+        say_remedy(why, err, "free space on its file system, and restart");
     } else if (err == ERR_IO) {
         say_remedy(why, err,
                    "repair the disk, mount its file system again, and restart the member");

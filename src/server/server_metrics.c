@@ -301,37 +301,38 @@ static void add_disk(struct server_metrics *m)
     m->defrag_inflight = gauge(s, "etcd_disk_defrag_inflight",
                                "Whether or not defrag is active on the member. 1 means active, 0 "
                                "means not.");
-    m->retained_bytes = gauge(s, "etcdc_mvcc_retained_bytes",
-                              "Memory of compacted rows that responses in progress still need.");
+    m->retained_bytes =
+        gauge(s, "etcdc_mvcc_retained_bytes",
+              "Memory held for compacted rows that in-flight responses still need.");
     m->pending_bytes = gauge(s, "etcdc_backend_pending_bytes",
                              "Applied writes that the database has not committed yet.");
     m->reader_rows = counter(s, "etcdc_backend_reader_rows_total",
                              "Rows that the reader threads have read from the database.");
     m->blocking_rows = counter(s, "etcdc_backend_blocking_reads_total",
-                               "Rows for which the event loop has waited for the disk.");
+                               "Rows for which the event loop blocked on a disk read.");
     m->read_ahead_bytes = gauge(s, "etcdc_server_read_ahead_bytes",
                                 "Memory of large responses that have been read and not sent yet.");
     m->scrub_pages = counter(s, "etcdc_scrub_pages_total",
-                             "Pages of the database read again in search of damage.");
+                             "Database pages checked by the background corruption scan.");
     m->scrub_passes =
-        counter(s, "etcdc_scrub_passes_total", "How often all of the database was read again.");
+        counter(s, "etcdc_scrub_passes_total", "Completed corruption scans of the whole database.");
     m->scrub_unsealed = gauge(s, "etcdc_scrub_unsealed_pages",
-                              "Pages without a checksum at the last reading: written by others.");
-    m->scrub_inflight =
-        gauge(s, "etcdc_scrub_inflight", "1 while the database is read in search of damage.");
+                              "Pages without a checksum in the last corruption scan, such as those "
+                              "written by upstream etcd.");
+    m->scrub_inflight = gauge(s, "etcdc_scrub_inflight",
+                              "1 while a corruption scan of the database is in progress.");
     m->snapshot =
         metrics_histogram(s->options.metrics, "etcd_disk_backend_snapshot_duration_seconds",
                           "The latency distribution of backend snapshots.", "", snapshot_bounds,
                           ARRAY_LEN(snapshot_bounds));
     m->stall = metrics_histogram(s->options.metrics, "etcdc_loop_stall_seconds",
-                                 "How long one turn held the event loop.", "", stall_bounds,
+                                 "Duration of event-loop iterations.", "", stall_bounds,
                                  ARRAY_LEN(stall_bounds));
     m->stall_max = gauge(s, "etcdc_loop_stall_max_seconds",
-                         "The longest that one turn has held the event loop since the start.");
+                         "Duration of the longest event-loop iteration since startup.");
     m->units_max = gauge(s, "etcdc_loop_work_units_max",
-                         "The most units of work on entries, reads and replies that one turn has "
-                         "done since the start; a unit is some 0.1 us, on any machine the same "
-                         "work.");
+                         "Maximum work on entries, reads and responses in one event-loop iteration "
+                         "since startup, in machine-independent units of about 0.1 us.");
 }
 
 static void add_server(struct server_metrics *m)
@@ -362,10 +363,9 @@ static void add_server(struct server_metrics *m)
                                  "The current number of pending proposals to commit.");
     m->proposals_failed = counter(s, "etcd_server_proposals_failed_total",
                                   "The total number of failed proposals seen.");
-    m->proposal_queue_bytes =
-        gauge(s, "etcdc_server_proposal_queue_bytes",
-              "Bytes of proposals that wait for a leader, for room in its log or for the "
-              "connection to it.");
+    m->proposal_queue_bytes = gauge(s, "etcdc_server_proposal_queue_bytes",
+                                    "Bytes of proposals waiting for a leader, for space in its "
+                                    "Raft log, or for the connection to it.");
     m->forwarded_dropped =
         counter(s, "etcdc_server_forwarded_proposals_dropped_total",
                 "Proposals of other members dropped because the queue was full or they timed out "
@@ -373,7 +373,7 @@ static void add_server(struct server_metrics *m)
     m->unapplied_bytes = gauge(s, "etcdc_server_unapplied_bytes",
                                "Bytes of entries that this leader has appended and not applied.");
     m->lease_forwards = gauge(s, "etcdc_server_lease_forwards_in_flight",
-                              "Lease requests forwarded to the leader and not yet answered.");
+                              "Lease requests forwarded to the leader and awaiting a response.");
     m->slow_applies = counter(s, "etcd_server_slow_apply_total",
                               "The total number of slow apply requests (likely overloaded from "
                               "slow disk).");

@@ -31,12 +31,12 @@ static FALLIBLE check_version(struct server *server, enum backend_bucket bucket,
         !is_newer(version)) {
         return ERR_OK;
     }
-    return errf(
-        why, ERR_UNSUPPORTED,
-        "the database %s was last used by a newer etcd: its %s is %.*s, and this one speaks "
-        "%s; start that version on it, or downgrade the cluster there first",
-        config_backend_path(server->config), key, (int)(version.len < 32 ? version.len : 32),
-        (const char *)version.data, CONFIG_ETCD_VERSION);
+    return errf(why, ERR_UNSUPPORTED,
+                "the database %s was last used by a newer etcd: its %s is %.*s, and this version "
+                "supports %s; start that version on it, or downgrade the cluster there first",
+                config_backend_path(server->config), key,
+                (int)(version.len < 32 ? version.len : 32), (const char *)version.data,
+                CONFIG_ETCD_VERSION);
 }
 
 struct search {
@@ -66,8 +66,8 @@ static void check_member(struct server *server)
     }
     if (search.has_any && !search.is_found) {
         LOG_WARN(&server->log,
-                 "this member is none of the database's: it was restored by an old etcdctl, or the "
-                 "database and the log are not of one member",
+                 "this member is not in the database's member list: the data was restored by an "
+                 "old etcdctl, or the database and the WAL belong to different members",
                  log_str("path", config_backend_path(server->config)),
                  log_str("wal-dir", config_wal_dir(server->config)),
                  log_hex("member-id", server->machine->member_id));
@@ -122,7 +122,7 @@ static FALLIBLE check_peer_address(struct server *server, struct errbuf *why)
     if (recorded.member_count > 1 && urls->count > 0 && is_network_url(urls->urls[0])) {
         err = errf(why, ERR_INVALID,
                    "the other members expect this one at %s, but it would listen on localhost "
-                   "only; give --listen-peer-urls, --listen-client-urls and "
+                   "only; specify --listen-peer-urls, --listen-client-urls and "
                    "--advertise-client-urls, or --join and the member's --name",
                    urls->urls[0]);
     }

@@ -51,7 +51,7 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
     }
     enum err err = node_step(server->node, message);
     if (err != ERR_OK) {
-        LOG_WARN(&server->log, "a database snapshot of another member was not taken",
+        LOG_WARN(&server->log, "rejected a database snapshot from another member",
                  log_hex("from", message->from),
                  log_u64("snapshot-index", message->snapshot->index),
                  log_str("reason", err_name(err)));

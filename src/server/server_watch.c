@@ -58,11 +58,10 @@ static void add_metrics(struct server_watch *watch, struct metrics *metrics)
                                 "Total number of unsynced slow watchers.", "");
     watch->events = metrics_counter(metrics, "etcd_debugging_mvcc_events_total",
                                     "Total number of events sent by this member.", "");
-    watch->lag =
-        metrics_gauge(metrics, "etcdc_watch_lag_revisions",
-                      "How many revisions the slowest watcher has still to be told of.", "");
+    watch->lag = metrics_gauge(metrics, "etcdc_watch_lag_revisions",
+                               "Number of revisions by which the slowest watcher lags.", "");
     watch->history_rows = metrics_counter(metrics, "etcdc_watch_history_rows_total",
-                                          "Rows read for watchers that were behind.", "");
+                                          "Rows read from the database for lagging watchers.", "");
     metrics_on_collect(metrics, collect, watch->server);
 }
 

@@ -148,9 +148,9 @@ static void on_read_done(struct job *job)
     tokens->is_reading = false;
     if (tokens->next.key != NULL) {
         use_key(tokens, &tokens->next);
-        LOG_INFO(&tokens->log, "the key of tokens has been replaced");
+        LOG_INFO(&tokens->log, "reloaded the JWT key");
     } else if (why[0] != '\0' && strcmp(why, tokens->told.text) != 0) {
-        LOG_WARN(&tokens->log, "keeping the last usable key of tokens", log_error(why));
+        LOG_WARN(&tokens->log, "keeping the last usable JWT key", log_error(why));
     }
     tokens->told = tokens->next.why;
     if (!tokens->is_stopped) {
@@ -270,7 +270,7 @@ FALLIBLE signed_tokens_check(const struct signed_tokens *tokens, struct slice to
     TRY(jwt_verify(tokens->key, token, now_ns / (int64_t)NS_PER_SEC, arena, &claims, why));
     *user_out = json_string_or(json_get(claims, "username"), SLICE_EMPTY);
     if (user_out->len == 0 || json_to_u64(json_get(claims, "revision"), revision_out) != ERR_OK) {
-        return errf(why, ERR_INVALID, "the token names no user, or no revision");
+        return errf(why, ERR_INVALID, "the token lacks a user name or a revision");
     }
     return ERR_OK;
 }

@@ -126,7 +126,8 @@ FALLIBLE lessor_open(const struct lessor_options *options, struct lessor **out, 
     backend_scan(options->backend, BUCKET_LEASE, SLICE_EMPTY, SLICE_EMPTY, load, &loading);
     if (loading.err != ERR_OK) {
         lessor_close(&lessor);
-        return errf(why, ERR_CORRUPT, "bucket lease: a row is no lease; restore from a snapshot");
+        return errf(why, ERR_CORRUPT,
+                    "bucket lease: a row is not a valid lease; restore from a snapshot");
     }
     *out = lessor;
     return ERR_OK;

@@ -128,7 +128,7 @@ static FALLIBLE read_member(struct member_set *set, const struct v2store *store,
     struct member member = {0};
     member_id id;
     if (slice_hex_to_u64(name, &id) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "v2 store: a member's name is no id");
+        return errf(why, ERR_CORRUPT, "v2 store: a member's name is not a valid ID");
     }
     enum err err = read_file(store, id, RAFT_ATTRIBUTES, &member, why);
     if (err == ERR_OK) {
@@ -155,7 +155,7 @@ static FALLIBLE read_removed(struct member_set *set, struct slice name, struct e
 {
     member_id id;
     if (slice_hex_to_u64(name, &id) != ERR_OK || member_set_find(set, id) != NULL) {
-        return errf(why, ERR_CORRUPT, "v2 store: a removed member's name is no free id");
+        return errf(why, ERR_CORRUPT, "v2 store: a removed member's ID is invalid or still in use");
     }
     enum err gone = member_set_remove(set, id);
     ASSERT(gone == ERR_NOT_FOUND);
@@ -183,7 +183,7 @@ FALLIBLE member_set_read_v2(struct member_set *set, const struct v2store *store,
     TRY(err);
     v2store_value(store, SLICE("/0/version"), &version);
     if (version.len > 32) {
-        return errf(why, ERR_CORRUPT, "v2 store: the cluster version is none");
+        return errf(why, ERR_CORRUPT, "v2 store: the cluster version is invalid");
     }
     member_set_version(set, version);
     return ERR_OK;

@@ -40,7 +40,7 @@ void mvcc__parse(const struct mvcc *store, struct revision rev, struct slice raw
                  struct mvcc_row *out)
 {
     if (mvcc_row_parse(raw, out) != ERR_OK || out->key.len == 0) {
-        mvcc__damaged(store, rev, "is no key-value");
+        mvcc__damaged(store, rev, "is not a valid key-value pair");
     }
 }
 
@@ -75,12 +75,13 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
         return false;
     }
     if (revision_decode(key, &rev, &is_tombstone) != ERR_OK) {
-        restore->err = errf(restore->why, ERR_CORRUPT,
-                            "bucket key has a key of %zu bytes that is no revision", key.len);
+        restore->err =
+            errf(restore->why, ERR_CORRUPT,
+                 "bucket key has a key of %zu bytes that is not a valid revision", key.len);
         return false;
     }
     if (rev.main > REVISION_MAIN_MAX || rev.sub == UINT32_MAX) {
-        restore->err = errf(restore->why, ERR_CORRUPT, "the revision %lld.%u is impossible",
+        restore->err = errf(restore->why, ERR_CORRUPT, "the revision %lld.%u is invalid",
                             (long long)rev.main, rev.sub);
         return false;
     }
@@ -90,9 +91,9 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     }
     bool is_row = mvcc_row_parse(value, &row) == ERR_OK && row.key.len > 0;
     if (!is_row || value.len > UINT32_MAX) {
-        restore->err =
-            errf(restore->why, ERR_CORRUPT, "the row of revision %lld.%u is no key-value",
-                 (long long)rev.main, rev.sub);
+        restore->err = errf(restore->why, ERR_CORRUPT,
+                            "the row of revision %lld.%u is not a valid key-value pair",
+                            (long long)rev.main, rev.sub);
         return false;
     }
     /* Pages of others carry no checksum: what a row repeats of its key must agree with it. */
@@ -100,9 +101,9 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     bool is_of_row = is_tombstone || (row.mod == rev.main && row.create > 0 &&
                                       row.create <= row.mod && row.version > 0);
     if (!is_in_order || !is_of_row) {
-        restore->err = errf(restore->why, ERR_CORRUPT,
-                            "the row of revision %lld.%u does not belong where it stands",
-                            (long long)rev.main, rev.sub);
+        restore->err =
+            errf(restore->why, ERR_CORRUPT, "the row of revision %lld.%u is out of place",
+                 (long long)rev.main, rev.sub);
         return false;
     }
     if (!keyindex_restore(store->index, row.key, rev, is_tombstone ? 0 : row.create,
@@ -129,8 +130,8 @@ static FALLIBLE read_marker(struct mvcc *store, struct slice key, int64_t *out, 
     }
     if (value.len != REVISION_LEN || revision_decode(value, &rev, &is_tombstone) != ERR_OK ||
         rev.main > REVISION_MAIN_MAX) {
-        return errf(why, ERR_CORRUPT, "row %.*s of bucket meta is no revision", (int)key.len,
-                    (const char *)key.data);
+        return errf(why, ERR_CORRUPT, "row %.*s of bucket meta is not a valid revision",
+                    (int)key.len, (const char *)key.data);
     }
     *out = rev.main;
     return ERR_OK;
@@ -213,7 +214,7 @@ FALLIBLE mvcc_load(struct mvcc *store, size_t rows_max, struct errbuf *why)
     if (err != ERR_OK && err != ERR_AGAIN) {
         (void)err_wrap(
             why, err,
-            "the database %s is damaged; replace this member, or restore it from a snapshot",
+            "the database %s is corrupt; replace this member, or restore it from a snapshot",
             backend_path(store->backend));
     }
     return err;

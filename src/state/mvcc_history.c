@@ -23,7 +23,7 @@ static bool history_row(void *ctx, struct slice key, struct slice value)
     struct revision rev = {0};
     bool is_tombstone;
     if (revision_decode(key, &rev, &is_tombstone) != ERR_OK) {
-        mvcc__damaged(history->store, rev, "has a key that is no revision");
+        mvcc__damaged(history->store, rev, "has a key that is not a valid revision");
     }
     if (rev.main > history->store->revision) {
         return false; /* of a transaction that has not ended */

@@ -39,7 +39,7 @@ static FALLIBLE read_field(struct tree_reader *reader, struct v2_node *node, str
         node->modified = json_reader_u64(json);
     } else if (slice_eq_str(name, "ExpireTime")) {
         if (read_time(json_reader_string(json), &node->expires_at) != ERR_OK) {
-            return errf(reader->why, ERR_CORRUPT, "v2 store: an ExpireTime is no time");
+            return errf(reader->why, ERR_CORRUPT, "v2 store: an ExpireTime is not a valid time");
         }
     } else if (slice_eq_str(name, "Value") && !node->is_dir) {
         v2_node__set_value(node, json_reader_string(json));
@@ -55,7 +55,8 @@ static FALLIBLE add_child(struct tree_reader *reader, struct v2_node *parent, st
                           struct v2_node **out)
 {
     if (name.len == 0 || memchr(name.data, '/', name.len) != NULL) {
-        return errf(reader->why, ERR_CORRUPT, "v2 store: a node has no name, or one with a slash");
+        return errf(reader->why, ERR_CORRUPT,
+                    "v2 store: a node's name is empty or contains a slash");
     }
     struct v2_node *old = v2_node__child(reader->store, parent, name);
     if (old != NULL) {
@@ -77,7 +78,7 @@ static FALLIBLE check_tree(const struct v2store *store, struct errbuf *why)
     const struct v2_node *cluster = v2_node__child(store, store->root, SLICE("0"));
     const struct v2_node *keys = v2_node__child(store, store->root, SLICE("1"));
     bool is_good = cluster != NULL && cluster->is_dir && keys != NULL && keys->is_dir;
-    return is_good ? ERR_OK : errf(why, ERR_CORRUPT, "v2 store: /0 or /1 is no directory");
+    return is_good ? ERR_OK : errf(why, ERR_CORRUPT, "v2 store: /0 or /1 is not a valid directory");
 }
 
 /* Reads the tree without recursion: `node` is the one whose members are read, or, while
@@ -146,7 +147,8 @@ static FALLIBLE read_view(struct json_reader *json, struct kept_view *out, struc
             out->view.is_dir = json_reader_bool(json);
         } else if (slice_eq_str(name, "expiration")) {
             if (read_time(json_reader_string(json), &out->view.expires_at) != ERR_OK) {
-                return errf(why, ERR_CORRUPT, "v2 store: an event's expiration is no time");
+                return errf(why, ERR_CORRUPT,
+                            "v2 store: an event's expiration is not a valid time");
             }
         } else if (slice_eq_str(name, "ttl")) {
             out->view.ttl = json_reader_i64(json);
@@ -255,7 +257,8 @@ static FALLIBLE read_ring(struct json_reader *json, struct ring *ring, struct er
 static FALLIBLE turn_ring(struct v2_history *history, const struct ring *ring, struct errbuf *why)
 {
     if (ring->size > ring->count || (ring->size > 0 && ring->front >= ring->count)) {
-        return errf(why, ERR_CORRUPT, "v2 store: the history has fewer events than it says");
+        return errf(why, ERR_CORRUPT,
+                    "v2 store: the history has fewer events than its recorded size");
     }
     for (uint64_t i = 0; i < ring->size; i++) {
         struct v2_event *event = ring->events[(ring->front + i) % ring->count];

@@ -41,7 +41,7 @@ void backend_damaged(const struct backend *backend, const char *format, ...)
     va_start(args, format);
     vsnprintf(why, sizeof(why), format, args);
     va_end(args);
-    fatal("the database %s is damaged: %s; replace this member, or restore it from a snapshot",
+    fatal("the database %s is corrupt: %s; replace this member, or restore it from a snapshot",
           backend->options.path, why);
 }
 
@@ -233,7 +233,7 @@ static FALLIBLE load_last_row(struct backend *backend, struct errbuf *why)
         return errf(why, err, "%s", bolt_tx_why(backend->tree));
     }
     if (revision_decode(item.key, &backend->last_row, &is_tombstone) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "%s: bucket key ends with a key that is no revision",
+        return errf(why, ERR_CORRUPT, "%s: bucket key ends with a key that is not a valid revision",
                     backend->options.path);
     }
     return ERR_OK;

@@ -222,8 +222,8 @@ static void commit_finish(struct backend *backend)
         return;
     }
     if (backend->commit_err != ERR_OK) {
-        fatal("the database cannot be written: %s; what was not written is in the log and comes "
-              "back at the next start, once the disk is well and has space",
+        fatal("the database cannot be written: %s; the unwritten changes are in the WAL and are "
+              "replayed at the next start; repair the disk or free space, then restart",
               backend->commit_why.text);
     }
     backend->is_due = backend->is_due || backend->space == BACKEND_SPACE_OUT; /* what waited */

@@ -41,7 +41,7 @@
 #define SMALL_ROUND ((uint64_t)1 << 20)      /* bytes that the swap may find once more */
 #define ROUNDS_MAX 16                        /* then the disk is too slow to ever catch up: swap */
 
-#define CLOSED "the member stops"
+#define CLOSED "stopping the member"
 
 enum defrag_state {
     DEFRAG_IDLE,
@@ -352,9 +352,10 @@ static void swap_done(struct job *job)
     struct defrag *defrag = CONTAINER_OF(job, struct defrag, job);
     struct backend *backend = defrag->backend;
     if (defrag->err != ERR_OK && defrag->has_moved) {
-        fatal("the folder of the database %s cannot be synced after a defragmentation: %s; start "
-              "again once the disk is well: both files that may be there are whole",
-              backend->options.path, defrag->why.text);
+        fatal(
+            "the directory of the database %s cannot be synced after a defragmentation: %s; repair "
+            "the disk or free space, then restart: the old and the new file are both intact",
+            backend->options.path, defrag->why.text);
     }
     if (defrag->err == ERR_OK) {
         struct bolt *old = backend->db;

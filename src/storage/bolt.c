@@ -121,19 +121,19 @@ static FALLIBLE meta_bounds(const struct bolt *db, const struct bolt_meta *meta,
     uint64_t file_pages = db->file_size / meta->page_size;
     if (meta->hwm > file_pages) {
         return errf(why, ERR_CORRUPT,
-                    "%s: is %" PRIu64 " pages long, but its meta page tells of %" PRIu64, db->path,
+                    "%s: is %" PRIu64 " pages long, but its meta page specifies %" PRIu64, db->path,
                     file_pages, meta->hwm);
     }
     if (meta->root < 2 || meta->root >= meta->hwm) {
-        return errf(why, ERR_CORRUPT, "%s: meta page: root page %" PRIu64 " is impossible",
-                    db->path, meta->root);
+        return errf(why, ERR_CORRUPT, "%s: meta page: root page %" PRIu64 " is invalid", db->path,
+                    meta->root);
     }
     if (meta->freelist != BOLT_NO_FREELIST && (meta->freelist < 2 || meta->freelist >= meta->hwm)) {
-        return errf(why, ERR_CORRUPT, "%s: meta page: freelist page %" PRIu64 " is impossible",
+        return errf(why, ERR_CORRUPT, "%s: meta page: freelist page %" PRIu64 " is invalid",
                     db->path, meta->freelist);
     }
     if (meta->txid >= TXID_MAX) {
-        return errf(why, ERR_CORRUPT, "%s: meta page: transaction id %" PRIu64 " is impossible",
+        return errf(why, ERR_CORRUPT, "%s: meta page: transaction id %" PRIu64 " is invalid",
                     db->path, meta->txid);
     }
     return ERR_OK;
@@ -145,7 +145,7 @@ static FALLIBLE meta_choose(struct bolt *db, struct slice head, struct bolt_meta
     struct bolt_meta metas[2];
     unsigned count = metas_find(head, metas);
     if (count == 0) {
-        return errf(why, ERR_CORRUPT, "%s: no valid meta page: not a bolt file, or damaged",
+        return errf(why, ERR_CORRUPT, "%s: no valid meta page: not a bolt file, or corrupt",
                     db->path);
     }
     *out = count == 2 && metas[1].txid > metas[0].txid ? metas[1] : metas[0];
@@ -240,11 +240,11 @@ static FALLIBLE options_check(const struct bolt_options *options, const char *pa
 {
     uint32_t size = options->page_size;
     if (size != 0 && (size < PAGE_SIZE_MIN || size > PAGE_SIZE_MAX || (size & (size - 1)) != 0)) {
-        return errf(why, ERR_INVALID, "%s: a page size of %" PRIu32 " bytes is impossible", path,
+        return errf(why, ERR_INVALID, "%s: a page size of %" PRIu32 " bytes is invalid", path,
                     size);
     }
     if (options->initial_map_size > (uint64_t)1 << 46) {
-        return errf(why, ERR_INVALID, "%s: an initial map of %" PRIu64 " bytes is impossible", path,
+        return errf(why, ERR_INVALID, "%s: an initial map of %" PRIu64 " bytes is invalid", path,
                     options->initial_map_size);
     }
     return ERR_OK;

@@ -251,7 +251,7 @@ FALLIBLE bolt__bucket_put(struct bolt_bucket *bucket, struct slice key, struct s
     if (path.is_exact) {
         struct bolt_inode *inode = &leaf->inodes[index];
         if (((inode->flags ^ flags) & ELEM_IS_BUCKET) != 0) {
-            return bolt__tx_error(bucket->tx, ERR_INVALID, "%s is there already",
+            return bolt__tx_error(bucket->tx, ERR_INVALID, "%s already exists",
                                   flags == 0 ? "a bucket" : "a plain value");
         }
         inode_set(inode, bolt__inode_key(inode), value, flags);
@@ -369,7 +369,7 @@ static FALLIBLE bucket_open(struct bolt_bucket *parent, struct slice name, struc
 
 static FALLIBLE not_a_bucket(struct bolt_tx *tx)
 {
-    return bolt__tx_error(tx, ERR_INVALID, "a plain value is there, not a bucket");
+    return bolt__tx_error(tx, ERR_INVALID, "the key holds a plain value, not a bucket");
 }
 
 FALLIBLE bolt_bucket(struct bolt_bucket *parent, struct slice name, struct bolt_bucket **out)
@@ -416,7 +416,8 @@ FALLIBLE bolt_bucket_create(struct bolt_bucket *parent, struct slice name, struc
         return err;
     }
     if (parent->nesting == BOLT_NEST_MAX) {
-        return bolt__tx_error(tx, ERR_TOO_LARGE, "buckets may be nested %d deep", BOLT_NEST_MAX);
+        return bolt__tx_error(tx, ERR_TOO_LARGE, "buckets may be nested at most %d levels deep",
+                              BOLT_NEST_MAX);
     }
     uint8_t *value = arena_zalloc(&tx->arena, BUCKET_HEADER_LEN + PAGE_HEADER_LEN);
     bolt__page_header(value + BUCKET_HEADER_LEN, 0, PAGE_LEAF, 0, 0);
@@ -554,7 +555,7 @@ FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key)
     struct bolt_elem elem = {0};
     TRY(find(bucket, key, &elem));
     if ((elem.flags & ELEM_IS_BUCKET) != 0) {
-        return bolt__tx_error(bucket->tx, ERR_INVALID, "a bucket is there, not a plain value");
+        return bolt__tx_error(bucket->tx, ERR_INVALID, "the key holds a bucket, not a plain value");
     }
     return remove_key(bucket, elem.key);
 }

@@ -60,17 +60,18 @@ static FALLIBLE key_check(struct walk *walk, uint64_t pgno, const struct bolt_el
                           const struct bolt_elem *last, const struct bounds *bounds)
 {
     if (elem->key.len == 0 || elem->key.len > BOLT_KEY_MAX) {
-        return bolt__tx_page_error(walk->tx, pgno, "has a key of impossible length");
+        return bolt__tx_page_error(walk->tx, pgno, "has a key of invalid length");
     }
     if (elem->value.len > BOLT_VALUE_MAX) {
-        return bolt__tx_page_error(walk->tx, pgno, "has a value of impossible length");
+        return bolt__tx_page_error(walk->tx, pgno, "has a value of invalid length");
     }
     if (last != NULL && slice_cmp(last->key, elem->key) >= 0) {
         return bolt__tx_page_error(walk->tx, pgno, "has keys out of order");
     }
     if (slice_cmp(elem->key, bounds->low) < 0 ||
         (bounds->has_high && slice_cmp(elem->key, bounds->high) >= 0)) {
-        return bolt__tx_page_error(walk->tx, pgno, "has a key outside of what its branch says");
+        return bolt__tx_page_error(walk->tx, pgno,
+                                   "has a key outside the range of its parent branch");
     }
     return ERR_OK;
 }
@@ -147,7 +148,7 @@ static FALLIBLE walk_page(struct walk *walk, uint64_t pgno, const struct bounds 
                           unsigned depth, unsigned nesting)
 {
     if (depth > BOLT_DEPTH_MAX) {
-        return bolt__tx_page_error(walk->tx, pgno, "is deeper than a tree can be");
+        return bolt__tx_page_error(walk->tx, pgno, "exceeds the maximum tree depth");
     }
     struct bolt_page page;
     TRY(bolt__page_get(walk->tx, pgno, &page));

@@ -79,11 +79,11 @@ enum bolt_checksum bolt__checksum_check(const struct bolt_page *page, uint64_t t
         return CHECKSUM_NONE;
     }
     if (position != seal + CHECKSUM_LEN || position > page->len) {
-        *problem = "has its first key in an impossible place";
+        *problem = "has its first key in an invalid position";
         return CHECKSUM_BROKEN;
     }
     if (get_le32(page->data + seal + CHECKSUM_OFF_CRC) != page_crc(page->data, page->len, seal)) {
-        *problem = "does not have the checksum that was written with it";
+        *problem = "has a checksum mismatch";
         return CHECKSUM_BROKEN;
     }
     if (get_le64(page->data + seal + CHECKSUM_OFF_TXID) > txid) {

@@ -243,7 +243,7 @@ TEST(bolt_checksum, a_mapped_page_is_looked_at_once)
     assert_int_equal(bolt_get(bucket, SLICE("k"), &value), ERR_OK);
     bolt_read_end(&tx);
     assert_int_equal(scrub(db, &stats, &steps, &why), ERR_CORRUPT);
-    assert_non_null(strstr(why.text, "does not have the checksum that was written with it"));
+    assert_non_null(strstr(why.text, "has a checksum mismatch"));
     bolt_close(&db);
     db = open_db(disk, path, (struct bolt_options){.read_only = true});
     tx = bolt_read_begin(db);

@@ -128,12 +128,12 @@ TEST(bolt_damage, what_is_no_database_is_said_so)
 {
     struct bolt_double *d = bolt_double_new();
     buf_append_str(&d->live, "SQLite format 3");
-    assert_damage(&d, "db: no valid meta page: not a bolt file, or damaged");
+    assert_damage(&d, "db: no valid meta page: not a bolt file, or corrupt");
     struct places p;
     d = make_file(false, &p);
     put_le32(at(d, 0, 16), 1);
     put_le32(at(d, 1, 16), 1);
-    assert_damage(&d, "db: no valid meta page: not a bolt file, or damaged");
+    assert_damage(&d, "db: no valid meta page: not a bolt file, or corrupt");
 }
 
 TEST(bolt_damage, a_torn_meta_page_gives_the_state_before)
@@ -168,7 +168,7 @@ TEST(bolt_damage, a_file_cut_short_is_not_taken_for_an_older_one)
     uint64_t hwm = get_le64(at(d, p.meta, PAGE_HEADER_LEN + 40));
     d->live.len = (hwm - 1) * PAGE + 100;
     char sentence[100];
-    snprintf(sentence, sizeof(sentence), "db: is %llu pages long, but its meta page tells of %llu",
+    snprintf(sentence, sizeof(sentence), "db: is %llu pages long, but its meta page specifies %llu",
              (unsigned long long)hwm - 1, (unsigned long long)hwm);
     assert_damage(&d, sentence);
 }
@@ -180,11 +180,11 @@ TEST(bolt_damage, impossible_numbers_in_the_meta_page_are_refused)
         uint64_t value;
         const char *sentence;
     } cases[] = {
-        {16, 1, "db: meta page: root page 1 is impossible"},
-        {16, UINT64_MAX, "db: meta page: root page 18446744073709551615 is impossible"},
-        {32, 0, "db: meta page: freelist page 0 is impossible"},
-        {32, 1 << 20, "db: meta page: freelist page 1048576 is impossible"},
-        {48, UINT64_MAX, "db: meta page: transaction id 18446744073709551615 is impossible"},
+        {16, 1, "db: meta page: root page 1 is invalid"},
+        {16, UINT64_MAX, "db: meta page: root page 18446744073709551615 is invalid"},
+        {32, 0, "db: meta page: freelist page 0 is invalid"},
+        {32, 1 << 20, "db: meta page: freelist page 1048576 is invalid"},
+        {48, UINT64_MAX, "db: meta page: transaction id 18446744073709551615 is invalid"},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct places p;
@@ -200,7 +200,7 @@ TEST(bolt_damage, damaged_pages_are_named)
     struct places p;
     struct bolt_double *d = make_file(true, &p);
     put_le64(at(d, p.leaf, 0), 77);
-    assert_damage(&d, text("db: page # says it is page 77", p.leaf));
+    assert_damage(&d, text("db: page # has the header of page 77", p.leaf));
 
     d = make_file(true, &p);
     put_le16(at(d, p.leaf, 8), 0x40);
@@ -212,7 +212,7 @@ TEST(bolt_damage, damaged_pages_are_named)
 
     d = make_file(true, &p);
     put_le32(at(d, p.leaf, 12), UINT32_MAX);
-    assert_damage(&d, text("db: page # reaches over the high-water mark", p.leaf));
+    assert_damage(&d, text("db: page # extends beyond the high-water mark", p.leaf));
 
     d = make_file(true, &p);
     put_le16(at(d, p.branch, 10), 0);
@@ -220,7 +220,7 @@ TEST(bolt_damage, damaged_pages_are_named)
 
     d = make_file(true, &p);
     put_le32(at(d, p.leaf, 16 + 4), 5000);
-    assert_damage(&d, text("db: page # has its first key in an impossible place", p.leaf));
+    assert_damage(&d, text("db: page # has its first key in an invalid position", p.leaf));
 
     d = make_file(true, &p);
     put_le32(at(d, p.leaf, 16 + 12), UINT32_MAX);
@@ -228,7 +228,7 @@ TEST(bolt_damage, damaged_pages_are_named)
 
     d = make_file(true, &p);
     put_le32(at(d, p.leaf, 16 + 8), 0);
-    assert_damage(&d, text("db: page # has a key of impossible length", p.leaf));
+    assert_damage(&d, text("db: page # has a key of invalid length", p.leaf));
 }
 
 /* One byte is inside or outside. */
@@ -269,8 +269,7 @@ TEST(bolt_damage, a_tree_of_the_wrong_shape_is_named)
     struct bolt_double *d = make_file(true, &p);
     put_le64(at(d, p.branch, 16 + 16 + 8), UINT64_MAX);
     uint64_t hwm = get_le64(at(d, p.meta, PAGE_HEADER_LEN + 40));
-    assert_damage(&d,
-                  text("db: page 18446744073709551615 is referred to, outside of 2..#", hwm - 1));
+    assert_damage(&d, text("db: reference to page 18446744073709551615, outside of 2..#", hwm - 1));
 
     d = make_file(true, &p);
     put_le64(at(d, p.branch, 16 + 16 + 8), p.branch);
@@ -286,7 +285,7 @@ TEST(bolt_damage, a_tree_of_the_wrong_shape_is_named)
     uint8_t *key = elem + get_le32(elem + 4);
     key[5]++;
     key[0] = '9';
-    assert_damage(&d, text("db: page # has a key outside of what its branch says", p.leaf));
+    assert_damage(&d, text("db: page # has a key outside the range of its parent branch", p.leaf));
 
     d = make_file(true, &p);
     elem = at(d, p.leaf, 16 + 16);
@@ -365,11 +364,11 @@ TEST(bolt_damage, a_write_transaction_that_meets_damage_cannot_commit)
     struct slice key;
     assert_true(bolt__page_key(&page, 1, &key));
     assert_int_equal(bolt_put(b, key, SLICE("v")), ERR_CORRUPT);
-    assert_string_equal(bolt_tx_why(tx), text("db: page # says it is page 77", p.leaf));
+    assert_string_equal(bolt_tx_why(tx), text("db: page # has the header of page 77", p.leaf));
     assert_int_equal(bolt_put(b, SLICE(""), SLICE("v")), ERR_INVALID);
     assert_int_equal(bolt_commit(&tx, &why), ERR_CORRUPT);
     assert_null(tx);
-    assert_string_equal(why.text, text("db: page # says it is page 77", p.leaf));
+    assert_string_equal(why.text, text("db: page # has the header of page 77", p.leaf));
     assert_int_equal(bolt_write_begin(db, &tx, &why), ERR_OK);
     assert_int_equal(bolt_bucket_ensure(bolt_root(tx), SLICE("other"), &b), ERR_OK);
     commit(&tx);

@@ -42,11 +42,12 @@ static FALLIBLE page_length(struct bolt_tx *tx, uint64_t pgno, const uint8_t *he
     uint64_t id = get_le64(header);
     uint64_t overflow = get_le32(header + 12);
     if (id != pgno) {
-        return bolt__tx_error(tx, ERR_CORRUPT, "%s: page %" PRIu64 " says it is page %" PRIu64,
-                              tx->db->path, pgno, id);
+        return bolt__tx_error(tx, ERR_CORRUPT,
+                              "%s: page %" PRIu64 " has the header of page %" PRIu64, tx->db->path,
+                              pgno, id);
     }
     if (overflow >= tx->view->meta.hwm - pgno) {
-        return bolt__tx_page_error(tx, pgno, "reaches over the high-water mark");
+        return bolt__tx_page_error(tx, pgno, "extends beyond the high-water mark");
     }
     *len_out = (size_t)(overflow + 1) << tx->db->page_shift;
     return ERR_OK;
@@ -183,7 +184,7 @@ static FALLIBLE check_bounds(struct bolt_tx *tx, uint64_t pgno)
     uint64_t hwm = tx->view->meta.hwm;
     if (pgno < 2 || pgno >= hwm) {
         return bolt__tx_error(tx, ERR_CORRUPT,
-                              "%s: page %" PRIu64 " is referred to, outside of 2..%" PRIu64,
+                              "%s: reference to page %" PRIu64 ", outside of 2..%" PRIu64,
                               tx->db->path, pgno, hwm - 1);
     }
     return ERR_OK;

@@ -353,7 +353,8 @@ static FALLIBLE explain(const struct bolt_sync *sync, enum err err, struct errbu
             return errf(why, err, "%s", all[i]->why.text);
         }
     }
-    return errf(why, ERR_CORRUPT, "%s: a row is not where it was", sync->to->db->path);
+    return errf(why, ERR_CORRUPT, "%s: a row is missing from its expected position",
+                sync->to->db->path);
 }
 
 struct bolt_sync *bolt_sync_new(struct bolt_tx *from, struct bolt_tx *to, unsigned fill)

@@ -174,7 +174,8 @@ TEST(bolt_walk, damage_is_named_and_walked_around)
     assert_true(failed > 0);
     assert_true(failed < 100);
     char want[64];
-    snprintf(want, sizeof(want), "page %llu says it is page 77", (unsigned long long)second.pgno);
+    snprintf(want, sizeof(want), "page %llu has the header of page 77",
+             (unsigned long long)second.pgno);
     assert_non_null(strstr(bolt_tx_why(tx), want));
     bolt_walk_free(&walk);
     bolt_read_end(&tx);
@@ -207,7 +208,7 @@ TEST(bolt_walk, a_child_that_is_no_page_is_damage)
         }
         assert_in_range(failed, 1, 99);
         char want[80];
-        snprintf(want, sizeof(want), "page %llu is referred to, outside of 2..",
+        snprintf(want, sizeof(want), "reference to page %llu, outside of 2..",
                  (unsigned long long)child);
         assert_non_null(strstr(bolt_tx_why(tx), want));
         bolt_walk_free(&walk);

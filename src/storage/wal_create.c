@@ -160,7 +160,7 @@ FALLIBLE wal_create(struct disk *disk, const char *dir, struct slice metadata,
     bool is_there = false;
     TRY(wal_exists(disk, dir, &is_there, why));
     if (is_there) {
-        return errf(why, ERR_EXISTS, "%s: there is a write-ahead log already", dir);
+        return errf(why, ERR_EXISTS, "%s: a write-ahead log already exists", dir);
     }
     /* Metadata without fields is still there: Go's reader tells nil from empty. */
     struct slice present = metadata.data == NULL ? SLICE("") : metadata;

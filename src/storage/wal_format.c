@@ -74,8 +74,8 @@ FALLIBLE wal__select(struct wal__segments *segments, const char *dir, raft_index
         first--;
     }
     if (first == 0) {
-        return errf(why, ERR_NOT_FOUND, "%s: no write-ahead log file reaches back to index %llu",
-                    dir, (unsigned long long)index);
+        return errf(why, ERR_NOT_FOUND, "%s: no write-ahead log file goes back to index %llu", dir,
+                    (unsigned long long)index);
     }
     first--;
     segments->count -= first;

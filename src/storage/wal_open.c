@@ -43,7 +43,7 @@ static FALLIBLE copy_file(struct file *from, struct file *to, uint64_t size, str
         buf_reset(&chunk);
         err = file_pread(from, buf_extend(&chunk, want), want, at, &got, why);
         if (err == ERR_OK && got == 0) {
-            err = errf(why, ERR_IO, "%s: ended while it was copied", from->path);
+            err = errf(why, ERR_IO, "%s: was truncated while it was copied", from->path);
         }
         size_t filled = err == ERR_OK ? without_last_zeros(chunk.data, got) : 0;
         if (filled > 0) {

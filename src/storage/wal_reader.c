@@ -47,7 +47,7 @@ static bool is_last_segment(const struct wal__reader *r)
 static enum err corrupt(struct wal__reader *r, struct errbuf *why, const char *what)
 {
     return errf(why, ERR_CORRUPT,
-                "%s: %s at offset %llu; the file was damaged after it was written: restore the "
+                "%s: %s at offset %llu; the file was corrupted after it was written: restore the "
                 "member from a snapshot or replace it",
                 r->file->path, what, (unsigned long long)r->offset);
 }
@@ -207,13 +207,13 @@ static FALLIBLE read_record(struct wal__reader *r, uint64_t frame, enum wal__nex
         return oversized(r, record_len, next_out, why);
     }
     if (record_len > WAL_RECORD_BYTES_MAX) {
-        return corrupt(r, why, "a record of impossible length");
+        return corrupt(r, why, "a record of invalid length");
     }
     size_t need = WAL_FRAME_BYTES + (size_t)(record_len + pad);
     struct slice bytes;
     TRY(fill(r, need, &bytes, why));
     if (bytes.len < need) {
-        return corrupt(r, why, "a record that ended while it was read");
+        return corrupt(r, why, "a record that was truncated while it was read");
     }
     struct slice framed = slice_skip(bytes, WAL_FRAME_BYTES);
     if (raftpb_record_decode(slice_of(framed.data, (size_t)record_len), out) != ERR_OK) {

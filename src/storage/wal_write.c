@@ -14,8 +14,8 @@
 
 __attribute__((noreturn)) static void die(const struct wal *wal, const struct errbuf *why)
 {
-    fatal("write-ahead log %s: %s: nothing more can be promised; free or repair the disk and "
-          "start the member again",
+    fatal("write-ahead log %s: %s: writes are no longer durable; free disk space or repair the "
+          "disk, and restart the member",
           wal->dir, why->text);
 }
 

@@ -11,7 +11,8 @@
 #include "client/client_stream.h"
 #include "codec/pb.h"
 
-#define READ_ONLY "this page only reads: start `etcdctl ui --write` to change keys or the cluster"
+#define READ_ONLY                                                                                  \
+    "the web UI is read-only: start `etcdctl ui --write` to change keys or the cluster"
 
 static const struct method *method_of(const struct grpc_call *call)
 {
@@ -33,7 +34,7 @@ static bool is_message(const ProtobufCMessageDescriptor *type, struct slice byte
     return err == ERR_OK;
 }
 
-#define BAD_REPLY "the server's answer cannot be read: it is no message of this method"
+#define BAD_REPLY "the server's response cannot be decoded as a message of this method"
 
 /* Ends the call as the cluster has, with a hint where its words give none. */
 static void finish(struct grpc_call *call, const struct client_result *result)
@@ -47,10 +48,9 @@ static void finish(struct grpc_call *call, const struct client_result *result)
         text = arena_printf(grpc_call_arena(call), "no member can be reached: %s", connection);
     } else if (status == GRPC_RESOURCE_EXHAUSTED &&
                strstr(text, "received message larger") != NULL) {
-        text = arena_printf(grpc_call_arena(call),
-                            "%s: ask for fewer keys, or start etcdctl with a larger "
-                            "--max-recv-bytes",
-                            text);
+        text = arena_printf(
+            grpc_call_arena(call),
+            "%s: request fewer keys, or start etcdctl with a larger --max-recv-bytes", text);
     }
     grpc_call_finish(call, status, text);
 }
@@ -62,7 +62,7 @@ static bool is_admitted(struct grpc_call *call)
     struct http_stats stats;
     http_server_stats(ui->server, &stats);
     if (stats.calls > UI_CALLS_MAX) {
-        grpc_call_finish(call, GRPC_RESOURCE_EXHAUSTED, "too many requests at once");
+        grpc_call_finish(call, GRPC_RESOURCE_EXHAUSTED, "too many concurrent requests");
         return false;
     }
     return true;

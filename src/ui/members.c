@@ -177,8 +177,9 @@ static void ask_all(struct survey *survey, enum method_id method, uint64_t timeo
 static void fail(struct probe *probe, uint32_t status, const char *error)
 {
     struct survey *survey = probe->survey;
-    probe->error = arena_printf(http_arena(survey->request), "%s",
-                                status == GRPC_DEADLINE_EXCEEDED ? "no answer in time" : error);
+    probe->error =
+        arena_printf(http_arena(survey->request), "%s",
+                     status == GRPC_DEADLINE_EXCEEDED ? "timed out waiting for a response" : error);
     if (survey->list == NULL) {
         survey->status = status;
         survey->error = probe->error;
@@ -225,7 +226,7 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     struct buf json = {0};
     if (status == NULL || status->header == NULL) {
         fail(probe, result->status,
-             result->status == GRPC_OK ? "it gave no status" : result->error);
+             result->status == GRPC_OK ? "it returned no status" : result->error);
         return;
     }
     pbjson_encode(status, PBJSON_PROTO, &json);
@@ -309,7 +310,7 @@ void ui_members_stop(struct ui_members *members)
         client_rpc_abort(&survey->tolerance_rpc);
         survey->list = NULL;
         survey->status = GRPC_UNAVAILABLE;
-        survey->error = "etcdctl is ending";
+        survey->error = "etcdctl is exiting";
         finish(survey);
     }
 }

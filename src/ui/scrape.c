@@ -48,7 +48,7 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     http_call_cancel(&scrape->call);
     gateway_refuse(&scrape->ui->gateway, scrape->request, GRPC_UNAVAILABLE,
                    arena_printf(http_arena(scrape->request),
-                                "the member answers /metrics with the status %u", status));
+                                "the member returned HTTP status %u for /metrics", status));
     UNUSED(call);
 }
 
@@ -97,7 +97,7 @@ void ui_scraper_serve(struct ui_scraper *scraper, struct http_request *request)
     if (!http_query_get(http_query(request), "endpoint", 0, http_arena(request), &endpoint) ||
         !ui_members_know(ui->members, endpoint)) {
         gateway_refuse(&ui->gateway, request, GRPC_PERMISSION_DENIED,
-                       "the endpoint is none of this cluster's, as far as /ui/members has found");
+                       "the endpoint is not among the cluster members found by /ui/members");
         return;
     }
     struct scrape *scrape = ARENA_NEW(http_arena(request), struct scrape);

@@ -208,11 +208,11 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
         return false;
     case GUARD_WRONG_HOST:
         turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
-                  "this server has another name: use the address that etcdctl has printed");
+                  "unrecognized Host header: use the address that etcdctl has printed");
         return false;
     case GUARD_OTHER_SITE:
         turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
-                  "requests of other sites are refused: type the address, or let etcdctl open it");
+                  "cross-site requests are rejected: type the address, or let etcdctl open it");
         return false;
     case GUARD_USED_TOKEN:
         turn_away(
@@ -248,9 +248,9 @@ static void route(struct ui *ui, struct http_request *request)
     } else if (slice_eq_str(path, "/ui/metrics")) {
         ui_scraper_serve(ui->scraper, request);
     } else if (slice_starts(path, SLICE("/ui/"))) {
-        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "there is no such file");
+        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "file not found");
     } else {
-        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "there is no such page");
+        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "page not found");
     }
 }
 
@@ -290,7 +290,7 @@ static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
     }
     if (!guard_is_loopback(options->host)) {
         return errf(why, ERR_INVALID,
-                    "others can reach %s, so the page must have TLS there: give a certificate with "
+                    "%s is reachable from other hosts, so the web UI requires TLS: specify "
                     "--listen-cert and --listen-key, or listen on 127.0.0.1",
                     options->host[0] == 0 ? "this address" : options->host);
     }

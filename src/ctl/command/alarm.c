@@ -106,6 +106,6 @@ const struct command ctl__alarm_command = {
     .name = "alarm",
     .group = GROUP_CLUSTER,
     .use = "alarm <subcommand>",
-    .summary = "Commands about alarms",
+    .summary = "Manages alarms",
     CHILDREN(alarm_commands),
 };

@@ -94,18 +94,18 @@ static int auth_disable_run(const struct command_call *call)
 static const struct command auth_commands[] = {
     {.name = "disable",
      .use = "disable",
-     .summary = "Turns authentication off",
+     .summary = "Disables authentication",
      .example = "etcdctl --user root auth disable",
      .run = auth_disable_run},
     {.name = "enable",
      .use = "enable",
-     .summary = "Turns authentication on",
+     .summary = "Enables authentication",
      .example = "etcdctl user add root\n"
                 "etcdctl auth enable",
      .run = auth_enable_run},
     {.name = "status",
      .use = "status",
-     .summary = "Says whether authentication is on",
+     .summary = "Prints whether authentication is enabled",
      .example = "etcdctl auth status",
      .run = auth_status_run},
 };
@@ -114,6 +114,6 @@ const struct command ctl__auth_command = {
     .name = "auth",
     .group = GROUP_AUTH,
     .use = "auth <enable or disable>",
-    .summary = "Commands about authentication",
+    .summary = "Manages authentication",
     CHILDREN(auth_commands),
 };

@@ -19,17 +19,17 @@
 static const char *const check_loads[] = {"s", "m", "l", "xl", NULL};
 
 static const struct pflag_spec perf_flags[] = {
-    {"auto-compact", 0, PFLAG_BOOL, "false", "compact when the check is over", NULL},
-    {"auto-defrag", 0, PFLAG_BOOL, "false", "defragment when the check is over", NULL},
-    {"load", 0, PFLAG_STRING, "s", "how much to write: s, m, l or xl", check_loads},
-    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-perf/", "text in front of every key", NULL},
+    {"auto-compact", 0, PFLAG_BOOL, "false", "compact the history after the check", NULL},
+    {"auto-defrag", 0, PFLAG_BOOL, "false", "defragment the database after the check", NULL},
+    {"load", 0, PFLAG_STRING, "s", "workload size: s, m, l or xl", check_loads},
+    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-perf/", "prefix of every key", NULL},
 };
 
 static const struct pflag_spec datascale_flags[] = {
-    {"auto-compact", 0, PFLAG_BOOL, "false", "compact when the check is over", NULL},
-    {"auto-defrag", 0, PFLAG_BOOL, "false", "defragment when the check is over", NULL},
-    {"load", 0, PFLAG_STRING, "s", "how much to write: s, m, l or xl", check_loads},
-    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-datascale/", "text in front of every key", NULL},
+    {"auto-compact", 0, PFLAG_BOOL, "false", "compact the history after the check", NULL},
+    {"auto-defrag", 0, PFLAG_BOOL, "false", "defragment the database after the check", NULL},
+    {"load", 0, PFLAG_STRING, "s", "workload size: s, m, l or xl", check_loads},
+    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-datascale/", "prefix of every key", NULL},
 };
 
 #define PERF_SECONDS 60
@@ -413,7 +413,7 @@ static void fetch_readable(struct sock *sock, void *ctx)
     if (err == ERR_OK) {
         fetch->answer.len += got;
         if (fetch->answer.len > METRICS_MAX) {
-            fetch_over(fetch, "the answer is too long");
+            fetch_over(fetch, "the response is too large");
         }
     } else if (err != ERR_AGAIN) {
         fetch_over(fetch, err == ERR_EOF ? "" : "the connection was reset");
@@ -452,7 +452,7 @@ static void fetch_connected(struct sock *sock, const struct errbuf *why, void *c
 
 static void fetch_timeout(struct timer *timer)
 {
-    fetch_over(CONTAINER_OF(timer, struct fetch, timer), "no answer in time");
+    fetch_over(CONTAINER_OF(timer, struct fetch, timer), "timed out waiting for a response");
 }
 
 /* The value behind the name; 0: not there. */
@@ -579,13 +579,13 @@ static int check_datascale_run(const struct command_call *call)
 static const struct command check_commands[] = {
     {.name = "datascale",
      .use = "datascale [options]",
-     .summary = "Measures the memory that data takes in a server",
+     .summary = "Measures a server's memory usage for a given amount of data",
      .example = "etcdctl check datascale --load=s --auto-compact --auto-defrag",
      FLAGS(datascale_flags),
      .run = check_datascale_run},
     {.name = "perf",
      .use = "perf [options]",
-     .summary = "Measures how fast the cluster writes",
+     .summary = "Measures the write throughput and latency of the cluster",
      .example = "etcdctl check perf --load=m",
      FLAGS(perf_flags),
      .run = check_perf_run},
@@ -595,6 +595,6 @@ const struct command ctl__check_command = {
     .name = "check",
     .group = GROUP_TOOLS,
     .use = "check <subcommand>",
-    .summary = "Commands that measure a cluster",
+    .summary = "Checks the performance of a cluster",
     CHILDREN(check_commands),
 };

@@ -8,7 +8,7 @@
 #define BACKUP_FLAG                                                                                \
     {                                                                                              \
         "backup", 0, PFLAG_NONEMPTY, "",                                                           \
-            "read this folder of `etcdctl backup run`, not the cluster", NULL                      \
+            "read from this `etcdctl backup run` directory instead of the cluster", NULL           \
     }
 
 /* Titles of etcdctl 3.7. */

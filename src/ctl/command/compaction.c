@@ -4,8 +4,8 @@
 #include "base/gotext.h"
 
 static const struct pflag_spec compaction_flags[] = {
-    {"physical", 0, PFLAG_BOOL, "false", "wait until the old revisions are gone from the disk",
-     NULL},
+    {"physical", 0, PFLAG_BOOL, "false",
+     "wait until the compacted revisions are physically removed from the database", NULL},
 };
 
 static int compaction_run(const struct command_call *call)

@@ -2,8 +2,7 @@
 #include "ctl/command/commands.h"
 
 static const char completion_long[] =
-    "Prints a script that completes the words of this program:\n"
-    "\n"
+    "Prints a shell completion script:\n\n"
     "  bash        source <(etcdctl completion bash)\n"
     "  zsh         etcdctl completion zsh > \"${fpath[1]}/_etcdctl\"\n"
     "  fish        etcdctl completion fish | source\n"

@@ -32,7 +32,7 @@ const struct command ctl__defrag_command = {
     .name = "defrag",
     .group = GROUP_CLUSTER,
     .use = "defrag",
-    .summary = "Defragments the database file of a member: free space goes back to the file system",
+    .summary = "Defragments a member's database, returning free space to the file system",
     .example = "etcdctl defrag --cluster",
     FLAGS(defrag_flags),
     .run = defrag_run,

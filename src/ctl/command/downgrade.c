@@ -77,6 +77,6 @@ const struct command ctl__downgrade_command = {
     .name = "downgrade",
     .group = GROUP_CLUSTER,
     .use = "downgrade <TARGET_VERSION>",
-    .summary = "Commands about downgrades",
+    .summary = "Manages cluster downgrades",
     CHILDREN(downgrade_commands),
 };

@@ -15,15 +15,16 @@
 #include <stdlib.h>
 
 static const struct pflag_spec du_flags[] = {
-    {"depth", 0, PFLAG_INT64, "1", "names between / below the prefix that make a row", NULL},
-    {"limit", 0, PFLAG_INT64, "100", "only so many rows, the largest; the others are added up",
-     NULL},
+    {"depth", 0, PFLAG_INT64, "1",
+     "number of /-separated key segments below the prefix to group by", NULL},
+    {"limit", 0, PFLAG_INT64, "100",
+     "maximum number of rows, largest first; the rest are summed in one row", NULL},
 };
 
 static const char du_long[] =
-    "Counts the bytes of keys and values as they are now, and how often the keys have been written "
-    "since\n"
-    "they were created. Older values take space too, until they are compacted.";
+    "Sums the size of the current keys and values, and the number of writes since each key was "
+    "created.\n"
+    "Older revisions are not counted, but also use space until they are compacted.";
 
 #define ROWS_MAX 10000 /* shown; twice as many are kept */
 #define PREFIX_COLUMNS 80
@@ -216,8 +217,7 @@ static int du_run(const struct command_call *call)
     if (pflag_narg(call->flags) > 1 || depth < 1 || limit < 1 || limit > ROWS_MAX) {
         return ctl__fail(
             ctl, CTL_BAD_ARGS,
-            "du takes one prefix at most, a --depth from 1 on, and a --limit from 1 to "
-            "%d",
+            "du takes at most one prefix, a --depth of at least 1, and a --limit from 1 to %d",
             ROWS_MAX);
     }
     int code = pager_open(ctl, call);
@@ -252,7 +252,7 @@ const struct command ctl__du_command = {
     .group = GROUP_STORED,
     .is_extra = true,
     .use = "du [options] [prefix]",
-    .summary = "Prints which prefixes take how much of the store",
+    .summary = "Prints storage usage by key prefix",
     .example = "etcdctl du\n"
                "etcdctl du /registry --limit=20\n"
                "etcdctl du config/ --depth=2",

@@ -9,11 +9,11 @@
 #include "codec/pb.h"
 
 static const struct pflag_spec endpoint_shared[] = {
-    {"cluster", 0, PFLAG_BOOL, "false", "ask every member of the cluster instead", NULL},
+    {"cluster", 0, PFLAG_BOOL, "false", "use the endpoints of all members in the cluster", NULL},
 };
 
 static const struct pflag_spec hashkv_flags[] = {
-    {"rev", 0, PFLAG_INT64, "0", "hash the store up to this revision (0: all of it)", NULL},
+    {"rev", 0, PFLAG_INT64, "0", "hash the store up to this revision (0: the latest)", NULL},
 };
 
 /* ---- which endpoints ------------------------------------------------------------------- */
@@ -263,24 +263,24 @@ static int hashkv_run(const struct command_call *call)
 static const struct command endpoint_commands[] = {
     {.name = "hashkv",
      .use = "hashkv",
-     .summary = "Prints a hash of the keys' history for each endpoint",
+     .summary = "Prints a hash of the key-value history of each endpoint",
      .example = "etcdctl endpoint hashkv --cluster",
      FLAGS(hashkv_flags),
      .run = hashkv_run},
     {.name = "health",
      .use = "health",
-     .summary = "Checks that each endpoint serves",
+     .summary = "Checks the health of each endpoint",
      .example = "etcdctl endpoint health --cluster",
      .run = health_run},
     {.name = "status",
      .use = "status",
-     .summary = "Prints the state of each endpoint",
+     .summary = "Prints the status of each endpoint",
      .example = "etcdctl endpoint status --cluster -w table",
-     .long_text =
-         "The simple format prints, with commas between them: endpoint, ID, version, storage "
-         "version,\ndb size, in use, percentage not in use, quota, is leader, is learner, raft "
-         "term, raft index,\nraft applied index, errors, downgrade target version, downgrade "
-         "enabled.",
+     .long_text = "The simple format prints these comma-separated fields: endpoint, ID, version, "
+                  "storage version,\n"
+                  "db size, in use, percentage not in use, quota, is leader, is learner, raft "
+                  "term, raft index,\n"
+                  "raft applied index, errors, downgrade target version, downgrade enabled.",
      .run = status_run},
 };
 
@@ -288,7 +288,7 @@ const struct command ctl__endpoint_command = {
     .name = "endpoint",
     .group = GROUP_CLUSTER,
     .use = "endpoint <subcommand>",
-    .summary = "Commands about endpoints",
+    .summary = "Inspects endpoints",
     .shared_flags = endpoint_shared,
     .shared_flag_count = ARRAY_LEN(endpoint_shared),
     CHILDREN(endpoint_commands),

@@ -15,15 +15,15 @@
 #include "ctl/command/commands.h"
 
 static const struct pflag_spec export_flags[] = {
-    {"at", 0, PFLAG_TIME, "", "the store as of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c)",
-     NULL},
+    {"at", 0, PFLAG_TIME, "",
+     "export the store as of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c)", NULL},
     BACKUP_FLAG,
     {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
-    {"rev", 0, PFLAG_INT64, "0", "the store as of this revision (0: now)", NULL},
+    {"rev", 0, PFLAG_INT64, "0", "export the store as of this revision (0: the latest)", NULL},
     KV_TIMELINE_FLAG,
     {"values-as-json", 0, PFLAG_BOOL, "false", "print values that are JSON as JSON, not as strings",
      NULL},
-    {"yaml", 0, PFLAG_BOOL, "false", "print YAML: values of several lines stay readable", NULL},
+    {"yaml", 0, PFLAG_BOOL, "false", "print YAML, which keeps multi-line values readable", NULL},
 };
 
 static const char export_long[] =
@@ -212,7 +212,7 @@ static int export_run(const struct command_call *call)
                          "export takes one prefix at most, and no negative --rev");
     }
     if (export.is_yaml && export.has_json_values) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--values-as-json is not for --yaml");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--values-as-json cannot be combined with --yaml");
     }
     if (time[0] != '\0' && revision > 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--at and --rev exclude each other");

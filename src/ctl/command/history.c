@@ -14,21 +14,22 @@
 
 static const struct pflag_spec history_flags[] = {
     {"audit-log", 0, PFLAG_STRINGS, "",
-     "show who made each change, by these files of `etcd --audit-log`; more may follow the key",
+     "show who made each change, using these `etcd --audit-log` files; more files may follow the "
+     "key",
      NULL},
     BACKUP_FLAG,
-    {"diff", 0, PFLAG_BOOL, "false", "show how each value differs from the one before", NULL},
-    {"limit", 0, PFLAG_INT64, "0", "only so many changes, the newest (0: all)", NULL},
-    {"prefix", 0, PFLAG_BOOL, "false", "of all keys that begin with the given one", NULL},
+    {"diff", 0, PFLAG_BOOL, "false", "show a diff of each value against the previous one", NULL},
+    {"limit", 0, PFLAG_INT64, "0", "maximum number of changes, newest first (0: all)", NULL},
+    {"prefix", 0, PFLAG_BOOL, "false", "show the changes of all keys with the given prefix", NULL},
     {"since", 0, PFLAG_TIME, "",
      "only changes from this revision on, or after a time, as in `get --at` (etcd.c)", NULL},
     KV_TIMELINE_FLAG,
 };
 
 static const char history_long[] =
-    "Prints what a server still has: every change since the last compaction, and the last one "
-    "before\n"
-    "it. Deleted keys have a history too. With -w json each change is an object on a line.";
+    "Prints the history that the server retains: every change since the last compaction, and the "
+    "last\n"
+    "change before it. Deleted keys have a history too. With -w json, prints one object per line.";
 
 #define KEY_COLUMNS 40
 #define VALUE_COLUMNS 60
@@ -282,7 +283,7 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
     }
     int code = changes_read(ctl, &changes);
     if (code == CTL_OK && history->is_too_large) {
-        code = ctl__fail(ctl, CTL_ERROR, "that many changes take over %zu MiB: lower --limit",
+        code = ctl__fail(ctl, CTL_ERROR, "the requested changes exceed %zu MiB: lower --limit",
                          KEPT_BYTES_MAX >> 20);
     }
     while (!list_empty(&history->kept)) {

@@ -6,11 +6,11 @@
 #include "codec/pb.h"
 
 static const struct pflag_spec keep_alive_flags[] = {
-    {"once", 0, PFLAG_BOOL, "false", "renew it once and exit", NULL},
+    {"once", 0, PFLAG_BOOL, "false", "renew the lease once and exit", NULL},
 };
 
 static const struct pflag_spec time_to_live_flags[] = {
-    {"keys", 0, PFLAG_BOOL, "false", "also print the keys attached to it", NULL},
+    {"keys", 0, PFLAG_BOOL, "false", "also print the keys attached to the lease", NULL},
 };
 
 /* clientv3 gives a lease up that was not renewed for its time, and one that never was after this.
@@ -297,7 +297,7 @@ static const struct command lease_commands[] = {
      .run = lease_revoke_run},
     {.name = "timetolive",
      .use = "timetolive <leaseID> [options]",
-     .summary = "Prints how long a lease has left",
+     .summary = "Prints the remaining TTL of a lease",
      .example = "etcdctl lease timetolive 32695410dcc0ca06 --keys",
      FLAGS(time_to_live_flags),
      .run = lease_time_run},
@@ -307,6 +307,6 @@ const struct command ctl__lease_command = {
     .name = "lease",
     .group = GROUP_KEYS,
     .use = "lease <subcommand>",
-    .summary = "Commands about leases",
+    .summary = "Manages leases",
     CHILDREN(lease_commands),
 };

@@ -16,18 +16,20 @@ static const struct pflag_spec lock_flags[] = {
      NULL},
 };
 
-static const char lock_long[] =
-    "Holds the lock until it is interrupted, and prints the key that shows it; or runs a program\n"
-    "while it holds the lock, with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment, and ends\n"
-    "with its exit code. Put \"--\" in front of a program that has flags.";
+static const char lock_long[] = "Acquires the lock, prints its key, and holds it until "
+                                "interrupted. If a program is given, runs it\n"
+                                "under the lock with ETCD_LOCK_KEY and ETCD_LOCK_REV in its "
+                                "environment, and exits with its exit\n"
+                                "code. Put \"--\" before a program that has flags.";
 
 static const struct pflag_spec elect_flags[] = {
-    {"listen", 'l', PFLAG_BOOL, "false", "print the leaders as they change", NULL},
+    {"listen", 'l', PFLAG_BOOL, "false", "observe the election and print each new leader", NULL},
 };
 
 static const char elect_long[] =
-    "With a proposal it waits until it leads, prints its key and the proposal, and leads until it\n"
-    "is interrupted. With -l it prints key and proposal of whoever leads.";
+    "With a proposal, campaigns until elected, prints its key and the proposal, and remains the "
+    "leader\n"
+    "until interrupted. With -l, prints the key and proposal of each leader.";
 
 #define GOODBYE_NS (2 * NS_PER_SEC) /* for revoking the lease */
 
@@ -145,8 +147,7 @@ static int holder_close(struct holder *holder, int code)
     client_keeper_free(&holder->keeper);
     bool is_gone = lease == 0 || holder->is_lost || revoke(ctl, lease);
     if (code == CTL_OK && holder->is_hurried && !is_gone) {
-        return ctl__fail(ctl, CTL_ERROR,
-                         "interrupted: the key is still there, until its lease ends");
+        return ctl__fail(ctl, CTL_ERROR, "interrupted: the key remains until its lease expires");
     }
     return code;
 }
@@ -372,7 +373,7 @@ const struct command ctl__elect_command = {
     .name = "elect",
     .group = GROUP_CONCURRENCY,
     .use = "elect <election-name> [proposal]",
-    .summary = "Takes part in an election, or watches it",
+    .summary = "Campaigns in a leader election, or observes it",
     .example = "etcdctl elect scheduler host1\n"
                "etcdctl elect scheduler --listen",
     .long_text = elect_long,

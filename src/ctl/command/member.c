@@ -14,20 +14,20 @@
 static const char *const consistencies[] = {"l", "s", NULL};
 
 static const struct pflag_spec member_list_flags[] = {
-    {"consistency", 0, PFLAG_STRING, "l", "l: linearizable, s: serializable (this member's view)",
+    {"consistency", 0, PFLAG_STRING, "l",
+     "read consistency: l (linearizable) or s (serializable, from this member's local state)",
      consistencies},
-    {"status", 0, PFLAG_BOOL, "false", "ask each member: who leads, and who lags behind", NULL},
+    {"status", 0, PFLAG_BOOL, "false", "query each member for its role and replication lag", NULL},
 };
 
 static const struct pflag_spec member_add_flags[] = {
-    {"learner", 0, PFLAG_BOOL, "false", "the member gets the data but has no vote", NULL},
-    {"peer-urls", 0, PFLAG_STRING, "", "where the other members reach it, with commas between",
-     NULL},
+    {"learner", 0, PFLAG_BOOL, "false",
+     "add the member as a learner, which replicates data but does not vote", NULL},
+    {"peer-urls", 0, PFLAG_STRING, "", "comma-separated peer URLs of the member", NULL},
 };
 
 static const struct pflag_spec member_update_flags[] = {
-    {"peer-urls", 0, PFLAG_STRING, "", "where the other members reach it, with commas between",
-     NULL},
+    {"peer-urls", 0, PFLAG_STRING, "", "comma-separated peer URLs of the member", NULL},
 };
 
 #define REASON_COLUMNS 200
@@ -187,7 +187,7 @@ static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *
     struct standing *rows = arena_zalloc(&ctl->arena, (list->n_members + 1) * sizeof(*rows));
     uint64_t newest = 0;
     if (ctl->printer.format != PRINT_SIMPLE) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--status has the simple format alone");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--status supports only the simple output format");
     }
     for (size_t i = 0; i < list->n_members; i++) {
         rows[i].member = list->members[i];
@@ -350,7 +350,7 @@ static int member_add_run(const struct command_call *call)
     }
     const Etcdserverpb__MemberAddResponse *added = rpc.reply;
     if (added->member == NULL) {
-        return ctl__fail(ctl, CTL_ERROR, "the server's answer does not name the new member");
+        return ctl__fail(ctl, CTL_ERROR, "the server's response does not include the new member");
     }
     struct print_member_change shown = {.id = added->member->id,
                                         .verb =
@@ -426,19 +426,19 @@ static const struct command member_commands[] = {
      .summary = "Adds a member",
      .example = "etcdctl member add infra4 --peer-urls=https://10.0.0.4:2380\n"
                 "etcdctl member add infra4 --peer-urls=https://10.0.0.4:2380 --learner",
-     .long_text = "Start the new member afterwards, with the variables that the simple format "
-                  "prints.",
+     .long_text = "Afterwards, start the new member with the environment variables that this "
+                  "command prints.",
      FLAGS(member_add_flags),
      .run = member_add_run},
     {.name = "list",
      .use = "list",
      .summary = "Lists the members",
      .example = "etcdctl member list -w table",
-     .long_text =
-         "The simple format prints, with commas between them: ID, Status, Name, Peer "
-         "Addrs, Client Addrs,\nIs Learner. With --status: ID, Name, Client Addrs, what the "
-         "member is, and how many entries\nof the log it has yet to apply. The last line is the "
-         "failure tolerance: how many more voters may fail.",
+     .long_text = "The simple format prints these comma-separated fields: ID, Status, Name, Peer "
+                  "Addrs, Client Addrs,\n"
+                  "Is Learner. With --status: ID, Name, Client Addrs, role, and the number of Raft "
+                  "log entries not yet\n"
+                  "applied. The last line is the failure tolerance: how many more voters may fail.",
      FLAGS(member_list_flags),
      .run = member_list_run},
     {.name = "promote",
@@ -463,6 +463,6 @@ const struct command ctl__member_command = {
     .name = "member",
     .group = GROUP_CLUSTER,
     .use = "member <subcommand>",
-    .summary = "Commands about members",
+    .summary = "Manages cluster membership",
     CHILDREN(member_commands),
 };

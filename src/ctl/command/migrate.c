@@ -3,19 +3,18 @@
 
 #include "offline/migrate.h"
 
-static const char migrate_long[] =
-    "Stop all members first, run it on the directory of each, and start them again. Keys that "
-    "begin "
-    "with\n\"_\" are left out, and so are times to live. The v2 keys stay.";
+static const char migrate_long[] = "Stop all members, run this command on each data directory, and "
+                                   "restart them. Keys that begin with\n"
+                                   "\"_\" and TTLs are not migrated. The v2 keys are kept.";
 
 static const struct pflag_spec migrate_flags[] = {
     {"data-dir", 0, PFLAG_STRING, "",
-     "the directory of a member that is not running (without it: the current one)", NULL},
-    {"wal-dir", 0, PFLAG_STRING, "", "its log, if that has a directory of its own", NULL},
-    {"no-ttl", 0, PFLAG_BOOL, "false", "leave out keys that expire", NULL},
-    {"transformer", 0, PFLAG_STRING, "",
-     "a program that makes v3 keys (mvccpb.KeyValue, each behind its length) of v2 nodes (JSON)",
+     "data directory of a stopped member (default: the current directory)", NULL},
+    {"wal-dir", 0, PFLAG_STRING, "", "WAL directory, if it is separate from the data directory",
      NULL},
+    {"no-ttl", 0, PFLAG_BOOL, "false", "skip keys that have a TTL", NULL},
+    {"transformer", 0, PFLAG_STRING, "",
+     "program that converts v2 nodes (JSON) to v3 keys (length-prefixed mvccpb.KeyValue)", NULL},
 };
 
 struct transformer {

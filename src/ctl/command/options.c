@@ -13,7 +13,7 @@ const struct command ctl__options_command = {
     .name = "options",
     .group = GROUP_TOOLS,
     .use = "options",
-    .summary = "Lists the flags that every command takes",
+    .summary = "Lists the global flags",
     .example = "etcdctl options",
     .run = options_run,
 };

@@ -2,12 +2,9 @@
 #include "ctl/command/commands.h"
 
 static const char put_long[] =
-    "Without a value and without --ignore-value, all of standard input is the value:\n"
-    "\n"
-    "$ etcdctl put <key> < file\n"
-    "\n"
-    "A key or a value that begins with '-' looks like a flag. Put it behind \"--\":\n"
-    "\n"
+    "Without a value and without --ignore-value, all of standard input is the value:\n\n"
+    "$ etcdctl put <key> < file\n\n"
+    "A key or a value that begins with '-' looks like a flag. Put it after \"--\":\n\n"
     "$ etcdctl put -- <key> <value>";
 
 static int put_run(const struct command_call *call)

@@ -13,20 +13,18 @@
 
 static const struct pflag_spec revert_flags[] = {
     {"backup", 0, PFLAG_NONEMPTY, "",
-     "take the value from this folder of `etcdctl backup run`, not from the cluster's history",
+     "read the value from this `etcdctl backup run` directory instead of the cluster's history",
      NULL},
-    {"rev", 0, PFLAG_INT64, "0", "the revision whose value comes back", NULL},
+    {"rev", 0, PFLAG_INT64, "0", "revision whose value to restore", NULL},
     KV_TIMELINE_FLAG,
 };
 
 static const char revert_long[] =
-    "Writes nothing if somebody changes the key at the same time. The key keeps the lease that it "
-    "has.";
+    "Writes nothing if the key is modified concurrently. The key keeps its current lease.";
 
 static const char undelete_long[] =
-    "Works until the deletion is compacted. Writes nothing if somebody else creates the key at the "
-    "same\n"
-    "time. The key has no lease afterwards.";
+    "Works until the deletion is compacted. Writes nothing if the key is created concurrently.\n"
+    "The restored key has no lease.";
 
 #define KEY_COLUMNS 60
 
@@ -102,8 +100,9 @@ static int revert_run(const struct command_call *call)
     int64_t then = 0;
     int64_t now = 0;
     if (revision <= 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "revert needs --rev: the revision whose value comes back (see history)");
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "revert needs --rev: the revision whose value to restore (see etcdctl history)");
     }
     if (pflag_narg(call->flags) == 1) {
         backup_read_want(
@@ -180,7 +179,7 @@ const struct command ctl__revert_command = {
     .group = GROUP_STORED,
     .is_extra = true,
     .use = "revert <key> --rev=<revision>",
-    .summary = "Gives a key the value that it had at a revision",
+    .summary = "Restores the value that a key had at a revision",
     .example = "etcdctl history greeting\n"
                "etcdctl revert greeting --rev=1234",
     .long_text = revert_long,
@@ -193,7 +192,7 @@ const struct command ctl__undelete_command = {
     .group = GROUP_STORED,
     .is_extra = true,
     .use = "undelete <key>",
-    .summary = "Writes a deleted key again with its last value",
+    .summary = "Restores a deleted key with its last value",
     .example = "etcdctl undelete greeting",
     .long_text = undelete_long,
     .run = undelete_run,

@@ -10,8 +10,9 @@
 #include "auth.pb-c.h"
 
 static const struct pflag_spec permission_flags[] = {
-    {"from-key", 0, PFLAG_BOOL, "false", "all keys from this one on, in byte order", NULL},
-    {"prefix", 0, PFLAG_BOOL, "false", "all keys with this prefix", NULL},
+    {"from-key", 0, PFLAG_BOOL, "false",
+     "select all keys greater than or equal to the given key, in byte order", NULL},
+    {"prefix", 0, PFLAG_BOOL, "false", "select all keys with the given prefix", NULL},
 };
 
 static void roles_simple(const void *reply, struct buf *out)
@@ -128,7 +129,7 @@ static int role_grant_run(const struct command_call *call)
     }
     if (type == ARRAY_LEN(types)) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "invalid permission type: %s (there are read, write and readwrite)",
+                         "invalid permission type: %s (valid values: read, write and readwrite)",
                          pflag_arg(call->flags, 1));
     }
     int code = key_arguments(call, 2, &key, &range_end);
@@ -241,6 +242,6 @@ const struct command ctl__role_command = {
     .name = "role",
     .group = GROUP_AUTH,
     .use = "role <subcommand>",
-    .summary = "Commands about roles",
+    .summary = "Manages roles",
     CHILDREN(role_commands),
 };

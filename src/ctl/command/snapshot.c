@@ -88,7 +88,7 @@ static void on_connection(void *ctx, const char *endpoint, bool is_connected, co
 {
     struct ctl *ctl = ctx;
     if (!is_connected) {
-        LOG_WARN(&ctl->log, "no connection; trying again", log_str("endpoint", endpoint),
+        LOG_WARN(&ctl->log, "not connected; retrying", log_str("endpoint", endpoint),
                  log_error(why));
     }
 }
@@ -142,7 +142,7 @@ static int snapshot_restore_run(const struct command_call *call)
 static const struct command snapshot_commands[] = {
     {.name = "restore",
      .use = "restore <filename> [options]",
-     .summary = "Makes the directory of a new member out of a snapshot (use etcdutl)",
+     .summary = "Restores a snapshot to a new data directory (use etcdutl)",
      .example = "etcdctl snapshot restore backup.db --data-dir new.etcd",
      .long_text = utl__restore_long,
      .flags = utl__restore_flags,
@@ -150,15 +150,15 @@ static const struct command snapshot_commands[] = {
      .run = snapshot_restore_run},
     {.name = "save",
      .use = "save <filename>",
-     .summary = "Writes the store of one member to a file",
+     .summary = "Saves a snapshot of one member's database to a file",
      .example = "etcdctl snapshot save backup.db",
      .run = snapshot_save_run},
     {.name = "status",
      .use = "status <filename>",
-     .summary = "Prints what a snapshot holds (use etcdutl)",
+     .summary = "Prints the status of a snapshot file (use etcdutl)",
      .example = "etcdctl snapshot status backup.db -w table",
-     .long_text = "The simple format prints, with commas between them: hash, revision, total keys, "
-                  "total size.",
+     .long_text = "The simple format prints these comma-separated fields: hash, revision, total "
+                  "keys, total size.",
      .run = snapshot_status_run},
 };
 
@@ -166,6 +166,6 @@ const struct command ctl__snapshot_command = {
     .name = "snapshot",
     .group = GROUP_CLUSTER,
     .use = "snapshot <subcommand>",
-    .summary = "Commands about snapshots",
+    .summary = "Manages snapshots",
     CHILDREN(snapshot_commands),
 };

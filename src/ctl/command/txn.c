@@ -10,16 +10,12 @@ static const struct pflag_spec txn_flags[] = {
 };
 
 static const char txn_long[] =
-    "Reads a transaction from standard input: compares, then the requests for when all of them\n"
-    "hold, then the requests for when one does not. An empty line ends each part.\n"
-    "\n"
-    "mod(\"key1\") > \"0\"\n"
-    "\n"
-    "put key1 \"overwritten\"\n"
-    "\n"
+    "Reads a transaction from standard input: compares, then the requests to run if all compares\n"
+    "succeed, then the requests to run otherwise. An empty line ends each part.\n\n"
+    "mod(\"key1\") > \"0\"\n\n"
+    "put key1 \"overwritten\"\n\n"
     "put key1 \"created\"\n"
-    "put key2 \"a second key\"\n"
-    "\n"
+    "put key2 \"a second key\"\n\n"
     "Compares: version, create, mod and value, with = != < >. Requests: get, put and del with\n"
     "their flags.";
 
@@ -93,12 +89,12 @@ static const char *unreadable(const struct txn_reader *reader, enum err err)
         return "the lines of the input end in CR alone: save it with LF or CRLF";
     }
     if (err == ERR_EOF && reader->has_given_rest) {
-        return "EOF: a put without a value has taken the rest of the input for it";
+        return "EOF: a put without a value consumed the rest of the input as its value";
     }
     if (err == ERR_EOF) {
-        return "EOF: the input ends too early. A transaction has three parts (compares, requests "
-               "if "
-               "they hold, requests if not), and an empty line ends each, also the last one";
+        return "EOF: the input is incomplete. A transaction has three parts (compares, success "
+               "requests, failure requests), and each must end with an empty line, including the "
+               "last";
     }
     if (err != ERR_OK) {
         return "a line of the transaction is too long";

@@ -6,18 +6,20 @@
 #include "ui/ui.h"
 
 static const struct pflag_spec ui_flags[] = {
-    {"listen", 0, PFLAG_STRING, "127.0.0.1:0", "address of the page (port 0: any free one)", NULL},
-    {"listen-cert", 0, PFLAG_STRING, "", "certificate file of the page, which is HTTPS then", NULL},
-    {"listen-key", 0, PFLAG_STRING, "", "key file that belongs to --listen-cert", NULL},
-    {"no-open", 0, PFLAG_BOOL, "false", "print the address, and start no browser", NULL},
-    {"separator", 0, PFLAG_STRING, "/", "what stands between the names in a key", NULL},
-    {"write", 0, PFLAG_BOOL, "false", "let the page change keys and the cluster", NULL},
+    {"listen", 0, PFLAG_STRING, "127.0.0.1:0",
+     "listen address of the web UI (port 0: any free port)", NULL},
+    {"listen-cert", 0, PFLAG_STRING, "", "TLS certificate file of the web UI; enables HTTPS", NULL},
+    {"listen-key", 0, PFLAG_STRING, "", "private key file for --listen-cert", NULL},
+    {"no-open", 0, PFLAG_BOOL, "false", "print the URL without opening a browser", NULL},
+    {"separator", 0, PFLAG_STRING, "/", "separator that splits keys into a tree", NULL},
+    {"write", 0, PFLAG_BOOL, "false", "allow the web UI to modify keys and the cluster", NULL},
 };
 
 static const char ui_long[] =
-    "Serves a page on this machine, and opens it in your browser. The page speaks to the cluster\n"
-    "with the certificates and the user that etcdctl was given; without --write it only reads.\n"
-    "The address is good for one browser. An address that other machines can reach needs TLS.";
+    "Serves the web UI on this machine and opens it in your browser. The web UI connects to the "
+    "cluster\n"
+    "with the certificates and user given to etcdctl, and is read-only without --write.\n"
+    "The URL is valid for one browser. Listening on a non-loopback address requires TLS.";
 
 struct run {
     struct ctl *ctl;
@@ -72,7 +74,8 @@ static int serve(struct ctl *ctl, const struct command_call *call, const struct 
         ctl->terminal->on_interrupt(ctl->terminal->ctx, ctl->env, on_interrupt, &run);
     }
     buf_printf(&ctl->out, "%s\n", ui_address(ui));
-    buf_append_str(&ctl->err, "The address is good for one browser. Ctrl-C ends the page.\n");
+    buf_append_str(&ctl->err,
+                   "The URL is valid for one browser. Press Ctrl-C to stop the web UI.\n");
     if (!pflag_bool(call->flags, "no-open") && has_display(ctl)) {
         open_browser(ctl, ui_address(ui));
     }
@@ -121,7 +124,7 @@ const struct command ctl__ui_command = {
     .group = GROUP_OBSERVE,
     .is_extra = true,
     .use = "ui [options]",
-    .summary = "Shows keys and members in your browser",
+    .summary = "Opens a web UI for keys and members in your browser",
     .example = "etcdctl ui\n"
                "etcdctl ui --write\n"
                "etcdctl ui --no-open --listen 127.0.0.1:8080",

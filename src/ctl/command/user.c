@@ -8,9 +8,11 @@
 #include "auth.pb-c.h"
 
 static const struct pflag_spec user_add_flags[] = {
-    {"interactive", 0, PFLAG_BOOL, "true", "ask for the password; false: read it from stdin", NULL},
+    {"interactive", 0, PFLAG_BOOL, "true",
+     "prompt for the password; if false, read it from standard input", NULL},
     {"new-user-password", 0, PFLAG_STRING, "", "the password of the new user", NULL},
-    {"no-password", 0, PFLAG_BOOL, "false", "the user logs in by certificate alone", NULL},
+    {"no-password", 0, PFLAG_BOOL, "false",
+     "create a user without a password, who authenticates by client certificate", NULL},
 };
 
 static const struct pflag_spec user_get_flags[] = {
@@ -18,7 +20,8 @@ static const struct pflag_spec user_get_flags[] = {
 };
 
 static const struct pflag_spec user_passwd_flags[] = {
-    {"interactive", 0, PFLAG_BOOL, "true", "ask for the password; false: read it from stdin", NULL},
+    {"interactive", 0, PFLAG_BOOL, "true",
+     "prompt for the password; if false, read it from standard input", NULL},
 };
 
 static void users_simple(const void *reply, struct buf *out)
@@ -334,6 +337,6 @@ const struct command ctl__user_command = {
     .name = "user",
     .group = GROUP_AUTH,
     .use = "user <subcommand>",
-    .summary = "Commands about users",
+    .summary = "Manages users",
     CHILDREN(user_commands),
 };

@@ -23,18 +23,16 @@ static const struct pflag_spec watch_flags[] = {
     {"prefix", 0, PFLAG_BOOL, "false", "watch all keys that start with the key", NULL},
     {"prev-kv", 0, PFLAG_BOOL, "false", "also print the previous values", NULL},
     {"progress-notify", 0, PFLAG_BOOL, "false",
-     "print the revision from time to time while nothing changes", NULL},
-    {"rev", 0, PFLAG_INT64, "0", "start at this revision (0: now)", NULL},
+     "request periodic progress notifications while no keys change", NULL},
+    {"rev", 0, PFLAG_INT64, "0", "start watching at this revision (0: new changes only)", NULL},
 };
 
 static const char watch_long[] =
     "The key and the end of the range may also come from ETCDCTL_WATCH_KEY and\n"
-    "ETCDCTL_WATCH_RANGE_END. A program behind \"--\" is run for each event, with\n"
+    "ETCDCTL_WATCH_RANGE_END. A program after \"--\" is run for each event, with\n"
     "ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its\n"
-    "environment.\n"
-    "\n"
-    "Interactive, each line of standard input is a command:\n"
-    "\n"
+    "environment.\n\n"
+    "In interactive mode, each line of standard input is a command:\n\n"
     "watch [options] <key or prefix> [range_end] [-- program]\n"
     "progress";
 

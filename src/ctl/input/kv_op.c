@@ -9,47 +9,51 @@ static const char *const orders[] = {"ASCEND", "DESCEND", NULL};
 static const char *const targets[] = {"CREATE", "KEY", "MODIFY", "VALUE", "VERSION", NULL};
 
 const struct pflag_spec kv_put_flags[KV_PUT_FLAGS] = {
-    {"ignore-lease", 0, PFLAG_BOOL, "false", "keep the lease that the key has", NULL},
-    {"ignore-value", 0, PFLAG_BOOL, "false", "keep the value that the key has", NULL},
+    {"ignore-lease", 0, PFLAG_BOOL, "false", "keep the key's current lease", NULL},
+    {"ignore-value", 0, PFLAG_BOOL, "false", "keep the key's current value", NULL},
     {"lease", 0, PFLAG_STRING, "0", "attach the key to this lease (ID in hexadecimal)", NULL},
-    {"prev-kv", 0, PFLAG_BOOL, "false", "also print the pair that was there before", NULL},
+    {"prev-kv", 0, PFLAG_BOOL, "false", "also print the previous key-value pair", NULL},
 };
 
 const struct pflag_spec kv_get_flags[KV_GET_FLAGS] = {
     {"at", 0, PFLAG_TIME, "",
      "read the store as of a time: '10 minutes ago', 'yesterday 10:00', 2026-12-23T10:00 (etcd.c)",
      NULL},
-    {"backup", 0, PFLAG_NONEMPTY, "", "read this folder of `etcdctl backup run`, not the cluster",
-     NULL},
+    {"backup", 0, PFLAG_NONEMPTY, "",
+     "read from this `etcdctl backup run` directory instead of the cluster", NULL},
     KV_TIMELINE_FLAG,
     {"consistency", 0, PFLAG_STRING, "l",
-     "l: linearizable, s: serializable (from this member alone)", consistencies},
-    {"count-only", 0, PFLAG_BOOL, "false", "count the keys, print none (with -w fields)", NULL},
-    {"from-key", 0, PFLAG_BOOL, "false", "all keys from the given one on, in byte order", NULL},
-    {"keys-only", 0, PFLAG_BOOL, "false", "leave out the values", NULL},
-    {"limit", 0, PFLAG_INT64, "0", "at most so many keys (0: all)", NULL},
+     "read consistency: l (linearizable) or s (serializable, from this member's local state)",
+     consistencies},
+    {"count-only", 0, PFLAG_BOOL, "false", "print only the number of keys (with -w fields)", NULL},
+    {"from-key", 0, PFLAG_BOOL, "false",
+     "select all keys greater than or equal to the given key, in byte order", NULL},
+    {"keys-only", 0, PFLAG_BOOL, "false", "print only keys, without values", NULL},
+    {"limit", 0, PFLAG_INT64, "0", "maximum number of keys (0: no limit)", NULL},
     {"max-create-rev", 0, PFLAG_INT64, "0", "only keys created at this revision or before", NULL},
-    {"max-mod-rev", 0, PFLAG_INT64, "0", "only keys changed last at this revision or before", NULL},
+    {"max-mod-rev", 0, PFLAG_INT64, "0", "only keys last modified at this revision or before",
+     NULL},
     {"min-create-rev", 0, PFLAG_INT64, "0", "only keys created at this revision or later", NULL},
-    {"min-mod-rev", 0, PFLAG_INT64, "0", "only keys changed last at this revision or later", NULL},
-    {"order", 0, PFLAG_STRING, "", "ASCEND (as is usual) or DESCEND", orders},
-    {"prefix", 0, PFLAG_BOOL, "false", "all keys that begin with the given one", NULL},
+    {"min-mod-rev", 0, PFLAG_INT64, "0", "only keys last modified at this revision or later", NULL},
+    {"order", 0, PFLAG_STRING, "", "sort order: ASCEND (default) or DESCEND", orders},
+    {"prefix", 0, PFLAG_BOOL, "false", "select all keys with the given prefix", NULL},
     {"print-value-only", 0, PFLAG_BOOL, "false", "print values without their keys (with -w simple)",
      NULL},
-    {"rev", 0, PFLAG_INT64, "0", "read the store as of this revision (0: now)", NULL},
+    {"rev", 0, PFLAG_INT64, "0", "read the store as of this revision (0: the latest)", NULL},
     {"sort-by", 0, PFLAG_STRING, "", "sort by CREATE, KEY, MODIFY, VALUE or VERSION", targets},
-    {"stream", 0, PFLAG_BOOL, "false", "receive a large answer in many messages (etcd 3.7)", NULL},
-    {"text", 0, PFLAG_BOOL, "false", "print keys and values that are text as text (with -w json)",
-     NULL},
+    {"stream", 0, PFLAG_BOOL, "false",
+     "receive a large response as a stream of messages (etcd 3.7)", NULL},
+    {"text", 0, PFLAG_BOOL, "false",
+     "print textual keys and values as text instead of base64 (with -w json)", NULL},
 };
 
 const struct pflag_spec kv_del_flags[KV_DEL_FLAGS] = {
-    {"from-key", 0, PFLAG_BOOL, "false", "all keys from the given one on, in byte order", NULL},
-    {"prefix", 0, PFLAG_BOOL, "false", "all keys that begin with the given one", NULL},
-    {"prev-kv", 0, PFLAG_BOOL, "false", "also print the pairs that are deleted", NULL},
+    {"from-key", 0, PFLAG_BOOL, "false",
+     "select all keys greater than or equal to the given key, in byte order", NULL},
+    {"prefix", 0, PFLAG_BOOL, "false", "select all keys with the given prefix", NULL},
+    {"prev-kv", 0, PFLAG_BOOL, "false", "also print the deleted key-value pairs", NULL},
     {"range", 0, PFLAG_BOOL, "false",
-     "delete from the first key up to the second at once, without a warning and a pause of 2 s",
-     NULL},
+     "delete the range [key, range_end) immediately, without the warning and 2 s delay", NULL},
 };
 
 static int refuse(struct buf *why, int code, const char *sentence)
@@ -155,8 +159,8 @@ static int put_many(const struct pflag_set *flags, struct buf *why)
         buf_append_str(&value, pflag_arg(flags, i));
     }
     buf_printf(why,
-               "too many arguments: put takes a key and a value. A value with blanks needs quotes: "
-               "put %s ",
+               "too many arguments: put takes a key and a value. A value with spaces must be "
+               "quoted: put %s ",
                pflag_arg(flags, 0));
     if (strchr(buf_cstr(&value), '\'') == NULL) {
         buf_printf(why, "'%s'", buf_cstr(&value));
@@ -204,7 +208,7 @@ int kv_op_consistency(const char *text, bool *is_serializable, struct buf *why)
     if (strcmp(text, "l") != 0 && strcmp(text, "s") != 0) {
         buf_append_str(why, "unknown consistency flag ");
         go_quote(slice_str(text), why);
-        buf_append_str(why, " (there are l and s)");
+        buf_append_str(why, " (valid values: l and s)");
         return CTL_BAD_FEATURE;
     }
     *is_serializable = text[0] == 's';
@@ -242,7 +246,7 @@ static int get_sorting(const struct pflag_set *flags, Etcdserverpb__RangeRequest
     } else if (same_any_case(order, "DESCEND")) {
         range->sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
     } else if (order[0] != 0) {
-        buf_printf(why, "bad sort order %s (there are ASCEND and DESCEND)", order);
+        buf_printf(why, "bad sort order %s (valid values: ASCEND and DESCEND)", order);
         return CTL_BAD_FEATURE;
     }
     const char *target = pflag_str(flags, "sort-by");
@@ -251,7 +255,7 @@ static int get_sorting(const struct pflag_set *flags, Etcdserverpb__RangeRequest
         i++;
     }
     if (i == ARRAY_LEN(by)) {
-        buf_printf(why, "bad sort target %s (there are CREATE, KEY, MODIFY, VALUE and VERSION)",
+        buf_printf(why, "bad sort target %s (valid values: CREATE, KEY, MODIFY, VALUE and VERSION)",
                    target);
         return CTL_BAD_FEATURE;
     }

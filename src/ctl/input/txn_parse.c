@@ -23,7 +23,7 @@ static size_t curly_quote_len(struct slice text)
 
 static int refuse_curly_quote(struct buf *why, struct slice line)
 {
-    buf_append_str(why, "typographic quotes, where plain ones (\" or ') are needed: ");
+    buf_append_str(why, "found typographic quotes; use ASCII quotes (\" or '): ");
     buf_append_slice(why, line);
     return CTL_INVALID_INPUT;
 }
@@ -224,7 +224,7 @@ static int word_of(struct arena *arena, struct slice raw, const char **out, stru
         buf_append_slice(&text, raw);
     }
     if (code == CTL_OK && memchr(buf_cstr(&text), 0, text.len) != NULL) {
-        buf_append_str(why, "a zero byte cannot be typed here");
+        buf_append_str(why, "a NUL byte is not allowed here");
         code = CTL_INVALID_INPUT;
     }
     *out = arena_strndup(arena, buf_cstr(&text), text.len);
@@ -247,13 +247,13 @@ int txn_parse_words(struct arena *arena, struct slice line, const char ***words_
         if (c == '"' || c == '\'') {
             len = quoted_len(line);
             if (len == 0) {
-                return refuse(why, "a quote has no end: ", line);
+                return refuse(why, "unterminated quote: ", line);
             }
         } else if (!is_blank(c)) {
             while (len < line.len && !is_blank(line.data[len])) {
                 if (slice_starts(slice_skip(line, len), SLICE("\xc2\xa0"))) {
-                    return refuse(
-                        why, "a no-break space, where a plain one or quotes are needed: ", line);
+                    return refuse(why,
+                                  "found a no-break space; use an ASCII space or quotes: ", line);
                 }
                 len++;
             }

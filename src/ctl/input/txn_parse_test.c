@@ -140,8 +140,8 @@ TEST(txn_parse, refuses_what_is_no_compare)
          "malformed comparison: ver(\"k\") == \"1\" (unknown operator ==)"},
         {"lease(\"k\") = \"x\"", 3, "invalid txn compare request: lease(\"k\") = \"x\""},
         {"ver(\xe2\x80\x9ck\xe2\x80\x9d) = \"1\"", 3,
-         "typographic quotes, where plain ones (\" or ') are needed: "
-         "ver(\xe2\x80\x9ck\xe2\x80\x9d) = \"1\""},
+         "found typographic quotes; use ASCII quotes (\" or '): ver(\xe2\x80\x9ck\xe2\x80\x9d) = "
+         "\"1\""},
     };
     struct fixture f;
     begin(&f);
@@ -186,16 +186,16 @@ TEST(txn_parse, splits_words_as_a_shell_nearly_would)
         {"put k \"q\\\"x\\n\"", "(put)(k)(q\"x\n)"},
         {"'a'b", "(a)(b)"},
         {"a\"b c\"d", "(a\"b)(c\"d)"},
-        {"put k \"open", "a quote has no end: \"open"},
-        {"put k 'open x", "a quote has no end: 'open x"},
+        {"put k \"open", "unterminated quote: \"open"},
+        {"put k 'open x", "unterminated quote: 'open x"},
         {"put k it's", "(put)(k)(it's)"},
-        {"put k\xc2\xa0v", "a no-break space, where a plain one or quotes are needed: k\xc2\xa0v"},
+        {"put k\xc2\xa0v", "found a no-break space; use an ASCII space or quotes: k\xc2\xa0v"},
         {"put k 'a\xc2\xa0v'", "(put)(k)(a\xc2\xa0v)"},
         {"put k \xe2\x80\x98x\xe2\x80\x99",
-         "typographic quotes, where plain ones (\" or ') are needed: \xe2\x80\x98x\xe2\x80\x99"},
+         "found typographic quotes; use ASCII quotes (\" or '): \xe2\x80\x98x\xe2\x80\x99"},
         {"put k 5\xe2\x80\x99", "(put)(k)(5\xe2\x80\x99)"},
         {"put k \"\\q\"", "invalid syntax"},
-        {"put k \"\\x00\"", "a zero byte cannot be typed here"},
+        {"put k \"\\x00\"", "a NUL byte is not allowed here"},
     };
     struct fixture f;
     struct buf out = {0};
@@ -219,8 +219,9 @@ TEST(txn_parse, operations_take_the_flags_of_the_commands)
     assert_int_equal(got->request_put->lease, 0x1f);
     assert_true(got->request_put->prev_kv);
     assert_int_equal(op(&f, "get --prefix foo --limit 3 --order=descend --sort-by mod", &got), 4);
-    assert_string_equal(buf_cstr(&f.why),
-                        "bad sort target mod (there are CREATE, KEY, MODIFY, VALUE and VERSION)");
+    assert_string_equal(
+        buf_cstr(&f.why),
+        "bad sort target mod (valid values: CREATE, KEY, MODIFY, VALUE and VERSION)");
     assert_int_equal(op(&f, "get --prefix foo --limit 3 --order=descend --sort-by modify", &got),
                      CTL_OK);
     assert_bytes(got->request_range->range_end, "fop");
@@ -276,15 +277,15 @@ TEST(txn_parse, refuses_what_is_no_operation)
         {"get a b c", 128,
          "get command needs one argument as key and an optional argument as range_end"},
         {"put j {\"a\":1,\"b\":\"c d\"}", 128,
-         "too many arguments: put takes a key and a value. A value with blanks needs quotes: "
-         "put j '{\"a\":1,\"b\":\"c d\"}'"},
+         "too many arguments: put takes a key and a value. A value with spaces must be quoted: put "
+         "j '{\"a\":1,\"b\":\"c d\"}'"},
         {"put j it's a value", 128,
-         "too many arguments: put takes a key and a value. A value with blanks needs quotes: "
-         "put j \"it's a value\""},
+         "too many arguments: put takes a key and a value. A value with spaces must be quoted: put "
+         "j \"it's a value\""},
         {"del a b c", 128,
          "del command needs one argument as key and an optional argument as range_end"},
-        {"get a --consistency=x", 4, "unknown consistency flag \"x\" (there are l and s)"},
-        {"get a --order=bad", 4, "bad sort order bad (there are ASCEND and DESCEND)"},
+        {"get a --consistency=x", 4, "unknown consistency flag \"x\" (valid values: l and s)"},
+        {"get a --order=bad", 4, "bad sort order bad (valid values: ASCEND and DESCEND)"},
         {"get a --min-mod-rev=3 --max-mod-rev=2", 4, "getMinModRev(=3) > getMaxModRev(=2)"},
     };
     struct fixture f;

@@ -6,11 +6,12 @@
 #include <inttypes.h>
 
 static const struct pflag_spec backup_flags[] = {
-    {"data-dir", 0, PFLAG_STRING, "", "the directory of a member (required)", NULL},
-    {"wal-dir", 0, PFLAG_STRING, "", "its log, if that has a directory of its own", NULL},
-    {"backup-dir", 0, PFLAG_STRING, "", "the directory to make (required)", NULL},
-    {"backup-wal-dir", 0, PFLAG_STRING, "", "a directory of its own for the copy of the log", NULL},
-    {"with-v3", 0, PFLAG_BOOL, "true", "copy the keys of the v3 API too", NULL},
+    {"data-dir", 0, PFLAG_STRING, "", "data directory of the member (required)", NULL},
+    {"wal-dir", 0, PFLAG_STRING, "", "WAL directory, if it is separate from the data directory",
+     NULL},
+    {"backup-dir", 0, PFLAG_STRING, "", "backup directory to create (required)", NULL},
+    {"backup-wal-dir", 0, PFLAG_STRING, "", "separate directory for the copy of the WAL", NULL},
+    {"with-v3", 0, PFLAG_BOOL, "true", "also copy the v3 keys", NULL},
 };
 
 static const char *path_or_null(const struct command_call *call, const char *flag)
@@ -50,9 +51,9 @@ const struct command utl__backup_command = {
     .name = "backup",
     .use = "backup --data-dir {dir} --backup-dir {output dir} [options]",
     .summary =
-        "Copies a member's directory with its v2 keys; for v3 keys prefer etcdctl snapshot save",
+        "Copies a member's data directory with its v2 keys; for v3 keys use etcdctl snapshot save",
     .example = "etcdutl backup --data-dir /var/lib/etcd --backup-dir copy.etcd",
-    .long_text = "The copy becomes a cluster of one member: etcd --data-dir {output dir} "
+    .long_text = "Start the copy as a single-member cluster: etcd --data-dir {output dir} "
                  "--force-new-cluster",
     FLAGS(backup_flags),
     .check_args = needs_both_dirs,

@@ -7,8 +7,7 @@
 #include <inttypes.h>
 
 static const struct pflag_spec defrag_flags[] = {
-    {"data-dir", 0, PFLAG_STRING, "", "the directory of a member that is not running (required)",
-     NULL},
+    {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},
 };
 
 static int defrag(struct ctl *ctl, const struct command_call *call)
@@ -51,7 +50,7 @@ static int defrag_run(const struct command_call *call)
 const struct command utl__defrag_command = {
     .name = "defrag",
     .use = "defrag",
-    .summary = "Defragments the database file of a member: free space goes back to the file system",
+    .summary = "Defragments a member's database, returning free space to the file system",
     .example = "etcdutl defrag --data-dir /var/lib/etcd",
     FLAGS(defrag_flags),
     .check_args = utl__needs_data_dir,

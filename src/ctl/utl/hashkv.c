@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 static const struct pflag_spec hashkv_flags[] = {
-    {"rev", 0, PFLAG_INT64, "0", "hash the store up to this revision (0: all of it)", NULL},
+    {"rev", 0, PFLAG_INT64, "0", "hash the store up to this revision (0: the latest)", NULL},
 };
 
 FALLIBLE utl__hash_store(struct ctl *ctl, struct backend *backend, int64_t compact_revision,
@@ -120,7 +120,7 @@ static enum err needs_one(const struct command_call *call, struct buf *why)
 const struct command utl__hashkv_command = {
     .name = "hashkv",
     .use = "hashkv <filename>",
-    .summary = "Prints a hash of the keys' history in a file",
+    .summary = "Prints a hash of the key-value history in a database file",
     .example = "etcdutl hashkv /var/lib/etcd/member/snap/db",
     FLAGS(hashkv_flags),
     .check_args = needs_one,

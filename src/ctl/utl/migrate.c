@@ -13,16 +13,16 @@
 #include "storage/wal.h"
 
 static const struct pflag_spec migrate_flags[] = {
-    {"data-dir", 0, PFLAG_STRING, "", "the directory of a member that is not running (required)",
+    {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},
+    {"force", 0, PFLAG_BOOL, "false", "set the storage version even if the migration check fails",
      NULL},
-    {"force", 0, PFLAG_BOOL, "false", "mark them even so when that is refused", NULL},
     {"target-version", 0, PFLAG_STRING, "", "3.5, 3.6 or 3.7 (required)", NULL},
 };
 
 static const char migrate_long[] =
-    "An etcd does not start on files that are marked for a newer one. This goes back to a lower "
-    "version\n"
-    "when a whole cluster is stopped; while it runs, use etcdctl downgrade.";
+    "etcd does not start on data with a newer storage version. This command lowers the version "
+    "offline,\n"
+    "while the whole cluster is stopped. For a running cluster, use etcdctl downgrade.";
 
 #define META SLICE("meta")
 #define STORAGE_VERSION SLICE("storageVersion")
@@ -139,9 +139,9 @@ static FALLIBLE current_version(const struct migration *migration, struct versio
     return bolt_get(migration->meta, SLICE("term"), &row) == ERR_OK
                ? ERR_OK
                : errf(why, ERR_INVALID,
-                      "cannot detect storage schema version: missing term information; it is of "
-                      "etcd 3.4 or older, or has taken no snapshot since: start etcd 3.5 on it "
-                      "first");
+                      "cannot detect storage schema version: missing term information; the data is "
+                      "from etcd 3.4 or older, or has had no snapshot since then: start etcd 3.5 "
+                      "on it first");
 }
 
 /* Is there a way from one to the other? `why` has etcd's reason. */
@@ -183,7 +183,8 @@ static FALLIBLE migrate(struct migration *migration, bool is_forced, struct errb
     struct version current;
     char text[VERSION_TEXT];
     if (bolt_bucket(bolt_root(migration->tx), META, &migration->meta) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "the database has no bucket \"meta\": it is not etcd's");
+        return errf(why, ERR_CORRUPT,
+                    "the database has no bucket \"meta\": it is not an etcd database");
     }
     TRY(current_version(migration, &current, why));
     version_write(migration->target, text);
@@ -257,7 +258,7 @@ static int migrate_run(const struct command_call *call)
 const struct command utl__migrate_command = {
     .name = "migrate",
     .use = "migrate",
-    .summary = "Marks a member's files for another version of etcd",
+    .summary = "Migrates a data directory to the storage version of another etcd release",
     .example = "etcdutl migrate --data-dir /var/lib/etcd --target-version 3.6",
     .long_text = migrate_long,
     FLAGS(migrate_flags),

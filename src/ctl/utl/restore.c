@@ -22,31 +22,33 @@ const char utl__restore_long[] = "With --from, the newest snapshot before the wa
                                  "are not restored.";
 
 const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
-    {"data-dir", 0, PFLAG_STRING, "", "the directory to make (<name>.etcd when not given)", NULL},
-    {"wal-dir", 0, PFLAG_STRING, "", "a directory of its own for the log", NULL},
+    {"data-dir", 0, PFLAG_STRING, "", "data directory to create (default: <name>.etcd)", NULL},
+    {"wal-dir", 0, PFLAG_STRING, "", "separate directory for the WAL", NULL},
     {"initial-cluster", 0, PFLAG_STRING, "default=http://localhost:2380",
-     "the members of the new cluster, as the server's flag", NULL},
+     "members of the restored cluster, as for the server flag", NULL},
     {"initial-cluster-token", 0, PFLAG_STRING, "etcd-cluster",
-     "a name for the new cluster, as the server's flag", NULL},
+     "token of the restored cluster, as for the server flag", NULL},
     {"initial-advertise-peer-urls", 0, PFLAG_STRING, "http://localhost:2380",
-     "the peer URLs of this member, as the server's flag", NULL},
+     "peer URLs of this member, as for the server flag", NULL},
     {"name", 0, PFLAG_STRING, "default", "the name of this member", NULL},
     {"skip-hash-check", 0, PFLAG_BOOL, "false",
-     "the file has no digest behind it: it is a copy of a member's database", NULL},
+     "skip the integrity check; required for a file copied from a data directory", NULL},
     {"initial-memory-map-size", 0, PFLAG_UINT64, "0",
      "has no effect: a restore needs no memory map", NULL},
-    {"bump-revision", 0, PFLAG_UINT64, "0", "how far above its last revision the store goes on",
-     NULL},
+    {"bump-revision", 0, PFLAG_UINT64, "0",
+     "amount to add to the latest revision after the restore", NULL},
     {"mark-compacted", 0, PFLAG_BOOL, "false",
-     "compact up to the new revision (needed with --bump-revision)", NULL},
+     "mark the bumped revision as compacted (required with --bump-revision)", NULL},
     {"from", 0, PFLAG_NONEMPTY, "",
-     "a folder of etcdctl backup run, instead of a file (-: its files from standard input)", NULL},
+     "restore from this etcdctl backup run directory instead of a file (-: read its files from "
+     "standard input)",
+     NULL},
     {"timeline", 0, PFLAG_NONEMPTY, "",
      "with --from: the timeline to restore (default: the newest that matches)", NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},
     {"to-time", 0, PFLAG_TIME, "",
-     "with --from: restore what was current then, such as '2026-12-23 10:41' or 2h", NULL},
+     "with --from: the point in time to restore, such as '2026-12-23 10:41' or 2h", NULL},
 };
 
 void utl__show_progress(void *ctx, uint64_t done, uint64_t total)
@@ -244,7 +246,7 @@ static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
         return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --from");
     }
     if ((has_revision && has_time) || pflag_i64(flags, "to-revision") < 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "give one revision or one time");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "specify either one revision or one time");
     }
     if ((pflag_u64(flags, "bump-revision") > 0) != pflag_bool(flags, "mark-compacted")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");

@@ -106,7 +106,7 @@ static int restore_run_command(const struct command_call *call)
 static const struct command snapshot_commands[] = {
     {.name = "restore",
      .use = "restore <filename> --data-dir {output dir} [options]",
-     .summary = "Makes the directory of a new member out of a snapshot",
+     .summary = "Restores a snapshot to a new data directory",
      .example =
          "etcdutl snapshot restore backup.db --data-dir new.etcd\n"
          "etcdutl snapshot restore --from /var/backups/etcd --to-time '2026-12-23 10:41'\n"
@@ -117,16 +117,17 @@ static const struct command snapshot_commands[] = {
      .run = restore_run_command},
     {.name = "status",
      .use = "status <filename>",
-     .summary = "Prints what a snapshot holds",
+     .summary = "Prints the status of a snapshot file",
      .example = "etcdutl snapshot status backup.db -w table",
-     .long_text = "The simple format prints, with commas between them: hash, revision, total keys, "
-                  "total size,\nversion.",
+     .long_text = "The simple format prints these comma-separated fields: hash, revision, total "
+                  "keys, total size,\n"
+                  "version.",
      .run = status_run},
 };
 
 const struct command utl__snapshot_command = {
     .name = "snapshot",
     .use = "snapshot <subcommand>",
-    .summary = "Commands about snapshots",
+    .summary = "Manages snapshots",
     CHILDREN(snapshot_commands),
 };

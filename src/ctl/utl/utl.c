@@ -7,9 +7,9 @@ static const char *const formats[] = {"fields", "json", "protobuf", "simple", "t
 
 static const struct pflag_spec global_flags[] = {
     {"timeout", 0, PFLAG_DURATION, "10s",
-     "how long to wait while a server has the database open (0: for ever)", NULL},
+     "time to wait for the database file lock (0: wait indefinitely)", NULL},
     {"write-out", 'w', PFLAG_STRING, "simple",
-     "the format of answers: fields, json, protobuf, simple, table", formats},
+     "output format: fields, json, protobuf, simple, table", formats},
 };
 
 /* ---- set-up ---------------------------------------------------------------------------------- */
@@ -20,7 +20,7 @@ int utl__setup(struct ctl *ctl, const struct command_call *call)
     if (print_format_parse(pflag_str(call->flags, "write-out"), &format) != ERR_OK) {
         return ctl__fail(
             ctl, CTL_BAD_FEATURE,
-            "unsupported output format (there are fields, json, protobuf, simple and table)");
+            "unsupported output format (valid values: fields, json, protobuf, simple and table)");
     }
     printer_init(&ctl->printer, format, false, &ctl->out, &ctl->err);
     return CTL_OK;
@@ -92,7 +92,7 @@ static const struct command help_command = {
 static const struct command complete_command = {
     .name = "__complete",
     .use = "__complete [words]",
-    .summary = "Answers the completion scripts",
+    .summary = "Returns candidates to the completion scripts",
     .run = command_complete_run,
     .is_hidden = true,
     .flags_are_raw = true,
@@ -109,7 +109,7 @@ static const struct command *const commands[] = {
 static const struct command root = {
     .name = "etcdutl",
     .use = "etcdutl",
-    .summary = "The tool for the files of etcd members that are not running.",
+    .summary = "An offline administration tool for etcd data directories and snapshots.",
     .shared_flags = global_flags,
     .shared_flag_count = ARRAY_LEN(global_flags),
     .child_pointers = commands,

@@ -26,9 +26,9 @@
 #include <stdio.h>
 
 static const struct pflag_spec verify_flags[] = {
-    {"data-dir", 0, PFLAG_STRING, "", "the directory of a member that is not running (required)",
+    {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},
+    {"wal-dir", 0, PFLAG_STRING, "", "WAL directory, if it is separate from the data directory",
      NULL},
-    {"wal-dir", 0, PFLAG_STRING, "", "its log, if that has a directory of its own", NULL},
 };
 
 #define ENTRIES_MAX 1000 /* looked at for what they have put */
@@ -102,7 +102,7 @@ static bool read_log(struct verification *v)
     }
     mem_free(list);
     if (err != ERR_OK) {
-        found(v, "the log cannot be read: %s", why.text);
+        found(v, "the WAL cannot be read: %s", why.text);
     }
     return err == ERR_OK;
 }
@@ -127,11 +127,11 @@ static bool read_database(struct verification *v)
     bolt_tx_set_progress(v->tx, NULL);
     progress_end(&bar);
     if (err != ERR_OK) {
-        found(v, "the database is damaged: %s", why.text);
+        found(v, "the database is corrupt: %s", why.text);
         return false;
     }
     if (bolt_bucket(bolt_root(v->tx), SLICE("meta"), &meta) != ERR_OK) {
-        found(v, "the database has no bucket \"meta\": it is not etcd's");
+        found(v, "the database has no bucket \"meta\": it is not an etcd database");
         return false;
     }
     v->index = meta_number(meta, "consistent_index");
@@ -148,8 +148,8 @@ static bool compare_indices(struct verification *v)
                                         snap_db_name(&v->ctl->arena, v->start.index));
     if (v->index > last) {
         found(v,
-              "the database has applied entry %" PRIu64 ", but the log ends with entry %" PRIu64
-              ": the log is older, or has lost its end",
+              "the database has applied entry %" PRIu64 ", but the WAL ends with entry %" PRIu64
+              ": the WAL is outdated or truncated",
               v->index, last);
         return false;
     }
@@ -157,8 +157,8 @@ static bool compare_indices(struct verification *v)
         if (!disk_exists(v->ctl->env->disk, received)) {
             found(v,
                   "the database ends with entry %" PRIu64
-                  ", but the log begins behind entry %" PRIu64
-                  ": the database is older, and what lies between is lost",
+                  ", but the WAL begins after entry %" PRIu64
+                  ": the database is outdated, and the entries in between are lost",
                   v->index, v->start.index);
         }
         return false; /* else the next start puts the received database in its place */
@@ -169,8 +169,8 @@ static bool compare_indices(struct verification *v)
     raft_term term = v->log.entries[v->index - v->start.index - 1].term;
     if (v->term != 0 && v->term != term) {
         found(v,
-              "entry %" PRIu64 " is of term %" PRIu64 " in the database and of term %" PRIu64
-              " in the log: they are of different members",
+              "entry %" PRIu64 " has term %" PRIu64 " in the database and term %" PRIu64
+              " in the WAL: they belong to different members",
               v->index, v->term, term);
         return false;
     }
@@ -292,7 +292,7 @@ static void compare_rows(struct verification *v)
     for (; err == ERR_OK && v->sure > 0; err = bolt_cursor_prev(&cursor, &item)) {
         struct mvcc_row row;
         if (mvcc_row_parse(item.value, &row) != ERR_OK) {
-            found(v, "a row of bucket \"key\" is no key-value");
+            found(v, "a row of bucket \"key\" is not a valid key-value pair");
             return;
         }
         struct wanted *wanted = wanted_find(v, row.key);
@@ -302,7 +302,7 @@ static void compare_rows(struct verification *v)
         wanted->is_sure = false;
         v->sure--;
         if (item.key.len == TOMBSTONE_LEN || !slice_eq(row.value, wanted->value)) {
-            report_key(v, wanted, "has something else for it");
+            report_key(v, wanted, "has a different record for it");
         }
     }
 }
@@ -336,12 +336,12 @@ static void verify(struct verification *v)
     }
     if (v->findings == 0 && v->log.entry_count == 0) {
         buf_printf(&v->ctl->out,
-                   "Log and database fit: no entries since the snapshot at %" PRIu64
+                   "WAL and database are consistent: no entries since the snapshot at %" PRIu64
                    ", applied up to %" PRIu64 "\n",
                    v->start.index, v->index);
     } else if (v->findings == 0) {
         buf_printf(&v->ctl->out,
-                   "Log and database fit: entries %" PRIu64 " to %" PRIu64
+                   "WAL and database are consistent: entries %" PRIu64 " to %" PRIu64
                    ", applied up to %" PRIu64 "\n",
                    v->start.index + 1, v->start.index + v->log.entry_count, v->index);
     }
@@ -385,9 +385,9 @@ static int verify_run(const struct command_call *call)
 const struct command utl__verify_command = {
     .name = "verify",
     .use = "verify --data-dir {dir}",
-    .summary = "Checks that the log of a member that is not running fits its database",
+    .summary = "Verifies that the WAL and the database of a stopped member are consistent",
     .example = "etcdutl verify --data-dir /var/lib/etcd",
-    .long_text = "Prints a sentence for everything that is wrong, and then exits with status 1.",
+    .long_text = "Prints one line per problem, and exits with status 1 if there is any.",
     FLAGS(verify_flags),
     .check_args = utl__needs_data_dir,
     .run = verify_run,

@@ -158,8 +158,8 @@ static void judge(struct digests *digests, uint64_t verdict)
     }
     if (digests->own.is_known) {
         LOG_ERROR(&server->log,
-                  "the data of this member differ from those of the majority; it serves no clients "
-                  "until it has taken them over",
+                  "data inconsistency detected: this member differs from the majority; rejecting "
+                  "client requests until resynchronized from the leader",
                   log_hex("local-member-id", server->machine->member_id),
                   log_u64("index", digests->asked), log_hex("digest", digests->own.sum),
                   log_hex("digest-of-majority", verdict));
@@ -227,8 +227,8 @@ static void end_round(struct digests *digests)
     } else if (!digests->is_disputed) {
         digests->is_disputed = true;
         LOG_ERROR(&server->log,
-                  "the data of members differ, and there is no majority to say whose are right; "
-                  "compare them with \"etcdctl endpoint hashkv --cluster\" and replace a member",
+                  "data inconsistency detected, and no majority of members agrees; compare them "
+                  "with \"etcdctl endpoint hashkv --cluster\" and replace a member",
                   log_u64("index", digests->asked));
     }
 }
@@ -284,8 +284,8 @@ static void tick(struct server *server)
         server__yield(server);
     }
     if (digests->is_fenced && now - digests->fenced_at >= FENCED_MAX_NS) {
-        fatal("the data of this member differ from those of the majority, and no leader has sent "
-              "its own; replace this member");
+        fatal("data inconsistency detected: this member differs from the majority, and no leader "
+              "has sent its database; replace this member");
     }
 }
 
@@ -330,7 +330,7 @@ static void heal(struct digests *digests, raft_id id)
     }
     digests->healed = id;
     digests->healed_at = now;
-    LOG_WARN(&server->log, "a member whose data differ gets the database",
+    LOG_WARN(&server->log, "sending the database to a member with inconsistent data",
              log_hex("remote-member-id", id));
     server__deliver(server, &message);
 }
@@ -432,8 +432,7 @@ static void read_done(struct job *job)
     server->working--;
     digests->is_read = digests->takeover.err == ERR_OK;
     if (!digests->is_read) {
-        LOG_WARN(&server->log,
-                 "the database that has come cannot be used; another one is asked for",
+        LOG_WARN(&server->log, "the received database is unusable; requesting another one",
                  log_error(digests->takeover.why.text));
         drop_state(digests);
     }
@@ -474,7 +473,7 @@ static void end_fence(struct digests *digests)
     drop_state(digests);
     raft_set_barred(node_raft(server->node), false);
     server__kick(server);
-    LOG_INFO(&server->log, "took over the data of the majority",
+    LOG_INFO(&server->log, "resynchronized the database from the leader",
              log_u64("index", server->machine->applied));
 }
 
@@ -503,12 +502,13 @@ static void place(struct digests *digests)
         return;
     }
     if (err != ERR_OK) {
-        fatal("cannot take over the data of the majority: %s; replace this member if it goes on",
+        fatal("cannot resynchronize the database from the leader: %s; replace this member if the "
+              "error persists",
               takeover->why.text);
     }
     if (!is_same) {
-        fatal("took over the data of the majority, but members have changed meanwhile; start this "
-              "member again");
+        fatal("resynchronized the database from the leader, but the membership changed meanwhile; "
+              "restart this member");
     }
     end_fence(digests);
 }

@@ -114,7 +114,7 @@ static void change(struct roster *roster, enum request_kind kind, const void *me
 static void promote(struct roster *roster, member_id id)
 {
     if (roster->announced != id) {
-        LOG_INFO(&roster->server->log, "a learner that has caught up is to become a voter",
+        LOG_INFO(&roster->server->log, "promoting a learner that has caught up",
                  log_hex("member-id", id));
         roster->announced = id;
     }
@@ -129,7 +129,7 @@ static void remove_dead(struct roster *roster, const struct absence *absence)
     mono_ns away_ns = loop_now(roster->server->loop) - absence->since;
     LOG_WARN(&roster->server->log,
              absence->is_learner ? "removing a learner that was unreachable for too long"
-                                 : "removing a voter that was away for too long",
+                                 : "removing a voter that was unreachable for too long",
              log_hex("member-id", absence->id), log_duration("away", (int64_t)away_ns));
     roster->remove = (Etcdserverpb__MemberRemoveRequest)ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     roster->remove.id = absence->id;
@@ -350,8 +350,8 @@ static void warn_if_alone(const struct server *server)
         url_map_parse(&arena, slice_str(server->config->initial_cluster), &map, NULL) == ERR_OK &&
         map.count > 1) {
         LOG_ERROR(&server->log,
-                  "this member is a cluster of its own, and shares no data with the others that "
-                  "--initial-cluster names: the flag counts at the first start alone",
+                  "this member is a single-member cluster, and shares no data with the other "
+                  "members in --initial-cluster: the flag applies only at the first start",
                   log_hex("cluster-id", server->machine->cluster_id),
                   log_str("initial-cluster", server->config->initial_cluster),
                   log_str("remedy", "start the others with an empty data directory and --join, or "

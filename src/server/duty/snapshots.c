@@ -299,7 +299,7 @@ static void save_done(struct job *job)
         return;
     }
     if (s->save_err != ERR_OK) {
-        fatal("cannot save a snapshot: %s; make room or repair the disk, then start again",
+        fatal("cannot save a snapshot: %s; free disk space or repair the disk, then restart",
               s->why.text);
     }
     server_metrics_snap_saved(s->server->metrics, env_now_mono(s->server->options.env) - s->began);

@@ -119,8 +119,9 @@ static void disarm(struct server *server, uint64_t in_use)
     alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
     struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &alarm);
     server->space->disarmed_at = loop_now(server->loop);
-    LOG_INFO(&server->log, "there is space again; disarming the alarm", log_str("alarm", "NOSPACE"),
-             log_hex("from", server->machine->member_id), log_u64("db-size-in-use-bytes", in_use),
+    LOG_INFO(&server->log, "space is available again; disarming the NOSPACE alarm",
+             log_str("alarm", "NOSPACE"), log_hex("from", server->machine->member_id),
+             log_u64("db-size-in-use-bytes", in_use),
              log_u64("threshold-percent", server->config->nospace_disarm_threshold_percent));
     node_propose(server->node, payload, false);
     raft_payload_unref(&payload);
@@ -186,16 +187,17 @@ static void changed(struct server *server, const char *what, const char *why)
     if (!is_low(space)) {
         space->alarm_put_off = 0;
         LOG_INFO(&server->log,
-                 "there is space on the disk again; disarm the alarm to go on writing",
+                 "disk space is available again; disarm the NOSPACE alarm to resume writes",
                  log_str("alarm", "NOSPACE"));
         return;
     }
-    LOG_WARN(&server->log, "the disk is full; make room on it", log_str("for", what),
+    LOG_WARN(&server->log, "the disk is full; free disk space", log_str("for", what),
              log_str("path", why));
     if (backend_is_defragmenting(server->machine->backend)) {
         space->alarm_put_off = server->space->is_alarm_proposed ? 0 : PUT_OFF_RETRIES;
-        backend_defrag_cancel(server->machine->backend, ERR_NOSPACE,
-                              "the disk is full, and others need what is left of it");
+        backend_defrag_cancel(
+            server->machine->backend, ERR_NOSPACE,
+            "the disk is full, and the remaining space is reserved for other writes");
     } else {
         server__raise_nospace(server);
     }

@@ -129,7 +129,8 @@ static void save_run(struct job *job)
 
 __attribute__((noreturn)) static void cannot_take_over(const struct installer *installer)
 {
-    fatal("cannot take over the state of another member: %s; replace this member if it goes on",
+    fatal("cannot install the snapshot of another member: %s; replace this member if the error "
+          "persists",
           installer->takeover.why.text);
 }
 
@@ -137,8 +138,8 @@ static void save_done(struct job *job)
 {
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
     if (installer->save_err != ERR_OK) {
-        fatal("cannot save the snapshot of another member: %s; make room or repair the disk, then "
-              "start again",
+        fatal("cannot save the snapshot of another member: %s; free disk space or repair the disk, "
+              "then restart",
               installer->takeover.why.text);
     }
     if (installer->takeover.err != ERR_OK) {

@@ -149,7 +149,7 @@ static void write_done(struct job *job)
         return;
     }
     if (!keeper->has_failed) {
-        LOG_WARN(&keeper->server->log, "cannot write down which revision was current when",
+        LOG_WARN(&keeper->server->log, "cannot save revision timestamps",
                  log_str("path", keeper->path), log_error(keeper->why.text));
     }
     keeper->has_failed = true;
@@ -179,7 +179,7 @@ static void read_file(struct timekeeper *keeper)
     }
     if (err != ERR_OK) {
         file_close(&keeper->file);
-        LOG_WARN(&keeper->server->log, "cannot read which revision was current when",
+        LOG_WARN(&keeper->server->log, "cannot load revision timestamps",
                  log_str("path", keeper->path), log_error(why.text));
     }
     buf_fini(&text);

@@ -124,13 +124,14 @@ static void tick(struct server *server)
     if ((hangs_ns > 0) != server->transfers->was_hanging) {
         server->transfers->was_hanging = hangs_ns > 0;
         if (hangs_ns > 0) {
-            LOG_WARN(&server->log,
-                     "a write to the log has not ended for an election timeout; until it has, this "
-                     "member does not campaign, and hands leadership over if the others can write",
-                     log_duration("took", (int64_t)hangs_ns),
-                     log_str("path", config_wal_dir(server->config)));
+            LOG_WARN(
+                &server->log,
+                "a WAL write has stalled for an election timeout; until it completes, this member "
+                "does not campaign, and transfers leadership if other members can write",
+                log_duration("took", (int64_t)hangs_ns),
+                log_str("path", config_wal_dir(server->config)));
         } else {
-            LOG_INFO(&server->log, "the log is written again",
+            LOG_INFO(&server->log, "WAL writes have resumed",
                      log_str("path", config_wal_dir(server->config)));
         }
     }

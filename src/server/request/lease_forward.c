@@ -121,7 +121,7 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     if (answer->status == 404) {
         server__reply_no_lease(server, request);
     } else if (answer->status != 200) {
-        LOG_DEBUG(&server->log, "the leader did not answer for a lease",
+        LOG_DEBUG(&server->log, "the leader did not respond to a forwarded lease request",
                   log_hex("leader-member-id", question->leader), log_u64("status", answer->status),
                   log_error(answer->why));
     } else if (request->kind == REQUEST_LEASE_RENEW) {

@@ -240,7 +240,7 @@ static bool yields_first(struct server *server, struct server_request *request, 
         return false;
     }
     if (request->state != REQUEST_PROMOTING) {
-        LOG_INFO(&server->log, "another member is to lead before the leader is removed",
+        LOG_INFO(&server->log, "transferring leadership before removing the leader",
                  log_hex("requested-member-id", removed));
         raft_id successor = priority_successor(server);
         raft_transfer_leader(node_raft(server->node), successor);
@@ -275,7 +275,7 @@ void server__change_members(struct server *server, struct server_request *reques
         server__finish(server, request,
                        status); /* The roster has logged the reason, at a limited rate. */
     } else {
-        LOG_WARN(&server->log, "rejecting a change of the members",
+        LOG_WARN(&server->log, "rejecting a membership change",
                  log_str("request", request_kind_name(request->kind)),
                  log_hex("local-member-id", server->machine->member_id),
                  log_hex("requested-member-id", change.node_id),

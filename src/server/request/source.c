@@ -170,7 +170,7 @@ static void give_up(struct server_source *job)
 
 static void give_up_slow(struct server_source *job, const char *why)
 {
-    LOG_WARN(&job->server->log, "gave up a range reply that compaction waits for",
+    LOG_WARN(&job->server->log, "aborted a range response that was blocking compaction",
              log_str("why", why), log_u64("size", reply_stream_len(job->stream)),
              log_i64("revision", reply_stream_revision(job->stream)));
     give_up(job);
@@ -195,9 +195,9 @@ void server__give_up_sources(struct server *server)
         job->is_waited_for = true;
         job->has_moved = false;
         if (now - job->waited_since >= SOURCE_HOLD_NS) {
-            give_up_slow(job, "it takes too long");
+            give_up_slow(job, "it exceeded the time limit");
         } else if (now - job->moved_at >= SOURCE_STALL_NS) {
-            give_up_slow(job, "the client does not read");
+            give_up_slow(job, "the client stopped reading");
         }
     }
 }

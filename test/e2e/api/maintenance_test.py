@@ -260,7 +260,7 @@ def a_page_that_rots_while_the_server_runs_is_found_by_the_scrub():
             os.pwrite(file.fileno(), bytes([data[at] ^ 0x10]), at)
     server.process.wait(60)
     equal(server.process.returncode, 1)
-    page = re.search(r"page (\d+) does not have the checksum that was written with it", server.logged())
+    page = re.search(r"page (\d+) has a checksum mismatch", server.logged())
     assert page and int(page[1]) in [at // 4096 for at in places], server.logged()[-2000:]
     contains(server.logged(), db(server))
     server.start(wait=False)
@@ -466,7 +466,7 @@ def a_save_that_fails_leaves_no_file():
     status, _, err = tool(ETCDCTL, "--endpoints", "127.0.0.1:1", "--command-timeout=300ms", "snapshot", "save", path,
                           check=False)
     equal(status, 5)
-    contains(err, '"no connection; trying again"')
+    contains(err, '"not connected; retrying"')
     contains(err, "dial tcp 127.0.0.1:1: connect: connection refused")
     equal(os.listdir(os.path.dirname(path)), [])
 
@@ -498,7 +498,7 @@ def streams_are_capped_and_a_client_that_takes_nothing_loses_its_own():
     anonymous = [int(line.split()[1]) for line in open(f"/proc/{server.process.pid}/status") if "RssAnon" in line][0]
     note(f"16 streams that stand still: RSS grew by {grown >> 10} KiB, anonymous {anonymous} KiB")
     memory_within(anonymous, 64 * 1024, "KiB of anonymous memory with 16 streams")
-    wait_until(lambda: "a client has stopped to take a snapshot" in server.logged(), "a stalled stream ends")
+    wait_until(lambda: "aborting a snapshot download because the client has stalled" in server.logged(), "a stalled stream ends")
     data, _, _ = snapshot(server)  # its place is free again
     if len(data) < 3000 * 5000:
         raise AssertionError(f"a snapshot of {len(data)} bytes")

@@ -52,7 +52,7 @@ def work_on_a_members_files_shows_how_far_it_is():
     for number in range(20):
         ctl(server, "put", str(number), stdin="v" * 1000000)
     server.stop()
-    for command, last in (("verify", "Log and database fit"), ("defrag", "finished defragmenting")):
+    for command, last in (("verify", "WAL and database are consistent"), ("defrag", "finished defragmenting")):
         text = on_a_terminal(os.path.join(BUILD, "etcdutl"), command, "--data-dir", server.data_dir)
         contains(text, "%\r\x1b[K")
         contains(text.rpartition("\x1b[K")[2], last)

@@ -109,7 +109,7 @@ def plain(text: str) -> str:
     text = "\n".join(line for line in text.splitlines() if not line.startswith('{"level"'))
     text = re.sub(r"\b[0-9a-f]{15,19}\b|\b\d{17,20}\b", "ID", text)
     text = re.sub(r"\. took [\d.]+[mµ]?s\.", "", text)
-    text = text.replace(" (there are read, write and readwrite)", "")  # more than the official one says
+    text = text.replace(" (valid values: read, write and readwrite)", "")  # more than the official one says
     return re.sub(r"127\.0\.0\.1:\d+", "HERE", text)
 
 
@@ -297,7 +297,7 @@ def logins_that_wait_have_a_limit_in_memory_and_go_with_their_clients():
                if one.exception().code().name == "UNKNOWN"]
     print(f"# {len(refused)} of 25 refused")
     contains(refused[0], "etcdserver: too many requests: ")
-    contains(refused[0], " passwords wait to be checked")
+    contains(refused[0], " password checks are queued")
     gone = [login(b"root", b"guess%d" % number, padding) for number in range(12)]
     for one in gone:
         one.cancel()

@@ -174,7 +174,7 @@ def a_timeline_from_the_future_does_not_outrank_that_of_a_later_host():
         backup.wait_current("uploaded")
         backup.stop()
     equal(keys_of(server, "--backup", remote), ["new", "old"])
-    contains(restore_into(Server(), remote).stderr, "began under a clock that was ahead")
+    contains(restore_into(Server(), remote).stderr, "began while the clock was ahead")
     ctl(server, "backup", "verify", "--cluster", remote)
     server.stop()
 
@@ -272,7 +272,7 @@ def readers_start_again_when_files_expire_or_are_merged():
     def unlink(paths):
         for path in paths:
             os.unlink(path)
-    for command, text in (([ETCDCTL, "backup", "verify"], "3 files are whole"),
+    for command, text in (([ETCDCTL, "backup", "verify"], "3 files are intact"),
                           ([ETCDCTL, "history", "k", "-w", "json", "--backup"], '"revision":5')):
         folder, paths = prepare()
         status, out = run_during([*command, folder], paths[0], lambda: unlink(paths[:3]))

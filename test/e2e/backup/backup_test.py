@@ -138,7 +138,7 @@ def a_cluster_that_is_away_is_waited_for():
     ctl(server, "put", "a", "1")
     server.stop()
     with Backup(address(server)) as backup:
-        backup.wait(lambda: "the cluster does not answer" in backup.said())
+        backup.wait(lambda: "the cluster does not respond" in backup.said())
         server.start()
         backup.wait(lambda: len(backup.snapshots()), 1)
         server.kill()
@@ -402,7 +402,7 @@ def revisions_that_a_server_leaves_out_are_asked_for_again():
                 backup.wait(lambda: backup.last(), 5)
                 equal(forgetful.starts, [2, 3])
                 equal([int.from_bytes(key[:8], "big") for key in changes(backup.change_files())], [2, 3, 4, 5])
-            contains(backup.said(), "left out revisions")
+            contains(backup.said(), "skipped revisions")
         fake.stop(None)
 
 

@@ -43,14 +43,14 @@ def a_good_backup_passes():
     for binary in binaries():
         server = Server(binary=binary).start()
         folder, last = filled(server)
-        equal(verify(folder), (0, "files that are whole: 6; hashes equal to the cluster's: 4\n"))
+        equal(verify(folder), (0, "intact files: 6; hashes equal to the cluster's: 4\n"))
         ctl(server, "put", "after", "the backup")
         ctl(server, "compact", str(last - 1))
-        equal(verify(folder, "--cluster", server=server), (0, "files that are whole: 6; hashes equal to the cluster's: 5\n"))
+        equal(verify(folder, "--cluster", server=server), (0, "intact files: 6; hashes equal to the cluster's: 5\n"))
         ctl(server, "compact", str(last + 1))
         status, said = verify(folder, "--cluster", server=server)
         equal(status, 1)
-        contains(said, f"the cluster cannot tell its hash of revision {last}: ")
+        contains(said, f"cannot get the cluster's hash of revision {last}: ")
         server.stop()
 
 
@@ -66,7 +66,7 @@ def what_is_wrong_is_named():
     wrong = backup_files.write_file(folder, last - 1, last, found + [backup_files.kv_hash(last, 0, value)])
     status, said = verify(folder)
     equal((status, len(said.splitlines())), (1, 1))
-    contains(said, f"revision {last} is not what the cluster had: HashKV is ")
+    contains(said, f"revision {last} does not match the cluster's history: HashKV is ")
     os.unlink(wrong)
 
     os.rename(os.path.join(folder, names[0]), os.path.join(folder, "aside"))
@@ -79,11 +79,11 @@ def what_is_wrong_is_named():
     os.rename(os.path.join(folder, "aside"), middle)
 
     impossible = backup_files.write_file(folder, last, last + 1, [backup_files.change(last + 1, b"", is_delete=True)])
-    equal(verify(folder), (1, f"{impossible}: a change is no key-value\n"))
+    equal(verify(folder), (1, f"{impossible}: a change is not a valid key-value pair\n"))
     os.unlink(impossible)
 
     snapshot = os.path.join(folder, next(name for name in sorted(os.listdir(folder)) if name.endswith(".db")))
-    for path, said in ((middle, "the file is damaged, or no change file"), (snapshot, "the snapshot is corrupt")):
+    for path, said in ((middle, "the file is corrupt, or is not a change file"), (snapshot, "the snapshot is corrupt")):
         with open(path, "r+b") as file:
             file.seek(os.path.getsize(path) // 2)
             byte = file.read(1)

@@ -95,7 +95,7 @@ def a_time_is_found_and_what_nobody_saw_is_said():
         records.insert(number, backup_files.point(first + number, seconds_ago(second)[0]))
     backup_files.write_file(folder, first, first + 20, records, times=(seconds_ago(900)[0], seconds_ago(700)[0]))
     server.stop()
-    for second, revision, said in ((950, 0, ""), (795, 5, ""), (760, 10, "does not know what was current then"),
+    for second, revision, said in ((950, 0, ""), (795, 5, ""), (760, 10, "does not record the exact revision at that time"),
                                    (722, 18, ""), (600, 20, f"The backup ends with revision {first + 20} of ")):
         time = seconds_ago(second)[1]
         other, done = restore(folder, "--to-time", time)
@@ -202,24 +202,24 @@ def damage_is_named_with_its_file_and_nothing_is_left():
         ctl(server, "put", f"k{number}", "v")
     found = backup_files.changes(backup_files.events(server, first, first + 9))
     server.stop()
-    equal(refused(scratch("empty")).count("there is no snapshot of a backup"), 1)
+    equal(refused(scratch("empty")).count("the directory contains no backup snapshot"), 1)
     backup_files.write_file(folder, first, first + 3, found[:3])
     last = backup_files.write_file(folder, first + 4, first + 9, found[4:])
     contains(refused(folder), f"revisions {first + 4} to {first + 4} are missing")
     os.unlink(last)
     for records, said in ((found[:5], "out of order"), (found[4:], f"revisions {first + 4} to {first + 4} are missing"),
-                          ([backup_files.change(first + 4, b"junk")], "a change is no key-value")):
+                          ([backup_files.change(first + 4, b"junk")], "a change is not a valid key-value pair")):
         path = backup_files.write_file(folder, first + 3, first + 4 + len(records), records)
         contains(refused(folder), f"{path}: ")
         os.unlink(path)
     path = backup_files.write_file(folder, first + 3, first + 5, found[3:5])
     with open(path, "r+b") as file:
         file.truncate(os.path.getsize(path) - 3)
-    contains(refused(folder), f"{path}: the file is cut short")
+    contains(refused(folder), f"{path}: the file is truncated")
     equal(refused(folder, "--to-revision", str(first + 50)), f"Error: {folder} ends with revision {first + 5}")
     os.unlink(path)
     path = backup_files.write_file(folder, first + 3, first + 5, found[3:5], cluster=9)
-    contains(refused(folder), f"{path}: is of another cluster than the files before")
+    contains(refused(folder), f"{path}: belongs to a different cluster than the previous files")
     snapshot = [os.path.join(folder, name) for name in os.listdir(folder) if name.endswith(".db")][0]
     with open(snapshot, "r+b") as file:
         file.write(b"x")
@@ -252,7 +252,7 @@ def the_files_may_come_through_standard_input_in_any_order():
         equal(os.listdir(other.dir), ["data"])  # and nothing of the temporary folder
         equal(ctl(started(other), "get", "k", "--print-value-only")[1], f"{number}\n")
         other.stop()
-    for junk, said in ((b"{}", "has something else than *.db and *.changes.gz of a backup"), (None, "cut short")):
+    for junk, said in ((b"{}", "contains data other than the *.db and *.changes.gz files of a backup"), (None, "truncated")):
         with open(joined, "r+b") as file:
             file.truncate(os.path.getsize(joined) - (0 if junk else 5))
             file.seek(0, os.SEEK_END)
@@ -292,8 +292,8 @@ def a_wrong_command_line_is_refused():
     for args, said in (((), "snapshot restore requires exactly one argument"),
                        (("a.db", "--from", "b"), "give either a file or --from, not both"),
                        (("a.db", "--to-revision", "5"), "--to-revision and --to-time need --from"),
-                       (("--from", "b", "--to-revision", "5", "--to-time", "1h"), "give one revision or one time"),
-                       (("--from", "b", "--to-revision", "-5"), "give one revision or one time")):
+                       (("--from", "b", "--to-revision", "5", "--to-time", "1h"), "specify either one revision or one time"),
+                       (("--from", "b", "--to-revision", "-5"), "specify either one revision or one time")):
         done = subprocess.run([ETCDUTL, "snapshot", "restore", *args], capture_output=True, text=True, check=False)
         equal((done.returncode, done.stderr), (128, f"Error: {said}\n"))
 

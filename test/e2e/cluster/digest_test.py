@@ -11,8 +11,8 @@ from pbtiny import Client, message
 from peer_gate import PeerGate
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
-DIFFERS = "the data of this member differ from those of the majority"
-HEALED = "took over the data of the majority"
+DIFFERS = "data inconsistency detected: this member differs from the majority"
+HEALED = "resynchronized the database from the leader"
 
 
 def comes(server, line, seconds=60):
@@ -142,7 +142,7 @@ def members_of_an_etcd_are_left_alone():
     load.stop()
     same_state(cluster.members)
     for member in cluster.members:
-        equal([line for line in member.logged().splitlines() if "the data of" in line], [])
+        equal([line for line in member.logged().splitlines() if "data inconsistency detected" in line or "the database from the leader" in line], [])
     cluster.stop()
 
 

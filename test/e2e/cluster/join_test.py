@@ -180,7 +180,7 @@ def members_on_one_machine_join_over_loopback() -> None:
     taken.peer_url = first.peer_url
     ends(taken, "address already in use")
     other = Local("m4", first, ("--initial-advertise-peer-urls", first.peer_url))
-    ends(other, "is not known to lead to this host", "etcdctl member remove")
+    ends(other, "is not known to refer to this host", "etcdctl member remove")
     equal(sorted(members(first)), ["m1", "m2", "m3"])
     stop(first, *joiners)
 
@@ -204,7 +204,7 @@ def tls_and_users() -> None:
     second.url, second.peer_url = second.url.replace("http:", "https:"), second.peer_url.replace("http:", "https:")
     ends(second, "--join-user takes a user with the role root")
     bare = Local("m3", first, ("--join-cert", cert, "--join-key", key, "--join-cacert", authority.ca))
-    ends(bare, "speak TLS with each other: give --peer-cert-file")
+    ends(bare, "uses peer TLS: also specify --peer-cert-file")
     second.words += ["--join-user=root"]
     second.env = {"ETCD_JOIN_PASSWORD": "secretpw"}
     second.start(wait=False)
@@ -313,10 +313,10 @@ def clusters_of_one_that_were_meant_as_one_are_noticed() -> None:
     servers[0].flags = ["--initial-cluster", ",".join(f"{server.name}={server.peer_url}" for server in servers)]
     servers[0].restart()
     end = time.monotonic() + 60
-    while "this member is a cluster of its own" not in servers[0].logged():
+    while "this member is a single-member cluster" not in servers[0].logged():
         assert time.monotonic() < end, servers[0].logged()
         time.sleep(0.05)
-    equal("cluster of its own" in servers[1].logged(), False)
+    equal("is a single-member cluster" in servers[1].logged(), False)
     stop(*servers)
 
 

@@ -302,7 +302,7 @@ def breaks_off(binary):
 
 @test
 def a_database_that_breaks_off_on_its_way_goes_on_where_it_was():
-    contains(breaks_off(None), '"msg":"going on with a database snapshot"')
+    contains(breaks_off(None), '"msg":"resuming a database snapshot transfer"')
 
 
 @test

@@ -206,7 +206,7 @@ def a_full_or_corrupt_replica_raises_no_alarm():
     subprocess.run([built(DAMAGE), os.path.join(replica.data_dir, "member/snap/db"), "sound", "wrong"], check=True)
     replica.start(wait=False)
     wait_for_log(replica, "data inconsistency detected on this read replica")
-    wait_for_log(replica, "took over the data of the majority")
+    wait_for_log(replica, "resynchronized the database from the leader")
     equal(ctl(replica, "get", "a", "--print-value-only")[1], "sound\n")
     equal("CORRUPT" in voter.logged() or "NOSPACE" in voter.logged(), False)
     equal(ctl(voter, "alarm", "list")[1], "")

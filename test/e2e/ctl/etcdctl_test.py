@@ -22,8 +22,8 @@ def refused(server, *words, says, status=128, **options):
 def a_value_with_blanks_needs_quotes():
     server = Server().start()
     ctl(server, "put", "a", "old")
-    refused(server, "put", "a", "b", "c", says="too many arguments: put takes a key and a value. A value with blanks needs "
-                                               "quotes: put a 'b c'")
+    refused(server, "put", "a", "b", "c", says="too many arguments: put takes a key and a value. A value with spaces must be "
+                                               "quoted: put a 'b c'")
     refused(server, "get", "a", "b", "c", says="get command needs one argument as key and an optional argument as range_end")
     refused(server, "watch", "a", "b", "c", says="bad number of arguments")
     equal(ctl(server, "get", "a")[1], "a\nold\n")
@@ -57,9 +57,9 @@ def as_saved(text):
     yield "CR", text.replace("\n", "\r").encode(), "end in CR alone"
     yield "typographic quotes", curly.encode(), "typographic quotes"
     yield "typographic quotes in a put", text.replace('"two words"', "\u201ctwo words\u201d").encode(), "typographic quotes"
-    yield "no empty line at the end", text.rstrip("\n").encode(), "an empty line ends each"
+    yield "no empty line at the end", text.rstrip("\n").encode(), "each must end with an empty line"
     yield "no quotes", text.replace("'", "").encode(), """put j '{"a":1,"b":"c d"}'"""
-    yield "a quote left open", text.replace('words"', "words").encode(), 'a quote has no end: "two words'
+    yield "a quote left open", text.replace('words"', "words").encode(), 'unterminated quote: "two words'
 
 
 @test
@@ -167,7 +167,7 @@ def auth_enable_makes_the_role_of_root():
 def permissions_are_granted_and_shown():
     server = Server().start()
     ctl(server, "role", "add", "r")
-    refused(server, "role", "grant-permission", "r", "rw", "k", says="invalid permission type: rw (there are read, write and readwrite)")
+    refused(server, "role", "grant-permission", "r", "rw", "k", says="invalid permission type: rw (valid values: read, write and readwrite)")
     refused(server, "role", "grant-permission", "r", "read", "a", "b", "--prefix", says="unexpected endkey argument with --prefix flag")
     refused(server, "role", "grant-permission", "r", "read", "a", "b", "c", says="too many arguments")
     ctl(server, "role", "grant-permission", "r", "read", "")
@@ -214,7 +214,7 @@ def an_endpoint_that_asks_for_a_user_is_healthy():
     server = Server().start()
     with_users(server)
     contains(ctl(server, "endpoint", "health")[1], "is healthy")
-    contains(ctl(server, "endpoint", "health", "10.0.0.1:2379")[2], '"10.0.0.1:2379" is ignored: --endpoints says')
+    contains(ctl(server, "endpoint", "health", "10.0.0.1:2379")[2], '"10.0.0.1:2379" is ignored: use --endpoints to select')
     server.stop()
 
 

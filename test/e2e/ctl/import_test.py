@@ -216,7 +216,7 @@ def a_failed_import_reports_what_it_applied_and_has_deleted_nothing():
     with Faster(server, "marked value", lambda: ctl(server, "put", "k/1/0210", "other")) as way:
         status, output, error = load(way, lines_of(keys), "--prune=k/")
     equal((status, output), (1, ""))
-    equal(error, "Error: key k/1/0210 was changed by somebody else during the import\n"
+    equal(error, "Error: key k/1/0210 was modified concurrently during the import\n"
                  "Applied: 128 created, 0 updated, 0 deleted.\nNot applied: 177 of 305 changes.\n"
                  "The import stopped at the put of key k/1/0128. Run the command again to apply the rest.\n")
     equal(state(server)[0], {**old, **numbered(b"k/1/", 128), b"k/1/0210": b"other"})

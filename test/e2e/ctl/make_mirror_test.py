@@ -204,7 +204,7 @@ def after_a_compaction_everything_is_copied_again():
     ctl(target, "put", "zz", "of nobody")
     with with_checkpoint(source, target, "--prune") as mirror:
         until(lambda: keys(target), keys(source), mirror)
-        contains(mirror.said(), "copying everything again")
+        contains(mirror.said(), "copying all keys again")
         ctl(source, "put", "z", "and on")
         until(lambda: keys(target), keys(source), mirror)
 
@@ -255,7 +255,7 @@ def one_mirror_stands_by_for_another():
         until(lambda: keys(target), keys(source), second)
         equal(second.process.poll(), None, second.said())
     with with_checkpoint(source, target, "--prefix=k") as mirror:
-        contains(mirror.ended()[1], "is of a mirror with other prefixes")
+        contains(mirror.ended()[1], "belongs to a mirror with other prefixes")
 
 
 # ---- leases ----------------------------------------------------------------------------------------------

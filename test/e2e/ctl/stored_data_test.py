@@ -174,12 +174,12 @@ def revert_and_undelete_write_nothing_when_somebody_was_faster(server: Server) -
     ctl(server, "put", "key", "marked value")
     ctl(server, "put", "key", "new")
     with Faster(server, "marked value", lambda: ctl(server, "put", "key", "newest")) as way:
-        contains(refused(way, "revert", "key", "--rev=2"), "changed by somebody else")
+        contains(refused(way, "revert", "key", "--rev=2"), "modified concurrently")
         equal(out(server, "get", "key"), "key\nnewest\n")
     ctl(server, "put", "key", "marked value")
     ctl(server, "del", "key")
     with Faster(server, "marked value", lambda: ctl(server, "put", "key", "created")) as way:
-        contains(refused(way, "undelete", "key"), "changed by somebody else")
+        contains(refused(way, "undelete", "key"), "modified concurrently")
         equal(out(server, "get", "key"), "key\ncreated\n")
 
 
@@ -285,7 +285,7 @@ def import_shows_and_makes_what_differs(server: Server) -> None:
     equal(out(server, "export", "c/"), text)
     equal(out(server, "get", "d"), "d\nother\n")
     with Faster(server, "marked value", lambda: ctl(server, "put", "c/0001", "newest")) as way:
-        contains(refused(way, "import", stdin='{"key":"c/0001","value":"marked value"}'), "changed by somebody else")
+        contains(refused(way, "import", stdin='{"key":"c/0001","value":"marked value"}'), "modified concurrently")
     equal(out(server, "get", "c/0001"), "c/0001\nnewest\n")
 
 

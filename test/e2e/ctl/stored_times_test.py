@@ -39,7 +39,7 @@ def refused(server: Server, *args: str) -> str:
 def oldest(server: Server) -> str:
     """The oldest time that can be read, as the command names it."""
     sentence = refused(server, "get", "a", "--at", "2020-01-01")
-    match = re.search(r"the oldest time that can be read is '([^']+)'", sentence)
+    match = re.search(r"the oldest time available is '([^']+)'", sentence)
     assert match, sentence
     return match.group(1)
 
@@ -90,7 +90,7 @@ def times_outlive_kills_and_end_with_compaction() -> None:
     third = put(server, "a", "three")
     equal([value_at(server, "a", when) for when in (first, second, third)], ["one", "two", "three"])
     ctl(server, "compaction", "3")
-    contains(refused(server, "get", "a", "--at", first), "the oldest time that can be read is")
+    contains(refused(server, "get", "a", "--at", first), "the oldest time available is")
     equal(value_at(server, "a", oldest(server)), "two")
     equal(value_at(server, "a", second), "two")
     server.stop()
@@ -107,7 +107,7 @@ def another_clusters_times_are_not_believed() -> None:
     other.stop()
     shutil.copy(f"{one.data_dir}/member/times", f"{other.data_dir}/member/times")
     other.start()
-    contains(refused(other, "get", "a", "--at", old), "the oldest time that can be read is")
+    contains(refused(other, "get", "a", "--at", old), "the oldest time available is")
     equal(value_at(other, "a", "0s"), "z")
     other.stop()
 
@@ -123,7 +123,7 @@ def a_restored_backup_has_no_times_from_before() -> None:
                     f"default={other.peer_url}", "--initial-advertise-peer-urls", other.peer_url],
                    check=True, capture_output=True)
     other.start()
-    contains(refused(other, "get", "a", "--at", old), "the oldest time that can be read is")
+    contains(refused(other, "get", "a", "--at", old), "the oldest time available is")
     equal(value_at(other, "a", "0s"), "one")
     other.stop()
 
@@ -141,7 +141,7 @@ def a_member_says_when_it_was_away() -> None:
     away.start()
     equal(value_at(there, "a", missed), "two")
     equal(value_at(away, "a", first), "one")
-    contains(refused(away, "get", "a", "--at", missed), "the server was away at that time")
+    contains(refused(away, "get", "a", "--at", missed), "the server was down at that time")
     cluster.stop()
 
 
@@ -164,7 +164,7 @@ def gos_etcd_needs_revisions() -> None:
         server = Server(binary=binary).start()
         ctl(server, "put", "a", "one")
         equal(refused(server, "get", "a", "--at", "1m"),
-              "Error: this server cannot tell which revision was current at a time (etcd.c can): use --rev\n")
+              "Error: this server does not record revision times (only etcd.c does): use --rev\n")
         contains(refused(server, "history", "a", "--since", "1m"), "use --since with a revision")
         contains(ctl(server, "history", "a")[1], "REVISION  CHANGE  VERSION")
         server.stop()

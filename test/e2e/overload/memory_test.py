@@ -110,7 +110,7 @@ def near_the_ceiling_large_requests_are_refused_and_small_ones_served():
     equal(peak.most < CEILING + MARGIN, True, f"{peak.most / MIB:.0f} MiB")
     equal(served > 0 and refused > 0 and rounds >= 50, True)
     contains(min(text for one in crowd for text in one.texts), "(--max-memory-bytes=167772160)")
-    contains(server.logged(), "refusing requests: memory is short")
+    contains(server.logged(), "rejecting requests: memory usage is near the limit")
     equal(series(server, 'etcdc_server_refused_total{limit="memory"}') >= refused, True)
     for peer in watchers:
         peer.close()
@@ -157,7 +157,7 @@ def bytes_of_requests_are_counted_over_all_clients():
 def a_ceiling_that_nothing_fits_under_is_refused():
     done = subprocess.run([ETCD, "--max-memory-bytes=1000"], capture_output=True, text=True, check=False, timeout=SECONDS)
     equal(done.returncode != 0, True)
-    contains(done.stdout + done.stderr, "--max-memory-bytes must be 0, which is no ceiling, or at least 67108864 (set to 1000)")
+    contains(done.stdout + done.stderr, "--max-memory-bytes must be 0 (unlimited) or at least 67108864 (set to 1000)")
 
 
 run()

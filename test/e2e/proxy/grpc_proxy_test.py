@@ -268,7 +268,7 @@ def a_client_does_not_notice_that_members_die() -> None:
         equal([event.value for event in stream.events(1)], [b"%d" % number])
         equal(dict(parse(next(renewals(iter([message(f1=lease)]), timeout=60)))).get(3), 600)
         gone.start()
-        until(lambda: proxy.logged().count("connected to an endpoint again") > number)
+        until(lambda: proxy.logged().count("reconnected to an endpoint") > number)
     equal(proxy.logged().count("cannot reach an endpoint"), 3)
     stream.close()
     client.close()

@@ -153,7 +153,7 @@ def a_second_server_on_the_same_directory_waits_until_the_first_is_gone():
     server = Server(flags=["--snapshot-count=5"]).start()
     ctl(server, "put", "k", "v")
     other = Server(data_dir=server.data_dir).start(wait=False)
-    waiting = "the database is in use by another process; waiting until it is free"
+    waiting = "the database is in use by another process; waiting for its lock"
     end = time.monotonic() + 60
     while waiting not in other.logged() and time.monotonic() < end:
         time.sleep(0.02)

@@ -143,7 +143,7 @@ def what_kubeadm_sets_starts_and_is_done():
     locked = [line for line in open(f"/proc/{server.process.pid}/status", encoding="ascii")
               if line.startswith("VmLck")]
     assert int(locked[0].split()[1]) > 0 or lines_of(
-        server, "the database may be swapped out: not all of it can be locked"), locked
+        server, "cannot lock the whole database in memory; it may be swapped out"), locked
     server.stop()
 
 
@@ -220,11 +220,11 @@ def a_configuration_is_judged_without_a_start():
     checked()
     checked("--log-outputs=etcd.log", "--auto-tls", "--listen-client-urls=https://127.0.0.1:1",
             "--advertise-client-urls=https://127.0.0.1:1")
-    contains(checked("--name=m1", "--initial-cluster=m2=http://localhost:2380", status=1), "the cluster cannot be founded")
+    contains(checked("--name=m1", "--initial-cluster=m2=http://localhost:2380", status=1), "cannot bootstrap the cluster")
     contains(checked("--auto-compaction-retention=1d", status=1), '"msg":"a setting is not valid"')
     contains(checked("--cert-file=/none", "--key-file=/none", "--listen-client-urls=https://127.0.0.1:1",
-                     "--advertise-client-urls=https://127.0.0.1:1", status=1), '"msg":"certificates cannot be used"')
-    contains(checked("--auth-token=jwt,pub-key=/none,sign-method=RS256", status=1), "the key of signed tokens cannot be used")
+                     "--advertise-client-urls=https://127.0.0.1:1", status=1), '"msg":"cannot load the TLS certificates"')
+    contains(checked("--auth-token=jwt,pub-key=/none,sign-method=RS256", status=1), "cannot load the JWT key")
     clean = "name: m1\nauto-compaction-retention: 1\ndata-dir: d\n"
     for text, encoding in ((clean, "utf-8"), (clean, "utf-8-sig"), (clean, "utf-16"), (clean.replace("\n", "  \r\n"), "utf-8")):
         checked("--config-file", written(text, encoding))
@@ -255,10 +255,10 @@ def what_ends_a_start_has_a_title_of_its_own():
     urls = ["--listen-client-urls", taken.url, "--advertise-client-urls", taken.url]
     peer = f"http://127.0.0.1:{free_port()}"
     peers = ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", f"default={peer}"]
-    equal(title(*urls, *peers), "cannot listen on an address")
+    equal(title(*urls, *peers), "cannot listen on the configured address")
     secure = taken.url.replace("http:", "https:")
     equal(title("--listen-client-urls", secure, "--advertise-client-urls", secure, "--cert-file=/none", "--key-file=/none", *peers),
-          "certificates cannot be used")
+          "cannot load the TLS certificates")
     equal(title("--auto-compaction-retention=1d", *peers), "a setting is not valid")
     taken.stop()
 
@@ -275,7 +275,7 @@ def at_debug_level_a_request_a_login_and_a_connection_can_be_followed():
     for words in ("user add root:Secret-1", "user grant-role root root", "auth enable"):
         ctl(server, *words.split(" "))
     ctl(server, "--user=root:Secret-1", "get", "a-key")
-    equal(lines_of(server, "password accepted, a token is made")[0]["user"], "root")
+    equal(lines_of(server, "password accepted; issuing a token")[0]["user"], "root")
     equal([line.get("user") for line in lines_of(server, "request stats") if line["response type"] == "Range"][-1], "root")
     ctl(server, "get", "a-key", check=False)
     contains(server.logged(), "user name is empty")

@@ -251,7 +251,7 @@ def outcome(original, server, name):
                     raise AssertionError(f"it neither serves nor stops: {why}") from why
         equal(server.process.returncode, 1, f"it ended so: {server.logged().splitlines()[-1:]}")
         file = os.path.join(server.data_dir, name)
-        if file not in server.logged() and f"the log in {os.path.dirname(file)} " not in server.logged():
+        if file not in server.logged() and f"the WAL in {os.path.dirname(file)} " not in server.logged():
             raise AssertionError(f"the sentence does not name the file: {server.logged().splitlines()[-1]}")
         return "refused"
     finally:

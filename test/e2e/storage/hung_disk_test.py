@@ -35,7 +35,7 @@ def a_leader_whose_log_hangs_hands_over_and_says_so():
     with open(ill.mark, "w", encoding="utf-8"):
         pass
     wait_for("the complaint", lambda: ill.get("/livez")[0] == 503)
-    contains(ill.get("/livez")[2], "[-]log_disk failed: the disk has not finished a write to the log for ")
+    contains(ill.get("/livez")[2], "[-]log_disk failed: a WAL write has been stalled on the disk for ")
     wait_for("another leader", lambda: cluster.leader() is not ill)
     well = cluster.leader()
     before = load.count()
@@ -48,7 +48,7 @@ def a_leader_whose_log_hangs_hands_over_and_says_so():
     equal(load.failures(), [])
     same_state(cluster.members)
     load.check(ill)
-    contains(ill.logged(), "the log is written again")
+    contains(ill.logged(), "WAL writes have resumed")
     print(f"# longest pause {max(writer.longest for writer in load.writers):.2f} s")
     cluster.stop()
 

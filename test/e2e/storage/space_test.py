@@ -125,7 +125,7 @@ def waits_for(what, condition):
 def has_space(server):
     """Whether the running process has not found the disk full since it last found space."""
     log = server.logged().rpartition("starting an etcd server")[2]
-    return log.rfind("the disk is full; make room on it") <= log.rfind("there is space on the disk again")
+    return log.rfind("the disk is full; free disk space") <= log.rfind("disk space is available again")
 
 
 def full_and_back(kind, leave, size, env=None):
@@ -218,7 +218,7 @@ def a_disk_full_of_the_member_s_own_data_has_a_way_out_from_inside():
     writes_until_refused(server, 900000)
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     equal(ctl(server, "compact", str(revision))[1], f"compacted revision {revision}\n")
-    waits_for("space", lambda: "there is space on the disk again" in server.logged())
+    waits_for("space", lambda: "disk space is available again" in server.logged())
     contains(ctl(server, "alarm", "disarm")[1], "alarm:NOSPACE")
     client = Client(server)
     acked = {b"again/%d" % number: os.urandom(900000) for number in range(30)}
@@ -251,7 +251,7 @@ def pages_freed_in_the_database_are_used_again_while_others_fill_the_disk():
     equal(ctl(server, "del", "old", "--prefix")[1], "3\n")
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     ctl(server, "compact", str(revision), "--physical")
-    waits_for("space", lambda: "there is space on the disk again" in server.logged())
+    waits_for("space", lambda: "disk space is available again" in server.logged())
     ctl(server, "alarm", "disarm")
     acked = {b"new%d" % number: os.urandom(100000) for number in range(100)}
     for key, value in acked.items():
@@ -276,7 +276,7 @@ def old_versions_that_fill_the_disk_give_their_space_to_new_ones():
         waits_for("the alarm", lambda: "alarm:NOSPACE" in ctl(server, "alarm", "list")[1])
         revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
         equal(ctl(server, "compact", str(revision))[1], f"compacted revision {revision}\n")
-        said = "the disk is full; make room on it", "there is space on the disk again"
+        said = "the disk is full; free disk space", "disk space is available again"
         waits_for("space", lambda: server.logged().rfind(said[0]) < server.logged().rfind(said[1]))
         ctl(server, "alarm", "disarm")
     holds(server, acked)

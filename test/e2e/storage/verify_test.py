@@ -17,7 +17,7 @@ def verify(data_dir, *flags):
 def fits(data_dir):
     status, out, err = verify(data_dir)
     equal((status, err), (0, ""), out)
-    contains(out, "Log and database fit: ")
+    contains(out, "WAL and database are consistent: ")
 
 
 def wrong(data_dir, sentence):
@@ -51,7 +51,7 @@ def a_restored_directory_fits():
     subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", saved, "--data-dir", restored], capture_output=True, check=True)
     status, out, err = verify(restored)
     equal((status, err), (0, ""), out)
-    contains(out, "Log and database fit: no entries since the snapshot at 1, applied up to 1\n")
+    contains(out, "WAL and database are consistent: no entries since the snapshot at 1, applied up to 1\n")
     server.stop()
 
 
@@ -93,7 +93,7 @@ def each_misfit_is_told():
     mixed = copy_directory(server.data_dir, "mixed")  # the log of yesterday
     shutil.rmtree(os.path.join(mixed, log))
     shutil.copytree(os.path.join(old, log), os.path.join(mixed, log))
-    wrong(mixed, "but the log ends with entry")
+    wrong(mixed, "but the WAL ends with entry")
 
     other = Server().start()  # the database of another member
     client = Client(other)
@@ -105,7 +105,7 @@ def each_misfit_is_told():
     shutil.copy(os.path.join(other.data_dir, database), os.path.join(mixed, database))
     wrong(mixed, "has put the key \"k/")
 
-    for path, sentence in ((database, "the database is damaged: "), (log, "the log cannot be read: ")):
+    for path, sentence in ((database, "the database is corrupt: "), (log, "the WAL cannot be read: ")):
         broken = copy_directory(server.data_dir, "broken")
         path = os.path.join(broken, path)
         path = os.path.join(path, os.listdir(path)[0]) if os.path.isdir(path) else path

@@ -268,7 +268,7 @@ def authorities_are_replaced_under_a_running_server():
     with open(bundle, "w", encoding="utf-8") as file:
         file.write("no authority\n")
     server.process.send_signal(signal.SIGHUP)
-    wait_for_log(server, "bundle.pem: there is no certificate in it")
+    wait_for_log(server, "bundle.pem: the file contains no certificate")
     admits_only(bob, alice)
     server.stop()
 

@@ -290,7 +290,7 @@ def a_large_answer_has_a_limit_and_a_way_out() -> None:
     with Ui(endpoint(server)) as ui:
         status, said = ui.ask("/v3/kv/range", everything)
         equal(status, 429)
-        contains(said["message"], "ask for fewer keys")
+        contains(said["message"], "request fewer keys")
         status, said = ui.ask("/v3/kv/range", everything | {"limit": "3"})
         equal((status, len(said["kvs"]), said["more"], said["count"]), (200, 3, True, "40"))
         status, said = ui.ask("/v3/kv/put", {"key": b64("a"), "value": "A" * (5 << 20)})
@@ -320,7 +320,7 @@ def a_browser_is_started_where_there_is_a_display() -> None:
                 os.unlink(seen)
             status, errors = ui.stop()
             equal(status, 0, errors)
-            contains(errors, "good for one browser")
+            contains(errors, "valid for one browser")
     server.stop()
 
 

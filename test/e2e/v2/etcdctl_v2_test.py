@@ -317,7 +317,7 @@ def lists_blanks_and_servers_without_the_v2_api_are_understood():
     equal(call(ETCDCTL, here + ["user", "revoke", "ann", "--roles", "dev,ops"])[0], 0)
     for command in ("set", "mk", "update"):
         code, out, err = call(ETCDCTL, here + [command, "a", "b", "c"])
-        equal((code, out, err), (1, "", "Error:  too many arguments: a value with blanks needs quotes\n"))
+        equal((code, out, err), (1, "", "Error:  too many arguments: a value with spaces must be quoted\n"))
     server.stop()
     server.flags = []
     server.start()

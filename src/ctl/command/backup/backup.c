@@ -16,8 +16,8 @@ static const struct pflag_spec backup_run_flags[] = {
     {"keep-daily", 0, PFLAG_STRING, "90d", "how long one snapshot per day is kept", NULL},
     {"keep-hourly", 0, PFLAG_STRING, "7d", "how long one snapshot per hour is kept", NULL},
     {"listen-metrics", 0, PFLAG_STRING, "",
-     "address that serves metrics for Prometheus, such as 127.0.0.1:2390", NULL},
-    {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "time between two snapshots", NULL},
+     "listen address for Prometheus metrics, such as 127.0.0.1:2390", NULL},
+    {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "interval between snapshots", NULL},
     {"to", 0, PFLAG_STRING, "", "backup directory; it is created if necessary", NULL},
 };
 static const char backup_run_long[] =
@@ -35,21 +35,21 @@ static const char backup_run_long[] =
     "produces fewer files. The files are not encrypted, and contain every value.";
 static const struct pflag_spec backup_status_flags[] = {
     {"older-than", 0, PFLAG_INTERVAL, "5m",
-     "exit with 1 if the backup, or its off-site copy, is older than this", NULL},
+     "exit with status 1 if the backup, or its off-site copy, is older than this", NULL},
 };
 static const struct pflag_spec backup_verify_flags[] = {
     {"cluster", 0, PFLAG_BOOL, "false",
-     "compare the newest state with that of the cluster at --endpoints, too", NULL},
+     "also compare the newest state with the cluster at --endpoints", NULL},
 };
 static const char backup_verify_long[] = "Reads all files, restores them to a temporary directory "
-                                         "($TMPDIR or /var/tmp), and compares with what\n"
-                                         "the cluster answered to HashKV while the backup was "
-                                         "made. Prints a line for everything that is wrong,\n"
-                                         "and then exits with status 1.";
+                                         "($TMPDIR or /var/tmp), and compares the result\n"
+                                         "with the HashKV values recorded from the cluster during "
+                                         "the backup. Prints one line per problem, and\n"
+                                         "exits with status 1 if there is any.";
 static const struct command backup_commands[] = {
     {.name = "list",
-     .use = "list <folder>",
-     .summary = "Prints from when to when a backup can be restored",
+     .use = "list <directory>",
+     .summary = "Lists the time ranges that a backup can restore",
      .example = "etcdctl backup list /var/backups/etcd",
      .long_text =
          "Each line is a period in which every revision can be restored, or a single snapshot.\n"
@@ -57,22 +57,22 @@ static const struct command backup_commands[] = {
          "is lost.",
      .run = ctl__backup_list_run},
     {.name = "run",
-     .use = "run --to=<folder> [options]",
-     .summary = "Keeps a backup up to date",
+     .use = "run --to=<directory> [options]",
+     .summary = "Runs a continuous backup for point-in-time recovery",
      .example = "etcdctl backup run --to=/var/backups/etcd\n"
                 "etcdctl backup run --to=/var/backups/etcd --exec='./encrypt-and-upload {}'",
      .long_text = backup_run_long,
      FLAGS(backup_run_flags),
      .run = ctl__backup_run_run},
     {.name = "status",
-     .use = "status <folder> [options]",
-     .summary = "Prints how current a backup is, and what holds it up",
+     .use = "status <directory> [options]",
+     .summary = "Prints the age of a backup and any errors that delay it",
      .example = "etcdctl backup status /var/backups/etcd --older-than=1m",
      FLAGS(backup_status_flags),
      .run = ctl__backup_status_run},
     {.name = "verify",
-     .use = "verify [options] <folder>",
-     .summary = "Checks that all of a backup can be restored and is what the cluster had",
+     .use = "verify [options] <directory>",
+     .summary = "Verifies that a backup is restorable and matches the cluster's history",
      .example = "etcdctl backup verify /var/backups/etcd",
      .long_text = backup_verify_long,
      FLAGS(backup_verify_flags),
@@ -84,6 +84,6 @@ const struct command ctl__backup_command = {
     .group = GROUP_STORED,
     .is_extra = true,
     .use = "backup <subcommand>",
-    .summary = "Commands about backups that have every change",
+    .summary = "Manages continuous backups for point-in-time recovery",
     CHILDREN(backup_commands),
 };

@@ -110,7 +110,7 @@ void backup__gap(struct backup *backup, int64_t revision)
 {
     struct backup_resume *resume = &backup->follower->resume;
     int64_t snapshot = backup->status.snapshot.revision;
-    LOG_ERROR(&backup->ctl->log, "the cluster has compacted changes that the backup lacks",
+    LOG_ERROR(&backup->ctl->log, "the cluster has compacted changes that are not in the backup yet",
               log_i64("first-missing-revision", revision + 1));
     resume->from = backup->needed == 0 && snapshot > revision ? snapshot : 0;
     if (resume->from == 0) {
@@ -273,7 +273,7 @@ static void on_failure(struct follower *follower, const struct client_result *re
         backup__refuse(backup, "%s", result->error);
         return;
     }
-    errf(&why, ERR_IO, "the cluster does not answer: %s",
+    errf(&why, ERR_IO, "the cluster does not respond: %s",
          connection[0] == '\0' ? result->error : connection);
     backup__trouble(backup, TROUBLE_CLUSTER, why.text);
     recorder_doubt(backup->recorder);

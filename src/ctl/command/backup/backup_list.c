@@ -23,7 +23,7 @@ static int look(struct ctl *ctl, const struct command_call *call, struct found *
 {
     struct errbuf why = {{0}};
     if (pflag_narg(call->flags) != 1) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "backup %s takes the folder of a backup",
+        return ctl__fail(ctl, CTL_BAD_ARGS, "backup %s requires one argument: the backup directory",
                          command_of(call->path)->name);
     }
     int code = ctl__setup(ctl, call);

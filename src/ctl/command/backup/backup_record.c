@@ -408,7 +408,7 @@ static void on_ended(struct recorder *recorder, const struct client_watch_update
         backup__lost(recorder->backup);
         return;
     }
-    errf(&why, ERR_IO, "the cluster has ended the watch: %s", update->error);
+    errf(&why, ERR_IO, "the cluster canceled the watch: %s", update->error);
     retry_watch(recorder, why.text);
 }
 
@@ -457,7 +457,7 @@ static void note_arrival(struct recorder *recorder, const Etcdserverpb__Response
 static void on_skipped(struct recorder *recorder, int64_t revision)
 {
     struct ctl *ctl = recorder->backup->ctl;
-    LOG_WARN(&ctl->log, "the server has left out revisions", log_i64("after", recorder->last),
+    LOG_WARN(&ctl->log, "the server skipped revisions", log_i64("after", recorder->last),
              log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
         backup__lost(recorder->backup); /* it does not have them */
@@ -642,7 +642,7 @@ void recorder_stop(struct recorder *recorder)
     }
     if (recorder_is_holding(recorder)) {
         LOG_WARN(&recorder->backup->ctl->log,
-                 "discarding changes that arrived through the proxy and are not proven",
+                 "discarding unverified changes that arrived through the proxy",
                  log_i64("after-revision", recorder->released));
         recorder->last = recorder->released;
     }

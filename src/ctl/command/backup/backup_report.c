@@ -32,21 +32,21 @@ struct reporter {
 void backup__trouble(struct backup *backup, enum backup_trouble kind, const char *why)
 {
     static const char *const over[] = {
-        [TROUBLE_CLUSTER] = "the cluster answers again",
-        [TROUBLE_WATCH] = "changes come again",
+        [TROUBLE_CLUSTER] = "the cluster is responding again",
+        [TROUBLE_WATCH] = "receiving changes again",
         [TROUBLE_PROOF] = "recording has resumed",
-        [TROUBLE_AUTH] = "changes of users and roles are checked again",
-        [TROUBLE_STATUS] = "the status file is written again",
-        [TROUBLE_CHANGES] = "changes are written again",
-        [TROUBLE_SNAPSHOT] = "snapshots are taken again",
-        [TROUBLE_FOLDER] = "the folder is looked after again",
-        [TROUBLE_HOOK] = "the command of --exec succeeds again",
+        [TROUBLE_AUTH] = "checks for changes of users and roles have resumed",
+        [TROUBLE_STATUS] = "writing the status file has resumed",
+        [TROUBLE_CHANGES] = "writing changes has resumed",
+        [TROUBLE_SNAPSHOT] = "taking snapshots has resumed",
+        [TROUBLE_FOLDER] = "maintenance of the backup directory has resumed",
+        [TROUBLE_HOOK] = "the --exec command is succeeding again",
     };
     char **said = &backup->troubles[kind];
     if (why == NULL && *said != NULL) {
         LOG_INFO(&backup->ctl->log, over[kind]);
     } else if (why != NULL && (*said == NULL || strcmp(*said, why) != 0)) {
-        LOG_ERROR(&backup->ctl->log, "the backup has trouble; trying again", log_error(why));
+        LOG_ERROR(&backup->ctl->log, "a backup operation failed; retrying", log_error(why));
     }
     char *next = why == NULL ? NULL : mem_strdup(why);
     mem_free(*said);
@@ -156,7 +156,7 @@ static void collect(void *ctx)
     if (reporter->timeline == NULL && (status->timeline != 0 || status->cluster_id != 0)) {
         reporter->timeline =
             metrics_gauge(reporter->metrics, "etcdc_backup_timeline_time_seconds",
-                          "The time in the ID of the current timeline, in seconds since 1970.", "");
+                          "Timestamp in the ID of the current timeline, in Unix seconds.", "");
     }
     if (reporter->timeline != NULL) {
         metric_set(reporter->timeline, (double)backup_timeline_ms(status->timeline) / 1000);
@@ -173,18 +173,19 @@ static void make_metrics(struct reporter *reporter)
 {
     struct metrics *metrics = metrics_new();
     reporter->metrics = metrics;
-    reporter->covered = metrics_gauge(
-        metrics, "etcdc_backup_covered_time_seconds",
-        "The backup has all that was written up to this time, in seconds since 1970.", "");
-    reporter->revision = metrics_gauge(metrics, "etcdc_backup_covered_revision",
-                                       "The revision that the cluster had at that time.", "");
-    reporter->snapshot =
-        metrics_gauge(metrics, "etcdc_backup_snapshot_time_seconds",
-                      "When the newest snapshot was taken, in seconds since 1970.", "");
+    reporter->covered =
+        metrics_gauge(metrics, "etcdc_backup_covered_time_seconds",
+                      "Time up to which the backup contains all writes, in Unix seconds.", "");
+    reporter->revision =
+        metrics_gauge(metrics, "etcdc_backup_covered_revision",
+                      "Cluster revision up to which the backup contains all writes.", "");
+    reporter->snapshot = metrics_gauge(metrics, "etcdc_backup_snapshot_time_seconds",
+                                       "Time of the newest snapshot, in Unix seconds.", "");
     reporter->unsent = metrics_gauge(metrics, "etcdc_backup_unsent_files",
-                                     "Files that the command of --exec has yet to get.", "");
-    reporter->hook_failures = metrics_counter(metrics, "etcdc_backup_exec_failures_total",
-                                              "How often the command of --exec has failed.", "");
+                                     "Number of files waiting for the --exec command.", "");
+    reporter->hook_failures =
+        metrics_counter(metrics, "etcdc_backup_exec_failures_total",
+                        "Total number of failures of the --exec command.", "");
     reporter->timelines = metrics_counter(metrics, "etcdc_backup_timelines_started_total",
                                           "New timelines, started because the cluster did not "
                                           "provably continue the recorded history.",

@@ -247,7 +247,7 @@ static FALLIBLE read_flags(const struct pflag_set *flags, struct backup *out, st
     out->path = pflag_str(flags, "to");
     out->hook = pflag_str(flags, "exec");
     if (pflag_narg(flags) > 0 || out->path[0] == '\0') {
-        return errf(why, ERR_INVALID, "backup run takes no arguments but --to=FOLDER");
+        return errf(why, ERR_INVALID, "backup run takes no arguments, and requires --to=DIRECTORY");
     }
     if (out->hook[0] != '\0' && out->hook[strspn(out->hook, " \t\n")] == '\0') {
         return errf(why, ERR_INVALID, "--exec must not be blank");

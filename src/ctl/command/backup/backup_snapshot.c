@@ -48,7 +48,7 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     struct backup *backup = snapshots->backup;
     const Etcdserverpb__HashKVResponse *hash = reply;
     if (result->status != GRPC_OK) {
-        LOG_WARN(&backup->ctl->log, "no hash for later checks of the backup",
+        LOG_WARN(&backup->ctl->log, "cannot record a hash for later verification of the backup",
                  log_error(result->error));
         return;
     }

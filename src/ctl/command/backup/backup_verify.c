@@ -258,7 +258,7 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
         v->confirmed = want->revision;
     } else {
         found(v,
-              "revision %" PRId64 " is not what the cluster had: HashKV is %" PRIu32
+              "revision %" PRId64 " does not match the cluster's history: HashKV is %" PRIu32
               ", not %" PRIu32,
               want->revision, got.hash, want->hash);
     }
@@ -275,7 +275,9 @@ static FALLIBLE check_start(struct verification *v, struct errbuf *why)
     enum err err = mvcc_open(&store_options, &store, why);
     mvcc_close(&store);
     backend_close(&store_options.backend);
-    return err == ERR_OK ? err : err_wrap(why, err, "no server starts with the newest state");
+    return err == ERR_OK
+               ? err
+               : err_wrap(why, err, "a server cannot start from the newest restored state");
 }
 
 /* Hashing both as if compacted at the last revision compares the live keys. */
@@ -368,7 +370,7 @@ static void check_spans(struct verification *v, bool is_newest)
     v->progress.unit = "revisions";
     /* An older timeline has no snapshot if it was abandoned at its start, or if it has expired. */
     if (!has_more && is_newest) {
-        found(v, "%s: there is no snapshot of a backup", v->folder.path);
+        found(v, "%s: the directory contains no backup snapshot", v->folder.path);
     }
     for (; has_more; span = next) {
         if (backup_gap_behind(&v->folder, &span, &first, &last)) {
@@ -422,7 +424,7 @@ static int ask_cluster(struct verification *v, struct changefile_hash *out)
         reply = rpc.reply;
     }
     if (!is_answered) {
-        return ctl__fail(ctl, CTL_ERROR, "the cluster cannot tell its hash of revision %lld: %s",
+        return ctl__fail(ctl, CTL_ERROR, "cannot get the cluster's hash of revision %lld: %s",
                          (long long)revision, rpc.error);
     }
     *out = (struct changefile_hash){
@@ -534,7 +536,8 @@ int ctl__backup_verify_run(const struct command_call *call)
     struct verification v = {.ctl = ctl, .progress = {.ctl = ctl}};
     struct errbuf why = {{0}};
     if (pflag_narg(call->flags) != 1) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "backup verify needs one folder");
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "backup verify requires one argument: the backup directory");
     }
     int code = ctl__setup(ctl, call);
     if (code != CTL_OK) {
@@ -553,10 +556,10 @@ int ctl__backup_verify_run(const struct command_call *call)
     code = verify(&v, pflag_bool(call->flags, "cluster"));
     if (code == CTL_OK && v.hash_checked == 0) {
         buf_printf(&ctl->out,
-                   "%zu files are whole. There is no hash of the cluster to compare with.\n",
+                   "%zu files are intact. There is no hash of the cluster to compare with.\n",
                    v.file_count);
     } else if (code == CTL_OK) {
-        buf_printf(&ctl->out, "files that are whole: %zu; hashes equal to the cluster's: %zu\n",
+        buf_printf(&ctl->out, "intact files: %zu; hashes equal to the cluster's: %zu\n",
                    v.file_count, v.hash_checked);
     }
     backup_folder_fini(&v.folder);

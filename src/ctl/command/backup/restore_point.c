@@ -20,8 +20,8 @@ static void select_latest(struct ctl *ctl, struct restore_point *moment)
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
     if (moment->folder.timeline != highest) {
         buf_printf(&ctl->err,
-                   "Warning: timeline %s began under a clock that was ahead. Timeline %s began "
-                   "after its end, and counts as the newest; choose another with --timeline.\n",
+                   "Warning: timeline %s began while the clock was ahead. Timeline %s began after "
+                   "it ended, and is treated as the newest; choose another with --timeline.\n",
                    backup_timeline_text(highest, other),
                    backup_timeline_text(moment->folder.timeline, id));
     }
@@ -137,12 +137,14 @@ static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int6
         buf_append_str(err, ".\n");
     }
     if (found->is_uncertain) {
-        buf_printf(err, "The backup does not know what was current then: revision %" PRId64 " at ",
+        buf_printf(err,
+                   "The backup does not record the exact revision at that time. The nearest are "
+                   "revision %" PRId64 " at ",
                    found->point.revision);
         time_text_print(found->point.ms, err);
         buf_printf(err, ", revision %" PRId64 " at ", found->next_revision);
         time_text_print(found->next_ms, err);
-        buf_append_str(err, ". The first of them is taken.\n");
+        buf_append_str(err, ". Using the earlier one.\n");
     }
 }
 
@@ -247,7 +249,8 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
     backup_folder_forget(folder, drops);
     if (moment->chain.snapshot != NULL && find_chain(moment, NULL) != ERR_OK) {
         if (!bad.is_snapshot) {
-            buf_printf(&ctl->err, "Revisions up to %" PRId64 " do not need the file below.\n",
+            buf_printf(&ctl->err,
+                       "Revisions up to %" PRId64 " can be restored without the file below.\n",
                        bad.after);
         }
         return false;

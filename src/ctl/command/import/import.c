@@ -18,7 +18,7 @@ static const struct pflag_spec import_flags[] = {
     {"dry-run", 0, PFLAG_BOOL, "false", "write nothing, show what would change", NULL},
     {"max-deletes", 0, PFLAG_INT64, "0",
      "change nothing if --prune would delete more keys than this (default: no limit)", NULL},
-    {"prune", 0, PFLAG_STRING, "", "delete keys with this prefix that the input lacks", NULL},
+    {"prune", 0, PFLAG_STRING, "", "delete keys with this prefix that are not in the input", NULL},
 };
 
 static const char import_long[] =
@@ -215,7 +215,7 @@ const struct command ctl__import_command = {
     .group = GROUP_STORED,
     .is_extra = true,
     .use = "import [options] [file]",
-    .summary = "Writes the keys of an export that differ from what is there",
+    .summary = "Imports keys from an export, writing only those that differ",
     .example = "etcdctl import --dry-run config.json\n"
                "etcdctl import --prune=config/ < config.json",
     .long_text = import_long,

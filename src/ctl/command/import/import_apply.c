@@ -69,7 +69,7 @@ static int check_conflict(void *ctx, const struct spool_entry *entry,
         applier->is_obsolete[index] = true;
     } else if (entry->number != (stored == NULL ? 0 : stored->mod_revision)) {
         return ctl__fail(applier->import->ctl, CTL_ERROR,
-                         "key %s was changed by somebody else during the import",
+                         "key %s was modified concurrently during the import",
                          import__show_key(applier->import, entry->key));
     }
     return CTL_OK;
@@ -83,7 +83,7 @@ static int resolve_conflict(struct applier *applier, size_t first, size_t count)
                                check_conflict, applier);
     if (code == CTL_OK && applier->obsolete_count == obsolete_before) {
         return ctl__fail(applier->import->ctl, CTL_ERROR,
-                         "a key was created and deleted by somebody else during the import");
+                         "a key was created and deleted concurrently during the import");
     }
     return code;
 }

@@ -13,37 +13,39 @@
 #include "ctl/output/progress.h"
 
 static const char mirror_long[] =
-    "Copies all keys, then every change and deletion as it happens, until it is stopped. Prints "
-    "every\n"
-    "30 s how many keys it has written.\n"
-    "\n"
-    "With --checkpoint it notes in a key of the destination how far it is, goes on from there when "
-    "it\n"
-    "is started again, and waits for a source or a destination that is away. If the source has\n"
-    "compacted the changes in between, it copies everything again: with --prune the destination "
-    "then\n"
-    "loses what was deleted meanwhile.";
+    "Copies all keys, then replicates every change and deletion until it is stopped. Prints the "
+    "number\n"
+    "of keys written every 30 s.\n\n"
+    "With --checkpoint, it records its progress in a destination key, resumes from there after a\n"
+    "restart, and waits for an unreachable source or destination. If the source has compacted the\n"
+    "missed changes, it copies all keys again; --prune then also deletes the destination keys "
+    "that\n"
+    "were deleted from the source.";
 
 static const struct pflag_spec mirror_flags[] = {
-    {"prefix", 0, PFLAG_STRING, "", "copy the keys with this prefix (without it: all)", NULL},
-    {"rev", 0, PFLAG_INT64, "0", "copy nothing, and begin with the changes of this revision", NULL},
-    {"max-txn-ops", 0, PFLAG_UINT64, "128", "how many keys one transaction may write", NULL},
-    {"dest-prefix", 0, PFLAG_STRING, "", "prefix of the copies, in the place of --prefix", NULL},
-    {"no-dest-prefix", 0, PFLAG_BOOL, "false", "the copies have no prefix", NULL},
-    {"dest-cert", 0, PFLAG_STRING, "", "certificate file to show to the destination", NULL},
-    {"dest-key", 0, PFLAG_STRING, "", "key file that belongs to --dest-cert", NULL},
-    {"dest-cacert", 0, PFLAG_STRING, "",
-     "CA certificates to verify the destination's certificate with", NULL},
+    {"prefix", 0, PFLAG_STRING, "", "mirror only the keys with this prefix (default: all keys)",
+     NULL},
+    {"rev", 0, PFLAG_INT64, "0", "skip the initial copy and mirror changes from this revision",
+     NULL},
+    {"max-txn-ops", 0, PFLAG_UINT64, "128", "maximum number of keys written per transaction", NULL},
+    {"dest-prefix", 0, PFLAG_STRING, "", "prefix that replaces --prefix in the destination", NULL},
+    {"no-dest-prefix", 0, PFLAG_BOOL, "false", "strip --prefix from the keys in the destination",
+     NULL},
+    {"dest-cert", 0, PFLAG_STRING, "", "TLS client certificate file for the destination", NULL},
+    {"dest-key", 0, PFLAG_STRING, "", "private key file for --dest-cert", NULL},
+    {"dest-cacert", 0, PFLAG_STRING, "", "CA bundle for verifying the destination's certificate",
+     NULL},
     {"dest-insecure-transport", 0, PFLAG_BOOL, "true",
-     "connect to the destination without TLS where no scheme says otherwise", NULL},
+     "connect to the destination without TLS unless its URL scheme requires TLS", NULL},
     {"dest-user", 0, PFLAG_STRING, "",
-     "name[:password] to log in with there; asks for a password that is not there", NULL},
-    {"dest-password", 0, PFLAG_STRING, "", "password, when --dest-user holds the name alone", NULL},
+     "username[:password] for the destination; prompts if the password is omitted", NULL},
+    {"dest-password", 0, PFLAG_STRING, "",
+     "password for the destination, if --dest-user does not include one", NULL},
     {"checkpoint", 0, PFLAG_STRING, "",
-     "a key of the destination that notes how far the copy is, to go on from there", NULL},
+     "destination key that records progress, so that the mirror can resume", NULL},
     {"prune", 0, PFLAG_BOOL, "false",
-     "when copying everything, delete keys of the destination that the source lacks", NULL},
-    {"leases", 0, PFLAG_BOOL, "false", "give the copies the leases of the originals", NULL},
+     "during a full copy, delete destination keys that are not in the source", NULL},
+    {"leases", 0, PFLAG_BOOL, "false", "mirror the leases attached to the keys", NULL},
 };
 
 #define REPORT_NS (30 * NS_PER_SEC)
@@ -473,7 +475,8 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
     if (has_checkpoint && is_resumable(mirror, &now)) {
         must_copy = mirror->done.after.len > 0;
     } else if (has_checkpoint) {
-        LOG_WARN(&ctl->log, "the changes since the checkpoint are gone: copying everything again",
+        LOG_WARN(&ctl->log,
+                 "the changes since the checkpoint were compacted: copying all keys again",
                  log_i64("checkpoint-revision", mirror->done.revision),
                  log_i64("source-revision", now.revision), log_bool("prune", mirror->prunes));
         mirror->done = now;

@@ -48,7 +48,7 @@ static bool may_pass(uint32_t status)
 int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
     if (mirror->checkpoint_key.len > 0 && may_pass(rpc->status)) {
-        LOG_WARN(&mirror->ctl->log, "the mirror stands still and will try again",
+        LOG_WARN(&mirror->ctl->log, "mirroring is stalled; retrying",
                  log_str("method", method_path(rpc->method)), log_str("error", rpc->error));
         return MIRROR_AGAIN;
     }
@@ -103,14 +103,14 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
         !base64_get(json, "dest_prefix", arena, &target_prefix) ||
         !base64_get(json, "copied_to", arena, &done->after)) {
         return ctl__fail(mirror->ctl, CTL_ERROR,
-                         "the destination's key \"%.*s\" holds no checkpoint of a mirror",
+                         "the destination's key \"%.*s\" does not contain a mirror checkpoint",
                          (int)mirror->checkpoint_key.len,
                          (const char *)mirror->checkpoint_key.data);
     }
     if (!slice_eq(prefix, mirror->prefix) || !slice_eq(target_prefix, mirror->target_prefix)) {
         return ctl__fail(mirror->ctl, CTL_ERROR,
-                         "the checkpoint \"%.*s\" is of a mirror with other prefixes (\"%.*s\" to "
-                         "\"%.*s\"): name another key",
+                         "the checkpoint \"%.*s\" belongs to a mirror with other prefixes "
+                         "(\"%.*s\" to \"%.*s\"): choose another key",
                          (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
                          (int)prefix.len, (const char *)prefix.data, (int)target_prefix.len,
                          (const char *)target_prefix.data);
@@ -234,8 +234,9 @@ static int was_moved(struct mirror *mirror, struct arena *arena,
     }
     return ctl__fail(mirror->ctl, CTL_ERROR, "the checkpoint \"%.*s\" was %s while this mirror ran",
                      (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-                     there != NULL && there->n_kvs == 1 ? "taken by a mirror of another cluster"
-                                                        : "deleted");
+                     there != NULL && there->n_kvs == 1
+                         ? "overwritten by a mirror of another cluster"
+                         : "deleted");
 }
 
 /* CTL_OK: it is done. *no_lease_out: the destination lacks one of its leases. */
@@ -317,7 +318,8 @@ static int write_all(struct mirror *mirror)
         if (no_lease) {
             code = tries < LEASE_TRIES
                        ? renew_leases(mirror)
-                       : ctl__fail(mirror->ctl, CTL_ERROR, "the destination loses its leases");
+                       : ctl__fail(mirror->ctl, CTL_ERROR,
+                                   "mirrored leases keep disappearing from the destination");
             if (code != CTL_OK) {
                 break;
             }

@@ -16,18 +16,20 @@
 #include "ctl/command/commands.h"
 
 static const struct pflag_spec top_flags[] = {
-    {"depth", 0, PFLAG_INT64, "1", "names between / below the prefix that make a row", NULL},
-    {"interval", 0, PFLAG_INTERVAL, "1s", "how long changes are counted, at least", NULL},
-    {"limit", 0, PFLAG_INT64, "20", "most prefixes and clients to show, the busiest first", NULL},
-    {"once", 0, PFLAG_BOOL, "false", "print one interval and end, also on a terminal", NULL},
-    {"sort", 0, PFLAG_STRING, "changes", "order of the prefixes: by changes, bytes or name", NULL},
+    {"depth", 0, PFLAG_INT64, "1",
+     "number of /-separated key segments below the prefix to group by", NULL},
+    {"interval", 0, PFLAG_INTERVAL, "1s", "minimum sampling interval", NULL},
+    {"limit", 0, PFLAG_INT64, "20", "maximum number of prefixes and clients to show, busiest first",
+     NULL},
+    {"once", 0, PFLAG_BOOL, "false", "print one interval and exit, even on a terminal", NULL},
+    {"sort", 0, PFLAG_STRING, "changes", "sort prefixes by changes, bytes or name", NULL},
 };
 
 static const char top_long[] =
-    "Asks every member for its status, and counts how often keys change during an interval.\n"
-    "LAG is how many entries of the log the leader has applied and the member has not.\n"
-    "Members of etcd.c also tell how long their answers take, and which clients are busiest.\n"
-    "On a terminal this is drawn again after each interval, until you type q or Ctrl-C.";
+    "Polls the status of every member, and counts key changes during each interval.\n"
+    "LAG is the number of Raft log entries that the leader has applied and the member has not.\n"
+    "Members that run etcd.c also report their request latency and their busiest clients.\n"
+    "On a terminal, the display refreshes after each interval until you press q or Ctrl-C.";
 
 #define INTERVAL_MIN_NS (100 * NS_PER_MS)
 #define LIMIT_MAX PREFIXES_MAX
@@ -98,7 +100,7 @@ static void watch_start(struct top *top)
 static struct slice watch_problem(const struct top *top)
 {
     return top->refused.len > 0 ? buf_slice(&top->refused)
-           : !top->has_watch    ? SLICE("no server has taken the watch yet")
+           : !top->has_watch    ? SLICE("no server has accepted the watch yet")
                                 : SLICE_EMPTY;
 }
 
@@ -442,8 +444,8 @@ static int read_flags(struct top *top, const struct command_call *call)
     if (pflag_narg(call->flags) > 1 || depth < 1 || limit < 1 || limit > LIMIT_MAX ||
         interval < (int64_t)INTERVAL_MIN_NS) {
         return ctl__fail(top->ctl, CTL_BAD_ARGS,
-                         "top takes one prefix at most, a --depth from 1 on, a --limit from 1 to "
-                         "%d, and an --interval from 100ms on",
+                         "top takes at most one prefix, a --depth of at least 1, a --limit from 1 "
+                         "to %d, and an --interval of at least 100ms",
                          LIMIT_MAX);
     }
     top->depth = (size_t)depth;
@@ -454,7 +456,7 @@ static int read_flags(struct top *top, const struct command_call *call)
         top->order++;
     }
     if (orders[top->order] == NULL) {
-        return ctl__fail(top->ctl, CTL_BAD_ARGS, "--sort is changes, bytes or name");
+        return ctl__fail(top->ctl, CTL_BAD_ARGS, "--sort must be changes, bytes or name");
     }
     if (pflag_narg(call->flags) > 0) {
         top->prefix = slice_str(pflag_arg(call->flags, 0));
@@ -501,7 +503,7 @@ const struct command ctl__top_command = {
     .group = GROUP_OBSERVE,
     .is_extra = true,
     .use = "top [options] [prefix]",
-    .summary = "Prints how the members are doing and which keys change most",
+    .summary = "Shows member activity and the most frequently changed prefixes",
     .example = "etcdctl top\n"
                "etcdctl top --once\n"
                "etcdctl top --interval=10s --depth=2\n"
