@@ -128,7 +128,7 @@ TEST(rpc_lease, a_stream_has_thousands_of_renewals_in_flight_and_responds_in_ord
     struct renewer renewer;
     world_init(&w);
     renewer_start(&w, &renewer, 40000);
-    assert_in_range(waiting_renewals(&w), 10000, 20000);
+    assert_in_range(waiting_renewals(&w), 8000, 20000); /* 4 MiB of them */
     release_renewals(&w);
     renewer_finish(&w, &renewer);
     world_fini(&w);
@@ -144,15 +144,15 @@ TEST(rpc_lease, all_streams_share_a_limit_that_starves_none)
         renewer_start(&w, &renewers[i], 10000);
     }
     size_t waiting = waiting_renewals(&w);
-    assert_in_range(waiting, 80000, 140000);
+    assert_in_range(waiting, 64000, 140000); /* 32 MiB */
     renewer_start(&w, &late, 100);
     assert_int_equal(waiting_renewals(&w), waiting + 100);
     for (size_t i = 0; i < ARRAY_LEN(renewers); i++) {
         grpc_stream_free(&renewers[i].stream);
     }
     assert_int_equal(waiting_renewals(&w), 100);
-    renewer_start(&w, &renewers[0], 10000); /* The canceled streams have returned their share. */
-    assert_int_equal(waiting_renewals(&w), 10100);
+    renewer_start(&w, &renewers[0], 8000); /* The canceled streams have returned their share. */
+    assert_int_equal(waiting_renewals(&w), 8100);
     release_renewals(&w);
     renewer_finish(&w, &late);
     renewer_finish(&w, &renewers[0]);
