@@ -1,6 +1,10 @@
 /* Followers and candidates: taking a leader's entries, forwarding what only a leader can do. */
 #include "raft/raft_priv.h"
 
+#include "raft/conflict.h"
+
+const char raft_reason_diverged[] = "it commits another entry than this member has committed";
+
 static void respond_append(struct raft *raft, raft_id to, raft_index index)
 {
     raft__send(raft, (struct raft_message){.type = RAFT_MSG_APP_RESP, .to = to, .index = index});
@@ -29,12 +33,46 @@ static void reject_append(struct raft *raft, const struct raft_message *m)
                      });
 }
 
+/* Returns true if the committed entry at `index` cannot have `term`. Term 0 stands for an unknown one. */
+static bool contradicts_committed(const struct raftlog *log, raft_index index, raft_term term)
+{
+    raft_term ours = raftlog_term_or_zero(log, index < log->base ? log->base : index);
+    if (index > log->committed || term == 0 || ours == 0) {
+        return false;
+    }
+    return index < log->base ? term > ours : term != ours;
+}
+
+/* Compares the last entry up to `limit` that the append describes. By the Log Matching Property, that covers
+ * all earlier ones. */
+static bool append_contradicts(const struct raftlog *log, const struct raft_message *m,
+                               raft_index limit)
+{
+    raft_index last = m->index + m->entry_count;
+    raft_index index = limit < last ? limit : last;
+    if (index < m->index) {
+        return false;
+    }
+    raft_term term = index == m->index ? m->log_term : m->entries[index - m->index - 1].term;
+    return contradicts_committed(log, index, term);
+}
+
 static enum err handle_append(struct raft *raft, const struct raft_message *m)
 {
     struct raftlog *log = &raft->log;
+    if (m->index <= log->committed && append_contradicts(log, m, log->committed)) {
+        /* A deposed leader may send such entries, because raft__learn_commit() takes a commit index from a
+         * later term without entering that term. But such a leader cannot have committed them. */
+        bool is_proven =
+            append_contradicts(log, m, m->commit < log->committed ? m->commit : log->committed);
+        return raft__nonsense(raft, m->type, m->from,
+                              is_proven ? raft_reason_diverged
+                                        : "it conflicts with a committed entry");
+    }
     if (m->index < log->committed) {
-        /* An old one, or a leader that does not know how far we are. */
-        respond_append(raft, m->from, log->committed);
+        /* An old one, or a leader that does not know how far we are. An empty probe is acknowledged only as
+         * far as it reaches, so that the leader sends entries whose terms can be compared. */
+        respond_append(raft, m->from, m->entry_count == 0 ? m->index : log->committed);
         return ERR_OK;
     }
     /* Raft, figure 2: "Reply false if log doesn't contain an entry at prevLogIndex whose term
@@ -186,6 +224,9 @@ FALLIBLE raft__step_follower(struct raft *raft, const struct raft_message *m)
     }
     if (m->type == RAFT_MSG_SNAP) {
         hear_leader(raft, m->from);
+        if (contradicts_committed(&raft->log, m->snapshot->index, m->snapshot->term)) {
+            return raft__nonsense(raft, m->type, m->from, raft_reason_diverged);
+        }
         handle_snapshot(raft, m);
     } else if (m->type == RAFT_MSG_TRANSFER_LEADER) {
         forward(raft, m, "leader transfer");

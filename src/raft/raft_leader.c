@@ -1,6 +1,8 @@
 /* Leaders: appending, replicating, committing, handing over. */
 #include "raft/raft_priv.h"
 
+#include "raft/conflict.h"
+
 /* --- replication --- */
 
 /* The follower needs what is compacted. It refuses a snapshot that was taken before it was added,
@@ -340,11 +342,13 @@ static void handle_append_accepted(struct raft *raft, struct progress *pr,
     }
 }
 
+const char raft_reason_follower_ahead[] = "it acknowledges entries beyond the log";
+
 static enum err handle_append_resp(struct raft *raft, struct progress *pr,
                                    const struct raft_message *m)
 {
     if (!m->reject && m->index > raft->log.last) {
-        return raft__nonsense(raft, m->type, m->from, "it acknowledges entries beyond the log");
+        return raft__nonsense(raft, m->type, m->from, raft_reason_follower_ahead);
     }
     mark_active(raft, pr);
     if (m->reject) {

@@ -1,3 +1,4 @@
+#include "raft/conflict.h"
 #include "raft/raft_priv.h"
 
 #include "unit.h"
@@ -414,10 +415,8 @@ TEST(raft, a_leaders_nonsense_does_not_reach_the_log)
     late[0].term = 0;
     late[1].term = 1;
     assert_refused(raft, &bad); /* terms go back */
-    struct raft_entry other[] = {{.index = 1, .term = 1}, {.index = 2, .term = 2}};
     bad = app;
     bad.term = 2;
-    bad.entries = other;
     assert_int_equal(raft_step(raft, &bad), ERR_OK); /* about the committed past: answered */
     bad.index = 2;
     bad.log_term = 1;
@@ -431,6 +430,36 @@ TEST(raft, a_leaders_nonsense_does_not_reach_the_log)
     struct raft_message beat = {
         .type = RAFT_MSG_HEARTBEAT, .to = 1, .from = 2, .term = 2, .commit = 3};
     assert_refused(raft, &beat); /* beyond our log */
+    raft_free(&raft);
+}
+
+TEST(raft, an_append_that_contradicts_a_committed_entry_is_not_acknowledged)
+{
+    struct raft *raft = member_of(3);
+    struct raft_entry entries[] = {
+        {.index = 1, .term = 1}, {.index = 2, .term = 1}, {.index = 3, .term = 1}};
+    struct raft_message app = {.type = RAFT_MSG_APP,
+                               .to = 1,
+                               .from = 2,
+                               .term = 2,
+                               .entries = entries,
+                               .entry_count = 3,
+                               .commit = 3};
+    assert_int_equal(raft_step(raft, &app), ERR_OK);
+    settle(raft);
+    assert_int_equal(raft_step(raft, &app), ERR_OK); /* A duplicate is harmless. */
+    entries[1].term = entries[2].term = 2;
+    app.commit = 1; /* A deposed leader could send this. */
+    assert_refused(raft, &app);
+    assert_true(raft_last_invalid(raft)->reason != raft_reason_diverged);
+    app.commit = app.entry_count = 2;
+    assert_refused(raft, &app);
+    assert_true(raft_last_invalid(raft)->reason == raft_reason_diverged);
+    app.entry_count = 0;
+    app.index = app.commit = 3;
+    app.log_term = 2;
+    assert_refused(raft, &app);
+    assert_true(raft_last_invalid(raft)->reason == raft_reason_diverged);
     raft_free(&raft);
 }
 
