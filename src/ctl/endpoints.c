@@ -72,7 +72,7 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
     if (status == GRPC_OK) {
         rpc->deadline = ctl__deadline(ctl);
         ctl__call(ctl, client, rpc);
-    } else if (is_unserved(status)) {
+    } else if (is_unserved(status) || strstr(error, "not supported for learner") != NULL) {
         rpc->error = error; /* the other endpoints are still asked */
     } else {
         code = ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error); /* a wrong password, say */

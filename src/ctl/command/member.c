@@ -44,16 +44,29 @@ bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializab
     return is_ok;
 }
 
-/* Asks the member at its client URLs, one after the other. NULL: none answers. */
-static int ask_member(struct ctl *ctl, const Etcdserverpb__Member *member,
-                      const Etcdserverpb__StatusResponse **out)
+/* Asks the member at its client URLs, one after the other. If `*out` stays NULL, `*unknown_out` may get a more
+ * precise reason than silence. */
+static int ask_member(struct ctl *ctl, const Etcdserverpb__Member *member, uint64_t cluster_id,
+                      const Etcdserverpb__StatusResponse **out, const char **unknown_out)
 {
     int code = CTL_OK;
     *out = NULL;
     for (size_t i = 0; i < member->n_clienturls && *out == NULL && code == CTL_OK; i++) {
         struct ctl_rpc rpc;
         code = ctl__ask_status(ctl, member->clienturls[i], &rpc);
-        *out = rpc.reply;
+        const Etcdserverpb__StatusResponse *status = rpc.reply;
+        const Etcdserverpb__ResponseHeader *header = status == NULL ? NULL : status->header;
+        /* The member list of a gRPC proxy has no cluster ID. */
+        if (header != NULL && cluster_id != 0 && header->cluster_id != cluster_id) {
+            *unknown_out = "another cluster responds";
+        } else if (header != NULL && cluster_id != 0 && header->member_id != member->id) {
+            *unknown_out = "another member responds";
+        } else if (status != NULL) {
+            *out = status;
+            *unknown_out = NULL;
+        } else if (rpc.error != NULL && strstr(rpc.error, "not supported for learner") != NULL) {
+            *unknown_out = "learner, status unknown"; /* A learner cannot authenticate a user. */
+        }
     }
     return code;
 }
@@ -70,6 +83,7 @@ static const char *role_of(const Etcdserverpb__Member *member,
 struct standing {
     const Etcdserverpb__Member *member;
     const Etcdserverpb__StatusResponse *status; /* NULL: it has not answered */
+    const char *unknown;                        /* This replaces the role if it is not NULL. */
     const Etcdcpb__Leadership *leadership; /* NULL unless it is a voter that supports priorities */
     const Etcdcpb__FailureTolerance *tolerance; /* NULL unless it leads and reports this */
 };
@@ -142,7 +156,8 @@ static void print_standing(struct ctl *ctl, const struct standing *standing, uin
     for (size_t i = 0; i < member->n_clienturls; i++) {
         buf_printf(&ctl->out, "%s%s", i == 0 ? "" : ",", member->clienturls[i]);
     }
-    buf_printf(&ctl->out, ", %s", role_of(member, standing->status));
+    buf_printf(&ctl->out, ", %s",
+               standing->unknown != NULL ? standing->unknown : role_of(member, standing->status));
     if (standing->status != NULL) {
         uint64_t applied = standing->status->raftappliedindex;
         buf_printf(&ctl->out, ", %llu behind",
@@ -191,7 +206,9 @@ static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *
     }
     for (size_t i = 0; i < list->n_members; i++) {
         rows[i].member = list->members[i];
-        int code = ask_member(ctl, rows[i].member, &rows[i].status);
+        int code =
+            ask_member(ctl, rows[i].member, list->header == NULL ? 0 : list->header->cluster_id,
+                       &rows[i].status, &rows[i].unknown);
         code = code == CTL_OK ? ask_leadership(ctl, &rows[i]) : code;
         if (code != CTL_OK) {
             return code;
