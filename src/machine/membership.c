@@ -220,6 +220,15 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     if (is_ours) {
         status = judge(machine, &change);
     }
+    if (status == STATUS_TOO_MANY_LEARNERS && writes) {
+        LOG_ERROR(&machine->options.log,
+                  "rejected a learner because of this member's --max-learners; a member with a "
+                  "higher limit accepts it, and then has a different member list",
+                  log_hex("member-id", change.member.id),
+                  log_i64("max-learners", machine->options.config->max_learners),
+                  log_str("remedy", "give all members and read replicas the same --max-learners; "
+                                    "replace this member if its `member list` differs"));
+    }
     if (status != STATUS_OK) {
         conf.changes[0].node_id = RAFT_NONE; /* raft, too, is told of it, and changes nothing */
     }

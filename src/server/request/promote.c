@@ -40,9 +40,17 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
         }
         server__finish(server, promotion->request, refusal_of(answer));
     } else {
-        LOG_WARN(&server->log, "the leader did not promote the learner; retrying",
-                 log_hex("leader-member-id", server->leader),
-                 log_u64("status-code", answer->status), log_error(answer->why));
+        struct errbuf response;
+        struct slice line;
+        slice_split(answer->body, '\n', &line);
+        errf(&response, ERR_OK, "%.*s", (int)line.len,
+             line.len == 0 ? "" : (const char *)line.data);
+        LOG_WARN(
+            &server->log, "the leader did not promote the learner; retrying",
+            log_hex("leader-member-id", server->leader), log_u64("status-code", answer->status),
+            log_str("response", response.text), log_error(answer->why),
+            log_str("remedy", "if this lasts, run `etcdctl member promote` as root; an upstream "
+                              "leader with authentication accepts no automatic promotion"));
     }
     server__kick(server);
 }
