@@ -503,6 +503,92 @@ TEST(bootstrap, an_image_from_before_the_first_entry_does_not_resume_its_id)
     roll_back_to_before_the_first_entry(true);
 }
 
+static void run_until_fatal(struct run *run, unsigned at, const char *text)
+{
+    for (unsigned i = 0; i < 300 && sim_is_up(host_at(run, at)); i++) {
+        cluster_run(&run->cluster, 100 * NS_PER_MS);
+    }
+    assert_non_null(strstr(sim_host_fatal(host_at(run, at)), text));
+}
+
+/* Host `at` becomes a cluster of its own, and is killed. */
+static void run_alone(struct run *run, unsigned at)
+{
+    struct sim_member *member = &run->cluster.members[at];
+    char endpoint[32];
+    snprintf(endpoint, sizeof(endpoint), "10.0.0.%u:2379", at + 1);
+    give_flags(run, at, endpoint, 1);
+    assert_true(sim_member_boot(member));
+    cluster_run(&run->cluster, 10 * NS_PER_SEC);
+    assert_true(server_at(run, at)->has_published);
+    sim_kill(member->host, SIM_DEATH_KILL);
+    give_flags(run, at, "10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379", 3);
+}
+
+TEST(bootstrap, an_image_from_when_the_member_was_alone_rejoins)
+{
+    struct run run;
+    run_open(&run, 1, 3);
+    run_alone(&run, 0);
+    take_image(&run, 0);
+    wait_until_whole(&run);
+    member_id old_id = run.hosts[0].id;
+    /* The others elect a leader in the term in which the image will elect itself. */
+    kill_host(&run, 0);
+    advance(&run, 5 * NS_PER_SEC);
+    roll_back(&run, 0);
+    assert_string_equal(run.failure.text, "");
+    assert_true(run.hosts[0].id != old_id);
+    run_close(&run);
+}
+
+TEST(bootstrap, a_host_that_ran_alone_does_not_serve_next_to_the_cluster)
+{
+    struct run run;
+    run_open(&run, 1, 3);
+    run_alone(&run, 0);
+    run_alone(&run, 1);
+    assert_true(sim_member_boot(&run.cluster.members[0]));
+    cluster_run(&run.cluster, 22 * NS_PER_SEC);
+    assert_true(sim_is_up(host_at(&run, 0))); /* Silence proves nothing. */
+    assert_true(sim_member_boot(&run.cluster.members[1]));
+    cluster_run(&run.cluster, 20 * NS_PER_SEC);
+    run_until_fatal(&run, sim_is_up(host_at(&run, 0)) ? 1 : 0, "in --join serves cluster");
+    run_close(&run);
+}
+
+TEST(bootstrap, the_same_image_rejoins_twice)
+{
+    struct run run;
+    run_open(&run, 1, 3);
+    wait_until_whole(&run);
+    unsigned at = server_at(&run, 0)->is_leader ? 1 : 0;
+    take_image(&run, at);
+    write_key(&run, at);
+    advance(&run, NS_PER_SEC);
+    roll_back(&run, at);
+    roll_back(&run, at);
+    assert_string_equal(run.failure.text, "");
+    assert_int_equal(run.rejoins, 2);
+    run_close(&run);
+}
+
+TEST(bootstrap, a_wrong_wal_dir_is_refused_before_the_membership_changes)
+{
+    struct run run;
+    run_open(&run, 1, 3);
+    wait_until_whole(&run);
+    advance(&run, NS_PER_SEC);
+    struct sim_member *member = &run.cluster.members[0];
+    kill_host(&run, 0);
+    sim_member_flag(member, "--wal-dir=/unmounted");
+    assert_false(sim_member_boot(member));
+    assert_non_null(strstr(member->why.text, "is missing, but the database"));
+    cluster_run(&run.cluster, 20 * NS_PER_SEC);
+    assert_non_null(member_set_find(server_members(server_at(&run, 1)), run.hosts[0].id));
+    run_close(&run);
+}
+
 TEST(bootstrap, two_empty_hosts_do_not_replace_the_third)
 {
     struct run run;

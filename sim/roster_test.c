@@ -280,3 +280,67 @@ TEST(roster, a_rolled_back_member_without_join_exits_and_stays_down)
     sim_disk_free(&image);
     scene_close(&scene);
 }
+
+TEST(roster, the_tolerance_counts_a_voter_that_is_missing_from_the_cluster_size)
+{
+    struct scene scene;
+    scene_open(&scene, false);
+    for (unsigned at = 0; at < VOTERS; at++) {
+        kill_member(&scene, at);
+        sim_member_flag(&scene.cluster.members[at], "--cluster-size=5");
+        cluster_boot(&scene.cluster, at);
+    }
+    cluster_wait_leader(&scene.cluster);
+    cluster_run(&scene.cluster, 6 * NS_PER_SEC);
+    struct server_tolerance tolerance = tolerance_of(&scene);
+    assert_int_equal(tolerance.failures, 1);
+    assert_int_equal(tolerance.failures_max, 2);
+    assert_non_null(strstr(tolerance.reason.text, "only 3 of the 5 voters"));
+    scene_close(&scene);
+}
+
+static void put_keys(struct scene *scene, unsigned count)
+{
+    struct tally writes = {0};
+    for (unsigned i = 0; i < count; i++) {
+        cluster_put(&scene->cluster, scene->cluster.leader, "k", 8, 0, &writes);
+        cluster_wait_ok(&scene->cluster, &writes);
+    }
+    cluster_run(&scene->cluster, NS_PER_SEC);
+}
+
+static void lose_writes_of_the_leader(unsigned later_writes)
+{
+    struct scene scene;
+    scene_open(&scene, false);
+    unsigned intact = scene.cluster.leader;
+    unsigned absent = scene.cluster.followers[0];
+    unsigned reverted = scene.cluster.followers[1];
+    struct sim_member *member = &scene.cluster.members[intact];
+    kill_member(&scene, absent);
+    struct disk *image = sim_disk_clone(sim_host_disk(scene.cluster.members[reverted].host));
+    put_keys(&scene, 20);
+    kill_member(&scene, intact);
+    kill_member(&scene, reverted);
+    sim_host_restore(scene.cluster.members[reverted].host, image);
+    cluster_boot(&scene.cluster, reverted);
+    cluster_boot(&scene.cluster, absent);
+    cluster_wait_leader(&scene.cluster);
+    put_keys(&scene, later_writes);
+
+    sim_member_flag(member, "--join=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379");
+    cluster_boot(&scene.cluster, intact);
+    wait_for_log(&scene, scene.cluster.leader, "committed entries that this leader lacks");
+    WAIT_UNTIL(&scene, !sim_is_up(member->host));
+    assert_non_null(strstr(sim_host_fatal(member->host), "has diverged"));
+    assert_false(sim_member_boot(member)); /* --join does not move the directory aside. */
+    assert_non_null(strstr(member->why.text, "has diverged"));
+    sim_disk_free(&image);
+    scene_close(&scene);
+}
+
+TEST(roster, a_member_with_writes_that_the_cluster_has_lost_exits_and_keeps_them)
+{
+    lose_writes_of_the_leader(2);
+    lose_writes_of_the_leader(30);
+}

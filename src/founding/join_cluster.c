@@ -13,10 +13,12 @@
 #include "config/join.h"
 #include "founding/bootstrap.h"
 #include "founding/join_record.h"
+#include "founding/join_survey.h"
 #include "founding/own_host.h"
 #include "founding/rollback.h"
 #include "raft/types.h"
 #include "state/member.h"
+#include "storage/bolt.h"
 #include "storage/wal.h"
 
 #include "rpc.pb-c.h"
@@ -66,6 +68,43 @@ struct join_cluster {
 
 /* ---- an earlier start ------------------------------------------------------------------------ */
 
+/* A database with entries and no WAL usually means a wrong or unmounted --wal-dir. The server would refuse to
+ * start, but only after the join has removed this member from the cluster. */
+static FALLIBLE check_database_is_empty(const struct config *config, struct disk *disk,
+                                        struct errbuf *why)
+{
+    const char *path = config_backend_path(config);
+    const struct bolt_options options = {.read_only = true};
+    struct bolt *db = NULL;
+    struct bolt_bucket *meta = NULL;
+    struct slice row = SLICE_EMPTY;
+    uint64_t index = 0;
+    if (!disk_exists(disk, path)) {
+        return ERR_OK;
+    }
+    if (bolt_open(disk, path, &options, &db, why) != ERR_OK) {
+        /* A crash during the first start leaves such a file, which the server initializes. */
+        struct log log = config_log(config);
+        LOG_WARN(&log, "cannot read the database of a member without a WAL", log_error(why->text));
+        return ERR_OK;
+    }
+    struct bolt_tx *tx = bolt_read_begin(db);
+    if (bolt_bucket(bolt_root(tx), SLICE("meta"), &meta) == ERR_OK &&
+        bolt_get(meta, SLICE("consistent_index"), &row) == ERR_OK && row.len >= sizeof(index)) {
+        index = get_be64(row.data);
+    }
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    if (index == 0) {
+        return ERR_OK;
+    }
+    return errf(why, ERR_CORRUPT,
+                "the WAL in %s is missing, but the database %s holds entries up to %" PRIu64
+                "; put the WAL back (is it in another --wal-dir?), or empty the data directory to "
+                "join as a new member",
+                config_wal_dir(config), path, index);
+}
+
 FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_due_out,
                              struct joined *joined_out, struct errbuf *why)
 {
@@ -80,6 +119,8 @@ FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_du
     if (has_log) {
         TRY(own_host_recall(config, env, why));
         TRY(join_record_load(config, env->disk, joined_out, why));
+    } else if (joins) {
+        TRY(check_database_is_empty(config, env->disk, why));
     }
     *is_due_out = joins && !has_log;
     return ERR_OK;
@@ -169,6 +210,13 @@ static bool is_same_cluster(struct join_cluster *join, const Etcdserverpb__Respo
     join->cluster_id = join->cluster_id == 0 ? id : join->cluster_id;
     if (id != 0 && id == join->cluster_id) {
         return true;
+    }
+    if (id == 0) {
+        errf(&join->refusal, ERR_INVALID,
+             "an endpoint of --join reports no cluster ID, so it is a gRPC proxy: give the client "
+             "URLs of the members themselves");
+        refuse(join);
+        return false;
     }
     errf(&join->refusal, ERR_INVALID,
          "the endpoints of --join belong to different clusters, %" PRIx64 " and %" PRIx64
@@ -331,19 +379,11 @@ static void look(struct join_cluster *join)
 /* Returns the endpoints and TLS files, without a user. */
 static struct client_options client_options_of(const struct join_cluster *join)
 {
-    const struct config *config = join->config;
-    const struct config_tls *own = &config->client_tls;
-    bool has_cert = config->join_cert[0] != 0;
-    return (struct client_options){
-        .endpoints = config->join.items,
-        .endpoint_count = config->join.count,
-        .tls = {.cert_file = has_cert ? config->join_cert : own->cert_file,
-                .key_file = has_cert ? config->join_key : own->key_file,
-                .ca_file = config->join_cacert[0] != 0 ? config->join_cacert : own->trusted_ca_file,
-                .trusts_any = config->join_insecure_skip_tls_verify},
-        .dial_timeout_ns = ANSWER_NS,
-        .log = &join->log,
-    };
+    struct client_options options;
+    join_client_options(join->config, &options);
+    options.dial_timeout_ns = ANSWER_NS;
+    options.log = &join->log;
+    return options;
 }
 
 static void on_bootstrap_done(void *ctx, const struct joined *joined, const char *why)

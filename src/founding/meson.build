@@ -7,6 +7,7 @@ founding_lib = static_library('founding', files(
   'ids.c',
   'join_cluster.c',
   'join_record.c',
+  'join_survey.c',
   'joining.c',
   'new_cluster.c',
   'own_host.c',

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #define MARK_FILE "rolled-back"
+#define DIVERGED_FILE "diverged"
 #define ASIDE_PREFIX "member.rolled-back-"
 #define EVIDENCE_LEN_MAX 200
 
@@ -29,24 +30,50 @@ enum err rollback_explain(const struct config *config, const char *evidence, str
                 config->data_dir, evidence);
 }
 
-FALLIBLE rollback_check(const struct config *config, struct disk *disk, struct errbuf *why)
+FALLIBLE rollback_mark_diverged(const struct config *config, struct disk *disk,
+                                const char *evidence, struct errbuf *why)
 {
-    char *path = mark_path(config);
+    return join_replace_file(disk, config_member_dir(config), DIVERGED_FILE, slice_str(evidence),
+                             why);
+}
+
+enum err rollback_explain_diverged(const struct config *config, const char *evidence,
+                                   struct errbuf *why)
+{
+    return errf(why, ERR_CORRUPT,
+                "this member has diverged from the cluster because a disk was rolled back (%s); %s "
+                "may hold the only copy of acknowledged writes: keep a copy, then replace this "
+                "member, or rebuild the cluster from it with --force-new-cluster",
+                evidence, config->data_dir);
+}
+
+static FALLIBLE check_mark(const struct config *config, struct disk *disk, const char *name,
+                           enum err (*explain)(const struct config *, const char *,
+                                               struct errbuf *),
+                           struct errbuf *why)
+{
+    char *path = mem_printf("%s/%s", config_member_dir(config), name);
     struct buf evidence = {0};
     enum err err = ERR_OK;
     if (disk_exists(disk, path) && config->force_new_cluster) {
         struct log log = config_log(config);
         LOG_WARN(&log, "forcing a new cluster from a data directory that was rolled back",
-                 log_str("data-dir", config->data_dir));
+                 log_str("data-dir", config->data_dir), log_str("mark", name));
         err = disk_unlink(disk, path, why);
         err = err == ERR_OK ? disk_sync_dir(disk, config_member_dir(config), why) : err;
     } else if (disk_exists(disk, path)) {
         bool is_read = disk_read_file(disk, path, EVIDENCE_LEN_MAX, &evidence, NULL) == ERR_OK;
-        err = rollback_explain(config, is_read ? buf_cstr(&evidence) : path, why);
+        err = explain(config, is_read ? buf_cstr(&evidence) : path, why);
     }
     buf_fini(&evidence);
     mem_free(path);
     return err;
+}
+
+FALLIBLE rollback_check(const struct config *config, struct disk *disk, struct errbuf *why)
+{
+    TRY(check_mark(config, disk, DIVERGED_FILE, rollback_explain_diverged, why));
+    return check_mark(config, disk, MARK_FILE, rollback_explain, why);
 }
 
 /* Appends the name with its NUL, unless it is an earlier copy or belongs to the file system. */

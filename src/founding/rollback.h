@@ -16,7 +16,16 @@ FALLIBLE rollback_mark(const struct config *config, struct disk *disk, const cha
 /* Describes cause and remedy in `why`, and returns ERR_CORRUPT. */
 enum err rollback_explain(const struct config *config, const char *evidence, struct errbuf *why);
 
-/* Fails as rollback_explain() if the directory is marked. --force-new-cluster removes the mark instead, because
+/* Writes the mark member/diverged: this member has committed entries that the cluster has lost. Such a directory
+ * may be their only copy, so rollback_set_aside() leaves it alone. */
+FALLIBLE rollback_mark_diverged(const struct config *config, struct disk *disk,
+                                const char *evidence, struct errbuf *why);
+
+/* Describes cause and remedy of that mark in `why`, and returns ERR_CORRUPT. */
+enum err rollback_explain_diverged(const struct config *config, const char *evidence,
+                                   struct errbuf *why);
+
+/* Fails with the explanation if the directory has either mark. --force-new-cluster removes the mark instead, because
  * an outdated copy may be the last one. */
 FALLIBLE rollback_check(const struct config *config, struct disk *disk, struct errbuf *why);
 

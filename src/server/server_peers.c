@@ -3,6 +3,7 @@
 #include "server/duty/duties.h"
 
 #include "founding/joining.h"
+#include "server/duty/guard.h"
 #include "server/duty/priority.h"
 #include "server/duty/replicas.h"
 
@@ -19,7 +20,8 @@ static void on_message(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     server_stats_received(server, message);
-    if (server__is_rolled_back(server) || replicas_ignores_message(server, message)) {
+    if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
+        guard_detects_rival(server, message)) {
         return;
     }
     if (message->type != RAFT_MSG_SNAP) { /* without a database it is worth nothing */
@@ -55,6 +57,9 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
                  log_hex("from", message->from),
                  log_u64("snapshot-index", message->snapshot->index),
                  log_str("reason", err_name(err)));
+    }
+    if (err == ERR_INVALID) {
+        server__on_invalid_message(server, message);
     }
     server__kick(server);
 }

@@ -1,24 +1,113 @@
-/* This member was removed from the cluster: it stops, after a moment. */
+/* This member was removed from the cluster: it stops, after a moment.
+ *
+ * With --join, a member that learns of its removal at its start may be an old disk image of a host that has since
+ * replaced it. The cluster then lists a successor with this member's name and peer URL, and this member rejoins as
+ * after any rollback. A member that an operator has removed has no successor, and stays out. */
 #include "server/duty/duties.h"
+
+#include "codec/json.h"
+
+#include <inttypes.h>
+
+#define LIST_TIMEOUT_NS (2 * NS_PER_SEC)
+#define LIST_LEN_MAX ((size_t)1 << 20)
 
 struct leaving {
     struct server *server;
     bool is_on;
     struct timer timer;
+    struct peer_call *call; /* This asks for the member list. */
+    size_t asked_count;
 };
 
 /* The others may still need to hear that the removal is committed. Source: etcd's stopWithDelay. */
 #define LEAVE_NS NS_PER_SEC
 
-static void on_leave(struct timer *timer)
+static void announce_removal(struct server *server)
 {
-    struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
     LOG_WARN(&server->log, "server error",
              log_error("the member has been permanently removed from the cluster"));
     LOG_WARN(&server->log, "data-dir used by this member must be removed",
              log_str("data-dir", server->config->data_dir));
     if (server->options.on_removed != NULL) {
         server->options.on_removed(server->options.ctx);
+    }
+}
+
+static bool is_successor(const struct server *server, const struct json *row, uint64_t *id_out)
+{
+    const struct url_list *own = &server->config->initial_advertise_peer_urls;
+    const struct json *urls = json_get(row, "peerURLs");
+    if (json_to_u64(json_get(row, "id"), id_out) != ERR_OK ||
+        *id_out == server->machine->member_id || urls == NULL || urls->kind != JSON_ARRAY ||
+        !slice_eq_str(json_string_or(json_get(row, "name"), SLICE_EMPTY), server->config->name)) {
+        return false;
+    }
+    for (const struct json *url = urls->children.first; url != NULL; url = url->next) {
+        for (size_t i = 0; i < own->count; i++) {
+            if (slice_eq_str(json_string_or(url, SLICE_EMPTY), own->items[i].text)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void ask_next_member(struct server *server);
+
+static void on_member_list(void *ctx, const struct peer_answer *answer)
+{
+    struct server *server = ctx;
+    struct arena arena;
+    struct json *list = NULL;
+    uint64_t id = 0;
+    bool has_successor = false;
+    server->leaving->call = NULL;
+    arena_init(&arena);
+    bool is_list = answer->status == 200 &&
+                   json_parse(&arena, answer->body, &list, NULL) == ERR_OK &&
+                   list->kind == JSON_ARRAY;
+    for (const struct json *row = is_list ? list->children.first : NULL;
+         row != NULL && !has_successor; row = row->next) {
+        has_successor = is_successor(server, row, &id);
+    }
+    arena_fini(&arena);
+    if (has_successor) {
+        struct errbuf evidence;
+        errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this one at the same address", id);
+        server__on_rollback(server, evidence.text);
+    } else if (is_list) {
+        announce_removal(server);
+    } else {
+        LOG_WARN(&server->log, "cannot ask a member whether this one was replaced",
+                 log_u64("status-code", answer->status), log_error(answer->why));
+        ask_next_member(server);
+    }
+}
+
+static void ask_next_member(struct server *server)
+{
+    static const struct peer_question question = {.method = "GET",
+                                                  .path = "/members",
+                                                  .timeout_ns = LIST_TIMEOUT_NS,
+                                                  .answer_max = LIST_LEN_MAX};
+    struct leaving *leaving = server->leaving;
+    if (leaving->asked_count >= server->connected.count) {
+        announce_removal(server);
+        return;
+    }
+    leaving->call = peers_ask(server->peers, server->connected.ids[leaving->asked_count++],
+                              &question, on_member_list, server);
+}
+
+static void on_leave(struct timer *timer)
+{
+    struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
+    if (server->config->join.count > 0 && !server->has_published &&
+        !server__is_rolled_back(server)) {
+        ask_next_member(server);
+    } else {
+        announce_removal(server);
     }
 }
 
@@ -67,6 +156,7 @@ static void open(struct server *server)
 static void stop(struct server *server)
 {
     timer_stop(server->loop, &server->leaving->timer);
+    peer_call_cancel(&server->leaving->call);
 }
 
 static void free_leaving(struct server *server)

@@ -256,12 +256,19 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
     if (!server->is_leader || server->links->count == 0) {
         return false;
     }
+    uint64_t voters = server->machine->conf_state.voters.count;
+    uint64_t size = server->config->cluster_size > voters ? server->config->cluster_size : voters;
     *out = (struct server_tolerance){
         .failures = tolerance_with(server, 0),
-        .failures_max = (server->machine->conf_state.voters.count - 1) / 2,
+        .failures_max = (uint32_t)((size - 1) / 2),
     };
     if (out->failures < out->failures_max) {
         find_weakness(server, &out->reason);
+        if (out->reason.text[0] == 0 && voters < size) {
+            errf(&out->reason, ERR_OK,
+                 "the cluster has only %" PRIu64 " of the %" PRIu64 " voters of --cluster-size",
+                 voters, size);
+        }
     }
     return true;
 }
