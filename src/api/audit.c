@@ -251,7 +251,8 @@ FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *con
     options.level = "info";
     options.format = "json";
     options.rotate = !is_stdout;
-    options.is_queued = false; /* the audit log has its own thread and queue */
+    options.needs_directory = true; /* a missing one may be a volume that is not mounted */
+    options.is_queued = false;      /* the audit log has its own thread and queue */
     options.warnings = config_log(config);
     options.standard_error = (struct log_sink){.fn = on_refused, .ctx = audit};
     enum err err = logging_open(&options, &audit->file, why);

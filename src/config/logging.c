@@ -312,6 +312,12 @@ enum err logging_open_error(enum err err, const char *path, struct errbuf *why)
     return err;
 }
 
+/* Compatibility: only rotation creates the directory of a log file. */
+static bool creates_directory(const struct logging *logging)
+{
+    return logging->options.rotate && !logging->options.needs_directory;
+}
+
 /* Whether the file could be written to, as far as that can be told without making it. */
 static enum err check_file(const struct logging *logging, const char *path, struct errbuf *why)
 {
@@ -319,7 +325,7 @@ static enum err check_file(const struct logging *logging, const char *path, stru
     struct slice dir = split_name(path).dir;
     char *folder =
         dir.len == 0 ? mem_strdup(".") : mem_printf("%.*s", (int)dir.len, (const char *)dir.data);
-    enum err err = logging->options.rotate || disk_exists(disk, folder) ? ERR_OK : ERR_NOT_FOUND;
+    enum err err = creates_directory(logging) || disk_exists(disk, folder) ? ERR_OK : ERR_NOT_FOUND;
     mem_free(folder);
     return err == ERR_OK
                ? ERR_OK
@@ -337,7 +343,7 @@ static enum err add_file(struct logging *logging, const char *path, const struct
     bool existed = disk_exists(logging->options.disk, path);
     struct slice dir = split_name(path).dir;
     enum err err = ERR_OK;
-    if (rotation->on && dir.len > 0) { /* Compatibility: only rotation creates the directory. */
+    if (creates_directory(logging) && dir.len > 0) {
         err = disk_mkdir_all(logging->options.disk,
                              arena_strndup(&logging->arena, (const char *)dir.data, dir.len), 0755,
                              why);

@@ -25,6 +25,7 @@ struct logging_options {
     const char *level;
     const char *format;
     bool rotate;
+    bool needs_directory;      /* a missing directory is an error even with rotation */
     const char *rotation_json; /* --log-rotation-config-json */
     bool is_check;             /* every line goes to standard error; files are judged, not made */
     bool is_queued;            /* a blocked output does not block the caller (env/posix_log.h) */

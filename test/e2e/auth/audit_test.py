@@ -300,9 +300,10 @@ def lines_that_a_full_disk_did_not_take_are_counted():
 
 @test
 def a_file_that_cannot_be_written_is_named():
-    server = Server(flags=["--audit-log", "/no/such/folder/audit.json"]).start(wait=False)
+    path = f"{scratch('audit')}/missing/audit.json"
+    server = Server(flags=["--audit-log", path]).start(wait=False)
     equal(server.process.wait(20), 1)
-    contains(server.logged(), "--audit-log: open sink \\\"/no/such/folder/audit.json\\\": open /no/such/folder/audit.json: no such file or directory")
+    contains(server.logged(), f'--audit-log: open sink \\"{path}\\": open {path}: no such file or directory')
 
 
 if __name__ == "__main__":
