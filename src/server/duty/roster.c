@@ -173,7 +173,7 @@ static void note_absences(struct roster *roster)
     struct server *server = roster->server;
     const struct member_set *members = server->machine->members;
     member_id self = server->machine->member_id;
-    struct absence now[RAFT_MEMBERS_MAX];
+    struct absence now[RAFT_MEMBERS_MAX] = {0};
     size_t count = 0;
     for (size_t i = 0; server->is_leader && i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
