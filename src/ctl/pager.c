@@ -2,6 +2,7 @@
 
 #include "client/client_rpc.h"
 #include "codec/pb.h"
+#include "ctl/read_source.h"
 
 /* Keys asked for at once: as many as make about this many bytes, going by the last page. */
 #define PAGE_BYTES ((size_t)4 * 1024 * 1024)
@@ -72,7 +73,7 @@ static int ask(struct pager *pager, const Etcdserverpb__RangeResponse **out)
             return CTL_OK;
         }
         if (rpc.status != GRPC_RESOURCE_EXHAUSTED || pager->limit == 1) {
-            return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+            return read_source_fail(ctl, rpc.error);
         }
         pager->limit = pager->limit < 10 ? 1 : pager->limit / 10;
     }

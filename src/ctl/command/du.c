@@ -9,12 +9,14 @@
 #include "ctl/output/readable.h"
 #include "ctl/pager.h"
 #include "ctl/prefixes.h"
+#include "ctl/read_source.h"
 
 #include "ctl/command/commands.h"
 
 #include <stdlib.h>
 
 static const struct pflag_spec du_flags[] = {
+    READ_SOURCE_FLAGS,
     {"depth", 0, PFLAG_INT64, "1",
      "number of /-separated key segments below the prefix to group by", NULL},
     {"limit", 0, PFLAG_INT64, "100",
@@ -109,13 +111,14 @@ static void count_key(struct du *du, const Mvccpb__KeyValue *kv)
     usage_add(&du->total, &usage);
 }
 
-static int count_all(struct du *du, int64_t *revision_out)
+/* Reads at *revision, and replaces a 0 there with the latest revision. */
+static int count_all(struct du *du, int64_t *revision)
 {
     const Etcdserverpb__RangeResponse *page = NULL;
     struct progress progress = {.ctl = du->ctl, .unit = "keys"};
     struct pager pager;
     int code = CTL_OK;
-    pager_init(&pager, du->ctl, du->prefix, 0);
+    pager_init(&pager, du->ctl, du->prefix, *revision);
     while ((code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
         for (size_t i = 0; i < page->n_kvs; i++) {
             count_key(du, page->kvs[i]);
@@ -123,7 +126,7 @@ static int count_all(struct du *du, int64_t *revision_out)
         progress_show(&progress, du->total.keys, du->total.keys + pager.left);
     }
     progress_end(&progress);
-    *revision_out = pager.revision;
+    *revision = pager.revision;
     pager_fini(&pager);
     return code;
 }
@@ -220,7 +223,9 @@ static int du_run(const struct command_call *call)
             "du takes at most one prefix, a --depth of at least 1, and a --limit from 1 to %d",
             ROWS_MAX);
     }
-    int code = pager_open(ctl, call);
+    struct slice prefix =
+        pflag_narg(call->flags) == 0 ? SLICE_EMPTY : slice_str(pflag_arg(call->flags, 0));
+    int code = read_source_open(ctl, call, prefix, &revision);
     if (code != CTL_OK) {
         return code;
     }
@@ -228,10 +233,7 @@ static int du_run(const struct command_call *call)
     if (!is_json && ctl->printer.format != PRINT_SIMPLE) {
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
-    struct du du = {.ctl = ctl, .depth = (size_t)depth, .limit = (size_t)limit};
-    if (pflag_narg(call->flags) > 0) {
-        du.prefix = slice_str(pflag_arg(call->flags, 0));
-    }
+    struct du du = {.ctl = ctl, .prefix = prefix, .depth = (size_t)depth, .limit = (size_t)limit};
     du.rows = mem_array(2 * du.limit, sizeof(*du.rows));
     code = count_all(&du, &revision);
     keep_largest(&du);
@@ -255,7 +257,8 @@ const struct command ctl__du_command = {
     .summary = "Prints storage usage by key prefix",
     .example = "etcdctl du\n"
                "etcdctl du /registry --limit=20\n"
-               "etcdctl du config/ --depth=2",
+               "etcdctl du config/ --depth=2\n"
+               "etcdctl du --at '1 hour ago'",
     .long_text = du_long,
     FLAGS(du_flags),
     .run = du_run,

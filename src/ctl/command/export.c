@@ -5,22 +5,17 @@
 #include "codec/gojson.h"
 #include "codec/pb.h"
 #include "codec/pbjson.h"
-#include "ctl/command/backup/backup_read.h"
 #include "ctl/input/records.h"
 #include "ctl/output/progress.h"
 #include "ctl/output/readable.h"
 #include "ctl/pager.h"
-#include "ctl/revision_times.h"
+#include "ctl/read_source.h"
 
 #include "ctl/command/commands.h"
 
 static const struct pflag_spec export_flags[] = {
-    {"at", 0, PFLAG_TIME, "",
-     "export the store as of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c)", NULL},
-    BACKUP_FLAG,
+    READ_SOURCE_FLAGS,
     {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
-    {"rev", 0, PFLAG_INT64, "0", "export the store as of this revision (0: the latest)", NULL},
-    KV_TIMELINE_FLAG,
     {"values-as-json", 0, PFLAG_BOOL, "false", "print values that are JSON as JSON, not as strings",
      NULL},
     {"yaml", 0, PFLAG_BOOL, "false", "print YAML, which keeps multi-line values readable", NULL},
@@ -206,7 +201,6 @@ static int export_run(const struct command_call *call)
                             .has_json_values = pflag_bool(call->flags, "values-as-json"),
                             .has_details = pflag_bool(call->flags, "details")};
     int64_t revision = pflag_i64(call->flags, "rev");
-    const char *time = pflag_str(call->flags, "at");
     if (pflag_narg(call->flags) > 1 || revision < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "export takes one prefix at most, and no negative --rev");
@@ -214,19 +208,9 @@ static int export_run(const struct command_call *call)
     if (export.is_yaml && export.has_json_values) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--values-as-json cannot be combined with --yaml");
     }
-    if (time[0] != '\0' && revision > 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--at and --rev exclude each other");
-    }
     struct slice prefix =
         pflag_narg(call->flags) == 0 ? SLICE_EMPTY : slice_str(pflag_arg(call->flags, 0));
-    backup_read_want(ctl, &(struct backup_read){.flags = call->flags,
-                                                .range = backup_read_range(ctl, prefix, true),
-                                                .revision = revision,
-                                                .time = time});
-    int code = pager_open(ctl, call);
-    if (code == CTL_OK && time[0] != '\0') {
-        code = revision_times_find(ctl, time, "--rev", &revision);
-    }
+    int code = read_source_open(ctl, call, prefix, &revision);
     return code == CTL_OK ? write_all(&export, prefix, revision) : code;
 }
 
