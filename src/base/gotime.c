@@ -34,12 +34,10 @@ static int64_t floor_div(int64_t number, int64_t unit)
     return number / unit - (number % unit < 0);
 }
 
-void go_format_time(int64_t ns, struct buf *out)
+void go_format_date_time(int64_t seconds, struct buf *out)
 {
-    int64_t seconds = floor_div(ns, NS_PER_SECOND);
     int64_t days = floor_div(seconds, SECONDS_PER_DAY);
     int64_t of_day = seconds - days * SECONDS_PER_DAY;
-    int64_t fraction = ns % NS_PER_SECOND + (ns % NS_PER_SECOND < 0 ? NS_PER_SECOND : 0);
     int64_t year;
     int64_t month;
     int64_t day;
@@ -47,6 +45,12 @@ void go_format_time(int64_t ns, struct buf *out)
     buf_printf(out,
                "%04" PRId64 "-%02" PRId64 "-%02" PRId64 "T%02" PRId64 ":%02" PRId64 ":%02" PRId64,
                year, month, day, of_day / 3600, of_day / 60 % 60, of_day % 60);
+}
+
+void go_format_time(int64_t ns, struct buf *out)
+{
+    int64_t fraction = ns % NS_PER_SECOND + (ns % NS_PER_SECOND < 0 ? NS_PER_SECOND : 0);
+    go_format_date_time(floor_div(ns, NS_PER_SECOND), out);
     if (fraction > 0) {
         buf_printf(out, ".%09" PRId64, fraction);
         while (out->data[out->len - 1] == '0') {

@@ -6,6 +6,13 @@
 
 #include "base/bytes.h"
 
+/* RFC 3339 covers the years 0 to 9999. The unit is seconds since 1970. */
+#define GO_SECONDS_MIN (-62167219200)
+#define GO_SECONDS_MAX 253402300799
+
+/* Appends "2026-11-20T11:40:00" in UTC, without a zone, for seconds within those limits. */
+void go_format_date_time(int64_t seconds, struct buf *out);
+
 /* "2026-11-20T11:40:00.1234Z", from nanoseconds since 1970. Zeros at the end of the fraction are left
  * out. Appends. */
 void go_format_time(int64_t ns, struct buf *out);

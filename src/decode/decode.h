@@ -2,7 +2,7 @@
  * `history --diff`, `grep` and the web UI all use it. docs/inspect.md describes the output.
  *
  * The text is always valid UTF-8. For every kind but DECODE_TEXT it ends with a newline and has no
- * other character for which decode_is_control() is true. DECODE_TEXT is the value itself, so a
+ * decode_is_control() character except newlines and tabs. DECODE_TEXT is the value itself, so a
  * terminal needs ctl/output/readable.h for it.
  *
  * Decoding cannot fail: malformed input is shown as a simpler kind, after a comment line that names

@@ -1,0 +1,21 @@
+# decode: stored values as text for people, and their differences.
+kubernetes_schema = custom_target('kubernetes-schema', input: 'kubernetes_schema.txt', output: 'schema.c',
+  command: [find_program('python3'), files('pack_schema.py'), '@INPUT@', '@OUTPUT@'])
+
+decode_lib = static_library('decode', files(
+  'cbor.c',
+  'compare.c',
+  'decode.c',
+  'json.c',
+  'line_diff.c',
+  'protobuf.c',
+  'secrets.c',
+  'tree.c',
+  'yaml.c',
+), kubernetes_schema, include_directories: inc)
+decode_dep = declare_dependency(link_with: decode_lib, dependencies: [codec_dep, m_dep])
+
+units += [
+  ['decode', files('decode_test.c'), decode_dep],
+  ['line_diff', files('line_diff_test.c'), decode_dep],
+]
