@@ -5,7 +5,9 @@
 #include "codec/pb.h"
 #include "codec/pbwire.h"
 #include "ctl/command/backup/backup_read.h"
+#include "ctl/output/readable.h"
 #include "ctl/revision_times.h"
+#include "decode/decode.h"
 
 /* Parts of a RangeResponse, one behind the other: protobuf reads that as the whole. */
 struct get_stream {
@@ -60,6 +62,56 @@ static int call_stream(struct ctl *ctl, struct ctl_rpc *rpc, struct buf *parts)
     return code;
 }
 
+static int check_decode_flags(struct ctl *ctl, const struct pflag_set *flags)
+{
+    if (pflag_bool(flags, "show-secrets") && !pflag_bool(flags, "decode")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--show-secrets requires --decode");
+    }
+    if (pflag_bool(flags, "decode") &&
+        (ctl->printer.format != PRINT_SIMPLE || ctl->printer.is_hex)) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "--decode is only for `--write-out=simple`, without --hex");
+    }
+    return CTL_OK;
+}
+
+/* The layout is that of `get`: each key on a line, followed by its value. */
+static int print_decoded(struct ctl *ctl, const Etcdserverpb__RangeResponse *range,
+                         struct decode_options options)
+{
+    struct buf text = {0};
+    bool has_masked = false;
+    size_t truncated_count = 0;
+    for (size_t i = 0; i < range->n_kvs; i++) {
+        struct slice key = pb_bytes(range->kvs[i]->key);
+        buf_reset(&text);
+        struct decode_result result =
+            decode_value(key, pb_bytes(range->kvs[i]->value), options, &text);
+        if (!ctl->printer.values_only) {
+            readable_line(key, SIZE_MAX, &ctl->out);
+            buf_append_byte(&ctl->out, '\n');
+        } else if (i > 0 && (result.kind == DECODE_KUBERNETES || result.kind == DECODE_PROTOBUF)) {
+            buf_append_str(&ctl->out, "---\n");
+        }
+        readable_text(buf_slice(&text), &ctl->out);
+        buf_append_str(&ctl->out, result.kind == DECODE_TEXT ? "\n" : "");
+        ctl__flush(ctl);
+        has_masked = has_masked || result.is_masked;
+        truncated_count += result.is_truncated;
+    }
+    buf_fini(&text);
+    if (has_masked) {
+        buf_append_str(&ctl->err, "Secrets are masked; --show-secrets prints their contents.\n");
+    }
+    if (truncated_count > 0) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "%zu of the values exceed %zu MiB when decoded and were truncated: read "
+                         "them without --decode",
+                         truncated_count, DECODE_TEXT_MAX >> 20);
+    }
+    return CTL_OK;
+}
+
 static int show_got(struct ctl *ctl, const struct command_call *call, bool is_count,
                     const void *reply)
 {
@@ -74,6 +126,11 @@ static int show_got(struct ctl *ctl, const struct command_call *call, bool is_co
     ctl->printer.has_text = pflag_bool(call->flags, "text");
     if (ctl->printer.has_text && ctl->printer.format != PRINT_JSON) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--text is only for `--write-out=json`");
+    }
+    if (pflag_bool(call->flags, "decode")) {
+        return print_decoded(
+            ctl, reply,
+            (struct decode_options){.show_secrets = pflag_bool(call->flags, "show-secrets")});
     }
     return ctl__shown(ctl, print_get(&ctl->printer, reply));
 }
@@ -115,6 +172,9 @@ static int get_run(const struct command_call *call)
     struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = range};
     code = open_at(ctl, call, range);
     if (code == CTL_OK) {
+        code = check_decode_flags(ctl, call->flags);
+    }
+    if (code == CTL_OK) {
         code = pflag_bool(call->flags, "stream") ? call_stream(ctl, &rpc, &parts)
                                                  : ctl__request(ctl, &rpc);
     }
@@ -132,7 +192,8 @@ const struct command ctl__get_command = {
     .summary = "Reads a key or a range of keys",
     .example = "etcdctl get greeting\n"
                "etcdctl get config/ --prefix --keys-only\n"
-               "etcdctl get a n",
+               "etcdctl get a n\n"
+               "etcdctl get /registry/deployments/default/web --decode",
     FLAGS(kv_get_flags),
     .run = get_run,
 };

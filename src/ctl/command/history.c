@@ -18,12 +18,16 @@ static const struct pflag_spec history_flags[] = {
      "key",
      NULL},
     BACKUP_FLAG,
-    {"diff", 0, PFLAG_BOOL, "false", "show a diff of each value against the previous one", NULL},
+    {"diff", 0, PFLAG_BOOL, "false", "show a diff of each decoded value against the previous one",
+     NULL},
     {"limit", 0, PFLAG_INT64, "0", "maximum number of changes, newest first (0: all)", NULL},
     {"prefix", 0, PFLAG_BOOL, "false", "show the changes of all keys with the given prefix", NULL},
+    KV_SHOW_SECRETS_FLAG,
     {"since", 0, PFLAG_TIME, "",
      "only changes from this revision on, or after a time, as in `get --at` (etcd.c)", NULL},
     KV_TIMELINE_FLAG,
+    {"unified", 'U', PFLAG_INT64, "2", "with --diff: number of unchanged lines around each change",
+     NULL},
 };
 
 static const char history_long[] =
@@ -42,6 +46,7 @@ struct history {
     bool is_prefix;
     bool is_json;
     bool has_diff;
+    struct diff_options diff;
     int64_t since;               /* the first revision that is wanted; 0: the oldest */
     struct revision_times times; /* of the revisions, where the server knows them */
     bool has_who;
@@ -138,8 +143,9 @@ static void show_line(const struct history *history, const Mvccpb__Event *event,
     }
     end_line(out);
     if (history->has_diff) {
-        diff_values(event->prev_kv == NULL ? SLICE_EMPTY : pb_bytes(event->prev_kv->value),
-                    pb_bytes(kv->value), out);
+        diff_values(pb_bytes(kv->key),
+                    event->prev_kv == NULL ? SLICE_EMPTY : pb_bytes(event->prev_kv->value),
+                    pb_bytes(kv->value), history->diff, out);
     }
 }
 
@@ -217,6 +223,13 @@ static int check(struct ctl *ctl, const struct pflag_set *flags)
     }
     if (pflag_i64(flags, "limit") < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--limit may not be negative");
+    }
+    if (pflag_i64(flags, "unified") < 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--unified may not be negative");
+    }
+    if ((pflag_changed(flags, "unified") || pflag_bool(flags, "show-secrets")) &&
+        !pflag_bool(flags, "diff")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--unified and --show-secrets require --diff");
     }
     return CTL_OK;
 }
@@ -304,6 +317,8 @@ static int history_run(const struct command_call *call)
                               .is_prefix = pflag_bool(call->flags, "prefix"),
                               .has_diff = pflag_bool(call->flags, "diff"),
                               .limit = pflag_i64(call->flags, "limit")};
+    history.diff = (struct diff_options){.context = (size_t)pflag_i64(call->flags, "unified"),
+                                         .show_secrets = pflag_bool(call->flags, "show-secrets")};
     list_init(&history.kept);
     int code = check(ctl, call->flags);
     if (code == CTL_OK) {

@@ -38,15 +38,20 @@ struct kv_input {
             "with --backup: the timeline to read (default: the newest that matches)", NULL         \
     }
 
+#define KV_SHOW_SECRETS_FLAG                                                                       \
+    {                                                                                              \
+        "show-secrets", 0, PFLAG_BOOL, "false",                                                    \
+            "do not mask the contents of Kubernetes Secrets in decoded values", NULL               \
+    }
+
 #define KV_PUT_FLAGS 4
-#define KV_GET_FLAGS 19
+#define KV_GET_FLAGS 21
 #define KV_DEL_FLAGS 4
 extern const struct pflag_spec kv_put_flags[KV_PUT_FLAGS];
 extern const struct pflag_spec kv_get_flags[KV_GET_FLAGS];
-/* A transaction reads the newest state or a revision: --at, --backup and --timeline, the first of the flags, are for
- * the command alone. */
-#define KV_TXN_GET_FLAGS (KV_GET_FLAGS - 3)
-#define kv_txn_get_flags (kv_get_flags + 3)
+/* The first five flags select a past state or decode values, which a transaction does not support. */
+#define KV_TXN_GET_FLAGS (KV_GET_FLAGS - 5)
+#define kv_txn_get_flags (kv_get_flags + 5)
 extern const struct pflag_spec kv_del_flags[KV_DEL_FLAGS];
 
 /* CTL_OK, or the exit code with a sentence appended to *why. */

@@ -1,189 +1,141 @@
-/* The longest common subsequence of lines, by the table that every textbook has, of what is left
- * when the lines that both values begin and end with are taken away. */
 #include "ctl/output/diff.h"
 
-#include "base/mem.h"
-#include "codec/gojson.h"
 #include "ctl/output/readable.h"
+#include "decode/compare.h"
 
-#define CONTEXT 2                         /* equal lines shown around a difference */
-#define TABLE_CELLS_MAX ((size_t)4 << 20) /* 16 MiB; beyond it all lines count as different */
-#define LAYOUT_GROWTH_MAX 16              /* indenting may make a value so many times longer */
+#define PATH_DEPTH_MAX 32
+#define PATH_COLUMNS 100
 
-struct lines {
-    struct slice *at;
+/* The YAML keys that enclose the current line of the new text, outermost first. */
+struct yaml_path {
+    struct {
+        size_t column;
+        struct slice key;
+    } levels[PATH_DEPTH_MAX];
     size_t count;
 };
 
-/* ---- JSON ------------------------------------------------------------------------------------ */
+struct hunk {
+    size_t old_start; /* the number of lines before the hunk */
+    size_t new_start;
+    size_t old_count;
+    size_t new_count;
+    bool has_change;
+    struct buf path; /* of the first changed line */
+    struct buf lines;
+};
 
-static void new_line(size_t depth, struct buf *out)
+/* Removes the levels that do not enclose the line. Returns the line without indentation and dashes. */
+static struct slice path_leave(struct yaml_path *path, struct slice line)
 {
-    buf_append_byte(out, '\n');
-    for (size_t i = 0; i < depth; i++) {
-        buf_append_str(out, "  ");
+    size_t column = 0;
+    while (column < line.len &&
+           (line.data[column] == ' ' || slice_starts(slice_skip(line, column), SLICE("- ")))) {
+        column++;
+    }
+    while (line.len > 0 && path->count > 0 && path->levels[path->count - 1].column >= column) {
+        path->count--;
+    }
+    return slice_skip(line, column);
+}
+
+static void path_follow(struct yaml_path *path, struct slice line)
+{
+    struct slice rest = path_leave(path, line);
+    size_t column = line.len - rest.len;
+    const uint8_t *block = rest.len == 0 ? NULL : memmem(rest.data, rest.len, ": |", 3);
+    if (block != NULL) {
+        rest.len = (size_t)(block - rest.data) + 1;
+    }
+    if (rest.len > 1 && rest.data[rest.len - 1] == ':' && path->count < PATH_DEPTH_MAX) {
+        path->levels[path->count].column = column;
+        path->levels[path->count++].key = slice_of(rest.data, rest.len - 1);
     }
 }
 
-/* The string at the front of `text`, with its quotes. */
-static size_t string_len(struct slice text)
+static void path_print(struct yaml_path path, struct slice line, struct buf *out)
 {
-    size_t at = 1;
-    while (at < text.len && text.data[at] != '"') {
-        at += text.data[at] == '\\' ? 2 : 1;
+    path_leave(&path, line);
+    for (size_t i = 0; i < path.count && out->len <= 4 * PATH_COLUMNS; i++) {
+        struct slice key = path.levels[i].key;
+        buf_append_str(out, i == 0 ? "" : ".");
+        buf_append(out, key.data, key.len < 4 * PATH_COLUMNS ? key.len : 4 * PATH_COLUMNS);
     }
-    return at + 1 > text.len ? text.len : at + 1;
 }
 
-/* Puts each member and element on a line of its own. `text` is one valid value. False: too long. */
-static bool lay_out(struct slice text, struct buf *out)
+static void hunk_add(struct hunk *hunk, enum line_op op, struct slice line)
 {
-    size_t depth = 0;
-    size_t len_max = text.len * LAYOUT_GROWTH_MAX + 1024;
-    for (size_t at = 0; at < text.len && out->len < len_max; at++) {
-        char c = (char)text.data[at];
-        if (c == '"') {
-            size_t len = string_len(slice_skip(text, at));
-            buf_append(out, text.data + at, len);
-            at += len - 1;
-        } else if (c == '{' || c == '[') {
-            buf_append_byte(out, (uint8_t)c);
-            new_line(++depth, out);
-        } else if (c == '}' || c == ']') {
-            new_line(--depth, out);
-            buf_append_byte(out, (uint8_t)c);
-        } else if (c == ',') {
-            buf_append_byte(out, ',');
-            new_line(depth, out);
-        } else if (c == ':') {
-            buf_append_str(out, ": ");
-        } else if (c != ' ' && c != '\t' && c != '\n' && c != '\r') {
-            buf_append_byte(out, (uint8_t)c);
+    buf_append_str(&hunk->lines, op == LINE_EQUAL ? "  " : op == LINE_REMOVED ? "- " : "+ ");
+    readable_line(line, SIZE_MAX, &hunk->lines);
+    buf_append_byte(&hunk->lines, '\n');
+    hunk->old_count += op != LINE_ADDED;
+    hunk->new_count += op != LINE_REMOVED;
+    hunk->has_change = hunk->has_change || op != LINE_EQUAL;
+}
+
+/* Prints the hunk, if it has lines, and starts the next one after it. As in a unified diff, an empty
+ * range is numbered by the line before it. */
+static void hunk_flush(struct hunk *hunk, bool has_header, struct buf *out)
+{
+    if (hunk->has_change && has_header) {
+        buf_printf(out, "@@ -%zu,%zu +%zu,%zu @@%s", hunk->old_start + (hunk->old_count > 0),
+                   hunk->old_count, hunk->new_start + (hunk->new_count > 0), hunk->new_count,
+                   hunk->path.len > 0 ? " " : "");
+        readable_line(buf_slice(&hunk->path), PATH_COLUMNS, out);
+        buf_append_byte(out, '\n');
+    }
+    buf_append_slice(out, buf_slice(&hunk->lines));
+    buf_fini(&hunk->lines);
+    buf_fini(&hunk->path);
+    *hunk = (struct hunk){.old_start = hunk->old_start + hunk->old_count,
+                          .new_start = hunk->new_start + hunk->new_count};
+}
+
+static void print_hunks(const struct comparison *comparison, size_t context, struct buf *out)
+{
+    const struct line_diff *diff = &comparison->lines;
+    enum decode_kind kind = comparison->result.kind;
+    struct yaml_path path = {0};
+    struct hunk hunk = {0};
+    bool has_omitted = false;
+    for (size_t i = 0; i < diff->run_count; i++) {
+        struct line_run run = diff->runs[i];
+        for (size_t j = 0; j < run.count; j++) {
+            struct slice line;
+            run.text = slice_split(run.text, '\n', &line);
+            if (run.op != LINE_EQUAL && !hunk.has_change) {
+                path_print(path, line, &hunk.path);
+            }
+            if (run.op != LINE_REMOVED && (kind == DECODE_KUBERNETES || kind == DECODE_PROTOBUF)) {
+                path_follow(&path, line);
+            }
+            if (run.op != LINE_EQUAL || (i > 0 && j < context) ||
+                (i + 1 < diff->run_count && run.count - j <= context)) {
+                hunk_add(&hunk, run.op, line);
+                continue;
+            }
+            has_omitted = true;
+            hunk_flush(&hunk, true, out);
+            hunk.old_start++;
+            hunk.new_start++;
         }
     }
-    return out->len < len_max;
+    hunk_flush(&hunk, has_omitted, out);
 }
 
-/* An object or an array, and nothing behind it. */
-static bool is_json(struct slice text)
+void diff_values(struct slice key, struct slice old, struct slice new, struct diff_options options,
+                 struct buf *out)
 {
-    struct slice value = SLICE_EMPTY;
-    struct slice rest = text;
-    struct errbuf why;
-    return gojson_next(&rest, &value, &why) == ERR_OK &&
-           (value.data[0] == '{' || value.data[0] == '[') &&
-           gojson_next(&rest, &value, &why) == ERR_EOF;
-}
-
-/* ---- lines ----------------------------------------------------------------------------------- */
-
-static struct lines split(struct slice text)
-{
-    size_t count = 0;
-    struct lines lines = {0};
-    for (size_t i = 0; i < text.len; i++) {
-        count += text.data[i] == '\n';
-    }
-    lines.at = mem_array(count + 1, sizeof(*lines.at));
-    while (text.len > 0) {
-        text = slice_split(text, '\n', &lines.at[lines.count++]);
-    }
-    return lines;
-}
-
-static void show(const char *mark, struct slice line, struct buf *out)
-{
-    buf_append_str(out, mark);
-    readable_line(line, SIZE_MAX, out);
-    buf_append_byte(out, '\n');
-}
-
-static void show_all(const char *mark, const struct lines *lines, size_t from, size_t to,
-                     struct buf *out)
-{
-    for (size_t i = from; i < to; i++) {
-        show(mark, lines->at[i], out);
-    }
-}
-
-/* Lines [from, old_end) of `old` against [from, new_end) of `new`. */
-static void show_changed(const struct lines *old, const struct lines *new, size_t from,
-                         size_t old_end, size_t new_end, struct buf *out)
-{
-    size_t rows = old_end - from;
-    size_t columns = new_end - from;
-    if (rows == 0 || columns == 0 || rows + 1 > TABLE_CELLS_MAX / (columns + 1)) {
-        show_all("- ", old, from, old_end, out);
-        show_all("+ ", new, from, new_end, out);
-        return;
-    }
-    /* common[i][j]: how many lines the rests behind i and j have in common. */
-    size_t width = columns + 1;
-    uint32_t *common = mem_zalloc((rows + 1) * width * sizeof(*common));
-    for (size_t i = rows; i-- > 0;) {
-        for (size_t j = columns; j-- > 0;) {
-            uint32_t below = common[(i + 1) * width + j];
-            uint32_t right = common[i * width + j + 1];
-            common[i * width + j] = slice_eq(old->at[from + i], new->at[from + j])
-                                        ? common[(i + 1) * width + j + 1] + 1
-                                    : below > right ? below
-                                                    : right;
-        }
-    }
-    size_t i = 0;
-    size_t j = 0;
-    while (i < rows || j < columns) {
-        if (i < rows && j < columns && slice_eq(old->at[from + i], new->at[from + j])) {
-            show("  ", old->at[from + i], out);
-            i++;
-            j++;
-        } else if (j == columns ||
-                   (i < rows && common[(i + 1) * width + j] >= common[i * width + j + 1])) {
-            show("- ", old->at[from + i++], out);
-        } else {
-            show("+ ", new->at[from + j++], out);
-        }
-    }
-    mem_free(common);
-}
-
-static void diff_text(struct slice old_text, struct slice new_text, struct buf *out)
-{
-    struct lines old = split(old_text);
-    struct lines new = split(new_text);
-    size_t same = 0;
-    size_t old_end = old.count;
-    size_t new_end = new.count;
-    while (same < old_end && same < new_end && slice_eq(old.at[same], new.at[same])) {
-        same++;
-    }
-    while (old_end > same && new_end > same && slice_eq(old.at[old_end - 1], new.at[new_end - 1])) {
-        old_end--;
-        new_end--;
-    }
-    show_all("  ", &old, same > CONTEXT ? same - CONTEXT : 0, same, out);
-    show_changed(&old, &new, same, old_end, new_end, out);
-    show_all("  ", &old, old_end, old.count - old_end > CONTEXT ? old_end + CONTEXT : old.count,
-             out);
-    mem_free(old.at);
-    mem_free(new.at);
-}
-
-void diff_values(struct slice old, struct slice new, struct buf *out)
-{
-    struct buf old_layout = {0};
-    struct buf new_layout = {0};
+    struct comparison comparison;
     if (slice_eq(old, new)) {
         return;
     }
-    if (!readable_is_text(old) || !readable_is_text(new)) {
-        buf_printf(out, "- %zu bytes\n+ %zu bytes\n", old.len, new.len);
-    } else if (is_json(old) && is_json(new) && lay_out(old, &old_layout) &&
-               lay_out(new, &new_layout)) {
-        diff_text(buf_slice(&old_layout), buf_slice(&new_layout), out);
-    } else {
-        diff_text(old, new, out);
+    comparison_init(
+        &comparison, key, old, new,
+        (struct compare_options){.show_secrets = options.show_secrets, .summarizes_binary = true});
+    print_hunks(&comparison, options.context, out);
+    if (comparison.note[0] != 0) {
+        buf_printf(out, "\\ %s\n", comparison.note);
     }
-    buf_fini(&old_layout);
-    buf_fini(&new_layout);
+    comparison_fini(&comparison);
 }

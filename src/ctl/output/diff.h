@@ -1,4 +1,4 @@
-/* What differs between two values, line by line, as `diff` marks it.
+/* Prints the differences between two values of a key for a terminal (decode/compare.h).
  *
  * Threads: pure functions. */
 #ifndef CTL_OUTPUT_DIFF_H
@@ -6,9 +6,17 @@
 
 #include "base/bytes.h"
 
-/* Lines that both have behind "  ", those of `old` alone behind "- ", those of `new` alone behind
- * "+ "; of equal lines only those next to a difference. Values that are JSON, both of them, are
- * compared with one member on a line. What is no text is shown as its length. Appends. */
-void diff_values(struct slice old, struct slice new, struct buf *out);
+#define DIFF_CONTEXT_DEFAULT 2
+
+struct diff_options {
+    size_t context; /* the number of unchanged lines before and after each change */
+    bool show_secrets;
+};
+
+/* Appends hunks whose lines begin with "  ", "- " or "+ ". A hunk has a header such as
+ * "@@ -7,5 +7,5 @@ spec.template" unless it shows both values completely. A last line that begins
+ * with "\ " reports a difference that lines cannot show. Identical values append nothing. */
+void diff_values(struct slice key, struct slice old, struct slice new, struct diff_options options,
+                 struct buf *out);
 
 #endif

@@ -1,5 +1,7 @@
-/* Stored bytes as people read them: keys and values may hold anything, and none of it reaches a
- * terminal as a control character.
+/* Prints stored bytes safely. Keys and values may hold anything, and the output of these functions
+ * never has a character that moves the cursor, starts an escape sequence or reorders text (see
+ * decode_is_control()). Our own commands print stored bytes only through them. The commands that
+ * upstream etcd also has print the exact bytes.
  *
  * Threads: pure functions. */
 #ifndef CTL_OUTPUT_READABLE_H
@@ -7,14 +9,19 @@
 
 #include "base/bytes.h"
 
-/* UTF-8 without control characters other than tabs and line ends. */
+/* Returns true for UTF-8 without C0 or C1 controls other than tab, LF and CR. That does not make it
+ * safe to print: it may have CR or bidirectional controls. */
 bool readable_is_text(struct slice bytes);
 
-/* On one line of at most about `columns`: as it stands, or as a Go string in quotes if it has more
- * lines or is no text. What is cut off is shown as "…". Appends. */
+/* Appends one line of at most about `columns`: the bytes themselves, or a quoted Go string if they
+ * have a control character or invalid UTF-8. "…" replaces what does not fit. */
 void readable_line(struct slice bytes, size_t columns, struct buf *out);
 
-/* A member of a JSON object: "name":"text", or "name_base64":"…" for what is no text. Appends. */
+/* Appends text with its newlines and tabs. Other control characters and invalid UTF-8 are replaced by
+ * escapes such as \r, \x1b and \u202e. */
+void readable_text(struct slice bytes, struct buf *out);
+
+/* Appends a member of a JSON object: "name":"text", or "name_base64":"…" unless readable_is_text(). */
 void readable_member(const char *name, struct slice bytes, struct buf *out);
 
 #endif

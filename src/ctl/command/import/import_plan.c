@@ -44,7 +44,8 @@ static int plan_put(void *ctx, const struct spool_entry *entry, const Mvccpb__Ke
     if (import->is_dry) {
         print_change(import->ctl, stored == NULL ? '+' : '~', entry->key);
         if (stored != NULL) {
-            diff_values(pb_bytes(stored->value), entry->value, &import->ctl->out);
+            diff_values(entry->key, pb_bytes(stored->value), entry->value,
+                        (struct diff_options){.context = DIFF_CONTEXT_DEFAULT}, &import->ctl->out);
         }
         ctl__flush(import->ctl);
         return CTL_OK;
