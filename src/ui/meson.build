@@ -3,6 +3,7 @@ ui_page_files = custom_target('ui-page', input: ui_page, output: 'page_files.c',
   command: [find_program('python3'), files('pack_page.py'), '@OUTPUT@', '@INPUT@'])
 
 ui_lib = static_library('ui', files(
+  'decode.c',
   'forward.c',
   'guard.c',
   'members.c',
@@ -11,7 +12,7 @@ ui_lib = static_library('ui', files(
   'ui.c',
 ), ui_page_files, include_directories: inc, dependencies: [proto_dep])
 
-ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep])
+ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep])
 
 units += [
   ['guard', files('guard_test.c'), ui_dep],

@@ -4,6 +4,7 @@
 #include "codec/json.h"
 #include "codec/pb.h"
 #include "net/tls.h"
+#include "ui/decode.h"
 #include "ui/members.h"
 #include "ui/scrape.h"
 
@@ -237,6 +238,10 @@ static void route(struct ui *ui, struct http_request *request)
     const struct ui_file *file = file_at(path);
     if (slice_starts(path, SLICE("/v3/")) && !gateway_is_upgrade(request)) {
         ui__call(ui, request);
+    } else if (slice_eq_str(path, "/ui/decode") && slice_eq_str(http_method(request), "POST")) {
+        ui_decode_serve(ui, request);
+    } else if (slice_eq_str(path, "/ui/diff") && slice_eq_str(http_method(request), "POST")) {
+        ui_diff_serve(ui, request);
     } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
         gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
     } else if (file != NULL) {
