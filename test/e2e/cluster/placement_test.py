@@ -9,6 +9,7 @@ from harness import BUILD, ETCD, ROOT, Server, Skip, built, contains, ctl, equal
 from auth_clients import add_role, add_user, b64, jwt_flag, post
 from cluster import Cluster, added, same_state, status, wait_for_log
 from grpc_proxy import Proxy
+from kubernetes_cluster import Kubernetes, programs
 from pbtiny import Client, put_request
 from replicas import Replica
 from watchlib import Stream, progress_request
@@ -105,6 +106,23 @@ def an_upstream_voter_disables_priorities_and_replicas():
 
 
 # ---- replicas ------------------------------------------------------------------------------------
+
+
+@test
+def kubernetes_uses_a_replica_as_its_only_endpoint():
+    programs()
+    voter = Server(name="m1").start()
+    replica = Replica("r1", [voter], PATIENT).start()
+    with Kubernetes(replica, controllers=True) as cluster:
+        cluster.kubectl("create", "deployment", "web", "--image=none", "--replicas=3")
+        wait_until(lambda: len(cluster.get("pods")["items"]) == 3, "the controllers create three pods", 120)
+        replica.kill()
+        replica.start()
+        wait_until(lambda: cluster.run("scale", "deployment", "web", "--replicas=5").returncode == 0, "a write succeeds", 120)
+        wait_until(lambda: len(cluster.get("pods")["items"]) == 5, "the watches have resumed", 120)
+        equal(len(ctl(voter, "get", "/registry/pods/default/", "--prefix", "--keys-only")[1].split()), 5)
+    equal(roles(voter), {"m1": "leader", "r1": "replica"})
+    stop(replica, voter)
 
 
 @test
