@@ -157,7 +157,7 @@ TEST(roster, a_joiner_that_misses_a_voter_stays_a_learner)
     scene_open(&scene, false);
     cut(&scene, 3, scene.cluster.followers[0], true);
     cluster_boot(&scene.cluster, 3);
-    wait_for_log(&scene, 3, "cannot connect to its peer URL");
+    wait_for_log(&scene, 3, "cannot connect to the learner's peer URL");
     cluster_run(&scene.cluster, 2 * TIMEOUT_NS);
     assert_int_equal(voter_count(&scene), VOTERS);
     cut(&scene, 3, scene.cluster.followers[0], false);

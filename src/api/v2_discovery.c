@@ -141,8 +141,9 @@ void v2__new_token(const struct web *web, struct http_request *request)
         return;
     }
     if (call->size < 1 || call->size > RAFT_MEMBERS_MAX) {
-        web__reply_error(web, request, 400,
-                         arena_printf(arena, "a cluster has 1 to %d members", RAFT_MEMBERS_MAX));
+        web__reply_error(
+            web, request, 400,
+            arena_printf(arena, "the cluster size must be between 1 and %d", RAFT_MEMBERS_MAX));
         return;
     }
     call->access =

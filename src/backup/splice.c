@@ -21,8 +21,8 @@ static FALLIBLE check_listed(struct backup_folder *folder, struct period *period
     uint64_t taken = 0;
     backup_chain_on(folder, period->snapshot->last, period->last, &chain);
     if (chain.last < period->last) {
-        return errf(why, ERR_NOT_FOUND, "%s: the changes after %s are gone", folder->path,
-                    period->snapshot->name);
+        return errf(why, ERR_NOT_FOUND, "%s: the changes after %s are no longer in the backup",
+                    folder->path, period->snapshot->name);
     }
     struct backup_rows rows = {.disk = folder->disk,
                                .database = backup_folder_path(folder, period->snapshot),

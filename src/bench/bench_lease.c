@@ -120,7 +120,7 @@ int bench__lease_keepalive_run(const struct command_call *call)
             buf_fini(&lines[i].request);
         }
         if (run.done < run.total) {
-            code = bench__fail(bench, "not all leases were renewed");
+            code = bench__fail(bench, "some leases were not renewed");
         }
     }
     bench__clients_close(&run.clients);

@@ -160,7 +160,7 @@ static FALLIBLE parse_endpoints(struct bench_load *load, const struct bench_load
     struct tls_options tls = options->tls;
     bool needs_tls = false;
     if (options->endpoint_count == 0) {
-        return errf(why, ERR_INVALID, "no endpoint is given");
+        return errf(why, ERR_INVALID, "no endpoint was specified");
     }
     load->endpoint_count = options->endpoint_count;
     load->endpoints =

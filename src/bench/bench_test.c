@@ -130,7 +130,7 @@ TEST(bench, refuses_what_makes_no_sense)
         {"put --cert=/x --key=/x", "open /x: no such file or directory"},
         {"put --auto-sync-interval=1s", "--auto-sync-interval is for watch"},
         {"put --user=root", "bad user information: root no terminal"},
-        {"put --endpoints=", "no endpoint is given"},
+        {"put --endpoints=", "no endpoint was specified"},
         {"put --endpoints=127.0.0.1:1 --dial-timeout=1s", "dial error:"},
         {"range", "range requires a key"},
         {"range a b c", "range requires a key"},

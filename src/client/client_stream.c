@@ -207,7 +207,7 @@ void client__streams_leave(struct client *client, const struct remote *remote)
     for (struct client_stream *stream = take(client, &running); stream != NULL;
          stream = take(client, &running)) {
         if (stream->is_reopened && stream->at == remote) {
-            stream_end(stream, GRPC_UNAVAILABLE, "the endpoint is excluded");
+            stream_end(stream, GRPC_UNAVAILABLE, "the client has stopped using this endpoint");
         }
     }
 }

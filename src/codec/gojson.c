@@ -54,14 +54,14 @@ static const char *cause(uint8_t c)
     case 0x92:
     case 0x93:
     case 0x94:
-        return " (a typographic quote? JSON has \" only)";
+        return " (found a typographic quote; JSON requires \")";
     case 0xc2:
     case 0xa0:
-        return " (a no-break space?)";
+        return " (found a no-break space)";
     case 0:
     case 0xff:
     case 0xfe:
-        return " (a text in UTF-16? JSON is UTF-8)";
+        return " (the input may be UTF-16; JSON must be UTF-8)";
     default:
         return "";
     }

@@ -153,7 +153,7 @@ static enum err refuse(struct http1_answer *answer, enum err err, struct errbuf 
         return err;
     }
     if (err == ERR_TOO_LARGE) {
-        return errf(why, err, "the head of the response is longer than %zu bytes or %zu fields",
+        return errf(why, err, "the HTTP response header is longer than %zu bytes or %zu fields",
                     answer->options.head_max, answer->options.field_max);
     }
     return errf(why, err, "malformed HTTP response");

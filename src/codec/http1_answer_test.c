@@ -108,7 +108,7 @@ TEST(http1_answer, what_is_cut_off_wrong_or_too_large_is_refused_with_a_sentence
         {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n", ERR_INVALID,
          "malformed HTTP response"},
         {"HTTP/1.1 200 OK\r\nA: 1\r\nB: 2\r\nC: 3\r\nD: 4\r\n\r\n", ERR_TOO_LARGE,
-         "the head of the response is longer than 300 bytes or 3 fields"},
+         "the HTTP response header is longer than 300 bytes or 3 fields"},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct seen seen;

@@ -109,10 +109,10 @@ FALLIBLE json_parse_deep(struct arena *arena, struct slice text, int depth_max, 
         text = slice_skip(text, 3); /* the byte order mark that Windows puts before UTF-8 */
     }
     if (slice_starts(text, SLICE("\xff\xfe")) || slice_starts(text, SLICE("\xfe\xff"))) {
-        return errf(why, ERR_CORRUPT, "JSON: the text is UTF-16; it has to be UTF-8");
+        return errf(why, ERR_CORRUPT, "JSON: the input is UTF-16, but must be UTF-8");
     }
     if (text.len == 0) {
-        return errf(why, ERR_CORRUPT, "JSON: no text");
+        return errf(why, ERR_CORRUPT, "JSON: the input is empty");
     }
     if (!utf8_valid(text)) { /* the reader would replace what is none */
         return errf(why, ERR_CORRUPT, "JSON: invalid UTF-8");

@@ -110,6 +110,6 @@ TEST(json, a_byte_order_mark_is_skipped_and_utf_16_is_named)
     assert_int_equal(json_parse(&arena, SLICE("\xef\xbb\xbf[1]\r\n"), &json, &why), ERR_OK);
     assert_int_equal(json->kind, JSON_ARRAY);
     assert_int_equal(json_parse(&arena, SLICE("\xff\xfe[\0"), &json, &why), ERR_CORRUPT);
-    assert_string_equal(why.text, "JSON: the text is UTF-16; it has to be UTF-8");
+    assert_string_equal(why.text, "JSON: the input is UTF-16, but must be UTF-8");
     arena_fini(&arena);
 }

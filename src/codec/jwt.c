@@ -319,7 +319,9 @@ static FALLIBLE parse_part(struct slice text, struct arena *arena, struct json *
     if (!get_part(text, &data)) {
         err = errf(why, ERR_INVALID, "illegal base64 data");
     } else if (json_parse(arena, buf_slice(&data), out, why) == ERR_OK) {
-        err = (*out)->kind == JSON_OBJECT ? ERR_OK : errf(why, ERR_INVALID, "not a JSON object");
+        err = (*out)->kind == JSON_OBJECT
+                  ? ERR_OK
+                  : errf(why, ERR_INVALID, "the token's header or payload is not a JSON object");
     }
     buf_fini(&data);
     return err;

@@ -132,7 +132,7 @@ TEST(jwt, a_token_may_not_choose_its_method)
     assert_string_equal(refusal(checker, "eyJhbGciOiJub25lIn0.e30.QQ", NOW),
                         "invalid signing method");
     assert_string_equal(refusal(checker, "", NOW), "token contains an invalid number of segments");
-    assert_string_equal(refusal(checker, "..", NOW), "JSON: no text");
+    assert_string_equal(refusal(checker, "..", NOW), "JSON: the input is empty");
     buf_fini(&token);
     jwt_key_free(&forger);
     jwt_key_free(&checker);
@@ -153,7 +153,7 @@ TEST(jwt, times_count_and_what_is_no_time_is_refused)
         {"{\"nbf\":1700000000}", NULL},
         {"{\"nbf\":1700000001}", "token is not valid yet"},
         {"{\"nbf\":\"0\"}", "token is not valid yet"},
-        {"[]", "not a JSON object"},
+        {"[]", "the token's header or payload is not a JSON object"},
     };
     struct jwt_key *key = hmac_key("HS512", SLICE("secret"));
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -29,7 +29,7 @@
 #define IGNORED(title, flag)                                                                       \
     {                                                                                              \
         .section = title, .name = flag, .kind = CONFIG_KIND_IGNORED, .shown = "", .key = "",       \
-        .help = "Without effect; accepted for compatibility with old command lines.",              \
+        .help = "Has no effect; accepted for compatibility with old command lines.",               \
     }
 
 const struct config_row config__rows[] = {
@@ -115,7 +115,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(backend_freelist_type),
      .shown = "map",
-     .help = "Without effect: there is only one freelist type."},
+     .help = "Has no effect: there is only one freelist type."},
     {.name = "experimental-backend-bbolt-freelist-type",
      .kind = CONFIG_KIND_STRING,
      AT(backend_freelist_type),
@@ -365,7 +365,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_V2,
      AT(v2_deprecation),
      .initial = "write-only",
-     .help = "Without effect, except for write-only-skip-check: see --enable-v2. Deprecated, to be "
+     .help = "Has no effect except for write-only-skip-check: see --enable-v2. Deprecated, to be "
              "removed in v3.8.\n"
              "Values:\n"
              "  'write-only'             refuse to start if there is v2 content\n"
@@ -386,7 +386,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(client_tls.key_file),
      .shown = "",
-     .help = "Private key file of the corresponding certificate.",
+     .help = "Private key file for --cert-file.",
      .key = "client-transport-security.key-file"},
     {.name = "client-cert-auth",
      .kind = CONFIG_KIND_BOOL,
@@ -405,7 +405,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(client_tls.client_key_file),
      .shown = "",
-     .help = "Private key file of the corresponding certificate.",
+     .help = "Private key file for --client-cert-file.",
      .key = "client-transport-security.client-key-file"},
     {.name = "client-crl-file",
      .kind = CONFIG_KIND_STRING,
@@ -441,7 +441,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(peer_tls.key_file),
      .shown = "",
-     .help = "Private key file of the corresponding certificate.",
+     .help = "Private key file for --peer-cert-file.",
      .key = "peer-transport-security.key-file"},
     {.name = "peer-client-cert-auth",
      .kind = CONFIG_KIND_BOOL,
@@ -459,7 +459,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(peer_tls.client_key_file),
      .shown = "",
-     .help = "Private key file of the corresponding certificate.",
+     .help = "Private key file for --peer-client-cert-file.",
      .key = "peer-transport-security.client-key-file"},
     {.name = "peer-trusted-ca-file",
      .kind = CONFIG_KIND_STRING,
@@ -594,7 +594,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(log_package_levels),
      .shown = "",
-     .help = "Without effect: per-package log levels are not supported. Removed in v3.5."},
+     .help = "Has no effect: per-package log levels are not supported. Removed in v3.5."},
     {.name = "log-format",
      .kind = CONFIG_KIND_STRING,
      AT(log_format),
@@ -740,7 +740,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_DURATION,
      AT(downgrade_check_time_ns),
      .initial = "5s",
-     .help = "Without effect: the interval of downgrade checks is not configurable."},
+     .help = "Has no effect: the interval of downgrade checks is not configurable."},
     PAST_NAME("downgrade-check-time", DURATION, downgrade_check_time_ns, "5s", NULL),
     PAST_NAME("memory-mlock", BOOL, memory_mlock, NULL, "false"),
     {.name = "snapshot-catchup-entries",

@@ -30,9 +30,9 @@ static const struct {
                                                           "experimental-compact-hash-check-"
                                                           "enabled",
                                                           NULL},
-    [NAME_FIRST_GATE + CONFIG_GATE_FAST_LEASE_KEEP_ALIVE] = {"FastLeaseKeepAlive", STAGE_BETA, true,
-                                                             NULL,
-                                                             "Without effect: always enabled."},
+    [NAME_FIRST_GATE +
+        CONFIG_GATE_FAST_LEASE_KEEP_ALIVE] = {"FastLeaseKeepAlive", STAGE_BETA, true, NULL,
+                                              "Has no effect: the feature is always enabled."},
     [NAME_FIRST_GATE +
         CONFIG_GATE_INITIAL_CORRUPT_CHECK] = {"InitialCorruptCheck", STAGE_ALPHA, false,
                                               "experimental-initial-corrupt-check", NULL},
@@ -43,17 +43,18 @@ static const struct {
         CONFIG_GATE_LEASE_CHECKPOINT_PERSIST] = {"LeaseCheckpointPersist", STAGE_ALPHA, false,
                                                  "experimental-enable-lease-checkpoint-persist",
                                                  NULL},
-    [NAME_FIRST_GATE + CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL,
-                                                        "Without effect: always enabled."},
+    [NAME_FIRST_GATE +
+        CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL,
+                                         "Has no effect: the feature is always enabled."},
     [NAME_FIRST_GATE +
         CONFIG_GATE_SET_MEMBER_LOCAL_ADDR] = {"SetMemberLocalAddr", STAGE_ALPHA, false, NULL, NULL},
     [NAME_FIRST_GATE + CONFIG_GATE_STOP_GRPC_SERVICE_ON_DEFRAG] =
         {"StopGRPCServiceOnDefrag", STAGE_ALPHA, false, "experimental-stop-grpc-service-on-defrag",
-         "Without effect: defragmentation does not block requests."},
+         "Has no effect: defragmentation does not block requests."},
     [NAME_FIRST_GATE + CONFIG_GATE_TXN_MODE_WRITE_WITH_SHARED_BUFFER] =
         {"TxnModeWriteWithSharedBuffer", STAGE_BETA, true,
          "experimental-txn-mode-write-with-shared-buffer",
-         "Without effect: etcd.c does not use this buffer."},
+         "Has no effect: etcd.c does not use this buffer."},
 };
 
 void config__gates_help(struct buf *out, const char *indent)

@@ -157,7 +157,7 @@ TEST(config, a_wrong_flag_is_gos_sentence_and_the_usage_with_status_two)
          "A duration requires a unit, such as 100ms or 5m.\n"
          "Usage:\n"},
         {"--initial-cluster-state old", "invalid value \"old\" for flag -initial-cluster-state: "
-                                        "invalid value (it is new or existing)\n"},
+                                        "invalid value (expected new or existing)\n"},
         {"--discovery-fallback x",
          "invalid value \"x\" for flag -discovery-fallback: invalid value "
          "(it is exit or proxy)\n"},
@@ -254,7 +254,7 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
          "(discovery-token, discovery-endpoints, discovery-cert, discovery-key, discovery-cacert, "
          "discovery-user, discovery-password) are set"},
         {"--join http://a:1 --discovery-srv example.com",
-         "--join and --discovery-srv exclude each other: a joining member gets the member list "
+         "--join and --discovery-srv are mutually exclusive: a joining member gets the member list "
          "from the cluster"},
         {"--join http://ann:s3cret@a:1",
          "a URL of --join contains a user name: specify it with --join-user"},
@@ -264,9 +264,9 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
         {"--move-leader-hold 721h", "--move-leader-hold must be between 0s and 720h"},
         {"--read-replica", "--read-replica requires --join with the client URLs of the cluster"},
         {"--join a:1 --read-replica --leader-priority 2",
-         "--read-replica and --leader-priority exclude each other: a read replica never leads"},
+         "--read-replica and --leader-priority are mutually exclusive: a read replica never leads"},
         {"--join a:1 --read-replica --force-new-cluster",
-         "--read-replica and --force-new-cluster exclude each other: the only member of a new "
+         "--read-replica and --force-new-cluster are mutually exclusive: the only member of a new "
          "cluster is a voter"},
         {"--discovery-fallback proxy",
          "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\""},
@@ -762,7 +762,7 @@ TEST(config, a_wrong_file_is_refused)
                  "Go value of type embed.configYAML"},
         {"feature-gates: X=true", "unrecognized feature gate: X"},
         {"initial-cluster-state: maybe",
-         "unexpected clusterState \"maybe\" (it is new or existing)"},
+         "unexpected clusterState \"maybe\" (expected new or existing)"},
         {"cors: nope", "URL scheme must be http, https, unix, or unixs: nope"},
         {"experimental-initial-corrupt-check: true\nfeature-gates: InitialCorruptCheck=true\n",
          "cannot specify both flags: --experimental-initial-corrupt-check=true and "

@@ -146,11 +146,12 @@ static enum err check_join(const struct config *config, struct errbuf *why)
     }
     for (size_t i = 0; config->join.count > 0 && i < ARRAY_LEN(others); i++) {
         if (config__given(config, others[i])) {
-            return errf(why, ERR_INVALID,
-                        "%s and %s exclude each other: a joining member gets the member list from "
-                        "the cluster",
-                        config__typed(config, config__row("join")),
-                        config__typed(config, config__row(others[i])));
+            return errf(
+                why, ERR_INVALID,
+                "%s and %s are mutually exclusive: a joining member gets the member list from "
+                "the cluster",
+                config__typed(config, config__row("join")),
+                config__typed(config, config__row(others[i])));
         }
     }
     return check_join_password(config, why);
@@ -175,12 +176,13 @@ static enum err check_placement(const struct config *config, struct errbuf *why)
                     replica);
     }
     if (config->read_replica && config->leader_priority > CONFIG_LEADER_PRIORITY_DEFAULT) {
-        return errf(why, ERR_INVALID, "%s and %s exclude each other: a read replica never leads",
-                    replica, priority);
+        return errf(why, ERR_INVALID,
+                    "%s and %s are mutually exclusive: a read replica never leads", replica,
+                    priority);
     }
     if (config->read_replica && config->force_new_cluster) {
         return errf(why, ERR_INVALID,
-                    "%s and %s exclude each other: the only member of a new cluster is a voter",
+                    "%s and %s are mutually exclusive: the only member of a new cluster is a voter",
                     replica, config__typed(config, config__row("force-new-cluster")));
     }
     return ERR_OK;

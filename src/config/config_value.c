@@ -196,7 +196,7 @@ static enum err set_choice(const char **place, const char *const *words, const c
                            struct errbuf *why)
 {
     if (!is_among(value, words)) {
-        return errf(why, ERR_INVALID, "invalid value (it is %s or %s)", words[0], words[1]);
+        return errf(why, ERR_INVALID, "invalid value (expected %s or %s)", words[0], words[1]);
     }
     *place = value;
     return ERR_OK;

@@ -504,7 +504,7 @@ static enum err merge_outputs(struct logging *logging, const char **merged, size
     const struct logging_options *options = &logging->options;
     size_t count = 0;
     if (options->output_count > LOG_SINKS_MAX) {
-        return errf(why, ERR_INVALID, "--log-outputs may name at most %d outputs, these are %zu",
+        return errf(why, ERR_INVALID, "--log-outputs accepts at most %d outputs, but has %zu",
                     LOG_SINKS_MAX, options->output_count);
     }
     for (size_t i = 0; i < options->output_count; i++) {

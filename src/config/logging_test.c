@@ -299,7 +299,7 @@ TEST(logging, too_many_outputs_are_refused)
     }
     struct logging_options options = options_of(&world, outputs, ARRAY_LEN(outputs));
     assert_int_equal(logging_open(&options, &logging, &why), ERR_INVALID);
-    assert_string_equal(why.text, "--log-outputs may name at most 16 outputs, these are 17");
+    assert_string_equal(why.text, "--log-outputs accepts at most 16 outputs, but has 17");
     world_fini(&world);
 }
 

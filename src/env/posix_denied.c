@@ -37,13 +37,17 @@ bool posix_explain_denied(const char *path, char *out, size_t cap)
         }
         snprintf(folder, sizeof(folder), "%.*s", length, path);
         if (eaccess(folder, X_OK) != 0 && eaccess(folder, F_OK) == 0) {
-            snprintf(out, cap, "the user %s may not enter %s: chmod o+x %s", name, folder, folder);
+            snprintf(out, cap,
+                     "the user %s has no permission to access the directory %s; to grant it, run "
+                     "chmod o+x %s",
+                     name, folder, folder);
             return true;
         }
     }
     if (eaccess(path, R_OK) == 0 || eaccess(path, F_OK) != 0) {
         return false;
     }
-    snprintf(out, cap, "the user %s may not read %s: chown %s %s", name, path, name, path);
+    snprintf(out, cap, "the user %s has no permission to read %s; to grant it, run chown %s %s",
+             name, path, name, path);
     return true;
 }

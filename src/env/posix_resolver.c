@@ -345,7 +345,9 @@ static FALLIBLE all_names(struct arena *arena, const char *address, struct resol
         add_name(arena, text, out);
     }
     freeaddrinfo(found);
-    return out->count > 0 ? ERR_OK : errf(why, ERR_NOT_FOUND, "lookup %s: it has no name", address);
+    return out->count > 0 ? ERR_OK
+                          : errf(why, ERR_NOT_FOUND,
+                                 "lookup %s: the address has no reverse DNS name", address);
 }
 
 const struct resolver posix_resolver = {

@@ -307,7 +307,8 @@ int etcd_proclaim_with(struct etcd_claim *claim, struct etcd_slice value,
                        const struct etcd_limits *limits, struct etcd_error *error)
 {
     if (claim == NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT, "the claim is NULL: it is not held");
+        return etcd__error(error, ETCD_INVALID_ARGUMENT,
+                           "the claim is NULL: no lock or leadership is held");
     }
     proclaim_init(claim, value, limits);
     return etcd__call_wait(&claim->call, error);

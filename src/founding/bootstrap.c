@@ -444,7 +444,7 @@ static FALLIBLE add_host(const struct bootstrap *bootstrap, const struct host_po
     if (member_set_count(members) == RAFT_MEMBERS_MAX || poll->member.id == RAFT_NONE ||
         member_set_add(members, &poll->member) != ERR_OK) {
         return errf(why, ERR_AGAIN,
-                    "%s has no member ID of its own, or --join lists too many hosts",
+                    "%s reported an invalid or duplicate member ID, or --join lists too many hosts",
                     poll->endpoint);
     }
     return ERR_OK;
@@ -461,8 +461,8 @@ static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_se
         } else if (PLANTED(silence_is_empty)) {
             size--;
         } else {
-            return errf(why, ERR_AGAIN, "%s has not confirmed that it is empty: %s", poll->endpoint,
-                        poll->error);
+            return errf(why, ERR_AGAIN, "%s has not confirmed that it has no data: %s",
+                        poll->endpoint, poll->error);
         }
     }
     if (member_set_find(members, bootstrap->plan.member_id) == NULL) {
@@ -498,7 +498,9 @@ static FALLIBLE change_plan(struct bootstrap *bootstrap, struct member_set *memb
     bootstrap->plan.cluster_id = cluster_id_of(members);
     bootstrap->pause_ns = PAUSE_MIN_NS;
     TRY(join_record_save(bootstrap->config, bootstrap->env->disk, &bootstrap->plan, why));
-    return errf(why, ERR_AGAIN, "all hosts are empty, and have yet to agree on the list");
+    return errf(
+        why, ERR_AGAIN,
+        "no host has data, but the hosts have not yet confirmed that their --join lists match");
 }
 
 /* `*out` stays zero if this host has to join. ERR_AGAIN: `why` has the reason for another round. */

@@ -123,7 +123,7 @@ static FALLIBLE match(struct joining *joining, const struct json *members, struc
     }
     for (const struct json *one = members->children.first; one != NULL; one = one->next) {
         const struct url_map_entry *entry = NULL;
-        const char *reason = "no list of members";
+        const char *reason = "the response contains no member list";
         struct member member = {0};
         struct url_list urls;
         struct errbuf wrong = {""};
@@ -150,7 +150,7 @@ static FALLIBLE match(struct joining *joining, const struct json *members, struc
     /* Each entry has its member, and one entry is this one's; but a stranger may have sent the ids. */
     return joined->member_id != 0
                ? ERR_OK
-               : errf(why, ERR_INVALID, "the member list has no ID for this member");
+               : errf(why, ERR_INVALID, "the received member list has no ID for this member");
 }
 
 static void ask_next(struct joining *joining);
@@ -216,7 +216,8 @@ static void on_answer(struct http_fetch *fetch, const struct http_fetch_answer *
                      json_parse(&joining->arena, answer->body, &members, &why) == ERR_OK &&
                      members->kind == JSON_ARRAY && members->children.count > 0;
     if (!is_answer) {
-        errf(&why, ERR_INVALID, "%s", answer->err == ERR_OK ? "no list of members" : answer->why);
+        errf(&why, ERR_INVALID, "%s",
+             answer->err == ERR_OK ? "the response contains no member list" : answer->why);
     } else {
         joined.members = member_set_new(joined.cluster_id);
         if (match(joining, members, &joined, &why) == ERR_OK) {

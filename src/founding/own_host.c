@@ -98,7 +98,9 @@ static FALLIBLE host_from_database(const struct config *config, struct env *env,
     bolt_close(&db);
     TRY(err);
     if (!has_port(&config->listen_peer_urls, url.port)) {
-        return errf(why, ERR_INVALID, "--listen-peer-urls lacks the port of %s", url.text);
+        return errf(why, ERR_INVALID,
+                    "--listen-peer-urls does not include the port of the recorded peer URL %s",
+                    url.text);
     }
     return own_host_resolve(env, arena, url.hostname, out, why);
 }

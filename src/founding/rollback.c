@@ -122,7 +122,8 @@ static FALLIBLE move_aside(const struct config *config, struct env *env, struct 
     TRY(disk_rename(env->disk, config_member_dir(config), aside, why));
     TRY(disk_sync_dir(env->disk, config->data_dir, why));
     LOG_WARN(&log, "moved the rolled-back data aside; joining as a new member",
-             log_str("path", aside), log_str("remedy", "delete it when this member is a voter"));
+             log_str("path", aside),
+             log_str("remedy", "delete the old data once this member is a voter again"));
     return ERR_OK;
 }
 

@@ -209,7 +209,7 @@ static FALLIBLE block_read(struct index_reader *reader, struct slice *out, struc
     *out = buf_slice(&reader->block);
     return crc32c(0, out->data, out->len) == get_le32(head + 4)
                ? ERR_OK
-               : errf(why, ERR_CORRUPT, "a checksum is wrong");
+               : errf(why, ERR_CORRUPT, "the saved key index has a wrong checksum");
 }
 
 static FALLIBLE read_leases(struct machine *machine, struct slice content)
@@ -273,7 +273,7 @@ static FALLIBLE read_file(struct index_reader *reader, struct errbuf *why)
         TRY(block_read(reader, &block, why));
         enum err err = block_take(reader, block);
         if (err != ERR_OK) {
-            return errf(why, err, "a block is malformed");
+            return errf(why, err, "a block of the saved key index is malformed");
         }
     }
     return ERR_OK;

@@ -119,7 +119,8 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
 {
     ASSERT(snapshot->index >= machine->applied);
     if (backend_is_defragmenting(machine->backend)) {
-        backend_defrag_cancel(machine->backend, ERR_CANCELED, "a snapshot replaces the database");
+        backend_defrag_cancel(machine->backend, ERR_CANCELED,
+                              "a snapshot from the leader is replacing the database");
         return errf(why, ERR_AGAIN, "a defragmentation is being aborted");
     }
     uint64_t budget = UINT64_MAX;

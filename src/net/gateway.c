@@ -497,7 +497,8 @@ static bool pump(struct gateway *gateway)
     if (gateway->is_waiting) {
         loop_task_add(gateway->host->loop, LOOP_INPUT, &gateway->more);
     } else if (!is_held && gateway->input.len > gateway->host->body_max) {
-        gateway__fail(gateway, GRPC_RESOURCE_EXHAUSTED, "a value of the request is too large");
+        gateway__fail(gateway, GRPC_RESOURCE_EXHAUSTED,
+                      "a JSON message in the request exceeds the size limit");
     }
     if (gateway->call != NULL && !is_held && !gateway->is_closed &&
         (gateway->is_last || gateway->has_input_ended)) {

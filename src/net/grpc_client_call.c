@@ -26,7 +26,8 @@ void grpc__stream_submit(struct grpc_stream *stream)
     stream->fields = NULL;
     if (stream->id == 0) {
         stream->unseen = true;
-        grpc__stream_end(stream, GRPC_UNAVAILABLE, "no more streams on this connection");
+        grpc__stream_end(stream, GRPC_UNAVAILABLE,
+                         "the connection has used all of its HTTP/2 stream IDs");
         grpc__conn_drain(conn, GRPC_DRAIN_USUAL);
         return;
     }

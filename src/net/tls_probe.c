@@ -50,7 +50,8 @@ static FALLIBLE trust_file(SSL_CTX *context, const char *path, struct errbuf *wh
     }
     buf_fini(&der);
     buf_fini(&text);
-    return count > 0 ? ERR_OK : errf(why, ERR_INVALID, "%s: no certificates in it", path);
+    return count > 0 ? ERR_OK
+                     : errf(why, ERR_INVALID, "%s: the file contains no certificates", path);
 }
 
 FALLIBLE tls_probe(const char *host, uint16_t port, const char *ca_file, struct errbuf *why)

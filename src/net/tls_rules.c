@@ -328,15 +328,17 @@ const char *tls__find_caveat(X509 *cert, bool is_own)
                "more strictly than by upstream etcd";
     }
     if (!is_own && X509_get_version(cert) < X509_VERSION_3 && X509_check_ca(cert) == 0) {
-        return "it is a version 1 certificate that is not self-signed, so it cannot act as a CA";
+        return "this is a version 1 certificate that is not self-signed, so it cannot act as a CA";
     }
     if (X509_get_ext_by_NID(cert, NID_proxyCertInfo, -1) >= 0 ||
         X509_get_ext_by_NID(cert, NID_sbgp_ipAddrBlock, -1) >= 0) {
-        return "it has proxyCertInfo or an RFC 3779 address block, which upstream etcd ignores";
+        return "the certificate has proxyCertInfo or an RFC 3779 address block, which upstream "
+               "etcd ignores";
     }
     if (is_own && key != NULL && EVP_PKEY_is_a(key, "EC") &&
         (X509_get_key_usage(cert) & KU_DIGITAL_SIGNATURE) == 0) {
-        return "it has an ECDSA key without the key usage digitalSignature, so it works only with "
+        return "the certificate has an ECDSA key without the key usage digitalSignature, so it "
+               "works only with "
                "TLS 1.3";
     }
     return NULL;

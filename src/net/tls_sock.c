@@ -318,7 +318,7 @@ static void on_names_checked(bool is_match, const char *why, void *ctx)
         return;
     }
     errf(&sock->why, ERR_PERM, TLS_WRONG_ORIGIN " (DNS: %.200s)", sock->peer.address,
-         why[0] != 0 ? why : "the names resolve to other addresses");
+         why[0] != 0 ? why : "the certificate's DNS names do not resolve to the peer's address");
     handshake_failed(sock, sock->why.text);
 }
 

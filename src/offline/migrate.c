@@ -66,7 +66,8 @@ static FALLIBLE make_config(struct migration *m)
     int status = 0;
     return config_load(&in, &m->config, &status) == CONFIG_RUN
                ? ERR_OK
-               : errf(m->why, ERR_INVALID, "%s cannot be a data directory", m->options->data_dir);
+               : errf(m->why, ERR_INVALID, "%s is not a valid value for --data-dir",
+                      m->options->data_dir);
 }
 
 static FALLIBLE read_files(struct migration *m)
@@ -269,9 +270,10 @@ static FALLIBLE check_revisions(struct migration *m, struct bolt_bucket *keys)
     return last.main < m->rows[0].mod_revision
                ? ERR_OK
                : errf(m->why, ERR_EXISTS,
-                      "the v3 store has keys up to revision %" PRId64
+                      "cannot migrate the v2 keys, because they would be older than existing v3 "
+                      "keys: the v3 store is at revision %" PRId64
                       ", and the v2 keys begin at index %" PRId64
-                      "; copy these with a client instead",
+                      "; copy the v2 keys with a client instead",
                       last.main, m->rows[0].mod_revision);
 }
 

@@ -156,7 +156,8 @@ static FALLIBLE look_through(struct disk *disk, const char *path, raft_index ind
     if (err == ERR_OK && backend_snapshot_index(tx) > index && !backend_snapshot_has_digest(tx)) {
         /* The sender has restarted (server/server_deliver.c), which may happen to a Go member, too.
          * It tries again. A busy etcd.c leader may be ahead at every try, so its database is taken. */
-        err = errf(why, ERR_INVALID, "the database is newer than its snapshot message");
+        err = errf(why, ERR_INVALID,
+                   "the received database is newer than the Raft snapshot that accompanies it");
     }
     bolt_read_end(&tx);
     bolt_close(&db);
@@ -422,7 +423,7 @@ void peers__serve_arrived(struct peers *peers, struct http_request *request)
 {
     const struct peer_arrival *arrival = broken_off(peers, request);
     if (arrival == NULL) {
-        peers__refuse(peers, request, 404, "no such transfer");
+        peers__refuse(peers, request, 404, "there is no interrupted snapshot transfer to resume");
         return;
     }
     const char *text = arena_printf(http_arena(request), "%" PRIu64, arrival->taken);
@@ -433,7 +434,7 @@ static void go_on(struct peers *peers, struct http_request *request, uint64_t fr
 {
     struct peer_arrival *arrival = broken_off(peers, request);
     if (arrival == NULL || arrival->taken != from) {
-        peers__refuse(peers, request, 404, "no such transfer");
+        peers__refuse(peers, request, 404, "there is no interrupted snapshot transfer to resume");
     } else {
         attach(arrival, request);
     }

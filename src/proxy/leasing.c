@@ -198,7 +198,7 @@ void leasing__reset(struct leasing *leasing, const char *why)
     uint64_t pause_ns = leasing->is_failing ? REFUSED_NS : RETRY_NS;
     if (!leasing->is_failing) {
         LOG_WARN(proxy->log,
-                 "this proxy currently leases no keys; forwarding all reads to the cluster",
+                 "the proxy's leasing cache is inactive; forwarding all reads to the cluster",
                  log_error(why));
     }
     leasing->is_failing = true;

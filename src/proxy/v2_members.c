@@ -244,9 +244,10 @@ static void on_answer(struct http_fetch *fetch, const struct http_fetch_answer *
         end_round(members);
         return;
     }
-    LOG_WARN(&members->options.log, "failed to get cluster response",
-             log_str("address", members->peers.items[members->asked - 1]),
-             log_error(answer->err == ERR_OK ? "no list of members" : answer->why));
+    LOG_WARN(
+        &members->options.log, "failed to get cluster response",
+        log_str("address", members->peers.items[members->asked - 1]),
+        log_error(answer->err == ERR_OK ? "the response contains no member list" : answer->why));
     ask_next(members);
 }
 

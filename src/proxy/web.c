@@ -32,7 +32,8 @@ struct web *web_new(struct grpc_proxy *proxy, const struct tls_options *tls)
     if (tls_new(proxy->env, proxy->loop, &options, &context, &why) == ERR_OK) {
         http_client_use_tls(web->client, context);
     } else {
-        LOG_WARN(proxy->log, "/metrics of members with TLS cannot be read", log_error(why.text));
+        LOG_WARN(proxy->log, "the proxy cannot read /metrics from members that use TLS",
+                 log_error(why.text));
     }
     return web;
 }

@@ -284,7 +284,7 @@ static bool is_response(enum raft_message_type type)
 FALLIBLE raft_step(struct raft *raft, const struct raft_message *message)
 {
     if (!raft__is_sensible(raft, message)) {
-        return raft__nonsense(raft, message->type, message->from, "it is malformed");
+        return raft__nonsense(raft, message->type, message->from, "the Raft message is malformed");
     }
     if (is_response(message->type) && tracker_find(&raft->tracker, message->from) == NULL) {
         return ERR_NOT_FOUND;
@@ -293,8 +293,9 @@ FALLIBLE raft_step(struct raft *raft, const struct raft_message *message)
      * known here. Otherwise the log is an older one, whose entries up to that index may never have been committed. */
     if (message->type == RAFT_MSG_HEARTBEAT && message->term > raft->term &&
         message->commit > raft->log.committed) {
-        return raft__log_lost(raft, message,
-                              "it commits entries of a term that this member has not seen");
+        return raft__log_lost(
+            raft, message,
+            "the Raft message commits entries of a term that this member has not seen");
     }
     return raft__step(raft, message);
 }
@@ -594,7 +595,7 @@ static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *
     if (hard->commit > last) {
         return errf(errbuf, ERR_CORRUPT,
                     "raft: commit index %" PU " is behind the last entry, %" PU
-                    ": was the log truncated or lost?",
+                    ": the Raft log may have been truncated or lost",
                     hard->commit, last);
     }
     if (hard->term >= RAFT_QUANTITY_MAX || last >= RAFT_QUANTITY_MAX) {
@@ -621,7 +622,8 @@ static FALLIBLE restored_conf_state(const struct raft_config *config, struct err
         conf_state = config->snapshot->conf_state;
     }
     if (!raft_conf_state_is_valid(&conf_state)) {
-        return errf(errbuf, ERR_CORRUPT, "raft: the stored configuration contradicts itself");
+        return errf(errbuf, ERR_CORRUPT,
+                    "raft: the stored membership configuration is inconsistent");
     }
     *out = conf_state;
     return ERR_OK;

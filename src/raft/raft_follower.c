@@ -3,7 +3,8 @@
 
 #include "raft/conflict.h"
 
-const char raft_reason_diverged[] = "it commits another entry than this member has committed";
+const char raft_reason_diverged[] =
+    "the leader has committed a different entry than this member at the same index";
 
 static void respond_append(struct raft *raft, raft_id to, raft_index index)
 {
@@ -67,7 +68,7 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
             append_contradicts(log, m, m->commit < log->committed ? m->commit : log->committed);
         return raft__nonsense(raft, m->type, m->from,
                               is_proven ? raft_reason_diverged
-                                        : "it conflicts with a committed entry");
+                                        : "the Raft message conflicts with a committed entry");
     }
     if (m->index < log->committed) {
         /* An old one, or a leader that does not know how far we are. An empty probe is acknowledged only as
@@ -80,7 +81,8 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
     enum err err =
         raftlog_append(log, m->index, m->log_term, m->entries, m->entry_count, m->commit);
     if (err == ERR_CORRUPT) {
-        return raft__nonsense(raft, m->type, m->from, "it conflicts with a committed entry");
+        return raft__nonsense(raft, m->type, m->from,
+                              "the Raft message conflicts with a committed entry");
     }
     if (err == ERR_OK) {
         respond_append(raft, m->from, m->index + m->entry_count);
@@ -94,7 +96,8 @@ static enum err handle_heartbeat(struct raft *raft, const struct raft_message *m
 {
     if (m->commit > raft->log.last) {
         /* A leader tells us to commit only what we said we have: our log was lost. */
-        return raft__log_lost(raft, m, "it commits entries beyond the log");
+        return raft__log_lost(
+            raft, m, "the Raft message commits entries beyond the end of this member's log");
     }
     raftlog_commit_to(&raft->log, m->commit);
     raft__send(raft, (struct raft_message){

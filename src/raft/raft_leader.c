@@ -342,7 +342,8 @@ static void handle_append_accepted(struct raft *raft, struct progress *pr,
     }
 }
 
-const char raft_reason_follower_ahead[] = "it acknowledges entries beyond the log";
+const char raft_reason_follower_ahead[] =
+    "the follower acknowledges entries beyond the end of the leader's log";
 
 static enum err handle_append_resp(struct raft *raft, struct progress *pr,
                                    const struct raft_message *m)

@@ -120,7 +120,7 @@ void raft__read_ack(struct raft *raft, struct progress *pr, struct slice context
     uint64_t number = get_le64(context.data);
     if (number > raft->reads_confirmed + raft->reads_unconfirmed.count) {
         (void)raft__nonsense(raft, RAFT_MSG_HEARTBEAT_RESP, pr->id,
-                             "it confirms a read that was never requested");
+                             "the Raft message confirms a read that was never requested");
         return;
     }
     if (number > pr->read_ack) {

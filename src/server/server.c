@@ -219,7 +219,8 @@ static void may_found(void *ctx)
 /* With --join, this member's ID is on its disk. So the disk is an image from before the first start. */
 static void has_founded_before(void *ctx)
 {
-    server__on_rollback(ctx, "this member has published itself before, but its WAL is empty");
+    server__on_rollback(
+        ctx, "the cluster records that this member has run before, but its WAL is empty");
 }
 
 /* One who founds a cluster with others takes part in nothing before they have been asked. */

@@ -301,8 +301,10 @@ static FALLIBLE find_received(struct boot *boot)
     enum err err =
         received_index_load(boot->disk, config_member_dir(boot->config), &received, boot->why);
     if (err == ERR_CORRUPT) {
-        LOG_WARN(&boot->server->log, "ignoring the index of the last received database",
-                 log_error(boot->why->text));
+        LOG_WARN(
+            &boot->server->log,
+            "ignoring the corrupt file that records the Raft index of the last snapshot received",
+            log_error(boot->why->text));
         return ERR_OK;
     }
     boot->is_received =
@@ -520,7 +522,9 @@ static FALLIBLE found(struct boot *boot, struct raft *raft)
     for (size_t i = 0; i < count; i++) {
         raft_payload_unref(&payloads[i]);
     }
-    return err == ERR_OK ? ERR_OK : errf(boot->why, err, "cannot bootstrap a cluster in this WAL");
+    return err == ERR_OK
+               ? ERR_OK
+               : errf(boot->why, err, "cannot write the new cluster's initial entries to the WAL");
 }
 
 /* Loads the members as of the snapshot. Without one the log has them all. */

@@ -68,7 +68,8 @@ static FALLIBLE read_options(struct slice rest, struct arena *arena,
                 continue;
             }
             if (values[i] != NULL) {
-                return errf(why, ERR_INVALID, "--auth-token: auth: invalid auth options: %s twice",
+                return errf(why, ERR_INVALID,
+                            "--auth-token: auth: invalid auth options: %s is specified twice",
                             names[i]);
             }
             values[i] = arena_strndup(arena, (const char *)value.data, value.len);

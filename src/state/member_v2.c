@@ -128,7 +128,8 @@ static FALLIBLE read_member(struct member_set *set, const struct v2store *store,
     struct member member = {0};
     member_id id;
     if (slice_hex_to_u64(name, &id) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "v2 store: a member's name is not a valid ID");
+        return errf(why, ERR_CORRUPT,
+                    "v2 store: an entry of the member list is not a valid member ID");
     }
     enum err err = read_file(store, id, RAFT_ATTRIBUTES, &member, why);
     if (err == ERR_OK) {
@@ -155,7 +156,9 @@ static FALLIBLE read_removed(struct member_set *set, struct slice name, struct e
 {
     member_id id;
     if (slice_hex_to_u64(name, &id) != ERR_OK || member_set_find(set, id) != NULL) {
-        return errf(why, ERR_CORRUPT, "v2 store: a removed member's ID is invalid or still in use");
+        return errf(why, ERR_CORRUPT,
+                    "v2 store: the list of removed members has an invalid ID, or the ID of a "
+                    "current member");
     }
     enum err gone = member_set_remove(set, id);
     ASSERT(gone == ERR_NOT_FOUND);
@@ -169,7 +172,7 @@ FALLIBLE member_set_read_v2(struct member_set *set, const struct v2store *store,
     enum err err = ERR_OK;
     struct slice *names = v2store_names(store, SLICE("/0/members"), &count);
     if (count == 0) {
-        err = errf(why, ERR_CORRUPT, "v2 store: the document has no members");
+        err = errf(why, ERR_CORRUPT, "v2 store: the snapshot lists no cluster members");
     }
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
         err = read_member(set, store, names[i], why);

@@ -77,7 +77,8 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     if (revision_decode(key, &rev, &is_tombstone) != ERR_OK) {
         restore->err =
             errf(restore->why, ERR_CORRUPT,
-                 "bucket key has a key of %zu bytes that is not a valid revision", key.len);
+                 "bucket \"key\" of the database has a row with an invalid revision of %zu bytes",
+                 key.len);
         return false;
     }
     if (rev.main > REVISION_MAIN_MAX || rev.sub == UINT32_MAX) {
@@ -101,9 +102,10 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     bool is_of_row = is_tombstone || (row.mod == rev.main && row.create > 0 &&
                                       row.create <= row.mod && row.version > 0);
     if (!is_in_order || !is_of_row) {
-        restore->err =
-            errf(restore->why, ERR_CORRUPT, "the row of revision %lld.%u is out of place",
-                 (long long)rev.main, rev.sub);
+        restore->err = errf(restore->why, ERR_CORRUPT,
+                            "the row of revision %lld.%u is out of order, or its contents belong "
+                            "to another revision",
+                            (long long)rev.main, rev.sub);
         return false;
     }
     if (!keyindex_restore(store->index, row.key, rev, is_tombstone ? 0 : row.create,
@@ -705,8 +707,9 @@ static bool read_row(struct mvcc_read *read, struct revision mod, uint32_t row_l
         mvcc__damaged(read->store, mod, "is missing");
     }
     if (err == ERR_OK && out->len != row_len) {
-        mvcc__damaged(read->store, mod,
-                      "has changed its length"); /* a reply may have promised it */
+        mvcc__damaged(
+            read->store, mod,
+            "has a different length than the key index expects"); /* a reply may have promised it */
     }
     return err == ERR_OK;
 }

@@ -84,8 +84,10 @@ static struct retained_row *row_copy(struct mvcc *store, const struct key_versio
     memcpy(row->bytes, raw.data, raw.len);
     mvcc__parse(store, put->mod, slice_of(row->bytes, row->len), &parsed);
     if (!slice_eq(parsed.key, put->key)) {
-        backend_damaged(store->backend, "the row of revision %lld.%u has another key",
-                        (long long)put->mod.main, put->mod.sub);
+        backend_damaged(
+            store->backend,
+            "the row of revision %lld.%u has a different key than the key index expects",
+            (long long)put->mod.main, put->mod.sub);
     }
     row->key = parsed.key;
     linmap_insert(&store->retention.rows, &row->node);

@@ -684,9 +684,9 @@ TEST(mvcc, refuses_to_open_over_damaged_rows_and_markers)
         {SLICE("\x0a\x05k"), SLICE_EMPTY, "revision 2.0"},
         {SLICE("\x10\x02"), SLICE_EMPTY, "revision 2.0"}, /* no key */
         /* create 2, mod 3, version 1: a row of another revision; then version 0; create 3, mod 2 */
-        {SLICE("\x0a\x01k\x10\x02\x18\x03\x20\x01"), SLICE_EMPTY, "revision 2.0 is out of place"},
-        {SLICE("\x0a\x01k\x10\x02\x18\x02"), SLICE_EMPTY, "revision 2.0 is out of place"},
-        {SLICE("\x0a\x01k\x10\x03\x18\x02\x20\x01"), SLICE_EMPTY, "revision 2.0 is out of place"},
+        {SLICE("\x0a\x01k\x10\x02\x18\x03\x20\x01"), SLICE_EMPTY, "revision 2.0 is out of order"},
+        {SLICE("\x0a\x01k\x10\x02\x18\x02"), SLICE_EMPTY, "revision 2.0 is out of order"},
+        {SLICE("\x0a\x01k\x10\x03\x18\x02\x20\x01"), SLICE_EMPTY, "revision 2.0 is out of order"},
         {SLICE_EMPTY, SLICE("short"), "scheduledCompactRev"},
         {SLICE_EMPTY, SLICE("\xff\xff\xff\xff\xff\xff\xff\xff_\0\0\0\0\0\0\0\0"),
          "scheduledCompactRev"},

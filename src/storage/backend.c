@@ -203,8 +203,10 @@ static FALLIBLE load_meta(struct backend *backend, struct errbuf *why)
     backend->digest.is_known = true; /* of a new database */
     if (backend__tree_get(backend, BUCKET_META, SLICE("consistent_index"), &value)) {
         if (value.len != INDEX_LEN && value.len != INDEX_LEN + DIGEST_LEN) {
-            return errf(why, ERR_CORRUPT, "%s: consistent_index has %zu bytes instead of 8", path,
-                        value.len);
+            return errf(
+                why, ERR_CORRUPT,
+                "%s: the database is corrupt: its consistent_index has %zu bytes instead of 8",
+                path, value.len);
         }
         backend->index = get_be64(value.data);
         backend->digest.is_known = value.len > INDEX_LEN;
@@ -212,7 +214,10 @@ static FALLIBLE load_meta(struct backend *backend, struct errbuf *why)
     }
     if (backend__tree_get(backend, BUCKET_META, SLICE("term"), &value)) {
         if (value.len != 8) {
-            return errf(why, ERR_CORRUPT, "%s: term has %zu bytes instead of 8", path, value.len);
+            return errf(
+                why, ERR_CORRUPT,
+                "%s: the database is corrupt: its stored Raft term has %zu bytes instead of 8",
+                path, value.len);
         }
         backend->term = get_be64(value.data);
     }
@@ -233,8 +238,10 @@ static FALLIBLE load_last_row(struct backend *backend, struct errbuf *why)
         return errf(why, err, "%s", bolt_tx_why(backend->tree));
     }
     if (revision_decode(item.key, &backend->last_row, &is_tombstone) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "%s: bucket key ends with a key that is not a valid revision",
-                    backend->options.path);
+        return errf(
+            why, ERR_CORRUPT,
+            "%s: the database is corrupt: the last row of bucket \"key\" has an invalid revision",
+            backend->options.path);
     }
     return ERR_OK;
 }

@@ -177,7 +177,8 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
     if (err == ERR_NOT_FOUND || raw.len != row->row_len) {
         return errf(&part->why, ERR_CORRUPT, "the row of revision %lld.%u %s",
                     (long long)row->rev.main, row->rev.sub,
-                    err == ERR_OK ? "has changed its length" : "is missing");
+                    err == ERR_OK ? "has a different length than the key index expects"
+                                  : "is missing");
     }
     if (row->to == NULL) {
         bolt_walk_touch(walk);

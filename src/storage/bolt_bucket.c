@@ -115,7 +115,8 @@ FALLIBLE bolt__level_search(struct bolt_bucket *bucket, struct bolt_level *level
 
 static FALLIBLE too_deep(struct bolt_bucket *bucket)
 {
-    return bolt__tx_error(bucket->tx, ERR_CORRUPT, "%s: a tree is deeper than %d pages",
+    return bolt__tx_error(bucket->tx, ERR_CORRUPT,
+                          "%s: a B+tree of the database is deeper than %d pages",
                           bucket->tx->db->path, BOLT_DEPTH_MAX);
 }
 
@@ -273,7 +274,8 @@ static FALLIBLE remove_key(struct bolt_bucket *bucket, struct slice key)
     struct path path;
     TRY(path_find(bucket, key, &path));
     if (!path.is_exact) {
-        return bolt__tx_error(bucket->tx, ERR_CORRUPT, "%s: a tree has keys out of order",
+        return bolt__tx_error(bucket->tx, ERR_CORRUPT,
+                              "%s: a B+tree of the database has keys out of order",
                               bucket->tx->db->path);
     }
     struct bolt_node *leaf = path.node[path.depth - 1];
@@ -320,7 +322,8 @@ FALLIBLE bolt__bucket_parse(struct bolt_tx *tx, struct slice value, uint64_t *ro
                             uint64_t *sequence_out, struct bolt_page *inline_out)
 {
     if (value.len < BUCKET_HEADER_LEN) {
-        return bolt__tx_error(tx, ERR_CORRUPT, "%s: a bucket's value is shorter than its header",
+        return bolt__tx_error(tx, ERR_CORRUPT,
+                              "%s: a database bucket's value is shorter than its header",
                               tx->db->path);
     }
     uint64_t root = get_le64(value.data);
@@ -458,7 +461,8 @@ static FALLIBLE drop_level(struct bolt_bucket *bucket, struct bolt_level *level,
             struct bolt_bucket *child = NULL;
             enum err err = bolt_bucket(bucket, elem.key, &child);
             if (err != ERR_OK) {
-                return bolt__tx_error(tx, ERR_CORRUPT, "%s: a bucket cannot be opened to drop it",
+                return bolt__tx_error(tx, ERR_CORRUPT,
+                                      "%s: cannot open a database bucket in order to delete it",
                                       tx->db->path);
             }
             TRY(drop_contents(child));
@@ -477,7 +481,8 @@ static FALLIBLE drop_contents(struct bolt_bucket *bucket)
     TRY(drop_level(bucket, &level, 1));
     /* Every child that had a handle has been met by now and has taken itself off the list. */
     if (!list_empty(&bucket->children)) {
-        return bolt__tx_error(bucket->tx, ERR_CORRUPT, "%s: a tree has keys out of order",
+        return bolt__tx_error(bucket->tx, ERR_CORRUPT,
+                              "%s: a B+tree of the database has keys out of order",
                               bucket->tx->db->path);
     }
     list_del(&bucket->siblings);
@@ -534,7 +539,8 @@ FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice val
     ASSERT(!bucket->is_dropped);
     TRY(key_check(tx, key));
     if (bucket->parent == NULL) {
-        return bolt__tx_error(tx, ERR_INVALID, "the top level holds buckets only");
+        return bolt__tx_error(tx, ERR_INVALID,
+                              "the top level of the database can contain only buckets");
     }
     if (value.len > BOLT_VALUE_MAX) {
         return bolt__tx_error(tx, ERR_TOO_LARGE, "a value of %zu bytes is over the limit of %llu",

@@ -20,7 +20,8 @@ static struct bolt_level *top(struct bolt_cursor *c)
 static FALLIBLE push_child(struct bolt_cursor *c)
 {
     if (c->depth == BOLT_DEPTH_MAX) {
-        return bolt__tx_error(c->bucket->tx, ERR_CORRUPT, "%s: a tree is deeper than %d pages",
+        return bolt__tx_error(c->bucket->tx, ERR_CORRUPT,
+                              "%s: a B+tree of the database is deeper than %d pages",
                               c->bucket->tx->db->path, BOLT_DEPTH_MAX);
     }
     TRY(bolt__level_child(c->bucket, top(c), &c->level[c->depth]));

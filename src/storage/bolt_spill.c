@@ -41,13 +41,16 @@ static FALLIBLE merge(struct bolt_bucket *bucket, struct bolt_node *node, uint32
     TRY(bolt__node_child(tx, node, right, &source));
     TRY(bolt__node_child(tx, node, right - 1, &target));
     if (source->is_leaf != target->is_leaf) {
-        return bolt__tx_error(tx, ERR_CORRUPT, "%s: a branch has leaves and branches as children",
-                              tx->db->path);
+        return bolt__tx_error(
+            tx, ERR_CORRUPT,
+            "%s: a branch page of the database has both leaves and branches as children",
+            tx->db->path);
     }
     if (source->count > 0 && target->count > 0 &&
         slice_cmp(bolt__inode_key(&target->inodes[target->count - 1]),
                   bolt__inode_key(&source->inodes[0])) >= 0) {
-        return bolt__tx_error(tx, ERR_CORRUPT, "%s: neighbouring pages have keys out of order",
+        return bolt__tx_error(tx, ERR_CORRUPT,
+                              "%s: neighbouring pages of the database have keys out of order",
                               tx->db->path);
     }
     bolt__node_append(tx, target, source->inodes, source->count);
@@ -89,7 +92,8 @@ static FALLIBLE rebalance_node(struct bolt_bucket *bucket, struct bolt_node *nod
         return ERR_OK;
     }
     if (depth == BOLT_DEPTH_MAX) {
-        return bolt__tx_error(bucket->tx, ERR_CORRUPT, "%s: a tree is deeper than %d pages",
+        return bolt__tx_error(bucket->tx, ERR_CORRUPT,
+                              "%s: a B+tree of the database is deeper than %d pages",
                               bucket->tx->db->path, BOLT_DEPTH_MAX);
     }
     for (uint32_t i = 0; i < node->count; i++) {
@@ -108,7 +112,8 @@ FALLIBLE bolt__rebalance(struct bolt_bucket *bucket)
     unsigned depth = 0;
     while (!bucket->node->is_leaf && bucket->node->count == 1) {
         if (++depth > BOLT_DEPTH_MAX) {
-            return bolt__tx_error(bucket->tx, ERR_CORRUPT, "%s: a tree is deeper than %d pages",
+            return bolt__tx_error(bucket->tx, ERR_CORRUPT,
+                                  "%s: a B+tree of the database is deeper than %d pages",
                                   bucket->tx->db->path, BOLT_DEPTH_MAX);
         }
         struct bolt_node *child = NULL;
@@ -230,7 +235,7 @@ static FALLIBLE entries_check(struct bolt_bucket *bucket, const struct bolt_node
         if (slice_cmp(bolt__inode_key(&entries->inodes[i - 1]),
                       bolt__inode_key(&entries->inodes[i])) >= 0) {
             return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                                  "%s: pages of one tree have keys out of order",
+                                  "%s: the database has B+tree pages with keys out of order",
                                   bucket->tx->db->path);
         }
     }

@@ -70,8 +70,8 @@ static unsigned subtree_height(const struct side *side)
 static FALLIBLE too_deep(struct side *side)
 {
     struct bolt_tx *tx = side->bucket->tx;
-    return bolt__tx_error(tx, ERR_CORRUPT, "%s: a tree is deeper than %d pages", tx->db->path,
-                          BOLT_DEPTH_MAX);
+    return bolt__tx_error(tx, ERR_CORRUPT, "%s: a B+tree of the database is deeper than %d pages",
+                          tx->db->path, BOLT_DEPTH_MAX);
 }
 
 static FALLIBLE find_height(struct side *side)
@@ -139,7 +139,8 @@ static FALLIBLE side_pass(struct side *side, struct slice key)
     if (stands_on_row(side)) {
         struct bolt_tx *tx = side->bucket->tx;
         if (side->has_last && slice_cmp(side->last, key) >= 0) {
-            return bolt__tx_error(tx, ERR_CORRUPT, "%s: pages of one tree have keys out of order",
+            return bolt__tx_error(tx, ERR_CORRUPT,
+                                  "%s: the database has B+tree pages with keys out of order",
                                   tx->db->path);
         }
         side->last = key;
@@ -353,7 +354,7 @@ static FALLIBLE explain(const struct bolt_sync *sync, enum err err, struct errbu
             return errf(why, err, "%s", all[i]->why.text);
         }
     }
-    return errf(why, ERR_CORRUPT, "%s: a row is missing from its expected position",
+    return errf(why, ERR_CORRUPT, "%s: a database row is missing from its expected position",
                 sync->to->db->path);
 }
 

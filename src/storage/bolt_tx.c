@@ -182,7 +182,7 @@ FALLIBLE bolt_write_begin(struct bolt *db, struct bolt_tx **out, struct errbuf *
 {
     ASSERT(db->writer == NULL);
     if (db->options.read_only) {
-        return errf(why, ERR_PERM, "%s: is open read-only", db->path);
+        return errf(why, ERR_PERM, "%s: the database is open read-only", db->path);
     }
     if (db->is_broken) {
         return errf(why, ERR_CLOSED, "%s: an earlier commit failed; further writes are rejected",

@@ -175,7 +175,7 @@ static FALLIBLE decode(struct arena *arena, const char *path, struct snap *snap,
         return corrupt(path, "not a raft snapshot", why);
     }
     if (raftconv_conf_state_from(&message.metadata.conf_state, &snap->conf_state) != ERR_OK) {
-        return corrupt(path, "an invalid set of members", why);
+        return corrupt(path, "the snapshot has an invalid member list", why);
     }
     snap->index = message.metadata.index;
     snap->term = message.metadata.term;

@@ -74,7 +74,8 @@ FALLIBLE wal__select(struct wal__segments *segments, const char *dir, raft_index
         first--;
     }
     if (first == 0) {
-        return errf(why, ERR_NOT_FOUND, "%s: no write-ahead log file goes back to index %llu", dir,
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: the write-ahead log starts after index %llu: older files are missing", dir,
                     (unsigned long long)index);
     }
     first--;

@@ -43,7 +43,8 @@ static FALLIBLE copy_file(struct file *from, struct file *to, uint64_t size, str
         buf_reset(&chunk);
         err = file_pread(from, buf_extend(&chunk, want), want, at, &got, why);
         if (err == ERR_OK && got == 0) {
-            err = errf(why, ERR_IO, "%s: was truncated while it was copied", from->path);
+            err = errf(why, ERR_IO, "%s: the WAL file was truncated while it was being copied",
+                       from->path);
         }
         size_t filled = err == ERR_OK ? without_last_zeros(chunk.data, got) : 0;
         if (filled > 0) {
@@ -183,8 +184,8 @@ static FALLIBLE read_repairing(struct wal *wal, const struct wal__segments *segm
     TRY(wal__read_all(wal->env->disk, wal->dir, segments, start_at, contents, read, why));
     if (read->last_index < least_index) {
         wal_contents_fini(contents);
-        return errf(why, ERR_EOF, "%s: ends at entry %" PRIu64 ", before entry %" PRIu64, wal->dir,
-                    read->last_index, least_index);
+        return errf(why, ERR_EOF, "%s: the WAL ends at entry %" PRIu64 ", before entry %" PRIu64,
+                    wal->dir, read->last_index, least_index);
     }
     if (!read->is_torn) {
         return ERR_OK;

@@ -32,8 +32,8 @@ struct replay {
 
 static enum err bad_at(const struct wal__reader *reader, struct errbuf *why, const char *what)
 {
-    return errf(why, ERR_CORRUPT, "%s: %s before offset %llu", reader->file->path, what,
-                (unsigned long long)reader->offset);
+    return errf(why, ERR_CORRUPT, "%s: the WAL is corrupt: found %s before offset %llu",
+                reader->file->path, what, (unsigned long long)reader->offset);
 }
 
 static enum err bad_record(const struct replay *replay, struct errbuf *why, const char *what)

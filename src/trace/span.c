@@ -187,7 +187,7 @@ uint64_t span_decode_rejected(struct slice response, struct slice *why_out)
 {
     struct pbwire_field partial = {.bytes = SLICE("")};
     struct pbwire_field count = {0};
-    struct pbwire_field why = {.bytes = SLICE("the collector rejected them")};
+    struct pbwire_field why = {.bytes = SLICE("the collector rejected the spans")};
     if (!find_field(response, RESPONSE_PARTIAL_SUCCESS, PBWIRE_BYTES, &partial) ||
         !find_field(partial.bytes, PARTIAL_SUCCESS_REJECTED_SPANS, PBWIRE_VARINT, &count) ||
         !find_field(partial.bytes, PARTIAL_SUCCESS_ERROR_MESSAGE, PBWIRE_BYTES, &why)) {

@@ -86,7 +86,7 @@ static const char *unreadable(const struct txn_reader *reader, enum err err)
     struct slice rest = buf_slice(&reader->ctl->in);
     if (err == ERR_EOF && !reader->has_begun && rest.len > 0 &&
         memchr(rest.data, '\r', rest.len) != NULL) {
-        return "the lines of the input end in CR alone: save it with LF or CRLF";
+        return "the input has CR line endings: convert them to LF or CRLF";
     }
     if (err == ERR_EOF && reader->has_given_rest) {
         return "EOF: a put without a value consumed the rest of the input as its value";

@@ -107,7 +107,8 @@ static void stop_diverged(struct server *server, const struct raft_message *mess
     struct peer_program leader;
     struct errbuf evidence;
     struct errbuf why;
-    errf(&evidence, ERR_OK, "leader %" PRIx64 " of term %" PRIu64 " has committed other entries",
+    errf(&evidence, ERR_OK,
+         "leader %" PRIx64 " of term %" PRIu64 " has committed different entries than this member",
          message->from, message->term);
     guard->exit_at = loop_now(server->loop) + EXIT_DELAY_NS;
     digests_fence(server->digests);
@@ -142,10 +143,10 @@ static bool is_alone_without(const struct server *server, member_id id)
 static void stop_outgrown(struct server *server, member_id other)
 {
     struct errbuf evidence;
-    errf(
-        &evidence, ERR_OK,
-        "this member is the only voter that it knows, but its cluster also runs on member %" PRIx64,
-        other);
+    errf(&evidence, ERR_OK,
+         "this member's data lists it as the only voter, but the same cluster is also running on "
+         "member %" PRIx64,
+         other);
     server__on_rollback(server, evidence.text);
 }
 

@@ -74,12 +74,13 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
     arena_fini(&arena);
     if (has_successor) {
         struct errbuf evidence;
-        errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this one at the same address", id);
+        errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this member at the same address",
+             id);
         server__on_rollback(server, evidence.text);
     } else if (is_list) {
         announce_removal(server);
     } else {
-        LOG_WARN(&server->log, "cannot ask a member whether this one was replaced",
+        LOG_WARN(&server->log, "cannot check with another member whether this member was replaced",
                  log_u64("status-code", answer->status), log_error(answer->why));
         ask_next_member(server);
     }

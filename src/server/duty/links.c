@@ -126,7 +126,7 @@ static void on_link_report(void *ctx, const struct peer_answer *answer)
                        read_ids(json_get(json, "dialed"), &view->report.dialed) &&
                        read_ids(json_get(json, "accepted"), &view->report.accepted);
     if (!view->has_report) {
-        LOG_DEBUG(&view->server->log, "a member has not reported its links",
+        LOG_DEBUG(&view->server->log, "a member has not reported which members it can reach",
                   log_hex("member-id", view->id), log_u64("status-code", answer->status),
                   log_error(answer->why));
     }
@@ -294,7 +294,7 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf name;
     if (learner == NULL || !is_healthy(learner)) {
-        return errf(why, ERR_AGAIN, "it has not caught up with the leader");
+        return errf(why, ERR_AGAIN, "the learner has not caught up with the leader");
     }
     size_t count = healthy_voters(server, 0, voters);
     for (size_t i = 0; i < count; i++) {
@@ -303,19 +303,20 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
                              ? raft_id_set_has(&learner->report.accepted, voters[i]->id)
                              : can_dial(voters[i], learner);
         if (!is_dialed) {
-            return errf(why, ERR_AGAIN, "%s cannot connect to its peer URL",
+            return errf(why, ERR_AGAIN, "voter %s cannot connect to the learner's peer URL",
                         member_label(server, voters[i]->id, &name));
         }
         if (!can_dial(learner, voters[i])) {
-            return errf(why, ERR_AGAIN, "it cannot connect to the peer URL of %s",
+            return errf(why, ERR_AGAIN, "the learner cannot connect to the peer URL of voter %s",
                         member_label(server, voters[i]->id, &name));
         }
     }
     if (!learner->is_polled) {
-        return errf(why, ERR_AGAIN, "it has not reported its links yet");
+        return errf(why, ERR_AGAIN, "the learner has not yet reported which members it can reach");
     }
     if (tolerance_with(server, id) < tolerance_with(server, 0)) {
-        return errf(why, ERR_AGAIN, "another voter would reduce the failure tolerance");
+        return errf(why, ERR_AGAIN,
+                    "promoting the learner would reduce the cluster's failure tolerance");
     }
     return ERR_OK;
 }

@@ -58,12 +58,12 @@ enum fitness {
 };
 
 static const char *const fitness_reasons[] = {
-    [FITNESS_SILENT] = "it does not respond",
-    [FITNESS_UNHEALTHY] = "it is starting, stopping, or has a storage problem",
-    [FITNESS_LAGGING] = "its Raft log lags by more than half an election timeout",
-    [FITNESS_ISOLATED] = "it does not reach a quorum",
-    [FITNESS_PARTIAL] = "it does not reach all voters that the leader reaches",
-    [FITNESS_FULL] = "it has not been healthy for long enough",
+    [FITNESS_SILENT] = "the member does not respond",
+    [FITNESS_UNHEALTHY] = "the member is starting, stopping, or has a storage problem",
+    [FITNESS_LAGGING] = "the member's Raft log lags by more than half an election timeout",
+    [FITNESS_ISOLATED] = "the member cannot reach a quorum",
+    [FITNESS_PARTIAL] = "the member cannot reach all voters that the leader reaches",
+    [FITNESS_FULL] = "the member has not been healthy for long enough",
 };
 
 /* Measures for how long one index has trailed another. */

@@ -295,7 +295,7 @@ static FALLIBLE check_for_leader(const struct roster *roster, const struct membe
     for (size_t i = 0; i < voters->count; i++) {
         struct peer_streams streams = peers_streams(server->peers, voters->ids[i]);
         if (!streams.is_dialed || !streams.is_accepted) {
-            return errf(why, ERR_AGAIN, "it has no connection %s voter %" PRIx64,
+            return errf(why, ERR_AGAIN, "the learner has no connection %s voter %" PRIx64,
                         streams.is_dialed ? "from" : "to", voters->ids[i]);
         }
     }

@@ -152,7 +152,7 @@ def the_timeout_kills_the_hook_with_its_children_and_the_upload_is_retried():
     marks = scratch("marks")
     with Backup(server.url, hanging_hook(marks), "--exec-timeout=1s") as backup:
         backup.wait_current("uploaded")
-        contains(backup.said(), "it exceeded --exec-timeout")
+        contains(backup.said(), "the command exceeded --exec-timeout")
         backup.wait(lambda: is_unlocked(f"{marks}/lock"))
     server.stop()
 

@@ -105,7 +105,7 @@ def times_are_those_of_the_backup():
     equal([json.loads(line)["time"] for line in out.splitlines()], seconds)
     status, _, said = etcdctl("get", "k", "--at", "1h", "--backup", folder)
     equal(status, 1)
-    contains(said, "begins later")
+    contains(said, "is older than the backup")
 
 
 @test

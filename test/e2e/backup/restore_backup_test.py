@@ -107,7 +107,7 @@ def a_time_is_found_and_what_nobody_saw_is_said():
     other.stop()
     _, done = restore(folder, "--to-time", seconds_ago(2000)[1], check=False)
     equal(done.returncode, 1)
-    contains(done.stderr, "begins later")
+    contains(done.stderr, "is older than the backup")
 
 
 @test

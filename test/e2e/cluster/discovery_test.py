@@ -198,8 +198,8 @@ def a_member_of_ours_is_the_service():
 @test
 def the_service_refuses_what_makes_no_cluster():
     service = Server(flags=["--enable-v2", "--enable-discovery-service", "--unsafe-no-fsync"]).start()
-    for size, why in (("x", 'strconv.Atoi: parsing "x": invalid syntax'), ("0", "a cluster has 1 to 64 members"),
-                      ("-3", "a cluster has 1 to 64 members"), ("65", "a cluster has 1 to 64 members")):
+    for size, why in (("x", 'strconv.Atoi: parsing "x": invalid syntax'), ("0", "the cluster size must be between 1 and 64"),
+                      ("-3", "the cluster size must be between 1 and 64"), ("65", "the cluster size must be between 1 and 64")):
         equal(service.get(f"/new?size={size}")[::2], (400, why + "\n"))
     for _ in range(1000):
         equal(service.get("/new?size=1")[0], 200)

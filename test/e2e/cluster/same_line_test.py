@@ -76,7 +76,7 @@ class Hosts:
         first, second, third = self.members
         for member in (first, second):
             member.start(wait=False)
-        wait_until(lambda: f"{third.url} has not confirmed that it is empty" in first.logged(), first.logged)
+        wait_until(lambda: f"{third.url} has not confirmed that it has no data" in first.logged(), first.logged)
         equal(self.ctl(first, "--command-timeout=300ms", "put", "early", "1", check=False)[0] != 0, True)
         third.start(wait=False)
         self.wait_whole()

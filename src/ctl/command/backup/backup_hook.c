@@ -93,7 +93,7 @@ static void on_exit(void *arg, int status, int signum)
     }
     /* A command that handles SIGTERM may exit with 0 without having finished. */
     if (status != 0 || signum != 0 || runner->is_terminated) {
-        char how[64] = "it exceeded --exec-timeout";
+        char how[64] = "the command exceeded --exec-timeout";
         struct errbuf why;
         if (!runner->is_terminated) {
             backup->ctl->terminal->exit_text(status, signum, how, sizeof(how));

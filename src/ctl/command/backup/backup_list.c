@@ -277,8 +277,10 @@ int ctl__backup_status_run(const struct command_call *call)
         return code;
     }
     if (found.status_err == ERR_NOT_FOUND) {
-        code = ctl__fail(ctl, CTL_ERROR, "%s: no `etcdctl backup run` has written here",
-                         found.folder.path);
+        code = ctl__fail(
+            ctl, CTL_ERROR,
+            "%s has no backup status file: `etcdctl backup run` has not used this directory",
+            found.folder.path);
     } else if (found.status_err != ERR_OK) {
         code = ctl__fail(ctl, CTL_ERROR, "%s", found.status_why.text);
     } else {

@@ -200,7 +200,7 @@ int backup_read_begin(struct ctl *ctl)
         return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --backup");
     }
     if (ctl->terminal->serve == NULL) {
-        return ctl__fail(ctl, CTL_BAD_FEATURE, "this program cannot read backups");
+        return ctl__fail(ctl, CTL_BAD_FEATURE, "--backup is not available in this build");
     }
     reading->options = ctl->options;
     if (scratch_make(ctl, &reading->scratch, &why) != ERR_OK) {

@@ -457,7 +457,7 @@ static void note_arrival(struct recorder *recorder, const Etcdserverpb__Response
 static void on_skipped(struct recorder *recorder, int64_t revision)
 {
     struct ctl *ctl = recorder->backup->ctl;
-    LOG_WARN(&ctl->log, "the server skipped revisions", log_i64("after", recorder->last),
+    LOG_WARN(&ctl->log, "the server's watch skipped revisions", log_i64("after", recorder->last),
              log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
         backup__lost(recorder->backup); /* it does not have them */

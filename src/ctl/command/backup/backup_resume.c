@@ -143,7 +143,7 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
     /* The original may have uploaded later revisions, of a history that the cluster has since left. */
     if (out->why_branch == NULL && backup->hook[0] != '\0' && folder.timeline != 0 &&
         backup->status.inode != info.inode) {
-        out->why_branch = "the directory is a copy, or has lost its status file";
+        out->why_branch = "the backup directory is a copy, or has lost its status file";
     } else {
         backup->status.inode = info.inode;
     }

@@ -121,8 +121,10 @@ static FALLIBLE read_changes(struct verification *v, const struct backup_file *f
     }
     changefile_reader_free(&reader);
     if (err == ERR_EOF && (first != file->after || last != file->last)) {
-        return errf(why, ERR_CORRUPT, "%s: has revisions %" PRId64 " to %" PRId64, path, first + 1,
-                    last);
+        return errf(why, ERR_CORRUPT,
+                    "%s: the file name does not match its contents, which are revisions %" PRId64
+                    " to %" PRId64,
+                    path, first + 1, last);
     }
     return err == ERR_EOF ? ERR_OK : err;
 }
@@ -440,7 +442,7 @@ static void check_status(struct verification *v)
     const struct backup_status *status = &v->status;
     struct errbuf why = {{0}};
     if (status->timeline > v->folder.timeline) {
-        found(v, "%s: the service has started a newer timeline, which has no files",
+        found(v, "%s: `etcdctl backup run` has started a newer timeline, which has no files",
               v->folder.path);
     } else if (status->timeline == v->folder.timeline &&
                backup_check_newest(&v->folder, status->covered.revision, status->snapshot, NULL,

@@ -121,8 +121,9 @@ static void warn_if_files_are_lost(struct ctl *ctl, const struct restore_point *
                    "Warning: the files of revisions %" PRId64 " to %" PRId64 " are missing.\n",
                    moment->revision + 1, status->covered.revision);
     } else if (status->timeline > moment->folder.timeline) {
-        buf_append_str(&ctl->err,
-                       "Warning: the service has started a newer timeline, which has no files.\n");
+        buf_append_str(
+            &ctl->err,
+            "Warning: `etcdctl backup run` has started a newer timeline, which has no files.\n");
     }
 }
 
@@ -250,7 +251,7 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
     if (moment->chain.snapshot != NULL && find_chain(moment, NULL) != ERR_OK) {
         if (!bad.is_snapshot) {
             buf_printf(&ctl->err,
-                       "Revisions up to %" PRId64 " can be restored without the file below.\n",
+                       "Revisions up to %" PRId64 " can be restored without the corrupt file.\n",
                        bad.after);
         }
         return false;
