@@ -46,6 +46,8 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         .started = loop_now(errand->api->options.loop),
         .done = on_done,
         .who = who,
+        /* The status must not wait for a leader, because it is how clients learn that there is none. */
+        .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };
     server_submit(errand->api->server, &errand->request);
 }

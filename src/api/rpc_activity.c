@@ -168,6 +168,31 @@ static Etcdcpb__FailureTolerance *write_tolerance(const struct api *api, struct 
     return out;
 }
 
+static void write_members(const struct api *api, struct arena *arena, Etcdcpb__ReportResponse *out)
+{
+    Etcdserverpb__MemberListResponse *list = NULL;
+    enum err err =
+        pb_decode_limits(arena, &etcdserverpb__member_list_response__descriptor,
+                         server_member_list(api->server, arena), PB_LIMITS_NONE, &list, NULL);
+    ASSERT(err == ERR_OK); /* Our own server has encoded it. */
+    out->members = list->members;
+    out->n_members = list->n_members;
+    out->connected = arena_alloc(arena, (list->n_members + 1) * sizeof(*out->connected));
+    out->disconnected = arena_alloc(arena, (list->n_members + 1) * sizeof(*out->disconnected));
+    for (size_t i = 0; i < list->n_members; i++) {
+        uint64_t id = list->members[i]->id;
+        bool is_up = false;
+        if (!server_link(api->server, id, &is_up)) {
+            continue;
+        }
+        if (is_up) {
+            out->connected[out->n_connected++] = id;
+        } else {
+            out->disconnected[out->n_disconnected++] = id;
+        }
+    }
+}
+
 static void on_status(struct errand *errand, enum status status)
 {
     struct report *report = CONTAINER_OF(errand, struct report, errand);
@@ -191,6 +216,7 @@ static void on_status(struct errand *errand, enum status status)
         reply.writes = &writes;
     }
     reply.failure_tolerance = write_tolerance(api, grpc_call_arena(errand->call));
+    write_members(api, grpc_call_arena(errand->call), &reply);
     reply.status = errand_reply(errand, &etcdserverpb__status_response__descriptor);
     struct server_leadership state = server_leadership(api->server);
     Etcdcpb__Leadership leadership = ETCDCPB__LEADERSHIP__INIT;

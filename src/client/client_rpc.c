@@ -106,6 +106,14 @@ struct client_rpc *client_rpc_start(struct client *client, enum method_id method
     return client_rpc_start_encoded(client, NULL, method, &encoded, deadline, done, ctx);
 }
 
+void client_rpc_require_leader(struct client_rpc *rpc)
+{
+    ASSERT(!rpc->call.was_sent);
+    rpc->call.metadata = &client__needs_leader;
+    rpc->call.metadata_count = 1;
+    rpc->call.is_repeatable = false;
+}
+
 bool client_rpc_cancel_unsent(struct client_rpc **rpc)
 {
     if (!client__call_cancel_unsent(&(*rpc)->call)) {

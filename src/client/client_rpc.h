@@ -35,6 +35,9 @@ struct client_rpc *client_rpc_start_idempotent_txn(struct client *client, const 
 struct client_rpc *client_rpc_start_encoded(struct client *client, const struct remote *remote,
                                             enum method_id method, struct buf *request,
                                             mono_ns deadline, client_rpc_fn *done, void *ctx);
+/* Makes a member without a leader reject the call with "etcdserver: no leader", which is then not
+ * retried. It must be called before the loop turns. */
+void client_rpc_require_leader(struct client_rpc *rpc);
 /* Messages inside messages of a reply: whoever walks one recursively may rely on it. A server that
  * is asked for less answers with less. */
 #define CLIENT_REPLY_DEPTH_MAX 1000

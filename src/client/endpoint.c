@@ -147,3 +147,15 @@ enum err endpoint_parse(struct arena *arena, const char *given, struct endpoint 
     *out = parsed;
     return ERR_OK;
 }
+
+const char *endpoint_url(struct arena *arena, struct slice endpoint, bool wants_tls)
+{
+    const char *text = arena_strndup(arena, (const char *)endpoint.data, endpoint.len);
+    if (strstr(text, "://") != NULL) {
+        return text;
+    }
+    if (slice_starts(endpoint, SLICE("unix:"))) {
+        return arena_printf(arena, "unix://%s", text + strlen("unix:"));
+    }
+    return arena_printf(arena, "%s://%s", wants_tls ? "https" : "http", text);
+}

@@ -7,11 +7,13 @@ client_lib = static_library('client', files(
   'contender.c',
   'endpoint.c',
   'error.c',
+  'health.c',
   'keeper.c',
   'observer.c',
   'poller.c',
   'session.c',
   'snapshot_digest.c',
+  'survey.c',
   'watcher.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
@@ -20,8 +22,13 @@ client_dep = declare_dependency(link_with: client_lib, dependencies: [net_dep, c
 units += [
   ['client', files('client_test.c'), client_dep],
   ['client_stream', files('client_stream_test.c'), client_dep],
+  ['health', files('health_test.c'), client_dep],
   ['keeper', files('keeper_test.c'), client_dep],
   ['outage', files('outage_test.c', '../net/link_fixture.c'), client_dep],
   ['snapshot_digest', files('snapshot_digest_test.c'), client_dep],
   ['watcher', files('watcher_test.c'), client_dep],
+]
+
+fuzzers += [
+  ['health', files('health_fuzz.c'), client_dep],
 ]

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 
-static struct poller_endpoint *find_endpoint(const struct poller *poller, struct slice text)
+struct poller_endpoint *poller_find(const struct poller *poller, struct slice text)
 {
     for (size_t i = 0; i < poller->endpoint_count; i++) {
         if (slice_eq_str(text, poller->endpoints[i].text)) {
@@ -18,7 +18,7 @@ static void add_endpoint(struct poller *poller, const char *text, bool is_given)
     struct endpoint parsed;
     struct errbuf why;
     arena_init(&arena);
-    if (poller->endpoint_count < CLIENT_ENDPOINTS_MAX && !poller_knows(poller, slice_str(text)) &&
+    if (poller->endpoint_count < CLIENT_ENDPOINTS_MAX && poller_find(poller, slice_str(text)) == NULL &&
         !endpoint_is_blank(text) && endpoint_parse(&arena, text, &parsed, &why) == ERR_OK) {
         poller->endpoints[poller->endpoint_count++] =
             (struct poller_endpoint){.text = mem_strdup(text), .is_given = is_given};
@@ -49,9 +49,11 @@ static bool is_advertised(const Etcdserverpb__MemberListResponse *list, const ch
 static void poller_on_connection(void *ctx, const char *text, bool is_connected, const char *why)
 {
     struct poller *poller = ctx;
-    struct poller_endpoint *endpoint = find_endpoint(poller, slice_str(text));
+    struct poller_endpoint *endpoint = poller_find(poller, slice_str(text));
     if (endpoint != NULL) {
         endpoint->is_down = !is_connected;
+        endpoint->lacks_report = false; /* Another server may listen there next. */
+        endpoint->member_id = 0;
         buf_reset(&endpoint->why);
         buf_append_str(&endpoint->why, why);
         loop_task_add(poller->loop, LOOP_STEP, &poller->fail_down);
@@ -63,7 +65,7 @@ static bool fail_one(struct poller *poller)
 {
     LIST_FOR_EACH (&poller->polls, node) {
         struct poller_poll *poll = CONTAINER_OF(node, struct poller_poll, link);
-        struct poller_endpoint *endpoint = find_endpoint(poller, slice_str(poll->endpoint));
+        struct poller_endpoint *endpoint = poller_find(poller, slice_str(poll->endpoint));
         if (endpoint != NULL && endpoint->is_down) {
             const char *why = buf_cstr(&endpoint->why);
             struct client_result result = {
@@ -140,11 +142,6 @@ FALLIBLE poller_learn(struct poller *poller, const Etcdserverpb__MemberListRespo
     return err;
 }
 
-bool poller_knows(const struct poller *poller, struct slice endpoint)
-{
-    return find_endpoint(poller, endpoint) != NULL;
-}
-
 void poller_start(struct poller *poller, struct poller_poll *poll, enum method_id method,
                   const void *request, mono_ns deadline)
 {
@@ -156,6 +153,9 @@ void poller_start(struct poller *poller, struct poller_poll *poll, enum method_i
     const struct remote *remote = client_endpoint(poller->client, slice_str(poll->endpoint));
     poll->rpc = client_rpc_start_encoded(poller->client, remote, method, &encoded, deadline,
                                          poller_on_response, poll);
+    if (poll->needs_leader) {
+        client_rpc_require_leader(poll->rpc);
+    }
     list_init(&poll->link);
     list_add_tail(&poller->polls, &poll->link);
     loop_task_add(poller->loop, LOOP_STEP, &poller->fail_down);

@@ -1,4 +1,4 @@
-/* Sends requests to the members of a cluster individually, for `etcdctl top` and the web UI.
+/* Sends requests to the members of a cluster individually, for client/survey.h.
  *
  * The poller knows the endpoints that the user gave and those that members advertise. A request to an
  * endpoint that is down fails immediately, where the client would wait for it until the deadline.
@@ -18,6 +18,9 @@ struct poller_endpoint {
     bool is_given;  /* The user named it, so it stays when no member advertises it. */
     bool is_down;   /* Its connection was lost or could not be established. */
     struct buf why; /* This is the connection error while it is down. */
+    /* The owner notes here what it has learned about the server. A new connection clears both. */
+    bool lacks_report;
+    uint64_t member_id;
 };
 
 struct poller {
@@ -31,11 +34,12 @@ struct poller {
     struct task fail_down;
 };
 
-/* One request to one endpoint. The caller sets the first three fields and zeroes the others. */
+/* One request to one endpoint. The caller sets the first four fields and zeroes the others. */
 struct poller_poll {
     const char *endpoint; /* It is borrowed while the request is in flight. */
     client_rpc_fn *done;
     void *ctx;
+    bool needs_leader; /* See client_rpc_require_leader(). */
     struct client_rpc *rpc; /* It is NULL unless the request is in flight. */
     struct list link;
 };
@@ -50,7 +54,8 @@ void poller_fini(struct poller *poller);
  * the learned endpoints that no member advertises. The errors are those of client_set_endpoints(). */
 FALLIBLE poller_learn(struct poller *poller, const Etcdserverpb__MemberListResponse *list,
                       bool may_drop, struct errbuf *why);
-bool poller_knows(const struct poller *poller, struct slice endpoint);
+/* Returns NULL for an unknown endpoint. The result is valid until the next poller_learn(). */
+struct poller_endpoint *poller_find(const struct poller *poller, struct slice endpoint);
 
 /* Starts the request; NULL sends an empty one. If the endpoint is or goes down, done() gets
  * GRPC_UNAVAILABLE with the connection error. */

@@ -136,6 +136,11 @@ struct server_tolerance {
 };
 /* Returns false unless this member leads. */
 bool server_failure_tolerance(const struct server *server, struct server_tolerance *out);
+/* Returns false if this member keeps no link to that one. Otherwise *is_up_out is whether it responds to
+ * this leader, or has a stream to this follower. */
+bool server_link(const struct server *server, member_id id, bool *is_up_out);
+/* Returns the MemberListResponse of this member. */
+struct slice server_member_list(struct server *server, struct arena *arena);
 /* Appends the response to GET /members/links. */
 void server_write_links(const struct server *server, struct buf *out);
 /* This is the state of leader priorities at this member: etcdcpb.Leadership. */

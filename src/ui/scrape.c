@@ -77,19 +77,6 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
 
 static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
 
-/* Endpoints are written in more ways than URLs are. */
-static const char *url_of(const struct ui *ui, struct slice endpoint, struct arena *arena)
-{
-    const char *text = arena_strndup(arena, (const char *)endpoint.data, endpoint.len);
-    if (strstr(text, "://") != NULL) {
-        return text;
-    }
-    if (slice_starts(endpoint, SLICE("unix:"))) {
-        return arena_printf(arena, "unix://%s", text + strlen("unix:"));
-    }
-    return arena_printf(arena, "%s://%s", ui->options.cluster.wants_tls ? "https" : "http", text);
-}
-
 void ui_scraper_serve(struct ui_scraper *scraper, struct http_request *request)
 {
     struct ui *ui = scraper->ui;
@@ -102,7 +89,7 @@ void ui_scraper_serve(struct ui_scraper *scraper, struct http_request *request)
     }
     struct scrape *scrape = ARENA_NEW(http_arena(request), struct scrape);
     const struct http_call_options options = {
-        .url = url_of(ui, endpoint, http_arena(request)),
+        .url = endpoint_url(http_arena(request), endpoint, ui->options.cluster.wants_tls),
         .method = "GET",
         .path = "/metrics",
         .connect_ns = CONNECT_NS,

@@ -273,6 +273,17 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
     return true;
 }
 
+bool server_link(const struct server *server, member_id id, bool *is_up_out)
+{
+    const struct member_view *view = server->is_leader ? find_view(server->links, id) : NULL;
+    if (!raft_id_set_has(&server->connected, id)) {
+        return false;
+    }
+    struct peer_streams streams = peers_streams(server->peers, id);
+    *is_up_out = view != NULL ? view->is_responsive : streams.is_dialed || streams.is_accepted;
+    return true;
+}
+
 member_id links_witness(const struct server *server, member_id id)
 {
     const struct member_view *target = find_view(server->links, id);

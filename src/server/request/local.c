@@ -149,6 +149,11 @@ static struct slice member_list(struct server *server, struct arena *arena, memb
     return added == 0 ? pb_encode_arena(out, arena) : pb_encode_arena(of_add, arena);
 }
 
+struct slice server_member_list(struct server *server, struct arena *arena)
+{
+    return member_list(server, arena, 0, 0);
+}
+
 struct slice server__members_reply(struct server *server, struct server_request *request)
 {
     bool adds = request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD;
@@ -218,7 +223,7 @@ static void run_status(struct server *server, struct server_request *request)
 
 static void run_member_list(struct server *server, struct server_request *request)
 {
-    request->reply = member_list(server, request->arena, 0, 0);
+    request->reply = server_member_list(server, request->arena);
     server__finish(server, request, STATUS_OK);
 }
 

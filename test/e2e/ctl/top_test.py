@@ -55,7 +55,7 @@ def top_shows_members_and_what_changes_most() -> None:
             text = ctl(asked, "top", "--once", "--interval=2s")[1]
         equal([member["name"] for member in told["members"]], ["m1", "m2", "m3"], binary)
         by_name = {member["name"]: member for member in told["members"]}
-        equal([by_name[server.name]["role"] for server in (leader, asked, away)], ["leader", "follower", "away"], binary)
+        equal([by_name[server.name]["role"] for server in (leader, asked, away)], ["leader", "follower", "down"], binary)
         equal(by_name[away.name]["errors"],
               f"dial tcp {away.url.removeprefix('http://')}: connect: connection refused", binary)
         equal((by_name[leader.name]["lag"], by_name[leader.name]["applied_per_second"] > 0,

@@ -14,7 +14,7 @@
 
 static bool has_report(const struct member *member)
 {
-    return member->has_answered && member->report != NULL;
+    return member->report != NULL;
 }
 
 static double per_second(const struct member *member, uint64_t count)

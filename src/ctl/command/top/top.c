@@ -28,6 +28,7 @@ static const struct pflag_spec top_flags[] = {
 static const char top_long[] =
     "Polls the status of every member, and counts key changes during each interval.\n"
     "LAG is the number of Raft log entries that the leader has applied and the member has not.\n"
+    "A member that does not respond is down if other members confirm that, and else unreachable.\n"
     "Members that run etcd.c also report their request latency and their busiest clients.\n"
     "On a terminal, the display refreshes after each interval until you press q or Ctrl-C.";
 
@@ -35,7 +36,7 @@ static const char top_long[] =
 #define LIMIT_MAX PREFIXES_MAX
 #define NAME_COLUMNS 20 /* at most */
 #define VERSION_COLUMNS 20
-#define ERROR_COLUMNS 100
+#define ERROR_COLUMNS 160
 #define PREFIX_COLUMNS 80
 
 /* By enum prefixes_order, up to NULL. Their first letters are keys of the live view. */
@@ -106,13 +107,39 @@ static struct slice watch_problem(const struct top *top)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static const char *role_of(const struct member *member)
+static const char *role_of(const struct top *top, const struct member *member)
 {
-    return !member->has_answered          ? "away"
-           : member->is_learner           ? replica_id_matches(member->id) ? "replica" : "learner"
-           : member->leader == member->id ? "leader"
-           : member->leader == 0          ? "no leader"
-                                          : "follower";
+    const struct health *cluster = &top->members.result->health;
+    switch (member->health->state) {
+    case HEALTH_MEMBER_NO_LEADER:
+        return "no leader";
+    case HEALTH_MEMBER_DOWN:
+        return "down";
+    case HEALTH_MEMBER_UNREACHABLE:
+        return "unreachable";
+    case HEALTH_MEMBER_NOT_STARTED:
+        return "not started";
+    case HEALTH_MEMBER_OK:
+        break;
+    }
+    if (member->health->member->islearner) {
+        return replica_id_matches(member->id) ? "replica" : "learner";
+    }
+    return cluster->leader == 0 ? "voter" : cluster->leader == member->id ? "leader" : "follower";
+}
+
+/* Appends the member's alarms, or the reason why there is no status. */
+static void errors_of(const struct top *top, const struct member *member, struct buf *out)
+{
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    if (member->health->state == HEALTH_MEMBER_UNREACHABLE) {
+        bool leads = member->id != 0 && member->id == top->members.result->health.leader;
+        buf_printf(out, "%snot reachable from here: ", leads ? "the leader, " : "");
+    }
+    buf_append_str(out, member->health->error);
+    for (size_t i = 0; status != NULL && i < status->n_errors; i++) {
+        buf_printf(out, "%s%s", i == 0 ? "" : ", ", status->errors[i]);
+    }
 }
 
 /* Text on one line, filled up with blanks. */
@@ -137,7 +164,8 @@ static void show_size(int64_t size, struct buf *out)
 
 static void show_status(const struct member *leader, const struct member *member, struct buf *out)
 {
-    if (!member->has_answered) {
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    if (status == NULL) {
         buf_printf(out, "  %6s  %9s  %6s  %6s  %6s  %s", "-", "-", "-", "-", "-", "-");
         return;
     }
@@ -151,12 +179,12 @@ static void show_status(const struct member *leader, const struct member *member
     } else {
         buf_printf(out, "  %9.1f", member->applied_per_sec);
     }
-    double took_ms = (double)member->took_ns / (double)NS_PER_MS;
+    double took_ms = (double)member->health->probe->took_ns / (double)NS_PER_MS;
     buf_printf(out, "  %4.*fms", took_ms < 10 ? 1 : 0, took_ms);
-    show_size(member->size, out);
-    show_size(member->in_use, out);
+    show_size(status->dbsize, out);
+    show_size(status->dbsizeinuse, out);
     buf_append_str(out, "  ");
-    readable_line(buf_slice(&member->version), VERSION_COLUMNS, out);
+    readable_line(slice_str(status->version), VERSION_COLUMNS, out);
 }
 
 static size_t name_columns(const struct members *members)
@@ -169,39 +197,39 @@ static size_t name_columns(const struct members *members)
     return columns < NAME_COLUMNS ? columns : NAME_COLUMNS;
 }
 
-/* Returns NULL if there is no leader, or if the leader does not report it. */
-static const Etcdcpb__FailureTolerance *tolerance_of(const struct member *leader)
-{
-    return leader == NULL || leader->report == NULL ? NULL : leader->report->failure_tolerance;
-}
-
 static void show_members(const struct top *top, struct buf *out)
 {
     const struct member *leader = members_leader(&top->members);
     size_t columns = name_columns(&top->members);
     show_cell(SLICE("MEMBER"), columns, out);
-    buf_printf(out, "  %-16s  %-9s  %6s  %9s  %6s  %6s  %6s  %s\n", "ID", "ROLE", "LAG",
+    buf_printf(out, "  %-16s  %-11s  %6s  %9s  %6s  %6s  %6s  %s\n", "ID", "ROLE", "LAG",
                "APPLIED/S", "ANSWER", "SIZE", "IN USE", "VERSION");
     for (size_t i = 0; i < top->members.count; i++) {
         const struct member *member = &top->members.list[i];
         show_cell(slice_str(member->name), columns, out);
-        buf_printf(out, "  %-16llx  %-9s", (unsigned long long)member->id, role_of(member));
+        buf_printf(out, "  %-16llx  %-11s", (unsigned long long)member->id, role_of(top, member));
         show_status(leader, member, out);
         buf_append_byte(out, '\n');
-        if (member->error.len > 0) {
+        struct buf errors = {0};
+        errors_of(top, member, &errors);
+        if (errors.len > 0) {
             buf_append_str(out, "  ");
-            readable_line(buf_slice(&member->error), ERROR_COLUMNS, out);
+            readable_line(buf_slice(&errors), ERROR_COLUMNS, out);
             buf_append_byte(out, '\n');
         }
+        buf_fini(&errors);
     }
 }
 
-static void show_tolerance(const struct top *top, struct buf *out)
+static void show_cluster(const struct top *top, struct buf *out)
 {
-    const Etcdcpb__FailureTolerance *tolerance = tolerance_of(members_leader(&top->members));
-    if (tolerance != NULL) {
-        buf_append_byte(out, '\n');
-        ctl__print_tolerance(tolerance->failures, tolerance->reason, out);
+    const struct health *health = &top->members.result->health;
+    buf_printf(out, "\ncluster: %s%s%s%s\n",
+               health->state == HEALTH_NO_LEADER ? "no leader" : health_state_name(health->state),
+               health->is_quorum_lost ? "; a majority cannot be formed until members restart" : "",
+               health->note[0] == 0 ? "" : "; ", health->note);
+    if (health->tolerance != NULL) {
+        ctl__print_tolerance(health->tolerance->failures, health->tolerance->reason, out);
     }
 }
 
@@ -247,42 +275,52 @@ static void json_text(const char *name, struct slice text, struct buf *out)
     readable_member(name, text, out);
 }
 
-static void json_member(const struct member *leader, const struct member *member, struct buf *out)
+static void json_member(const struct top *top, const struct member *member, struct buf *out)
 {
+    const struct member *leader = members_leader(&top->members);
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    struct buf errors = {0};
     buf_append_byte(out, '{');
     readable_member("name", slice_str(member->name), out);
     buf_printf(out, ",\"id\":\"%llx\",\"role\":\"%s\"", (unsigned long long)member->id,
-               role_of(member));
-    if (member->has_answered) {
+               role_of(top, member));
+    buf_printf(out, ",\"state\":\"%s\"", health_member_state_name(member->health->state));
+    if (status != NULL) {
         if (leader != NULL) {
             buf_printf(out, ",\"lag\":%llu", (unsigned long long)members_lag(leader, member));
         }
         if (member->applied_per_sec >= 0) {
             buf_printf(out, ",\"applied_per_second\":%.1f", member->applied_per_sec);
         }
-        buf_printf(out, ",\"answer_seconds\":%.6f", (double)member->took_ns / (double)NS_PER_SEC);
-        buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)member->size,
-                   (long long)member->in_use);
-        json_text("version", buf_slice(&member->version), out);
+        buf_printf(out, ",\"answer_seconds\":%.6f", (double)member->health->probe->took_ns / (double)NS_PER_SEC);
+        buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)status->dbsize,
+                   (long long)status->dbsizeinuse);
+        json_text("version", slice_str(status->version), out);
         clients_json_answers(member, out);
     }
-    if (member->error.len > 0) {
-        json_text("errors", buf_slice(&member->error), out);
+    errors_of(top, member, &errors);
+    if (errors.len > 0) {
+        json_text("errors", buf_slice(&errors), out);
     }
+    buf_fini(&errors);
     buf_append_byte(out, '}');
 }
 
 static void show_json(const struct top *top, struct buf *out)
 {
     const struct prefixes *prefixes = &top->prefixes;
-    const struct member *leader = members_leader(&top->members);
+    const struct health *health = &top->members.result->health;
     buf_append_str(out, "{\"members\":[");
     for (size_t i = 0; i < top->members.count; i++) {
         buf_append_str(out, i == 0 ? "" : ",");
-        json_member(leader, &top->members.list[i], out);
+        json_member(top, &top->members.list[i], out);
     }
-    buf_append_byte(out, ']');
-    const Etcdcpb__FailureTolerance *tolerance = tolerance_of(leader);
+    buf_printf(out, "],\"state\":\"%s\",\"quorum_lost\":%s", health_state_name(health->state),
+               health->is_quorum_lost ? "true" : "false");
+    if (health->note[0] != 0) {
+        json_text("members_note", slice_str(health->note), out);
+    }
+    const Etcdcpb__FailureTolerance *tolerance = health->tolerance;
     if (tolerance != NULL) {
         buf_printf(out, ",\"failure_tolerance\":%u,\"failure_tolerance_max\":%u",
                    tolerance->failures, tolerance->failures_max);
@@ -327,7 +365,7 @@ static void wait_until(struct top *top, mono_ns then, const bool *is_enough)
 
 static void ask_members(struct top *top, uint64_t timeout_ns)
 {
-    members_ask(&top->members, env_now_mono(top->ctl->env) + timeout_ns);
+    members_ask(&top->members, timeout_ns);
     while (!members_are_asked(&top->members) && !top->live.is_over) {
         live_turn(&top->live);
     }
@@ -357,11 +395,31 @@ static void look(struct top *top, uint64_t timeout_ns)
     prefixes_sort(&top->prefixes, top->order);
 }
 
+/* Surveys the cluster until a member responds or --command-timeout has passed. */
+static int find_members(struct top *top)
+{
+    mono_ns deadline = ctl__deadline(top->ctl);
+    for (;;) {
+        members_ask(&top->members, top->ctl->command_timeout_ns);
+        while (!members_are_asked(&top->members)) {
+            loop_turn(top->ctl->loop, true);
+        }
+        const struct survey_result *result = top->members.result;
+        if (result->health.state != HEALTH_UNKNOWN) {
+            return CTL_OK;
+        }
+        if (result->status != GRPC_UNAVAILABLE || env_now_mono(top->ctl->env) >= deadline) {
+            return ctl__fail_text(top->ctl, CTL_ERROR, slice_str(result->error));
+        }
+        ctl__sleep(top->ctl, INTERVAL_MIN_NS);
+    }
+}
+
 static void show_once(struct top *top)
 {
     uint64_t timeout_ns = top->ctl->command_timeout_ns;
-    watch_start(top);
-    ask_members(top, timeout_ns);
+    /* Without a leader, no server accepts the watch. */
+    top->is_answered = top->is_answered || top->members.result->health.state == HEALTH_NO_LEADER;
     wait_until(top, ctl__deadline(top->ctl), &top->is_answered);
     look(top, timeout_ns);
     if (top->ctl->printer.format == PRINT_JSON) {
@@ -369,7 +427,7 @@ static void show_once(struct top *top)
     } else {
         show_members(top, &top->ctl->out);
         clients_show_answers(&top->members, &top->ctl->out);
-        show_tolerance(top, &top->ctl->out);
+        show_cluster(top, &top->ctl->out);
         clients_show(&top->members, top->limit, &top->ctl->out);
         show_prefixes(top, &top->ctl->out);
     }
@@ -379,8 +437,8 @@ static void show_once(struct top *top)
 #define OTHER_ROWS 4
 /* The same of the clients: an empty one, the title. */
 #define CLIENT_OTHER_ROWS 2
-/* The failure tolerance takes an empty line and its own. */
-#define TOLERANCE_ROWS 2
+/* The cluster takes an empty line, its state and its failure tolerance. */
+#define CLUSTER_ROWS 3
 
 /* Rows that the window has left below `text`, and `others` that have to fit, too. */
 static size_t room_below(const struct top *top, const struct buf *text, size_t others)
@@ -399,8 +457,8 @@ static void draw(struct top *top)
     size_t limit = top->limit;
     show_members(top, &text);
     clients_show_answers(&top->members, &text);
-    if (room_below(top, &text, OTHER_ROWS + TOLERANCE_ROWS) > 0) {
-        show_tolerance(top, &text);
+    if (room_below(top, &text, OTHER_ROWS + CLUSTER_ROWS) > 0) {
+        show_cluster(top, &text);
     }
     /* Clients and prefixes share what is left. */
     size_t room = room_below(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
@@ -421,8 +479,6 @@ static void draw(struct top *top)
 static void show_live(struct top *top)
 {
     uint64_t timeout_ns = top->interval_ns > LIVE_TIMEOUT_NS ? top->interval_ns : LIVE_TIMEOUT_NS;
-    watch_start(top);
-    ask_members(top, timeout_ns);
     draw(top);
     while (!top->live.is_over) {
         look(top, timeout_ns);
@@ -479,10 +535,14 @@ static int top_run(const struct command_call *call)
     }
     bool is_once = pflag_bool(call->flags, "once") || ctl->printer.format == PRINT_JSON;
     prefixes_init(&top.prefixes, env_random_u64(ctl->env));
-    code = members_open(&top.members, ctl);
-    top.members.client_limit = (uint32_t)top.limit;
+    code = members_open(&top.members, ctl, (uint32_t)top.limit);
     if (code == CTL_OK) {
-        top.watcher = client_watcher_new(ctl->client, true);
+        /* The watch starts first, on a given endpoint: an advertised URL may lead to another cluster. */
+        top.watcher = client_watcher_new(members_client(&top.members), true);
+        watch_start(&top);
+        code = find_members(&top);
+    }
+    if (code == CTL_OK) {
         if (!is_once && live_open(&top.live, ctl)) {
             show_live(&top);
             live_close(&top.live);

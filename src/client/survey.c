@@ -1,0 +1,561 @@
+/* Each endpoint gets three requests:
+ *
+ * - MemberList. The first list counts, and its endpoints join the survey.
+ * - Report, or Status if the server is not etcd.c.
+ * - Status with the metadata "hasleader". A member without a leader rejects that before it authenticates
+ *   the user, so it is recognized although no login can succeed.
+ *
+ * If a member remains unreachable and the others send no Report, their /metrics supply the links. */
+#include "client/survey.h"
+
+#include "client/poller.h"
+#include "net/http_client.h"
+
+/* A gRPC proxy forwards requests to its members in turn, so this many reach all of a usual cluster. */
+#define PROXY_PROBES 7
+/* At most this many members are asked for their /metrics, and a longer response is discarded. */
+#define SCRAPES_MAX 7
+#define METRICS_LEN_MAX ((size_t)4 * 1024 * 1024)
+
+struct surveyor {
+    struct env *env;
+    struct loop *loop;
+    struct poller poller;
+    struct tls *tls;
+    struct http_client *http;
+    bool wants_tls;
+    struct buf list; /* This is the most recent MemberListResponse, or empty. */
+    uint64_t cluster_id;
+    size_t survey_count;
+};
+
+struct probe {
+    struct list link;
+    struct survey *survey;
+    struct health_probe seen;
+    struct poller_poll list_poll;
+    struct poller_poll status_poll;
+    struct poller_poll leader_poll;
+    mono_ns sent_at;
+    uint32_t status; /* This is the gRPC status of status_poll. */
+    struct http_call *scrape;
+    struct buf metrics;
+};
+
+struct survey {
+    struct surveyor *surveyor;
+    struct survey_options options;
+    struct arena arena;
+    mono_ns deadline;
+    struct list probes;
+    size_t probe_count;
+    const Etcdserverpb__MemberListResponse *list;
+    struct poller_poll alarm_poll;
+    bool has_scraped;
+    struct timer halfway;
+    struct task advance;
+    struct survey_result result;
+};
+
+/* Returns a copy of a message in the survey's arena, or NULL if it is too deeply nested. */
+static void *keep(struct survey *survey, const void *message)
+{
+    void *copy = NULL;
+    enum err err = pb_decode_limits(&survey->arena, ((const ProtobufCMessage *)message)->descriptor,
+                                    pb_encode_arena(message, &survey->arena), CLIENT_REPLY_LIMITS,
+                                    &copy, NULL);
+    return err == ERR_OK ? copy : NULL;
+}
+
+static void wake(struct survey *survey)
+{
+    loop_task_add(survey->surveyor->loop, LOOP_STEP, &survey->advance);
+}
+
+/* Endpoints are dropped only when no survey is in progress, so this finds one. */
+static struct poller_endpoint *endpoint_of(const struct probe *probe)
+{
+    struct poller_endpoint *endpoint =
+        poller_find(&probe->survey->surveyor->poller, slice_str(probe->seen.endpoint));
+    ASSERT(endpoint != NULL);
+    return endpoint;
+}
+
+static void send_poll(struct probe *probe, struct poller_poll *poll, enum method_id method,
+                 const void *request, client_rpc_fn *done)
+{
+    struct survey *survey = probe->survey;
+    *poll = (struct poller_poll){.endpoint = probe->seen.endpoint,
+                                 .done = done,
+                                 .ctx = probe,
+                                 .needs_leader = poll == &probe->leader_poll};
+    poller_start(&survey->surveyor->poller, poll, method, request, survey->deadline);
+}
+
+/* ---- status ---------------------------------------------------------------------------------- */
+
+/* grpc-go puts this in front of the reason why there is no connection. */
+#define DIAL_ERROR "connection error: desc = \"transport: Error while dialing: "
+
+static const char *reason_of(struct survey *survey, const struct client_result *result)
+{
+    struct slice reason = slice_str(result->message);
+    if (result->status == GRPC_OK || result->status == GRPC_DEADLINE_EXCEEDED) {
+        return result->status == GRPC_OK ? "it returned no status"
+                                         : "timed out waiting for a response";
+    }
+    if (slice_starts(reason, SLICE(DIAL_ERROR))) {
+        reason = slice_skip(reason, sizeof(DIAL_ERROR) - 1);
+        reason.len -= reason.len > 0 && reason.data[reason.len - 1] == '"';
+    }
+    return arena_strndup(&survey->arena, (const char *)reason.data, reason.len);
+}
+
+/* A failure needs no report, because the status of each member names its alarms too. */
+static void on_alarms(void *ctx, const struct client_result *result, void *reply)
+{
+    struct survey *survey = ((struct probe *)ctx)->survey;
+    UNUSED(result);
+    survey->result.alarms = reply == NULL ? NULL : keep(survey, reply);
+    wake(survey);
+}
+
+static bool is_own_cluster(const struct probe *probe, const Etcdserverpb__ResponseHeader *header)
+{
+    return endpoint_of(probe)->is_given || header->cluster_id == probe->survey->surveyor->cluster_id;
+}
+
+static void take_status(struct probe *probe, const struct client_result *result,
+                        const Etcdserverpb__StatusResponse *status)
+{
+    struct survey *survey = probe->survey;
+    struct health_probe *seen = &probe->seen;
+    wake(survey);
+    probe->status = result->status;
+    if (status == NULL || status->header == NULL) {
+        seen->error = reason_of(survey, result);
+        seen->is_refused = strstr(seen->error, "connect: connection refused") != NULL;
+        return;
+    }
+    poller_abort(&probe->leader_poll);
+    seen->status = status;
+    seen->member_id = status->header->member_id;
+    seen->responded_at = env_now_mono(survey->surveyor->env);
+    seen->took_ns = seen->responded_at - probe->sent_at;
+    endpoint_of(probe)->member_id = seen->member_id;
+    if (survey->options.wants_alarms && survey->alarm_poll.done == NULL && status->leader != 0 &&
+        !status->islearner && is_own_cluster(probe, status->header)) {
+        send_poll(probe, &survey->alarm_poll, METHOD_ALARM, NULL, on_alarms);
+    }
+}
+
+static void on_status(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    take_status(probe, result, reply == NULL ? NULL : keep(probe->survey, reply));
+}
+
+static void on_report(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    if (result->status == GRPC_UNIMPLEMENTED) {
+        endpoint_of(probe)->lacks_report = true;
+        send_poll(probe, &probe->status_poll, METHOD_STATUS, NULL, on_status);
+        return;
+    }
+    const Etcdcpb__ReportResponse *report = reply == NULL ? NULL : keep(probe->survey, reply);
+    probe->seen.report = report;
+    take_status(probe, result, report == NULL ? NULL : report->status);
+}
+
+static void on_leader_check(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    UNUSED(reply);
+    probe->seen.is_leaderless = strcmp(result->message, "etcdserver: no leader") == 0;
+    probe->seen.is_denied = result->status == GRPC_PERMISSION_DENIED;
+    wake(probe->survey);
+}
+
+static struct probe *add_probe(struct survey *survey, const struct poller_endpoint *endpoint)
+{
+    struct probe *probe = ARENA_NEW(&survey->arena, struct probe);
+    Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
+    request.limit = survey->options.client_limit;
+    request.omits_activity = request.limit == 0;
+    probe->survey = survey;
+    probe->sent_at = env_now_mono(survey->surveyor->env);
+    probe->seen = (struct health_probe){
+        .endpoint = arena_printf(&survey->arena, "%s", endpoint->text),
+        .member_id = endpoint->member_id,
+        .error = "timed out waiting for a response",
+    };
+    list_init(&probe->link);
+    list_add_tail(&survey->probes, &probe->link);
+    survey->probe_count++;
+    if (endpoint->lacks_report) {
+        send_poll(probe, &probe->status_poll, METHOD_STATUS, NULL, on_status);
+    } else {
+        send_poll(probe, &probe->status_poll, METHOD_REPORT, &request, on_report);
+    }
+    return probe;
+}
+
+/* ---- the member list ------------------------------------------------------------------------- */
+
+static void probe_new_endpoints(struct survey *survey);
+
+static void learn(struct survey *survey, bool may_drop)
+{
+    struct errbuf why;
+    /* This cannot fail, because the poller passes on only endpoints that it has parsed. */
+    (void)!poller_learn(&survey->surveyor->poller, survey->list, may_drop, &why);
+}
+
+static void on_list(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    struct survey *survey = probe->survey;
+    struct surveyor *surveyor = survey->surveyor;
+    const Etcdserverpb__MemberListResponse *list = reply;
+    UNUSED(result); /* The status request to the same endpoint reports the failure. */
+    wake(survey);
+    if (list == NULL) {
+        return;
+    }
+    /* A gRPC proxy lists proxies instead of members, and has no cluster ID. */
+    if (list->header == NULL || list->header->cluster_id == 0) {
+        probe->seen.is_proxy = true;
+        for (size_t i = 1; i < PROXY_PROBES && endpoint_of(probe)->is_given; i++) {
+            add_probe(survey, endpoint_of(probe))->seen.is_proxy = true;
+        }
+        return;
+    }
+    probe->seen.member_id = probe->seen.status == NULL ? list->header->member_id : probe->seen.member_id;
+    if (!is_own_cluster(probe, list->header) || (survey->list = keep(survey, list)) == NULL) {
+        return;
+    }
+    surveyor->cluster_id = list->header->cluster_id;
+    buf_reset(&surveyor->list);
+    pb_encode(list, &surveyor->list);
+    LIST_FOR_EACH (&survey->probes, node) {
+        poller_abort(&CONTAINER_OF(node, struct probe, link)->list_poll);
+    }
+    learn(survey, false);
+    probe_new_endpoints(survey);
+}
+
+static bool is_probed(struct survey *survey, const char *endpoint)
+{
+    LIST_FOR_EACH (&survey->probes, node) {
+        if (strcmp(CONTAINER_OF(node, struct probe, link)->seen.endpoint, endpoint) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void probe_new_endpoints(struct survey *survey)
+{
+    const struct poller *poller = &survey->surveyor->poller;
+    for (size_t i = 0; i < poller->endpoint_count; i++) {
+        if (is_probed(survey, poller->endpoints[i].text)) {
+            continue;
+        }
+        struct probe *probe = add_probe(survey, &poller->endpoints[i]);
+        send_poll(probe, &probe->leader_poll, METHOD_STATUS, NULL, on_leader_check);
+        if (survey->list == NULL) {
+            send_poll(probe, &probe->list_poll, METHOD_MEMBER_LIST, NULL, on_list);
+        }
+    }
+}
+
+/* Returns this survey's list, else the one in a Report, else that of an earlier survey, else NULL. */
+static const Etcdserverpb__MemberListResponse *best_list(struct survey *survey)
+{
+    const ProtobufCMessageDescriptor *type = &etcdserverpb__member_list_response__descriptor;
+    Etcdserverpb__MemberListResponse *list = NULL;
+    if (survey->list != NULL) {
+        return survey->list;
+    }
+    LIST_FOR_EACH (&survey->probes, node) {
+        const struct probe *probe = CONTAINER_OF(node, struct probe, link);
+        const struct health_probe *seen = &probe->seen;
+        if (seen->status != NULL && seen->report != NULL && seen->report->n_members > 0 &&
+            is_own_cluster(probe, seen->status->header)) {
+            list = pb_new(&survey->arena, type);
+            list->header = seen->status->header;
+            list->members = seen->report->members;
+            list->n_members = seen->report->n_members;
+            return list;
+        }
+    }
+    const struct buf *known = &survey->surveyor->list;
+    if (known->len == 0) {
+        return NULL;
+    }
+    struct slice copy = slice_of(arena_dup(&survey->arena, known->data, known->len), known->len);
+    enum err err = pb_decode_limits(&survey->arena, type, copy, CLIENT_REPLY_LIMITS, &list, NULL);
+    return err == ERR_OK ? list : NULL;
+}
+
+static void classify(struct survey *survey)
+{
+    const struct health_probe **probes =
+        arena_alloc(&survey->arena, (survey->probe_count + 1) * sizeof(*probes));
+    size_t count = 0;
+    LIST_FOR_EACH (&survey->probes, node) {
+        struct health_probe *seen = &CONTAINER_OF(node, struct probe, link)->seen;
+        /* A proxy may drop the metadata "hasleader", and leads to another member each time. */
+        if (seen->is_proxy && seen->status == NULL) {
+            seen->is_denied = false;
+            seen->member_id = 0;
+        }
+        probes[count++] = seen;
+    }
+    survey->result.health = health_classify(&survey->arena, best_list(survey), probes, count);
+}
+
+/* ---- links from /metrics --------------------------------------------------------------------- */
+
+static void on_metrics(struct http_call *call, struct slice bytes, void *ctx)
+{
+    struct probe *probe = ctx;
+    UNUSED(call);
+    if (bytes.len > METRICS_LEN_MAX - probe->metrics.len) {
+        http_call_cancel(&probe->scrape);
+        wake(probe->survey);
+        return;
+    }
+    buf_append_slice(&probe->metrics, bytes);
+}
+
+/* After a failure the links stay unknown, and so the member in question is not declared down. */
+static void on_metrics_end(struct http_call *call, enum err err, const char *why, void *ctx)
+{
+    struct probe *probe = ctx;
+    UNUSED(call);
+    UNUSED(why);
+    probe->scrape = NULL;
+    if (err == ERR_OK) {
+        struct health_links *links = ARENA_NEW(&probe->survey->arena, struct health_links);
+        health_links_parse(buf_slice(&probe->metrics), links);
+        probe->seen.links = links;
+    }
+    buf_fini(&probe->metrics);
+    wake(probe->survey);
+}
+
+static void scrape(struct probe *probe, uint64_t timeout_ns)
+{
+    static const struct http_call_handler handler = {.body = on_metrics, .end = on_metrics_end};
+    struct survey *survey = probe->survey;
+    const struct http_call_options options = {
+        .url = endpoint_url(&survey->arena, slice_str(probe->seen.endpoint),
+                            survey->surveyor->wants_tls),
+        .method = "GET",
+        .path = "/metrics",
+        .total_ns = timeout_ns,
+        .handler = &handler,
+        .ctx = probe,
+    };
+    probe->scrape = http_call_start(survey->surveyor->http, &options);
+}
+
+static bool is_witness(const struct health *health, const struct health_probe *seen)
+{
+    for (size_t i = 0; i < health->count; i++) {
+        const struct health_member *row = &health->members[i];
+        if (row->probe == seen &&
+            (row->state == HEALTH_MEMBER_OK || row->state == HEALTH_MEMBER_NO_LEADER)) {
+            return !seen->is_proxy && (seen->report == NULL || seen->report->n_members == 0);
+        }
+    }
+    return false;
+}
+
+static void scrape_if_needed(struct survey *survey)
+{
+    const struct health *health = &survey->result.health;
+    mono_ns now = env_now_mono(survey->surveyor->env);
+    bool is_needed = false;
+    size_t count = 0;
+    if (survey->has_scraped || now >= survey->deadline) {
+        return;
+    }
+    classify(survey);
+    for (size_t i = 0; i < health->count && health->is_complete; i++) {
+        is_needed = is_needed || health->members[i].state == HEALTH_MEMBER_UNREACHABLE;
+    }
+    LIST_FOR_EACH (&survey->probes, node) {
+        struct probe *probe = CONTAINER_OF(node, struct probe, link);
+        if (is_needed && count < SCRAPES_MAX && is_witness(health, &probe->seen)) {
+            scrape(probe, survey->deadline - now);
+            count++;
+        }
+    }
+    survey->has_scraped = count > 0;
+}
+
+/* A member that hangs must leave time to ask the others about it. */
+static void on_halfway(struct timer *timer)
+{
+    scrape_if_needed(CONTAINER_OF(timer, struct survey, halfway));
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static bool is_waiting(struct survey *survey)
+{
+    LIST_FOR_EACH (&survey->probes, node) {
+        const struct probe *probe = CONTAINER_OF(node, struct probe, link);
+        if (probe->list_poll.rpc != NULL || probe->status_poll.rpc != NULL ||
+            probe->leader_poll.rpc != NULL || probe->scrape != NULL) {
+            return true;
+        }
+    }
+    return survey->alarm_poll.rpc != NULL;
+}
+
+/* The cause is the first error of a server, or else the first connection error. */
+static void explain(struct survey *survey)
+{
+    struct survey_result *result = &survey->result;
+    result->status = GRPC_UNAVAILABLE;
+    result->error = "no member of the cluster responds";
+    bool is_first = true;
+    LIST_FOR_EACH (&survey->probes, node) {
+        const struct probe *probe = CONTAINER_OF(node, struct probe, link);
+        if (probe->status != GRPC_OK &&
+            (is_first ||
+             (result->status == GRPC_UNAVAILABLE && probe->status != GRPC_UNAVAILABLE))) {
+            result->status = probe->status;
+            result->error = probe->seen.error;
+            is_first = false;
+        }
+    }
+}
+
+static void survey_advance(struct task *task)
+{
+    struct survey *survey = CONTAINER_OF(task, struct survey, advance);
+    struct surveyor *surveyor = survey->surveyor;
+    if (!is_waiting(survey)) {
+        scrape_if_needed(survey);
+    }
+    if (is_waiting(survey)) {
+        return;
+    }
+    timer_stop(surveyor->loop, &survey->halfway);
+    classify(survey);
+    explain(survey);
+    if (--surveyor->survey_count == 0 && survey->list != NULL) {
+        learn(survey, true);
+    }
+    survey->surveyor = NULL;
+    survey->options.done(survey->options.ctx, &survey->result);
+}
+
+struct survey *survey_start(struct surveyor *surveyor, const struct survey_options *options)
+{
+    struct survey *survey = NEW(struct survey);
+    mono_ns now = env_now_mono(surveyor->env);
+    survey->surveyor = surveyor;
+    survey->options = *options;
+    survey->deadline = now + options->timeout_ns;
+    arena_init(&survey->arena);
+    list_init(&survey->probes);
+    task_init(&survey->advance, survey_advance);
+    timer_init(&survey->halfway, on_halfway);
+    timer_start(surveyor->loop, &survey->halfway, now + options->timeout_ns / 2);
+    surveyor->survey_count++;
+    probe_new_endpoints(survey);
+    wake(survey);
+    return survey;
+}
+
+void survey_free(struct survey **survey)
+{
+    struct survey *old = *survey;
+    if (old == NULL) {
+        return;
+    }
+    LIST_FOR_EACH (&old->probes, node) {
+        struct probe *probe = CONTAINER_OF(node, struct probe, link);
+        poller_abort(&probe->list_poll);
+        poller_abort(&probe->status_poll);
+        poller_abort(&probe->leader_poll);
+        http_call_cancel(&probe->scrape);
+        buf_fini(&probe->metrics);
+    }
+    poller_abort(&old->alarm_poll);
+    loop_task_remove(&old->advance);
+    /* A survey that has finished no longer refers to its surveyor. */
+    if (old->surveyor != NULL) {
+        timer_stop(old->surveyor->loop, &old->halfway);
+        old->surveyor->survey_count--;
+    }
+    arena_fini(&old->arena);
+    mem_free(old);
+    *survey = NULL;
+}
+
+static bool uses_tls(const struct client_options *options)
+{
+    for (size_t i = 0; i < options->endpoint_count; i++) {
+        struct slice endpoint = slice_str(options->endpoints[i]);
+        if (slice_starts(endpoint, SLICE("https:")) || slice_starts(endpoint, SLICE("unixs:"))) {
+            return true;
+        }
+    }
+    return options->wants_tls;
+}
+
+FALLIBLE surveyor_new(struct env *env, struct loop *loop, const struct client_options *options,
+                      struct surveyor **out, struct errbuf *why)
+{
+    struct surveyor *surveyor = NEW(struct surveyor);
+    struct client_options own = *options;
+    surveyor->env = env;
+    surveyor->loop = loop;
+    surveyor->wants_tls = options->wants_tls;
+    poller_init(&surveyor->poller, loop, &own);
+    enum err err = client_new(env, loop, &own, &surveyor->poller.client, why);
+    if (err == ERR_OK && uses_tls(options)) {
+        err = tls_new(env, loop, &options->tls, &surveyor->tls, why);
+    }
+    if (err != ERR_OK) {
+        surveyor_free(&surveyor);
+        return err;
+    }
+    surveyor->http = http_client_new(env, loop);
+    http_client_use_tls(surveyor->http, surveyor->tls);
+    *out = surveyor;
+    return ERR_OK;
+}
+
+void surveyor_free(struct surveyor **surveyor)
+{
+    struct surveyor *old = *surveyor;
+    if (old == NULL) {
+        return;
+    }
+    ASSERT(old->survey_count == 0);
+    http_client_free(&old->http);
+    client_free(&old->poller.client);
+    poller_fini(&old->poller);
+    tls_free(&old->tls);
+    buf_fini(&old->list);
+    mem_free(old);
+    *surveyor = NULL;
+}
+
+struct client *surveyor_client(const struct surveyor *surveyor)
+{
+    return surveyor->poller.client;
+}
+
+bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint)
+{
+    return poller_find(&surveyor->poller, endpoint) != NULL;
+}

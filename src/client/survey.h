@@ -1,0 +1,49 @@
+/* Collects the evidence from which client/health.h classifies the members of a cluster.
+ *
+ * A survey sends its requests concurrently to every endpoint that was given or that a member advertises.
+ * A response counts for the member that sent it, so a member is found behind a forwarded port too.
+ *
+ * Ownership: a surveyor outlives its surveys. It remembers the member list between them.
+ * Threads:   loop thread only; done() is called from the loop. */
+#ifndef CLIENT_SURVEY_H
+#define CLIENT_SURVEY_H
+
+#include "client/client.h"
+#include "client/health.h"
+
+struct surveyor;
+struct survey;
+
+/* Creates a client and starts to connect. The errors are those of client_new(). */
+FALLIBLE surveyor_new(struct env *env, struct loop *loop, const struct client_options *options,
+                      struct surveyor **out, struct errbuf *why);
+/* No survey may be left. It is safe on NULL. */
+void surveyor_free(struct surveyor **surveyor);
+/* Returns the client, whose endpoints follow the member list. */
+struct client *surveyor_client(const struct surveyor *surveyor);
+/* Returns true if the endpoint was given, or is in the most recent member list. */
+bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint);
+
+struct survey_result {
+    struct health health;
+    const Etcdserverpb__AlarmResponse *alarms; /* It is NULL unless they were wanted and read. */
+    /* These two are the cause of HEALTH_UNKNOWN. */
+    uint32_t status;
+    const char *error;
+};
+
+struct survey_options {
+    uint64_t timeout_ns;
+    /* If this is not 0, etcd.c members report their activity with that many clients. */
+    uint32_t client_limit;
+    bool wants_alarms;
+    /* It is called once, within the timeout, and may free the survey. The result lives until then. */
+    void (*done)(void *ctx, const struct survey_result *result);
+    void *ctx;
+};
+
+struct survey *survey_start(struct surveyor *surveyor, const struct survey_options *options);
+/* Cancels the survey if it is in progress. It is safe on NULL. */
+void survey_free(struct survey **survey);
+
+#endif
