@@ -243,7 +243,8 @@ static int usage_error(const struct command_call *call, const struct buf *why)
     buf_append_byte(&text, '\n');
     put_error(program, &text);
     buf_fini(&text);
-    return COMMAND_EXIT_ERROR;
+    int code = command_of(path)->usage_exit_code;
+    return code != 0 ? code : COMMAND_EXIT_ERROR;
 }
 
 static int run_parsed(const struct command_call *call)
@@ -266,12 +267,15 @@ static int run_parsed(const struct command_call *call)
 }
 
 static int run(const struct command_program *program, const struct command_path *path,
-               const char *const *args, size_t count)
+               const char **args, size_t count)
 {
     const struct command *command = command_of(path);
     struct pflag_set *flags = command_flags(path, true);
     struct command_call call = {
         .program = program, .path = path, .flags = flags, .raw_args = args, .raw_count = count};
+    if (command->rewrite_args != NULL) {
+        command->rewrite_args(&call, args);
+    }
     int code = command->flags_are_raw ? command->run(&call) : run_parsed(&call);
     pflag_set_free(&flags);
     return code;

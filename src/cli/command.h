@@ -45,10 +45,13 @@ struct command {
                                        * leaves out; or NULL */
     command_run_fn *run;         /* NULL: prints its help */
     command_args_fn *check_args; /* NULL: anything goes */
-    const char *const *words;    /* completions of the first argument, up to NULL; or NULL */
-    bool use_is_complete;        /* no "[flags]" behind the usage line */
-    bool is_hidden;              /* neither listed nor suggested */
-    bool flags_are_raw;          /* the arguments are passed on unparsed */
+    /* If it is not NULL, it may replace the call's raw arguments, `words`, before they are parsed. */
+    void (*rewrite_args)(const struct command_call *call, const char **words);
+    int usage_exit_code;      /* This is the status after an invalid command line; 0 means 1. */
+    const char *const *words; /* completions of the first argument, up to NULL; or NULL */
+    bool use_is_complete;     /* no "[flags]" behind the usage line */
+    bool is_hidden;           /* neither listed nor suggested */
+    bool flags_are_raw;       /* the arguments are passed on unparsed */
     bool is_extra; /* etcd lacks it: a beginning that names a command of etcd's goes on to do so */
 };
 

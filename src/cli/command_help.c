@@ -32,6 +32,7 @@ static const char *type_name(enum pflag_type type)
         return "";
     case PFLAG_STRING:
     case PFLAG_NONEMPTY:
+    case PFLAG_REPEATED:
         return " string";
     case PFLAG_INT64:
         return " int";

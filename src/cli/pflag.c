@@ -179,6 +179,9 @@ static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char 
         return interval_set(flag, text, why);
     case PFLAG_STRINGS:
         return list_set(set, flag, value, why);
+    case PFLAG_REPEATED:
+        list_push(set, flag, text);
+        return ERR_OK;
     }
     UNREACHABLE();
 }
@@ -226,7 +229,8 @@ void pflag_add(struct pflag_set *set, const struct pflag_spec *specs, size_t cou
         flag->spec = &specs[i];
         flag->is_inherited = is_inherited;
         struct buf why = {0};
-        enum err err = value_set(set, flag, specs[i].initial, &why);
+        enum err err =
+            specs[i].type == PFLAG_REPEATED ? ERR_OK : value_set(set, flag, specs[i].initial, &why);
         ASSERT(err == ERR_OK);
         buf_fini(&why);
         size_t slot = set->count++;
@@ -517,6 +521,7 @@ void pflag_format(const struct pflag *flag, struct buf *out)
         go_format_duration(flag->number, out);
         break;
     case PFLAG_STRINGS:
+    case PFLAG_REPEATED:
         buf_append_byte(out, '[');
         for (size_t i = 0; i < flag->list.count; i++) {
             if (i > 0) {

@@ -26,6 +26,7 @@ enum pflag_type {
     PFLAG_TIME,     /* text that the command parses as a time; "" only if the flag is not given */
     PFLAG_NONEMPTY, /* a string that is "" only if the flag is not given */
     PFLAG_STRINGS,  /* comma separated, CSV quoting; repeats add up */
+    PFLAG_REPEATED, /* a list with one item per occurrence, which may be empty or have commas */
 };
 
 struct pflag_spec {

@@ -257,7 +257,8 @@ static bool is_down(const struct evidence *evidence, const struct health_member 
         }
         if (link == LINK_LOST) {
             const struct health_links *links = witness->probe->links;
-            bool is_led = witness->state == HEALTH_MEMBER_OK && (links == NULL || links->has_leader);
+            bool is_led =
+                witness->state == HEALTH_MEMBER_OK && (links == NULL || links->has_leader);
             is_lost = is_lost || is_led ||
                       (row->probe != NULL && row->probe->is_refused &&
                        is_reached_directly(evidence, witness));
@@ -298,8 +299,8 @@ static void conclude(struct evidence *evidence)
         if (row->state == HEALTH_MEMBER_UNREACHABLE && row->member->id != 0 &&
             is_down(evidence, row)) {
             row->state = HEALTH_MEMBER_DOWN;
-            row->error = row->probe == NULL ? "the other members have lost contact with it"
-                                            : row->error;
+            row->error =
+                row->probe == NULL ? "the other members have lost contact with it" : row->error;
         }
         bool has_failed = row->state == HEALTH_MEMBER_DOWN ||
                           (row->state == HEALTH_MEMBER_NOT_STARTED && is_voter);

@@ -35,7 +35,8 @@ static uint64_t leader_of(const struct world *world, unsigned i)
 static void respond(struct world *world, unsigned i, struct health_probe *probe)
 {
     struct arena *arena = &world->arena;
-    Etcdserverpb__StatusResponse *status = pb_new(arena, &etcdserverpb__status_response__descriptor);
+    Etcdserverpb__StatusResponse *status =
+        pb_new(arena, &etcdserverpb__status_response__descriptor);
     Etcdcpb__ReportResponse *report = pb_new(arena, &etcdcpb__report_response__descriptor);
     struct health_links *links = ARENA_NEW(arena, struct health_links);
     struct buf metrics = {0};
@@ -52,8 +53,8 @@ static void respond(struct world *world, unsigned i, struct health_probe *probe)
         if (k != i) {
             *(is_up ? &report->connected[report->n_connected++]
                     : &report->disconnected[report->n_disconnected++]) = k + 1;
-            buf_printf(&metrics, "etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"} %d\n", i + 1,
-                       k + 1, is_up);
+            buf_printf(&metrics, "etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"} %d\n",
+                       i + 1, k + 1, is_up);
         }
     }
     health_links_parse(buf_slice(&metrics), links);

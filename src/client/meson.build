@@ -10,6 +10,7 @@ client_lib = static_library('client', files(
   'health.c',
   'keeper.c',
   'observer.c',
+  'paging.c',
   'poller.c',
   'session.c',
   'snapshot_digest.c',

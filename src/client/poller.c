@@ -18,8 +18,9 @@ static void add_endpoint(struct poller *poller, const char *text, bool is_given)
     struct endpoint parsed;
     struct errbuf why;
     arena_init(&arena);
-    if (poller->endpoint_count < CLIENT_ENDPOINTS_MAX && poller_find(poller, slice_str(text)) == NULL &&
-        !endpoint_is_blank(text) && endpoint_parse(&arena, text, &parsed, &why) == ERR_OK) {
+    if (poller->endpoint_count < CLIENT_ENDPOINTS_MAX &&
+        poller_find(poller, slice_str(text)) == NULL && !endpoint_is_blank(text) &&
+        endpoint_parse(&arena, text, &parsed, &why) == ERR_OK) {
         poller->endpoints[poller->endpoint_count++] =
             (struct poller_endpoint){.text = mem_strdup(text), .is_given = is_given};
     }

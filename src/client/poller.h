@@ -39,7 +39,7 @@ struct poller_poll {
     const char *endpoint; /* It is borrowed while the request is in flight. */
     client_rpc_fn *done;
     void *ctx;
-    bool needs_leader; /* See client_rpc_require_leader(). */
+    bool needs_leader;      /* See client_rpc_require_leader(). */
     struct client_rpc *rpc; /* It is NULL unless the request is in flight. */
     struct list link;
 };

@@ -82,7 +82,7 @@ static struct poller_endpoint *endpoint_of(const struct probe *probe)
 }
 
 static void send_poll(struct probe *probe, struct poller_poll *poll, enum method_id method,
-                 const void *request, client_rpc_fn *done)
+                      const void *request, client_rpc_fn *done)
 {
     struct survey *survey = probe->survey;
     *poll = (struct poller_poll){.endpoint = probe->seen.endpoint,
@@ -122,7 +122,8 @@ static void on_alarms(void *ctx, const struct client_result *result, void *reply
 
 static bool is_own_cluster(const struct probe *probe, const Etcdserverpb__ResponseHeader *header)
 {
-    return endpoint_of(probe)->is_given || header->cluster_id == probe->survey->surveyor->cluster_id;
+    return endpoint_of(probe)->is_given ||
+           header->cluster_id == probe->survey->surveyor->cluster_id;
 }
 
 static void take_status(struct probe *probe, const struct client_result *result,
@@ -231,7 +232,8 @@ static void on_list(void *ctx, const struct client_result *result, void *reply)
         }
         return;
     }
-    probe->seen.member_id = probe->seen.status == NULL ? list->header->member_id : probe->seen.member_id;
+    probe->seen.member_id =
+        probe->seen.status == NULL ? list->header->member_id : probe->seen.member_id;
     if (!is_own_cluster(probe, list->header) || (survey->list = keep(survey, list)) == NULL) {
         return;
     }
@@ -426,9 +428,8 @@ static void explain(struct survey *survey)
     bool is_first = true;
     LIST_FOR_EACH (&survey->probes, node) {
         const struct probe *probe = CONTAINER_OF(node, struct probe, link);
-        if (probe->status != GRPC_OK &&
-            (is_first ||
-             (result->status == GRPC_UNAVAILABLE && probe->status != GRPC_UNAVAILABLE))) {
+        if (probe->status != GRPC_OK && (is_first || (result->status == GRPC_UNAVAILABLE &&
+                                                      probe->status != GRPC_UNAVAILABLE))) {
             result->status = probe->status;
             result->error = probe->seen.error;
             is_first = false;

@@ -1,16 +1,10 @@
 #include "ctl/pager.h"
 
 #include "client/client_rpc.h"
+#include "client/paging.h"
 #include "codec/pb.h"
 #include "ctl/read_source.h"
 
-/* Keys asked for at once: as many as make about this many bytes, going by the last page. */
-#define PAGE_BYTES ((size_t)4 * 1024 * 1024)
-#define PAGE_KEYS_FIRST 100
-/* Each page makes a server of etcd count the keys up to the end of the prefix: a few large pages
- * are cheaper than many small ones. */
-#define PAGE_KEYS_MAX 10000
-#define PAGE_GROWTH_MAX 4 /* times the keys of the last page: those that follow may be larger */
 /* Larger pages are asked for again with fewer keys. */
 #define ANSWER_BYTES_MAX ((size_t)32 * 1024 * 1024)
 
@@ -29,7 +23,7 @@ int pager_open(struct ctl *ctl, const struct command_call *call)
 
 void pager_init(struct pager *pager, struct ctl *ctl, struct slice prefix, int64_t revision)
 {
-    *pager = (struct pager){.ctl = ctl, .revision = revision, .limit = PAGE_KEYS_FIRST};
+    *pager = (struct pager){.ctl = ctl, .revision = revision, .limit = PAGING_KEYS_FIRST};
     arena_init(&pager->arena);
     buf_append_slice(&pager->from, prefix.len == 0 ? SLICE("\0") : prefix);
     buf_append_slice(&pager->end, client_prefix_end(&pager->arena, prefix));
@@ -40,18 +34,6 @@ void pager_fini(struct pager *pager)
     arena_fini(&pager->arena);
     buf_fini(&pager->from);
     buf_fini(&pager->end);
-}
-
-static int64_t next_limit(const Etcdserverpb__RangeResponse *page)
-{
-    size_t bytes = 1;
-    for (size_t i = 0; i < page->n_kvs; i++) {
-        bytes += page->kvs[i]->key.len + page->kvs[i]->value.len;
-    }
-    uint64_t limit = page->n_kvs * (uint64_t)PAGE_BYTES / bytes;
-    uint64_t limit_max = page->n_kvs * PAGE_GROWTH_MAX;
-    limit = limit > limit_max ? limit_max : limit;
-    return limit < 1 ? 1 : limit > PAGE_KEYS_MAX ? PAGE_KEYS_MAX : (int64_t)limit;
 }
 
 /* Asks for a page, and for a smaller one if it is too large. */
@@ -73,9 +55,10 @@ static int ask(struct pager *pager, const Etcdserverpb__RangeResponse **out)
             return CTL_OK;
         }
         if (rpc.status != GRPC_RESOURCE_EXHAUSTED || pager->limit == 1) {
-            return read_source_fail(ctl, rpc.error);
+            pager->error = rpc.error;
+            return pager->is_silent ? CTL_ERROR : read_source_fail(ctl, rpc.error);
         }
-        pager->limit = pager->limit < 10 ? 1 : pager->limit / 10;
+        pager->limit = paging_smaller_limit(pager->limit);
     }
 }
 
@@ -99,7 +82,7 @@ int pager_next(struct pager *pager, const Etcdserverpb__RangeResponse **out)
         buf_reset(&pager->from);
         buf_append_slice(&pager->from, pb_bytes(page->kvs[page->n_kvs - 1]->key));
         buf_append_byte(&pager->from, 0); /* the key that follows directly */
-        pager->limit = next_limit(page);
+        pager->limit = paging_next_limit(page);
     }
     *out = page;
     return CTL_OK;

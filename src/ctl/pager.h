@@ -15,10 +15,12 @@
 #include "ctl/ctl_priv.h"
 
 struct pager {
-    int64_t revision; /* of all pages; 0: the newest one, known after the first page */
-    uint64_t left;    /* keys behind the page */
+    int64_t revision;  /* of all pages; 0: the newest one, known after the first page */
+    uint64_t left;     /* keys behind the page */
+    const char *error; /* This is the cause after pager_next() has failed. */
     /* To be set before the first page. */
     bool keys_only;
+    bool is_silent; /* The caller prints the error. */
     bool is_single; /* the key alone, not those that begin with it */
     int64_t limit;  /* keys of the first page */
     /* Private. */

@@ -9,10 +9,11 @@ ui_lib = static_library('ui', files(
   'members.c',
   'methods.c',
   'scrape.c',
+  'search.c',
   'ui.c',
 ), ui_page_files, include_directories: inc, dependencies: [proto_dep])
 
-ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep])
+ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep, search_dep])
 
 units += [
   ['guard', files('guard_test.c'), ui_dep],

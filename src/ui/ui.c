@@ -7,6 +7,7 @@
 #include "ui/decode.h"
 #include "ui/members.h"
 #include "ui/scrape.h"
+#include "ui/search.h"
 
 #define HEAD_TIMEOUT_NS (10 * NS_PER_SEC)
 #define IDLE_TIMEOUT_NS (120 * NS_PER_SEC)
@@ -242,6 +243,8 @@ static void route(struct ui *ui, struct http_request *request)
         ui_decode_serve(ui, request);
     } else if (slice_eq_str(path, "/ui/diff") && slice_eq_str(http_method(request), "POST")) {
         ui_diff_serve(ui, request);
+    } else if (slice_eq_str(path, "/ui/search") && slice_eq_str(http_method(request), "POST")) {
+        ui_search_serve(ui->search, request);
     } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
         gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
     } else if (file != NULL) {
@@ -359,6 +362,7 @@ static FALLIBLE start(struct ui *ui, struct errbuf *why)
     client_login(ui->client, on_login, ui);
     TRY(ui_members_new(ui, &ui->members, why));
     TRY(ui_scraper_new(ui, &ui->scraper, why));
+    ui->search = ui_search_new(ui);
     ui->server = http_server_new(ui->options.env, ui->options.loop, &options);
     ui__add_services(ui);
     return listen_for_browser(ui, why);
@@ -410,6 +414,7 @@ void ui_free(struct ui **ui)
     struct loop *loop = old->options.loop;
     if (old->server != NULL) {
         bool is_stopped = false;
+        ui_search_stop(old->search);
         ui_members_stop(old->members);
         http_server_stop(old->server, loop_now(loop) + GRACE_NS, on_stopped, &is_stopped);
         while (!is_stopped) {
@@ -417,6 +422,7 @@ void ui_free(struct ui **ui)
         }
         http_server_free(&old->server);
     }
+    ui_search_free(&old->search);
     ui_scraper_free(&old->scraper);
     ui_members_free(&old->members);
     client_free(&old->client);

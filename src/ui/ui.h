@@ -6,6 +6,7 @@
  *                        ├── net/gateway   POST /v3/…: JSON to gRPC calls inside the process
  *                        │     └── forward.c   these calls, to the cluster ───────┐
  *                        ├── members.c     GET /ui/members: each member's status ─┤ src/client ── cluster
+ *                        ├── search.c      POST /ui/search: names and values ─────┤
  *                        └── scrape.c      GET /ui/metrics: a member's /metrics ──┘
  *
  * Without `may_write` nothing that changes the cluster gets to it (methods.h).

@@ -25,6 +25,7 @@ struct ui {
     struct ui_services *services;
     struct ui_members *members;
     struct ui_scraper *scraper;
+    struct ui_search *search;
 };
 
 /* A file of the page: generated from src/ui/page by pack_page.py. */

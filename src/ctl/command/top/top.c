@@ -292,7 +292,8 @@ static void json_member(const struct top *top, const struct member *member, stru
         if (member->applied_per_sec >= 0) {
             buf_printf(out, ",\"applied_per_second\":%.1f", member->applied_per_sec);
         }
-        buf_printf(out, ",\"answer_seconds\":%.6f", (double)member->health->probe->took_ns / (double)NS_PER_SEC);
+        buf_printf(out, ",\"answer_seconds\":%.6f",
+                   (double)member->health->probe->took_ns / (double)NS_PER_SEC);
         buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)status->dbsize,
                    (long long)status->dbsizeinuse);
         json_text("version", slice_str(status->version), out);
