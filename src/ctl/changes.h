@@ -1,7 +1,5 @@
-/* All retained changes of a key or of a prefix, as any etcd from 3.4 on tells them.
- *
- * A server keeps every change since its last compaction. Of what was there at that revision it
- * keeps the last change of each key only. These come first, by key; then the others, by revision.
+/* Reads the retained changes of a key or a prefix, in the order of undo/change_feed.h, and waits
+ * until they are complete.
  *
  * Threads: the loop's.
  * Failure: an exit code, after the error has been printed. */
@@ -9,17 +7,21 @@
 #define CTL_CHANGES_H
 
 #include "ctl/ctl_priv.h"
+#include "undo/cursor.h"
 
 struct changes {
     struct slice key;
     bool is_prefix;
-    int64_t since;  /* the first revision that is wanted; 0: the oldest */
-    bool with_prev; /* events have prev_kv where it is retained */
-    /* One change; borrowed until it returns. False: no more are wanted. */
+    int64_t since;  /* the first revision to read; 0: the oldest */
+    int64_t until;  /* the last revision to read; 0: the latest */
+    bool with_prev; /* Events have prev_kv where it is retained. */
+    /* Borrows the event until it returns. Returning false ends the read. */
     bool (*tell)(void *ctx, const Mvccpb__Event *event);
     void *ctx;
 };
 
+/* Describes one of the run's clients for the code in src/undo. */
+struct undo_store changes_store(struct ctl *ctl, struct client *client);
 /* Needs a client of pager_open(). */
 int changes_read(struct ctl *ctl, const struct changes *changes);
 

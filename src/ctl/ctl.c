@@ -145,6 +145,21 @@ static void nap_over(struct timer *timer)
     CONTAINER_OF(timer, struct nap, timer)->is_over = true;
 }
 
+static void note_interrupt(int signum, void *arg)
+{
+    UNUSED(signum);
+    ((struct ctl *)arg)->is_interrupted = true;
+}
+
+const bool *ctl__catch_interrupt(struct ctl *ctl)
+{
+    if (ctl->terminal->on_interrupt != NULL && !ctl->catches_interrupt) {
+        ctl->terminal->on_interrupt(ctl->terminal->ctx, ctl->env, note_interrupt, ctl);
+    }
+    ctl->catches_interrupt = true;
+    return &ctl->is_interrupted;
+}
+
 void ctl__sleep(struct ctl *ctl, uint64_t ns)
 {
     struct nap nap = {0};

@@ -24,6 +24,9 @@ struct ctl {
     struct printer printer;
     struct client *client;
     struct backup_reading *reading; /* with --backup; NULL: the cluster is read */
+    const char *scratch;            /* the last directory of scratch_make(), or NULL */
+    bool catches_interrupt;
+    bool is_interrupted;
     /* From the flags, by ctl__setup(). */
     struct client_options options;
     uint64_t command_timeout_ns;
@@ -47,6 +50,8 @@ int ctl__fail_buf(struct ctl *ctl, int code, struct buf *why);
 /* The next line of standard input with its newline, appended. ERR_EOF when it ends before one;
  * ERR_TOO_LARGE over `limit` bytes. */
 FALLIBLE ctl__read_line(struct ctl *ctl, size_t limit, struct buf *out);
+/* From now on, SIGINT and SIGTERM set the returned flag instead of ending the program. */
+const bool *ctl__catch_interrupt(struct ctl *ctl);
 void ctl__sleep(struct ctl *ctl, uint64_t ns);
 
 /* ---- set-up ------------------------------------------------------------------------------ */

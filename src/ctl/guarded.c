@@ -1,9 +1,6 @@
 #include "ctl/guarded.h"
 
 #include "codec/pb.h"
-#include "ctl/output/readable.h"
-
-#define KEY_COLUMNS 60
 
 void guarded_init(struct guarded *guarded, struct ctl *ctl)
 {
@@ -59,19 +56,6 @@ void guarded_delete(struct guarded *guarded, struct slice key, int64_t seen)
     op->request_delete_range = del;
 }
 
-static int refuse(struct guarded *guarded)
-{
-    struct buf why = {0};
-    readable_line(pb_bytes(guarded->compares[0]->key), KEY_COLUMNS, &why);
-    if (guarded->count > 1) {
-        buf_printf(&why, " or one of the %zu keys written with it", guarded->count - 1);
-    }
-    buf_append_str(&why, " was modified concurrently: not written");
-    int code = ctl__fail_text(guarded->ctl, CTL_ERROR, buf_slice(&why));
-    buf_fini(&why);
-    return code;
-}
-
 bool guarded_send(struct guarded *guarded, struct ctl_rpc *rpc)
 {
     Etcdserverpb__TxnRequest *txn = pb_new(&guarded->arena, &etcdserverpb__txn_request__descriptor);
@@ -90,20 +74,4 @@ void guarded_reset(struct guarded *guarded)
 {
     arena_reset(&guarded->arena);
     guarded->count = 0;
-}
-
-int guarded_commit(struct guarded *guarded)
-{
-    struct ctl_rpc rpc;
-    int code = CTL_OK;
-    if (guarded->count == 0) {
-        return CTL_OK;
-    }
-    if (!guarded_send(guarded, &rpc)) {
-        code = ctl__fail_text(guarded->ctl, CTL_ERROR, slice_str(rpc.error));
-    } else if (!((const Etcdserverpb__TxnResponse *)rpc.reply)->succeeded) {
-        code = refuse(guarded);
-    }
-    guarded_reset(guarded);
-    return code;
 }

@@ -25,11 +25,7 @@ void guarded_fini(struct guarded *guarded);
  * lease, a new one has none. */
 void guarded_put(struct guarded *guarded, struct slice key, struct slice value, int64_t seen);
 void guarded_delete(struct guarded *guarded, struct slice key, int64_t seen);
-/* Sends what was added, if anything. CTL_OK, or the code of a printed error: also when somebody was
- * faster, and then nothing of it is written. */
-int guarded_commit(struct guarded *guarded);
-/* The two halves of guarded_commit(), for callers that handle failures themselves. guarded_send()
- * returns what ctl__call() does, and *rpc stays valid until guarded_reset() drops the writes. */
+/* Returns what ctl__call() does. *rpc stays valid until guarded_reset() drops the writes. */
 bool guarded_send(struct guarded *guarded, struct ctl_rpc *rpc);
 void guarded_reset(struct guarded *guarded);
 

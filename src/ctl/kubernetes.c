@@ -2,25 +2,14 @@
  * group that was added later, as by a CustomResourceDefinition, are in the folder of their group. */
 #include "ctl/kubernetes.h"
 
-#define REGISTRY SLICE("/registry/")
+#include "undo/kube_object.h"
 
-static bool has_folders(struct slice folder)
-{
-    return slice_eq_str(folder, "services") || memchr(folder.data, '.', folder.len) != NULL;
-}
+#define REGISTRY SLICE("/registry/")
 
 struct slice kubernetes_prefix(struct slice key)
 {
-    struct slice folder;
-    if (!slice_starts(key, REGISTRY)) {
-        return SLICE_EMPTY;
-    }
-    struct slice rest = slice_split(slice_skip(key, REGISTRY.len), '/', &folder);
-    if (folder.len > 0 && has_folders(folder)) {
-        rest = slice_split(rest, '/', &folder);
-    }
-    size_t len = key.len - rest.len;
-    return folder.len == 0 || key.data[len - 1] != '/' ? SLICE_EMPTY : slice_of(key.data, len);
+    size_t len = slice_starts(key, REGISTRY) ? kube_resource_len(slice_skip(key, REGISTRY.len)) : 0;
+    return len == 0 ? SLICE_EMPTY : slice_of(key.data, REGISTRY.len + len);
 }
 
 void kubernetes_name(struct slice prefix, struct buf *out)

@@ -36,8 +36,6 @@ ctl_sources = files(
   'command/import/import_apply.c',
   'command/import/import_batch.c',
   'command/import/import_plan.c',
-  'command/import/sorter.c',
-  'command/import/spool.c',
   'command/make_mirror/make_mirror.c',
   'command/make_mirror/mirror_lease.c',
   'command/make_mirror/mirror_target.c',
@@ -85,7 +83,7 @@ endforeach
 
 ctl_lib = static_library('ctl', ctl_sources, include_directories: inc, dependencies: [proto_dep])
 
-ctl_dep = declare_dependency(link_with: ctl_lib, dependencies: [backup_dep, bench_dep, offline_dep, ui_dep, m_dep])
+ctl_dep = declare_dependency(link_with: ctl_lib, dependencies: [backup_dep, bench_dep, offline_dep, ui_dep, undo_dep, m_dep])
 
 units += [
   ['ctl', files('ctl_test.c'), ctl_dep],
@@ -94,7 +92,6 @@ units += [
   ['prefixes', files('prefixes_test.c'), ctl_dep],
   ['print', files('output/print_test.c'), ctl_dep],
   ['records', files('input/records_test.c'), ctl_dep],
-  ['sorter', files('command/import/sorter_test.c'), ctl_dep],
   ['time_text', files('input/time_text_test.c'), ctl_dep],
   ['txn_parse', files('input/txn_parse_test.c'), ctl_dep],
 ]

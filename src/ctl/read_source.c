@@ -3,6 +3,7 @@
 #include "ctl/command/backup/backup_read.h"
 #include "ctl/pager.h"
 #include "ctl/revision_times.h"
+#include "undo/undo.h"
 
 int read_source_check(struct ctl *ctl, const struct pflag_set *flags)
 {
@@ -42,7 +43,7 @@ int read_source_open(struct ctl *ctl, const struct command_call *call, struct sl
 int read_source_fail(struct ctl *ctl, const char *error)
 {
     if (ctl->reading == NULL && strstr(error, "required revision has been compacted") != NULL) {
-        return ctl__fail(ctl, CTL_ERROR, "%s: " BACKUP_READ_HINT, error);
+        return ctl__fail(ctl, CTL_ERROR, "%s: " UNDO_BACKUP_HINT, error);
     }
     return ctl__fail_text(ctl, CTL_ERROR, slice_str(error));
 }

@@ -1,8 +1,8 @@
 #include "ctl/revision_times.h"
 
 #include "ctl/input/time_text.h"
-
-#include "etcdc.pb-c.h"
+#include "undo/time_point.h"
+#include "undo/undo.h"
 
 /* More than any server keeps: a timeline after ten years has a tenth of them. */
 #define POINTS_MAX (1 << 20)
@@ -47,16 +47,14 @@ static const char *print_after(struct ctl *ctl, int64_t ms)
 static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t ms, int64_t *out)
 {
     size_t at = 0;
-    while (at + 1 < reply->n_times && reply->times[at + 1] <= ms) {
-        at++;
+    enum time_point_result result = time_point_find(reply, ms, &at);
+    ASSERT(result != TIME_POINT_MALFORMED); /* ask() has checked that. */
+    if (result == TIME_POINT_TOO_OLD) {
+        return ctl__fail(ctl, CTL_ERROR, "the oldest time available is '%s'%s",
+                         print_after(ctl, reply->earliest),
+                         ctl->reading == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
     }
-    if (reply->times[at] > ms || reply->revisions[at] < reply->compact_revision) {
-        return ctl__fail(ctl, CTL_ERROR, "the oldest time available is '%s'",
-                         print_after(ctl, reply->earliest));
-    }
-    if (at + 1 < reply->n_times && reply->revisions[at + 1] != reply->revisions[at] &&
-        reply->times[at + 1] - reply->times[at] >
-            timeline_distance_max(reply->now - reply->times[at + 1])) {
+    if (result == TIME_POINT_GAP) {
         return ctl__fail(
             ctl, CTL_ERROR,
             "the server was down at that time: it recorded revision %lld at '%s', and %lld at '%s'",
@@ -69,20 +67,19 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
 
 int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out)
 {
-    Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
     const Etcdcpb__PointsResponse *reply = NULL;
     struct errbuf why;
     int64_t ms = 0;
     if (time_text_parse(slice_str(text), clock_ms(ctl), &ms, &why) != ERR_OK) {
         return ctl__fail_text(ctl, CTL_BAD_ARGS, slice_str(why.text));
     }
-    request.time = ms > 0 ? ms : 1;
-    request.limit = 2;
+    const Etcdcpb__PointsRequest request = time_point_request(ms);
     int code = ask(ctl, &request, &reply);
     if (code == CTL_OK && reply == NULL) {
-        return ctl__fail(ctl, CTL_BAD_FEATURE,
-                         "this server does not record revision times (only etcd.c does): use %s",
-                         instead);
+        return ctl__fail(
+            ctl, CTL_BAD_FEATURE,
+            "this server does not record revision times (only etcd.c does): use %s, or --backup",
+            instead);
     }
     return code == CTL_OK ? choose(ctl, reply, ms, out) : code;
 }

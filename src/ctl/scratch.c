@@ -5,15 +5,13 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-struct guard {
-    struct ctl *ctl;
-    const char *path;
-};
-
 static void on_interrupt(int signum, void *arg)
 {
-    const struct guard *guard = arg;
-    scratch_remove(guard->ctl, guard->path);
+    struct ctl *ctl = arg;
+    if (ctl->catches_interrupt) {
+        return;
+    }
+    scratch_remove(ctl, ctl->scratch);
     exit(128 + signum); /* as a shell tells of a signal */
 }
 
@@ -22,19 +20,22 @@ static const char *new_path(struct ctl *ctl, const char *prefix)
     return arena_printf(&ctl->arena, "%s-%016" PRIx64, prefix, env_random_u64(ctl->env));
 }
 
+const char *scratch_parent(const struct ctl *ctl)
+{
+    const char *directory = environment_get(ctl->environment, "TMPDIR");
+    return directory[0] == '\0' ? "/var/tmp" : directory;
+}
+
 FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why)
 {
     const struct terminal *terminal = ctl->terminal;
-    const char *folder = environment_get(ctl->environment, "TMPDIR");
-    const char *prefix =
-        arena_printf(&ctl->arena, "%s/etcdctl", folder[0] == '\0' ? "/var/tmp" : folder);
-    struct guard *guard = arena_alloc(&ctl->arena, sizeof(*guard));
-    *guard = (struct guard){.ctl = ctl, .path = new_path(ctl, prefix)};
-    if (terminal->on_interrupt != NULL) {
-        terminal->on_interrupt(terminal->ctx, ctl->env, on_interrupt, guard);
+    const char *prefix = arena_printf(&ctl->arena, "%s/etcdctl", scratch_parent(ctl));
+    if (terminal->on_interrupt != NULL && ctl->scratch == NULL) {
+        terminal->on_interrupt(terminal->ctx, ctl->env, on_interrupt, ctl);
     }
-    TRY(disk_mkdir(ctl->env->disk, guard->path, 0700, why));
-    *out = guard->path;
+    ctl->scratch = new_path(ctl, prefix);
+    TRY(disk_mkdir(ctl->env->disk, ctl->scratch, 0700, why));
+    *out = ctl->scratch;
     return ERR_OK;
 }
 

@@ -8,6 +8,7 @@
 #include "ctl/output/readable.h"
 #include "ctl/output/width.h"
 #include "ctl/pager.h"
+#include "ctl/read_source.h"
 #include "ctl/revision_times.h"
 
 #include "ctl/command/commands.h"
@@ -17,7 +18,7 @@ static const struct pflag_spec history_flags[] = {
      "show who made each change, using these `etcd --audit-log` files; more files may follow the "
      "key",
      NULL},
-    BACKUP_FLAG,
+    READ_SOURCE_FLAGS,
     {"diff", 0, PFLAG_BOOL, "false", "show a diff of each decoded value against the previous one",
      NULL},
     {"limit", 0, PFLAG_INT64, "0", "maximum number of changes, newest first (0: all)", NULL},
@@ -25,7 +26,6 @@ static const struct pflag_spec history_flags[] = {
     KV_SHOW_SECRETS_FLAG,
     {"since", 0, PFLAG_TIME, "",
      "only changes from this revision on, or after a time, as in `get --at` (etcd.c)", NULL},
-    KV_TIMELINE_FLAG,
     {"unified", 'U', PFLAG_INT64, "2", "with --diff: number of unchanged lines around each change",
      NULL},
 };
@@ -48,6 +48,7 @@ struct history {
     bool has_diff;
     struct diff_options diff;
     int64_t since;               /* the first revision that is wanted; 0: the oldest */
+    int64_t until;               /* the last one; 0: the latest */
     struct revision_times times; /* of the revisions, where the server knows them */
     bool has_who;
     struct audit_log who; /* with --audit-log */
@@ -231,7 +232,7 @@ static int check(struct ctl *ctl, const struct pflag_set *flags)
         !pflag_bool(flags, "diff")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--unified and --show-secrets require --diff");
     }
-    return CTL_OK;
+    return read_source_check(ctl, flags);
 }
 
 /* --since: a revision, or a time. What was current at that time is no change since then. */
@@ -261,6 +262,7 @@ static int read_who(struct history *history, const struct pflag_set *flags)
     struct changes changes = {.key = slice_str(pflag_arg(flags, 0)),
                               .is_prefix = history->is_prefix,
                               .since = history->since,
+                              .until = history->until,
                               .tell = want_who,
                               .ctx = history};
     history->has_who = given->changed;
@@ -281,6 +283,7 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
     struct changes changes = {.key = slice_str(pflag_arg(flags, 0)),
                               .is_prefix = history->is_prefix,
                               .since = history->since,
+                              .until = history->until,
                               .with_prev = history->has_diff,
                               .tell = tell,
                               .ctx = history};
@@ -337,6 +340,9 @@ static int history_run(const struct command_call *call)
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
     code = read_since(&history, pflag_str(call->flags, "since"));
+    if (code == CTL_OK) {
+        code = read_source_revision(ctl, call->flags, &history.until);
+    }
     if (code == CTL_OK) {
         code = revision_times_load(ctl, &history.times);
     }

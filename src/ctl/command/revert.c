@@ -1,187 +1,358 @@
-/* revert and undelete: a value that a key had is written again. */
-#include "codec/pb.h"
+/* The commands `etcdctl revert` and `etcdctl undelete`, which print and apply the plans of
+ * undo/undo.h. With --backup, ctl->client reads the backup and a second client writes the cluster. */
 #include "ctl/changes.h"
 #include "ctl/command/backup/backup_read.h"
-#include "ctl/guarded.h"
+#include "ctl/output/progress.h"
 #include "ctl/output/readable.h"
 #include "ctl/pager.h"
+#include "ctl/read_source.h"
+#include "ctl/scratch.h"
+#include "undo/undo.h"
 
-#include "ctl/command/commands.h"
+#include <inttypes.h>
 
-#include <stdarg.h>
-#include <stdio.h>
+#define RESTORE_FLAGS                                                                              \
+    {"at",                                                                                         \
+     0,                                                                                            \
+     PFLAG_TIME,                                                                                   \
+     "",                                                                                           \
+     "restore the state of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c, or --backup)",      \
+     NULL},                                                                                        \
+        {"backup",                                                                                 \
+         0,                                                                                        \
+         PFLAG_NONEMPTY,                                                                           \
+         "",                                                                                       \
+         "read old values from this `etcdctl backup run` directory instead of the history",        \
+         NULL},                                                                                    \
+        {"dry-run", 0, PFLAG_BOOL, "false", "print the changes without applying them", NULL},      \
+        {"prefix", 0, PFLAG_BOOL, "false", "restore all keys with the given prefix", NULL},        \
+        {"rev", 0, PFLAG_INT64, "0", "restore the state of this revision", NULL}, KV_TIMELINE_FLAG
 
-static const struct pflag_spec revert_flags[] = {
-    {"backup", 0, PFLAG_NONEMPTY, "",
-     "read the value from this `etcdctl backup run` directory instead of the cluster's history",
-     NULL},
-    {"rev", 0, PFLAG_INT64, "0", "revision whose value to restore", NULL},
-    KV_TIMELINE_FLAG,
+static const struct pflag_spec revert_flags[] = {RESTORE_FLAGS};
+
+static const struct pflag_spec undelete_flags[] = {
+    RESTORE_FLAGS,
+    {"etcd-prefix", 0, PFLAG_STRING, UNDO_ETCD_PREFIX,
+     "with --namespace: the --etcd-prefix of kube-apiserver", NULL},
+    {"namespace", 0, PFLAG_NONEMPTY, "",
+     "restore this Kubernetes namespace and its objects, as they were before its deletion", NULL},
 };
 
 static const char revert_long[] =
-    "Writes nothing if the key is modified concurrently. The key keeps its current lease.";
+    "With --prefix, also deletes the keys that were created since. Stops if a key is modified\n"
+    "concurrently; running the command again finishes the work. An existing key keeps its current\n"
+    "lease, and a recreated key has none.";
 
 static const char undelete_long[] =
-    "Works until the deletion is compacted. Writes nothing if the key is created concurrently.\n"
-    "The restored key has no lease.";
+    "Restores deleted keys with their last values, or with --at or --rev the missing keys that\n"
+    "existed then. After a compaction, it needs --backup. It overwrites no key, except that\n"
+    "--namespace replaces objects that Kubernetes is still deleting. Restored keys have no lease.";
 
-#define KEY_COLUMNS 60
+#define SPOOL_MEMORY_MAX ((size_t)8 * 1024 * 1024)
 
-/* "Error: <key> <sentence>" */
-__attribute__((format(printf, 3, 4))) static int refuse(struct ctl *ctl, struct slice key,
-                                                        const char *format, ...)
+struct restore {
+    struct ctl *ctl;
+    const struct pflag_set *flags;
+    struct undo_request request;
+    struct client *cluster; /* with --backup; otherwise ctl->client is the cluster's */
+    struct undo *undo;
+    bool is_done;
+};
+
+static int read_request(struct restore *restore, const char *command)
 {
-    struct errbuf sentence;
-    struct buf why = {0};
-    va_list args;
-    va_start(args, format);
-    vsnprintf(sentence.text, sizeof(sentence.text), format, args);
-    va_end(args);
-    readable_line(key, KEY_COLUMNS, &why);
-    buf_printf(&why, " %s", sentence.text);
-    int code = ctl__fail_text(ctl, CTL_ERROR, buf_slice(&why));
-    buf_fini(&why);
-    return code;
-}
-
-/* Writes the value if the key is still as it was seen. */
-static int put_back(struct ctl *ctl, struct slice key, struct slice value, int64_t seen)
-{
-    struct guarded guarded;
-    guarded_init(&guarded, ctl);
-    guarded_put(&guarded, key, value, seen);
-    int code = guarded_commit(&guarded);
-    guarded_fini(&guarded);
-    if (code == CTL_OK) {
-        buf_append_str(&ctl->out, "OK\n");
+    struct ctl *ctl = restore->ctl;
+    const struct pflag_set *flags = restore->flags;
+    struct undo_request *request = &restore->request;
+    bool is_undelete = request->operation == UNDO_UNDELETE;
+    request->is_prefix = pflag_bool(flags, "prefix");
+    if (!is_undelete && pflag_i64(flags, "rev") <= 0 && !pflag_changed(flags, "at")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "revert needs --rev or --at: the state to restore (see etcdctl history)");
     }
+    if (is_undelete && pflag_changed(flags, "namespace")) {
+        struct errbuf why;
+        if (pflag_narg(flags) > 0 || request->is_prefix) {
+            return ctl__fail(ctl, CTL_BAD_ARGS, "--namespace takes neither a key nor --prefix");
+        }
+        request->operation = UNDO_NAMESPACE;
+        request->key = slice_str(pflag_str(flags, "namespace"));
+        request->etcd_prefix =
+            undo_etcd_prefix(&ctl->arena, slice_str(pflag_str(flags, "etcd-prefix")));
+        if (undo_request_check(request, &why) != ERR_OK) {
+            return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
+        }
+    } else if (is_undelete && pflag_changed(flags, "etcd-prefix")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--etcd-prefix needs --namespace");
+    } else if (pflag_narg(flags) != 1 || (pflag_arg(flags, 0)[0] == 0 && !request->is_prefix)) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "%s needs one key", command);
+    } else {
+        request->key = slice_str(pflag_arg(flags, 0));
+    }
+    if (pflag_changed(flags, "rev") && pflag_i64(flags, "rev") == 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--rev must be positive");
+    }
+    request->revision = pflag_i64(flags, "rev");
+    return read_source_check(ctl, flags);
+}
+
+/* ---- planning --------------------------------------------------------------------------------- */
+
+static void restore_on_done(void *ctx)
+{
+    ((struct restore *)ctx)->is_done = true;
+}
+
+static void print_warnings(struct restore *restore)
+{
+    const char *text = NULL;
+    while ((text = undo_take_warning(restore->undo)) != NULL) {
+        buf_printf(&restore->ctl->err, "Warning: %s\n", text);
+    }
+    ctl__flush(restore->ctl);
+}
+
+static int plan(struct restore *restore, const struct undo_request *request)
+{
+    struct ctl *ctl = restore->ctl;
+    const struct undo_options options = {
+        .source = changes_store(ctl, ctl->client),
+        .target = changes_store(ctl, restore->cluster != NULL ? restore->cluster : ctl->client),
+        .spool = {.env = ctl->env, .dir = scratch_parent(ctl), .memory_max = SPOOL_MEMORY_MAX},
+    };
+    undo_free(&restore->undo);
+    restore->undo = undo_new(&options, request);
+    restore->is_done = false;
+    undo_plan(restore->undo, restore_on_done, restore);
+    ctl__wait(ctl, &restore->is_done);
+    if (undo_error(restore->undo) != NULL) {
+        return ctl__fail_text(ctl, CTL_ERROR, slice_str(undo_error(restore->undo)));
+    }
+    print_warnings(restore);
+    return CTL_OK;
+}
+
+/* Serves these keys of the backup: their whole history, unless a state has been selected. */
+static int open_backup(struct restore *restore, struct slice key, bool is_prefix)
+{
+    struct ctl *ctl = restore->ctl;
+    int64_t revision = restore->request.revision;
+    backup_read_want(ctl, &(struct backup_read){
+                              .flags = restore->flags,
+                              .range = backup_read_range(ctl, key, is_prefix),
+                              .revision = revision,
+                              .time = pflag_str(restore->flags, "at"),
+                              .with_history = revision == 0 && !pflag_changed(restore->flags, "at"),
+                          });
+    return ctl__connect(ctl);
+}
+
+static void close_backup(struct restore *restore)
+{
+    client_free(&restore->ctl->client);
+    backup_read_end(restore->ctl);
+}
+
+/* The history of all Kubernetes objects can be many times larger than one state. This reads only the
+ * history of the Namespace, so that one state of the others suffices. */
+static int locate_in_backup(struct restore *restore)
+{
+    struct undo_request request = restore->request;
+    request.operation = UNDO_LOCATE;
+    int code = open_backup(restore, undo_namespace_key(&restore->ctl->arena, &request), false);
+    code = code == CTL_OK ? plan(restore, &request) : code;
+    if (code == CTL_OK) {
+        restore->request.revision = undo_summary(restore->undo)->revision;
+    }
+    close_backup(restore);
     return code;
 }
 
-/* The key as of a revision (0: now); *mod_out: when it was written, 0: it was not there. Its value is
- * appended to `value`, unless that is NULL. */
-static int read_key(struct ctl *ctl, struct slice key, int64_t revision, int64_t *mod_out,
-                    struct buf *value)
+static int make_plan(struct restore *restore)
 {
-    const Etcdserverpb__RangeResponse *page = NULL;
-    struct pager pager;
-    pager_init(&pager, ctl, key, revision);
-    pager.is_single = true;
-    pager.keys_only = value == NULL;
-    int code = pager_next(&pager, &page);
-    *mod_out = 0;
-    if (code == CTL_OK && page->n_kvs > 0) {
-        *mod_out = page->kvs[0]->mod_revision;
-        if (value != NULL) {
-            buf_append_slice(value, pb_bytes(page->kvs[0]->value));
+    struct ctl *ctl = restore->ctl;
+    struct undo_request *request = &restore->request;
+    bool has_time = pflag_changed(restore->flags, "at");
+    int code = CTL_OK;
+    if (pflag_changed(restore->flags, "backup") || pflag_changed(restore->flags, "timeline")) {
+        bool is_namespace = request->operation == UNDO_NAMESPACE;
+        restore->cluster = ctl->client;
+        ctl->client = NULL;
+        if (is_namespace && request->revision == 0 && !has_time) {
+            code = locate_in_backup(restore);
+        }
+        if (code == CTL_OK) {
+            code = open_backup(restore, is_namespace ? request->etcd_prefix : request->key,
+                               is_namespace || request->is_prefix);
         }
     }
-    pager_fini(&pager);
+    if (code == CTL_OK && has_time) {
+        code = read_source_revision(ctl, restore->flags, &request->revision);
+    }
+    code = code == CTL_OK ? plan(restore, request) : code;
+    if (restore->cluster != NULL) {
+        close_backup(restore);
+    }
     return code;
 }
 
-/* Checks the arguments and connects. */
-static int open_key(struct ctl *ctl, const struct command_call *call, struct slice *key_out)
+/* ---- output ----------------------------------------------------------------------------------- */
+
+static bool print_change(void *ctx, const struct undo_change *change)
 {
-    if (pflag_narg(call->flags) != 1 || pflag_arg(call->flags, 0)[0] == 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "%s needs one key", command_of(call->path)->name);
+    struct ctl *ctl = ctx;
+    buf_append_str(&ctl->out, change->action == UNDO_CREATE   ? "+ "
+                              : change->action == UNDO_UPDATE ? "~ "
+                                                              : "- ");
+    readable_line(change->key, SIZE_MAX, &ctl->out);
+    if (change->action != UNDO_DELETE) {
+        buf_printf(&ctl->out, "  (revision %" PRId64 "%s)", change->from_revision,
+                   change->loses_lease ? ", without its lease" : "");
     }
-    *key_out = slice_str(pflag_arg(call->flags, 0));
-    return pager_open(ctl, call);
+    buf_append_byte(&ctl->out, '\n');
+    ctl__flush(ctl);
+    return true;
+}
+
+static void print_counts(const struct undo_counts *counts, struct buf *out)
+{
+    buf_printf(out, "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted",
+               counts->created, counts->updated, counts->deleted);
+}
+
+/* Prints the last line, and fails if the plan had to leave out keys. */
+static int print_summary(struct restore *restore, const struct undo_counts *counts,
+                         const char *note)
+{
+    struct ctl *ctl = restore->ctl;
+    const struct undo_summary *summary = undo_summary(restore->undo);
+    if (restore->request.operation == UNDO_NAMESPACE) {
+        buf_printf(&ctl->out, "Namespace %s as of revision %" PRId64 ": ",
+                   pflag_str(restore->flags, "namespace"), summary->revision);
+    }
+    print_counts(counts, &ctl->out);
+    buf_printf(&ctl->out, ", %" PRIu64 " unchanged", summary->unchanged);
+    if (summary->skipped > 0) {
+        buf_printf(&ctl->out, ", %" PRIu64 " skipped", summary->skipped);
+    }
+    buf_printf(&ctl->out, "%s\n", note);
+    if (summary->lost > 0) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "%" PRIu64 " of the keys cannot be restored: see the warnings",
+                         summary->lost);
+    }
+    return CTL_OK;
+}
+
+static int print_plan(struct restore *restore)
+{
+    struct errbuf why;
+    if (undo_visit(restore->undo, print_change, restore->ctl, &why) != ERR_OK) {
+        return ctl__fail(restore->ctl, CTL_IO, "cannot read the plan: %s", why.text);
+    }
+    return print_summary(restore, &undo_summary(restore->undo)->planned,
+                         " (dry run: nothing is written)");
+}
+
+static void print_remainder(struct restore *restore)
+{
+    struct buf *err = &restore->ctl->err;
+    const struct undo_summary *summary = undo_summary(restore->undo);
+    const struct undo_outcome *outcome = undo_outcome(restore->undo);
+    uint64_t total = undo_counts_total(&summary->planned);
+    buf_append_str(err, "Applied: ");
+    print_counts(&outcome->applied, err);
+    buf_append_str(err, ".\n");
+    if (outcome->unknown > 0) {
+        buf_printf(err,
+                   "Outcome unknown: %" PRIu64 " of %" PRIu64 " changes, in one transaction.\n",
+                   outcome->unknown, total);
+    }
+    buf_printf(err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n", outcome->pending, total);
+    buf_append_str(err, "Run the command again");
+    if (pflag_changed(restore->flags, "at")) {
+        /* A relative time would select another revision. */
+        buf_printf(err, ", with --rev=%" PRId64 " instead of --at,", summary->revision);
+    }
+    buf_append_str(err, " to apply the rest. With --dry-run, it lists the remaining changes.\n");
+}
+
+/* ---- applying --------------------------------------------------------------------------------- */
+
+static int apply(struct restore *restore)
+{
+    struct ctl *ctl = restore->ctl;
+    const struct undo_outcome *outcome = undo_outcome(restore->undo);
+    uint64_t total = undo_counts_total(&undo_summary(restore->undo)->planned);
+    bool is_single = restore->request.operation != UNDO_NAMESPACE && !restore->request.is_prefix;
+    const bool *is_interrupted = ctl__catch_interrupt(ctl);
+    struct progress progress = {.ctl = ctl, .unit = "keys"};
+    bool was_interrupted = false;
+    restore->is_done = false;
+    undo_apply(restore->undo, restore_on_done, restore);
+    while (!restore->is_done) {
+        loop_turn(ctl->loop, true);
+        if (*is_interrupted && !was_interrupted) {
+            was_interrupted = true;
+            undo_interrupt(restore->undo);
+        }
+        if (!is_single) {
+            progress_show(&progress, total - outcome->pending, total);
+        }
+    }
+    progress_end(&progress);
+    print_warnings(restore);
+    if (undo_error(restore->undo) != NULL) {
+        int code = ctl__fail_text(ctl, outcome->was_interrupted ? CTL_INTERRUPTED : CTL_ERROR,
+                                  slice_str(undo_error(restore->undo)));
+        if (!is_single) {
+            print_remainder(restore);
+        } else if (outcome->unknown > 0) {
+            buf_append_str(&ctl->err, "The key may have been written.\n");
+        }
+        return code;
+    }
+    if (is_single) {
+        buf_append_str(&ctl->out, "OK\n");
+        return CTL_OK;
+    }
+    return print_summary(restore, &outcome->applied, "");
+}
+
+static int restore_run(const struct command_call *call, enum undo_operation operation)
+{
+    struct restore restore = {
+        .ctl = ctl_of(call), .flags = call->flags, .request = {.operation = operation}};
+    int code = read_request(&restore, command_of(call->path)->name);
+    code = code == CTL_OK ? pager_open(restore.ctl, call) : code;
+    code = code == CTL_OK ? make_plan(&restore) : code;
+    if (code == CTL_OK) {
+        code = pflag_bool(call->flags, "dry-run") ? print_plan(&restore) : apply(&restore);
+    }
+    undo_free(&restore.undo);
+    client_free(&restore.cluster);
+    return code;
 }
 
 static int revert_run(const struct command_call *call)
 {
-    struct ctl *ctl = ctl_of(call);
-    struct slice key = SLICE_EMPTY;
-    struct buf value = {0};
-    int64_t revision = pflag_i64(call->flags, "rev");
-    int64_t then = 0;
-    int64_t now = 0;
-    if (revision <= 0) {
-        return ctl__fail(
-            ctl, CTL_BAD_ARGS,
-            "revert needs --rev: the revision whose value to restore (see etcdctl history)");
-    }
-    if (pflag_narg(call->flags) == 1) {
-        backup_read_want(
-            ctl, &(struct backup_read){.flags = call->flags,
-                                       .range = {.key = slice_str(pflag_arg(call->flags, 0))},
-                                       .revision = revision});
-    }
-    int code = open_key(ctl, call, &key);
-    if (code == CTL_OK) {
-        code = read_key(ctl, key, revision, &then, &value);
-    }
-    if (code == CTL_OK && then == 0) {
-        code = refuse(ctl, key, "did not exist at revision %lld", (long long)revision);
-    }
-    if (code == CTL_OK && ctl->reading != NULL) {
-        client_free(&ctl->client);
-        backup_read_end(ctl);
-        code = ctl__connect(ctl);
-    }
-    if (code == CTL_OK) {
-        code = read_key(ctl, key, 0, &now, NULL);
-    }
-    if (code == CTL_OK) {
-        code = put_back(ctl, key, buf_slice(&value), now);
-    }
-    buf_fini(&value);
-    return code;
-}
-
-/* ---- undelete -------------------------------------------------------------------------------- */
-
-struct last {
-    bool is_known;   /* the key had a change that is retained */
-    bool is_deleted; /* by the last one */
-    struct buf value;
-};
-
-static bool tell(void *ctx, const Mvccpb__Event *event)
-{
-    struct last *last = ctx;
-    last->is_deleted = event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE && event->prev_kv != NULL;
-    last->is_known = true;
-    if (last->is_deleted) {
-        buf_reset(&last->value);
-        buf_append_slice(&last->value, pb_bytes(event->prev_kv->value));
-    }
-    return true;
+    return restore_run(call, UNDO_REVERT);
 }
 
 static int undelete_run(const struct command_call *call)
 {
-    struct ctl *ctl = ctl_of(call);
-    struct last last = {0};
-    struct changes changes = {.with_prev = true, .tell = tell, .ctx = &last};
-    int code = open_key(ctl, call, &changes.key);
-    if (code == CTL_OK) {
-        code = changes_read(ctl, &changes);
-    }
-    if (code == CTL_OK && !last.is_known) {
-        code = refuse(ctl, changes.key,
-                      "has no history: it never existed, or its deletion has been compacted");
-    } else if (code == CTL_OK && !last.is_deleted) {
-        code = refuse(ctl, changes.key, "is not deleted");
-    }
-    if (code == CTL_OK) {
-        code = put_back(ctl, changes.key, buf_slice(&last.value), 0);
-    }
-    buf_fini(&last.value);
-    return code;
+    return restore_run(call, UNDO_UNDELETE);
 }
 
 const struct command ctl__revert_command = {
     .name = "revert",
     .group = GROUP_STORED,
     .is_extra = true,
-    .use = "revert <key> --rev=<revision>",
-    .summary = "Restores the value that a key had at a revision",
+    .use = "revert [options] <key> --rev=<revision> | --at=<time>",
+    .summary = "Restores the values that a key or a prefix had at a revision or time",
     .example = "etcdctl history greeting\n"
-               "etcdctl revert greeting --rev=1234",
+               "etcdctl revert greeting --rev=1234\n"
+               "etcdctl revert config/ --prefix --at '10 minutes ago' --dry-run",
     .long_text = revert_long,
     FLAGS(revert_flags),
     .run = revert_run,
@@ -191,9 +362,12 @@ const struct command ctl__undelete_command = {
     .name = "undelete",
     .group = GROUP_STORED,
     .is_extra = true,
-    .use = "undelete <key>",
-    .summary = "Restores a deleted key with its last value",
-    .example = "etcdctl undelete greeting",
+    .use = "undelete [options] <key> | --namespace=<name>",
+    .summary = "Restores a deleted key, prefix or Kubernetes namespace",
+    .example = "etcdctl undelete greeting\n"
+               "etcdctl undelete config/ --prefix --dry-run\n"
+               "etcdctl undelete --namespace shop --backup /var/backups/etcd",
     .long_text = undelete_long,
+    FLAGS(undelete_flags),
     .run = undelete_run,
 };

@@ -11,9 +11,6 @@
 #include "backup/replay.h"
 #include "ctl/ctl_priv.h"
 
-/* Ends an error about compacted history. */
-#define BACKUP_READ_HINT "use --backup with the directory of `etcdctl backup run`"
-
 /* What a command wants to see. */
 struct backup_read {
     const struct pflag_set

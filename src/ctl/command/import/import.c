@@ -1,6 +1,6 @@
 /* etcdctl import: makes the cluster's keys match a file. Only the last phase changes a key.
  *
- *   1. Read    validates the whole input (ctl/input/records.h) and sorts it (ctl/command/import/sorter.h).
+ *   1. Read    validates the whole input (ctl/input/records.h) and sorts it (spool/sorter.h).
  *   2. Plan    compares it with the cluster and lists the puts and deletes (import_plan.c).
  *   3. Check   applies --max-deletes, probes the largest put, and confirms a suspicious --prune.
  *   4. Apply   writes the puts, then the deletes (import_apply.c). */

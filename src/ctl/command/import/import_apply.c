@@ -211,23 +211,12 @@ static void report_failure(const struct applier *applier)
     buf_append_str(err, "Run the command again to apply the rest.\n");
 }
 
-static void note_interrupt(int signum, void *arg)
-{
-    (void)signum;
-    *(bool *)arg = true;
-}
-
 int import__apply(struct import *import, struct import_counts *out)
 {
     struct ctl *ctl = import->ctl;
-    /* The signal handler stays installed until the run ends, so its flag lives as long. */
-    bool *is_interrupted = ARENA_NEW(&ctl->arena, bool);
     struct applier applier = {.import = import,
                               .progress = {.ctl = ctl, .unit = "keys"},
-                              .is_interrupted = is_interrupted};
-    if (ctl->terminal->on_interrupt != NULL) {
-        ctl->terminal->on_interrupt(ctl->terminal->ctx, ctl->env, note_interrupt, is_interrupted);
-    }
+                              .is_interrupted = ctl__catch_interrupt(ctl)};
     guarded_init(&applier.guarded, ctl);
     arena_init(&applier.batch.arena);
     int code = apply_spool(&applier, &import->puts);

@@ -3,8 +3,8 @@
 #ifndef CTL_COMMAND_IMPORT_IMPORT_PRIV_H
 #define CTL_COMMAND_IMPORT_IMPORT_PRIV_H
 
-#include "ctl/command/import/sorter.h"
 #include "ctl/guarded.h"
+#include "spool/sorter.h"
 
 /* Import's own limits on one transaction, which match a server's defaults. */
 #define IMPORT_BATCH_KEYS GUARDED_KEYS_MAX

@@ -5,14 +5,14 @@
  * Ownership: appended entries are copied. The options are borrowed until spool_fini().
  * Threads:   one at a time. Calls block on the disk.
  * Failure:   the disk's errors, with a message. After one, only spool_fini() is allowed. */
-#ifndef CTL_COMMAND_IMPORT_SPOOL_H
-#define CTL_COMMAND_IMPORT_SPOOL_H
+#ifndef SPOOL_SPOOL_H
+#define SPOOL_SPOOL_H
 
 #include "env/env.h"
 
 struct spool_options {
     struct env *env;
-    const char *dir;   /* where the temporary file is created */
+    const char *dir;   /* of the temporary file; NULL: ERR_TOO_LARGE instead of a file */
     size_t memory_max; /* bytes kept in memory; one entry may exceed it */
 };
 

@@ -1,5 +1,5 @@
 /* An entry is stored as le32 key length, le32 value length, le64 number, key, value. */
-#include "ctl/command/import/spool.h"
+#include "spool/spool.h"
 
 #include "base/mem.h"
 
@@ -22,6 +22,9 @@ void spool_fini(struct spool *spool)
 static FALLIBLE create_file(struct spool *spool, struct errbuf *why)
 {
     struct env *env = spool->options->env;
+    if (spool->options->dir == NULL) {
+        return errf(why, ERR_TOO_LARGE, "the memory limit is reached");
+    }
     char *path = mem_printf("%s/etcdctl-%016" PRIx64, spool->options->dir, env_random_u64(env));
     enum err err = disk_open(env->disk, path, FILE_READ | FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE,
                              &spool->file, why);

@@ -1,6 +1,6 @@
 /* Entries gather in memory and are appended to a spool as sorted runs. Runs stay in input order, and
  * the earlier run wins a tie, which makes the sort stable. */
-#include "ctl/command/import/sorter.h"
+#include "spool/sorter.h"
 
 #include "base/mem.h"
 

@@ -1,4 +1,4 @@
-#include "ctl/command/import/sorter.h"
+#include "spool/sorter.h"
 
 #include "env/sim.h"
 #include "unit.h"

@@ -3,11 +3,11 @@
  * Memory:    three times the options' memory_max, plus one entry for each of SORTER_FAN_IN runs.
  * Ownership: added entries are copied. The options are borrowed until sorter_free().
  * Threads:   one at a time. Calls block on the disk.
- * Failure:   the errors of ctl/command/import/spool.h. After one, only sorter_free() is allowed. */
-#ifndef CTL_COMMAND_IMPORT_SORTER_H
-#define CTL_COMMAND_IMPORT_SORTER_H
+ * Failure:   the errors of spool/spool.h. After one, only sorter_free() is allowed. */
+#ifndef SPOOL_SORTER_H
+#define SPOOL_SORTER_H
 
-#include "ctl/command/import/spool.h"
+#include "spool/spool.h"
 
 /* The number of runs merged concurrently. More runs take further passes over the data. */
 #define SORTER_FAN_IN 16

@@ -1,0 +1,13 @@
+undo_lib = static_library('undo', files(
+  'apply.c',
+  'change_feed.c',
+  'cursor.c',
+  'kube_object.c',
+  'object_graph.c',
+  'plan_keys.c',
+  'plan_namespace.c',
+  'time_point.c',
+  'undo.c',
+), include_directories: inc, dependencies: [proto_dep])
+
+undo_dep = declare_dependency(link_with: undo_lib, dependencies: [client_dep, spool_dep, state_dep])
