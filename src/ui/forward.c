@@ -11,6 +11,8 @@
 #include "client/client_stream.h"
 #include "codec/pb.h"
 
+#include "rpc.pb-c.h"
+
 #define READ_ONLY                                                                                  \
     "the web UI is read-only: start `etcdctl ui --write` to change keys or the cluster"
 
@@ -76,6 +78,42 @@ struct unary {
     struct grpc_call *call;
 };
 
+/* Returns the fixed revision of the web UI for a Range call, and otherwise 0. */
+static int64_t fixed_revision(const struct grpc_call *call)
+{
+    return method_of(call) == method_get(METHOD_RANGE) ? ui_of(call)->options.fixed.revision : 0;
+}
+
+/* Makes a Range request without a revision read the fixed one. */
+static struct slice pin_request(struct grpc_call *call, struct slice message)
+{
+    struct arena *arena = grpc_call_arena(call);
+    void *decoded = NULL;
+    if (fixed_revision(call) == 0 ||
+        pb_decode(arena, method_of(call)->spec.request, message, &decoded, NULL) != ERR_OK) {
+        return message;
+    }
+    Etcdserverpb__RangeRequest *range = decoded;
+    range->revision = range->revision > 0 ? range->revision : fixed_revision(call);
+    return pb_encode_arena(range, arena);
+}
+
+/* Puts the fixed revision into the header of a Range response, where the server has its latest. */
+static struct slice pin_response(struct grpc_call *call, struct slice reply)
+{
+    struct arena *arena = grpc_call_arena(call);
+    void *decoded = NULL;
+    if (fixed_revision(call) == 0 ||
+        client_rpc_decode(arena, METHOD_RANGE, reply, &decoded, NULL) != ERR_OK) {
+        return reply;
+    }
+    Etcdserverpb__RangeResponse *range = decoded;
+    if (range->header != NULL) {
+        range->header->revision = fixed_revision(call);
+    }
+    return pb_encode_arena(range, arena);
+}
+
 static void unary_done(struct client_call *upstream, const struct client_result *result,
                        struct slice reply)
 {
@@ -83,7 +121,7 @@ static void unary_done(struct client_call *upstream, const struct client_result 
     if (result->status != GRPC_OK) {
         finish(call, result);
     } else if (is_message(method_of(call)->spec.response, reply)) {
-        grpc_call_send_copy(call, reply);
+        grpc_call_send_copy(call, pin_response(call, reply));
         grpc_call_finish(call, GRPC_OK, NULL);
     } else {
         grpc_call_finish(call, GRPC_INTERNAL, BAD_REPLY);
@@ -116,7 +154,7 @@ static void unary_message(struct grpc_call *call, struct slice message)
     unary->call = call;
     unary->upstream = (struct client_call){
         .path = method->spec.grpc_path,
-        .request = message,
+        .request = pin_request(call, message),
         .deadline = deadline_of(call),
         .is_repeatable = method->is_repeatable,
         .done = unary_done,

@@ -11,9 +11,10 @@ ui_lib = static_library('ui', files(
   'scrape.c',
   'search.c',
   'ui.c',
+  'undo.c',
 ), ui_page_files, include_directories: inc, dependencies: [proto_dep])
 
-ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep, search_dep])
+ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep, search_dep, undo_dep])
 
 units += [
   ['guard', files('guard_test.c'), ui_dep],

@@ -8,6 +8,7 @@
 #include "ui/members.h"
 #include "ui/scrape.h"
 #include "ui/search.h"
+#include "ui/undo.h"
 
 #define HEAD_TIMEOUT_NS (10 * NS_PER_SEC)
 #define IDLE_TIMEOUT_NS (120 * NS_PER_SEC)
@@ -136,6 +137,14 @@ static void serve_info(struct ui *ui, struct http_request *request)
     json_append_string(&out, slice_str(cluster->username == NULL ? "" : cluster->username));
     buf_append_str(&out, ",\"version\":");
     json_append_string(&out, slice_str(ui->options.version));
+    if (ui->options.fixed.revision != 0) {
+        buf_printf(&out, ",\"fixed\":{\"revision\":\"%lld\",\"at\":",
+                   (long long)ui->options.fixed.revision);
+        json_append_string(&out, slice_str(ui->options.fixed.at));
+        buf_append_str(&out, ",\"backup\":");
+        json_append_string(&out, slice_str(ui->options.fixed.backup));
+        buf_append_byte(&out, '}');
+    }
     buf_append_str(&out, ",\"page\":1}");
     ui__reply_json(ui, request, buf_slice(&out));
     buf_fini(&out);
@@ -245,6 +254,9 @@ static void route(struct ui *ui, struct http_request *request)
         ui_diff_serve(ui, request);
     } else if (slice_eq_str(path, "/ui/search") && slice_eq_str(http_method(request), "POST")) {
         ui_search_serve(ui->search, request);
+    } else if (slice_starts(path, SLICE("/ui/undo/")) &&
+               slice_eq_str(http_method(request), "POST")) {
+        ui_undo_serve(ui->undo, request);
     } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
         gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
     } else if (file != NULL) {
@@ -363,6 +375,7 @@ static FALLIBLE start(struct ui *ui, struct errbuf *why)
     TRY(ui_members_new(ui, &ui->members, why));
     TRY(ui_scraper_new(ui, &ui->scraper, why));
     ui->search = ui_search_new(ui);
+    ui->undo = ui_undo_new(ui);
     ui->server = http_server_new(ui->options.env, ui->options.loop, &options);
     ui__add_services(ui);
     return listen_for_browser(ui, why);
@@ -415,6 +428,7 @@ void ui_free(struct ui **ui)
     if (old->server != NULL) {
         bool is_stopped = false;
         ui_search_stop(old->search);
+        ui_undo_stop(old->undo);
         ui_members_stop(old->members);
         http_server_stop(old->server, loop_now(loop) + GRACE_NS, on_stopped, &is_stopped);
         while (!is_stopped) {
@@ -423,6 +437,7 @@ void ui_free(struct ui **ui)
         http_server_free(&old->server);
     }
     ui_search_free(&old->search);
+    ui_undo_free(&old->undo);
     ui_scraper_free(&old->scraper);
     ui_members_free(&old->members);
     client_free(&old->client);

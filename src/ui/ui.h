@@ -20,6 +20,13 @@
 
 struct ui;
 
+/* A past state that the web UI shows instead of the current one. It excludes `may_write`. */
+struct ui_fixed {
+    int64_t revision;   /* 0: the web UI is live, and the other fields are unused */
+    const char *at;     /* the time that selected the revision, or "" */
+    const char *backup; /* the directory that `cluster` serves, or "" */
+};
+
 struct ui_options {
     struct env *env;
     struct loop *loop;
@@ -32,6 +39,7 @@ struct ui_options {
     const char *key_file;
     const char *separator; /* of keys, for the tree */
     bool may_write;
+    struct ui_fixed fixed;
 };
 
 /* Listens and starts connecting to the cluster.

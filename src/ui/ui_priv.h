@@ -26,6 +26,7 @@ struct ui {
     struct ui_members *members;
     struct ui_scraper *scraper;
     struct ui_search *search;
+    struct ui_undo *undo;
 };
 
 /* A file of the page: generated from src/ui/page by pack_page.py. */

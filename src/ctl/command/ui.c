@@ -3,9 +3,13 @@
 
 #include "base/url.h"
 #include "cli/environment.h"
+#include "codec/pb.h"
+#include "ctl/command/backup/backup_read.h"
+#include "ctl/read_source.h"
 #include "ui/ui.h"
 
 static const struct pflag_spec ui_flags[] = {
+    READ_SOURCE_FLAGS,
     {"listen", 0, PFLAG_STRING, "127.0.0.1:0",
      "listen address of the web UI (port 0: any free port)", NULL},
     {"listen-cert", 0, PFLAG_STRING, "", "TLS certificate file of the web UI; enables HTTPS", NULL},
@@ -20,17 +24,6 @@ static const char ui_long[] =
     "cluster\n"
     "with the certificates and user given to etcdctl, and is read-only without --write.\n"
     "The URL is valid for one browser. Listening on a non-loopback address requires TLS.";
-
-struct run {
-    struct ctl *ctl;
-    bool is_over;
-};
-
-static void on_interrupt(int signum, void *arg)
-{
-    UNUSED(signum);
-    ((struct run *)arg)->is_over = true;
-}
 
 static void browser_ended(void *arg, int status, int signum)
 {
@@ -63,16 +56,13 @@ static void open_browser(struct ctl *ctl, const char *address)
 
 static int serve(struct ctl *ctl, const struct command_call *call, const struct ui_options *options)
 {
-    struct run run = {.ctl = ctl};
     struct ui *ui = NULL;
     struct errbuf why = {{0}};
     enum err err = ui_new(options, &ui, &why);
     if (err != ERR_OK) {
         return ctl__fail(ctl, err == ERR_INVALID ? CTL_BAD_ARGS : CTL_ERROR, "%s", why.text);
     }
-    if (ctl->terminal->on_interrupt != NULL) {
-        ctl->terminal->on_interrupt(ctl->terminal->ctx, ctl->env, on_interrupt, &run);
-    }
+    const bool *is_interrupted = ctl__catch_interrupt(ctl);
     buf_printf(&ctl->out, "%s\n", ui_address(ui));
     buf_append_str(&ctl->err,
                    "The URL is valid for one browser. Press Ctrl-C to stop the web UI.\n");
@@ -80,9 +70,58 @@ static int serve(struct ctl *ctl, const struct command_call *call, const struct 
         open_browser(ctl, ui_address(ui));
     }
     ctl__flush(ctl);
-    ctl__wait(ctl, &run.is_over);
+    ctl__wait(ctl, is_interrupted);
     ui_free(&ui);
     return CTL_OK;
+}
+
+/* Reads at *revision, which shows that it is retained, and replaces a 0 with the latest one. */
+static int confirm_revision(struct ctl *ctl, int64_t *revision)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct ctl_rpc rpc = {
+        .method = METHOD_RANGE, .request = &request, .deadline = ctl__deadline(ctl)};
+    request.key = pb_binary(SLICE("\0"));
+    request.revision = *revision;
+    request.count_only = true;
+    if (!ctl__call(ctl, ctl->client, &rpc)) {
+        /* A user with permissions for some keys only sees a bad revision in the web UI. */
+        return rpc.status == GRPC_PERMISSION_DENIED ? CTL_OK : read_source_fail(ctl, rpc.error);
+    }
+    const Etcdserverpb__RangeResponse *reply = rpc.reply;
+    if (*revision == 0 && reply->header != NULL) {
+        *revision = reply->header->revision;
+    }
+    return CTL_OK;
+}
+
+/* Handles --at, --rev and --backup. With a backup, ctl->options then lead to its temporary member,
+ * which has the whole history unless a state is selected. */
+static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_fixed *fixed)
+{
+    *fixed = (struct ui_fixed){.revision = pflag_i64(flags, "rev"),
+                               .at = pflag_str(flags, "at"),
+                               .backup = pflag_str(flags, "backup")};
+    bool has_state = fixed->revision != 0 || pflag_changed(flags, "at");
+    int code = read_source_check(ctl, flags);
+    backup_read_want(ctl, &(struct backup_read){.flags = flags,
+                                                .range = backup_read_range(ctl, SLICE_EMPTY, true),
+                                                .revision = fixed->revision,
+                                                .time = fixed->at,
+                                                .with_history = !has_state});
+    if (code != CTL_OK || (!has_state && ctl->reading == NULL)) {
+        return code;
+    }
+    if (pflag_bool(flags, "write")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "--write cannot be combined with --at, --rev or --backup: a past state is "
+                         "read-only");
+    }
+    code = ctl__connect(ctl);
+    code = code == CTL_OK ? read_source_revision(ctl, flags, &fixed->revision) : code;
+    code = code == CTL_OK ? confirm_revision(ctl, &fixed->revision) : code;
+    client_free(&ctl->client);
+    return code;
 }
 
 static int ui_run(const struct command_call *call)
@@ -103,6 +142,11 @@ static int ui_run(const struct command_call *call)
         return ctl__fail(ctl, CTL_BAD_ARGS, "--listen: %s", why.text);
     }
     ctl->options.log = NULL; /* the page says what fails */
+    struct ui_fixed fixed;
+    code = open_fixed(ctl, call->flags, &fixed);
+    if (code != CTL_OK) {
+        return code;
+    }
     const struct ui_options options = {
         .env = ctl->env,
         .loop = ctl->loop,
@@ -115,6 +159,7 @@ static int ui_run(const struct command_call *call)
         .key_file = pflag_str(call->flags, "listen-key"),
         .separator = pflag_str(call->flags, "separator"),
         .may_write = pflag_bool(call->flags, "write"),
+        .fixed = fixed,
     };
     return serve(ctl, call, &options);
 }
@@ -127,6 +172,7 @@ const struct command ctl__ui_command = {
     .summary = "Opens a web UI for keys and members in your browser",
     .example = "etcdctl ui\n"
                "etcdctl ui --write\n"
+               "etcdctl ui --backup /var/backups/etcd --at '1 hour ago'\n"
                "etcdctl ui --no-open --listen 127.0.0.1:8080",
     .long_text = ui_long,
     FLAGS(ui_flags),
