@@ -342,7 +342,9 @@ static FALLIBLE read_position(struct step *step, const struct json *json, struct
     if (cursor.len == 0) {
         at->key = prefix.len == 0 ? SLICE("\0") : prefix;
         at->limit = PAGING_KEYS_FIRST;
-        return read_revision(json_get(json, "revision"), &at->revision, why);
+        TRY(read_revision(json_get(json, "revision"), &at->revision, why));
+        at->revision = at->revision > 0 ? at->revision : step->owner->ui->options.fixed.revision;
+        return ERR_OK;
     }
     struct reader reader = reader_init(cursor);
     at->revision = (int64_t)reader_le64(&reader);

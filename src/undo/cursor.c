@@ -1,10 +1,6 @@
 #include "undo/cursor.h"
 
-/* A page has as many keys as make about this many bytes, judging by the previous page. */
-#define PAGE_BYTES ((uint64_t)4 * 1024 * 1024)
-#define PAGE_KEYS_FIRST 100
-#define PAGE_KEYS_MAX 10000
-#define PAGE_GROWTH_MAX 4 /* The values that follow may be larger. */
+#include "client/paging.h"
 
 mono_ns undo_store_deadline(const struct undo_store *store)
 {
@@ -48,7 +44,7 @@ void cursor_open(struct cursor *cursor, const struct undo_store *store,
     fresh.store = store;
     fresh.revision = range->revision;
     fresh.keys_only = range->keys_only;
-    fresh.limit = range->wants_one ? 1 : PAGE_KEYS_FIRST;
+    fresh.limit = range->wants_one ? 1 : PAGING_KEYS_FIRST;
     fresh.has_more = true;
     cursor_fini(cursor); /* The range may point into the old page. */
     *cursor = fresh;
@@ -56,7 +52,6 @@ void cursor_open(struct cursor *cursor, const struct undo_store *store,
 
 static void keep_page(struct cursor *cursor, const Etcdserverpb__RangeResponse *page)
 {
-    uint64_t bytes = 1;
     arena_reset(&cursor->arena);
     cursor->rows = arena_alloc(&cursor->arena, page->n_kvs * sizeof(*cursor->rows));
     cursor->count = page->n_kvs;
@@ -66,16 +61,13 @@ static void keep_page(struct cursor *cursor, const Etcdserverpb__RangeResponse *
         *row = cursor_row_of(page->kvs[i]);
         row->key.data = arena_dup(&cursor->arena, row->key.data, row->key.len);
         row->value.data = arena_dup(&cursor->arena, row->value.data, row->value.len);
-        bytes += row->key.len + row->value.len;
     }
     if (cursor->revision == 0 && page->header != NULL) {
         cursor->revision = page->header->revision;
     }
     cursor->has_more = page->more && page->n_kvs > 0;
     if (cursor->has_more) {
-        uint64_t limit = page->n_kvs * PAGE_BYTES / bytes;
-        limit = limit > page->n_kvs * PAGE_GROWTH_MAX ? page->n_kvs * PAGE_GROWTH_MAX : limit;
-        cursor->limit = limit < 1 ? 1 : limit > PAGE_KEYS_MAX ? PAGE_KEYS_MAX : (int64_t)limit;
+        cursor->limit = paging_next_limit(page);
         buf_reset(&cursor->from);
         buf_append_slice(&cursor->from, cursor->rows[cursor->count - 1].key);
         buf_append_byte(&cursor->from, 0); /* This is the smallest key after the last one. */
@@ -89,7 +81,7 @@ static void cursor_on_page(void *ctx, const struct client_result *result, void *
     if (reply != NULL) {
         keep_page(cursor, reply);
     } else if (result->status == GRPC_RESOURCE_EXHAUSTED && cursor->limit > 1) {
-        cursor->limit = cursor->limit < 10 ? 1 : cursor->limit / 10;
+        cursor->limit = paging_smaller_limit(cursor->limit);
     } else {
         cursor->has_failed = true;
         (void)!errf(&cursor->error, ERR_IO, "%s", result->error);
@@ -128,6 +120,5 @@ void cursor_next(struct cursor *cursor)
 
 bool cursor_is_compacted(const struct cursor *cursor)
 {
-    return cursor->has_failed &&
-           strstr(cursor->error.text, "required revision has been compacted") != NULL;
+    return cursor->has_failed && strstr(cursor->error.text, PAGING_COMPACTED) != NULL;
 }

@@ -11,3 +11,12 @@ undo_lib = static_library('undo', files(
 ), include_directories: inc, dependencies: [proto_dep])
 
 undo_dep = declare_dependency(link_with: undo_lib, dependencies: [client_dep, spool_dep, state_dep])
+
+units += [
+  ['kube_object', files('kube_object_test.c'), undo_dep],
+  ['object_graph', files('object_graph_test.c'), undo_dep],
+]
+
+fuzzers += [
+  ['kube_object', files('kube_object_fuzz.c'), undo_dep],
+]

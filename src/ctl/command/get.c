@@ -2,12 +2,15 @@
 #include "ctl/command/commands.h"
 
 #include "client/client_stream.h"
+#include "client/paging.h"
 #include "codec/pb.h"
 #include "codec/pbwire.h"
 #include "ctl/command/backup/backup_read.h"
+#include "ctl/output/progress.h"
 #include "ctl/output/readable.h"
 #include "ctl/revision_times.h"
 #include "decode/decode.h"
+#include "undo/undo.h"
 
 /* Parts of a RangeResponse, one behind the other: protobuf reads that as the whole. */
 struct get_stream {
@@ -177,6 +180,11 @@ static int get_run(const struct command_call *call)
     if (code == CTL_OK) {
         code = pflag_bool(call->flags, "stream") ? call_stream(ctl, &rpc, &parts)
                                                  : ctl__request(ctl, &rpc);
+        /* Scripts get exactly upstream's error, so only a terminal gets the hint. */
+        if (code != CTL_OK && rpc.error != NULL && strcmp(rpc.error, PAGING_COMPACTED) == 0 &&
+            ctl->reading == NULL && progress_is_watched(ctl)) {
+            buf_append_str(&ctl->err, "To read that revision, " UNDO_BACKUP_HINT ".\n");
+        }
     }
     if (code == CTL_OK) {
         code = show_got(ctl, call, range->count_only, rpc.reply);
