@@ -1,0 +1,417 @@
+"""`etcdctl undelete` and `revert` for prefixes and Kubernetes namespaces, past states in the commands that read, and the
+same through the server of the web UI. undelete_namespace_test.py uses a real Kubernetes."""
+import base64
+import json
+import os
+import random
+import signal
+import subprocess
+import threading
+import time
+
+from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, memory_within, official, pick_seed, run, scratch, test
+import backup_files
+from faster import Faster
+from grpc_proxy import Proxy
+from ui_session import Ui, b64
+
+IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
+
+
+def call(server, path, **request):
+    code, _, body = server.get(f"/v3/{path}", "POST", data=json.dumps(request).encode())
+    equal(code, 200, body)
+    return json.loads(body)
+
+
+def put(server, key, value, **more):
+    return int(call(server, "kv/put", key=b64(key), value=b64(value), **more)["header"]["revision"])
+
+
+def put_all(server, pairs):
+    pairs = list(pairs)
+    for at in range(0, len(pairs), 100):
+        call(server, "kv/txn", success=[{"request_put": {"key": b64(k), "value": b64(v)}} for k, v in pairs[at:at + 100]])
+
+
+def span(prefix):
+    return {"key": b64(prefix or "\0"), "range_end": b64(prefix[:-1] + chr(ord(prefix[-1]) + 1) if prefix else "\0")}
+
+
+def delete(server, key, prefix=False):
+    return int(call(server, "kv/deleterange", **(span(key) if prefix else {"key": b64(key)}))["header"]["revision"])
+
+
+def rows(server, prefix=""):
+    return {base64.b64decode(kv["key"]).decode(): kv for kv in call(server, "kv/range", **span(prefix)).get("kvs", [])}
+
+
+def state(server, prefix=""):
+    return {key: base64.b64decode(kv.get("value", "")).decode() for key, kv in rows(server, prefix).items()}
+
+
+def revision(server):
+    return int(call(server, "kv/range", key=b64("x"))["header"]["revision"])
+
+
+def refused(server, *args):
+    status, _, error = ctl(server, "--command-timeout=50s", *args, check=False)
+    equal(status != 0, True, f"{args} must fail")
+    return error
+
+
+# ---- prefixes --------------------------------------------------------------------------------------------------------
+
+class Model:
+    """Every state of the store, and the last value of every key."""
+
+    def __init__(self):
+        self.now, self.last, self.states = {}, {}, {}
+
+    def record(self, server, new):
+        self.now = new
+        self.last.update(new)
+        self.states[revision(server)] = new
+
+    def expect(self, command, prefix, at):
+        """The state after the command, or None if it has nothing to work with."""
+        old = {k: v for k, v in (self.states[at] if at else self.last).items() if k.startswith(prefix)}
+        if command == "revert":
+            return {k: v for k, v in self.now.items() if not k.startswith(prefix)} | old if old else None
+        return old | self.now if old else None
+
+
+@test
+def random_reverts_and_undeletes_agree_with_a_model_within_small_server_limits():
+    for binary in (ETCD, *if_official("3.7")):
+        dice = random.Random(pick_seed())
+        server = Server(binary=binary, flags=["--max-txn-ops=5", "--max-request-bytes=4096"]).start()
+        model, deleted = Model(), set()
+        for _ in range(300 if IS_LONG else 20):
+            for _ in range(dice.randrange(1, 25)):
+                key = dice.choice(("a", "a/", "a/b/", "a0", "b/")) + dice.choice(("", *"0123456"))
+                if dice.random() < 0.75:
+                    value = dice.choice(("", "same", str(dice.random()), "x" * dice.randrange(3000)))
+                    put(server, key, value)
+                    new = model.now | {key: value}
+                else:
+                    is_prefix = dice.random() < 0.3
+                    delete(server, key, is_prefix)
+                    new = {k: v for k, v in model.now.items() if not (k.startswith(key) if is_prefix else k == key)}
+                deleted |= model.now.keys() - new.keys()
+                model.record(server, new)
+            command, prefix = dice.choice(("revert", "undelete")), dice.choice(("", "a", "a/", "a/b/", "b/", "c"))
+            at = dice.choice(list(model.states)) if command == "revert" or dice.random() < 0.4 else 0
+            words = (command, prefix, "--prefix", *([f"--rev={at}"] if at else []))
+            wanted = model.expect(command, prefix, at)
+            if wanted is None or not (at or any(key.startswith(prefix) for key in deleted)):
+                contains(refused(server, *words), "prefix")
+                equal(state(server), model.now, words)
+                continue
+            changes = {("-" if key not in wanted else "~" if key in model.now else "+", key)
+                       for key in wanted.keys() | model.now.keys() if wanted.get(key) != model.now.get(key)}
+            before, untouched = revision(server), rows(server)
+            listed = ctl(server, *words, "--dry-run")[1].splitlines()
+            equal(({tuple(line.split()[:2]) for line in listed[:-1]}, revision(server)), (changes, before), words)
+            counts = [sum(sign == one for one, _ in changes) for sign in "+~-"]
+            contains(ctl(server, *words)[1], "{} created, {} updated, {} deleted".format(*counts), words)
+            equal(state(server), wanted, words)
+            after = rows(server)
+            equal({key for key in after if after[key] != untouched.get(key)}, {key for sign, key in changes if sign != "-"})
+            deleted |= model.now.keys() - wanted.keys()
+            model.record(server, wanted)
+        server.stop()
+
+
+@test
+def a_conflict_or_an_interrupt_is_reported_exactly_and_a_second_run_finishes():
+    server = Server().start()
+    old = {f"app/{i:03}": f"value {i:03}" for i in range(300)} | {"app/000": "the largest value, which is checked first"}
+    put_all(server, old.items())
+    delete(server, "app/", True)
+    with Faster(server, "value 128", lambda: put(server, "app/200", "theirs")) as way:
+        error = refused(way, "undelete", "app/", "--prefix")
+    for part in ("app/200 was modified concurrently", "Applied: 128 created, 0 updated, 0 deleted.", "Not applied: 172 of 300"):
+        contains(error, part)
+    equal(len(state(server)), 129)
+    equal(ctl(server, "undelete", "app/", "--prefix")[1], "171 created, 0 updated, 0 deleted, 129 unchanged\n")
+    equal(state(server), old | {"app/200": "theirs"})
+
+    delete(server, "app/", True)
+    started = threading.Event()
+    with Faster(server, "value 001", lambda: started.wait() and process.send_signal(signal.SIGINT)) as way:
+        process = subprocess.Popen([ETCDCTL, "--endpoints", way.url, "--command-timeout=50s", "undelete", "app/", "--prefix"],
+                                   stderr=subprocess.PIPE, text=True)
+        process.expect_exit(5)
+        started.set()
+        error = process.communicate(timeout=60)[1]
+    done = len(state(server))
+    equal((process.returncode, 0 < done < 300), (5, True), error)
+    contains(error, f"Applied: {done} created, 0 updated, 0 deleted.\nNot applied: {300 - done} of 300")
+    ctl(server, "undelete", "app/", "--prefix")
+    equal(state(server), old | {"app/200": "theirs"})
+    server.stop()
+
+
+@test
+def a_value_that_is_too_large_or_a_missing_permission_is_found_before_the_first_write():
+    server = Server().start()
+    put_all(server, [(f"app/{i:03}", "v") for i in range(200)] + [("app/z", "x" * 9000)])
+    before = delete(server, "app/", True)
+    server.flags = ["--max-request-bytes=8192"]
+    server.restart()
+    contains(refused(server, "undelete", "app/", "--prefix"), "cannot write app/z")
+    equal(revision(server), before)
+    server.flags = ["--bcrypt-cost=4"]
+    server.restart()
+    for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app", "user grant-role app app",
+                  "role grant-permission app read app/ --prefix", "role grant-permission app readwrite app/0 app/199", "auth enable"):
+        ctl(server, *words.split())
+    error = refused(server, "--user=app:a", "undelete", "app/", "--prefix")
+    contains(error, "permission denied")
+    contains(error, "Not applied: 201 of 201")
+    equal(ctl(server, "--user=root:r", "get", "app/", "--prefix")[1], "")
+    server.stop()
+
+
+@test
+def a_large_prefix_is_restored_in_bounded_memory():
+    server = Server().start()
+    count = 400 if IS_LONG else 120
+    for i in range(count):
+        ctl(server, "put", f"big/{i:03}", stdin=f"<{i:03}>" * 200_000)
+    delete(server, "big/", True)
+    peaks = []
+
+    def measure():
+        with open(f"/proc/{process.pid}/status", encoding="ascii") as status:
+            peaks.extend(int(line.split()[1]) / 1024 for line in status if line.startswith("VmHWM"))
+    with Faster(server, f"<{count - 1:03}>", measure) as way:
+        process = subprocess.Popen([ETCDCTL, "--endpoints", way.url, "--command-timeout=50s", "undelete", "big/", "--prefix"],
+                                   stdout=subprocess.PIPE, text=True)
+        equal(process.communicate(timeout=600)[0], f"{count} created, 0 updated, 0 deleted, 0 unchanged\n")
+    print(f"# {max(peaks):.0f} MiB for {count} MB")
+    memory_within(max(peaks), 100, "MiB of undelete")
+    for i in (0, count // 2, count - 1):
+        equal(state(server, f"big/{i:03}") == {f"big/{i:03}": f"<{i:03}>" * 200_000}, True, i)
+    server.stop()
+
+
+@test
+def a_lost_lease_is_announced_and_a_kept_one_is_not():
+    server = Server().start()
+    lease = call(server, "lease/grant", TTL="600")["ID"]
+    first = put(server, "app/leader", "a", lease=lease)
+    put(server, "app/leader", "b", lease=lease)
+    equal(ctl(server, "revert", "app/", "--prefix", f"--rev={first}")[2], "")
+    equal(rows(server)["app/leader"]["lease"], lease)
+    call(server, "lease/revoke", ID=lease)
+    warning = "Warning: app/leader had a lease and is restored without it, so it will not expire.\n"
+    equal(ctl(server, "undelete", "app/", "--prefix", "--dry-run")[2], warning)
+    equal(ctl(server, "undelete", "app/leader"), (0, "OK\n", warning))
+    server.stop()
+
+
+@test
+def bad_arguments_name_their_cause():
+    server = Server().start()
+    for words, part in (("revert a --prefix", "needs --rev or --at"), ("revert a --rev=2 --at=1s", "exclude each other"),
+                        ("undelete a --rev=-1", "negative"), ("undelete a --rev=0", "positive"), ("undelete --prefix", "one key"),
+                        ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid namespace name"),
+                        ("undelete a --etcd-prefix=/x", "needs --namespace"), ("undelete a --timeline=1", "needs --backup"),
+                        ("undelete --namespace=a", "--etcd-prefix"), ("revert a --rev=9", "future revision"),
+                        ("ui --rev=1 --write", "read-only"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):
+        contains(refused(server, *words.split()), part, words)
+    server.stop()
+
+
+# ---- past states and backups -----------------------------------------------------------------------------------------
+
+@test
+def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
+    server, folder = Server().start(), scratch("backup")
+    first = backup_files.add_snapshot(folder, server)
+    put(server, "app/a", "1")
+    then = put(server, "app/b", "22")
+    readers = (("du",), ("export",), ("history", "app/", "--prefix", "-w", "json"))
+
+    def read(*words):
+        return [{name: value for name, value in json.loads(line).items() if name != "time"} if "history" in words else line
+                for line in ctl(server, *words)[1].splitlines()]
+    wanted = [read(*words) for words in readers]
+    put(server, "app/a", "changed")
+    backup_files.add_changes(folder, server, first, delete(server, "app/a"))
+    equal([read(*words, f"--rev={then}") for words in readers], wanted)
+    delete(server, "app/b")  # The backup lacks this deletion.
+    ctl(server, "compaction", str(put(server, "other", "x")))
+    for words in (*readers, ("ui",), ("revert", "app/", "--prefix"), ("undelete", "app/a")):
+        contains(refused(server, *words, f"--rev={then}"), "--backup", words)
+    for words in (("undelete", "app/a"), ("undelete", "app/", "--prefix"), ("du", "--at=2d")):
+        contains(refused(server, *words), "--backup", words)
+    equal([read(*words, f"--rev={then}", "--backup", folder) for words in readers], wanted)
+    with Ui(server.url, "--backup", folder, f"--rev={then}") as ui:
+        equal(ui.ask("/ui/info")[1]["fixed"], {"revision": str(then), "at": "", "backup": folder})
+        equal([kv["value"] for kv in ui.ask("/v3/kv/range", span(""))[1]["kvs"]], [b64("1"), b64("22")])
+    contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder)[2], "before the deletion of 1 of these keys")
+    equal(state(server, "app/"), {"app/a": "changed", "app/b": "22"})
+    ctl(server, "revert", "", "--prefix", f"--rev={then}", "--backup", folder)
+    equal(state(server), {"app/a": "1", "app/b": "22"})
+    server.stop()
+
+
+@test
+def the_history_is_complete_behind_upstreams_proxy():
+    """The proxy drops progress requests, and merges a watch that is catching up with another client's."""
+    upstream = os.path.join(official("3.7"), "etcd")
+    for binary in (upstream, ETCD) if IS_LONG else (upstream,):
+        server = Server(binary=binary, flags=["--unsafe-no-fsync", "--bcrypt-cost=4"]).start()
+        proxy = Proxy([server], binary=upstream).start()
+        for i in range(1100):
+            put(server, "app/key", str(i))
+        delete(server, "app/key")
+        put(server, "other", "x")
+        other = subprocess.Popen([ETCDCTL, "--endpoints", proxy.url, "watch", "app/", "--prefix", f"--rev={revision(server) - 1}"],
+                                 stdout=subprocess.PIPE, text=True)
+        equal(other.stdout.readline(), "DELETE\n")
+        equal(len(ctl(proxy, "history", "app/", "--prefix", "-w", "json")[1].splitlines()), 1101)
+        other.kill()
+        other.communicate()
+        for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app", "user grant-role app app",
+                      "role grant-permission app readwrite app/ --prefix", "auth enable"):
+            ctl(server, *words.split())
+        equal(ctl(proxy, "--user=app:a", "undelete", "app/key")[1], "OK\n")
+        equal(ctl(server, "--user=app:a", "get", "app/key")[1], "app/key\n1099\n")
+        proxy.kill()
+        server.stop()
+
+
+# ---- Kubernetes ------------------------------------------------------------------------------------------------------
+
+def resource(kind, uid, owner=None, deleting=False, **spec):
+    metadata = {"uid": uid} | ({"ownerReferences": [{"uid": owner}]} if owner else {})
+    return json.dumps({"apiVersion": "v1", "kind": kind, "spec": spec,
+                       "metadata": metadata | ({"deletionTimestamp": "2026-01-01T00:00:00Z"} if deleting else {})})
+
+
+@test
+def an_object_comes_back_as_it_was_before_its_deletion_began():
+    server = Server().start()
+    for intact, terminating in ((1, 1), (3, 2), (5, 40)):
+        key = f"/registry/ex.io/widgets/shop/w{intact}"
+        for i in range(intact + terminating):
+            put(server, key, resource("Widget", "w", deleting=i >= intact, version=i))
+            put(server, "other", "x")
+        delete(server, key)
+        contains(ctl(server, "undelete", key)[2], "deletionTimestamp")
+        equal(state(server, key), {key: resource("Widget", "w", version=intact - 1)})
+    ctl(server, "compaction", str(put(server, key, resource("Widget", "w", deleting=True))))
+    delete(server, key)
+    contains(refused(server, "undelete", key), "--backup")
+    equal(state(server, key), {})
+    server.stop()
+
+
+SHOP = {  # in an order that does not restore correctly
+    "/k/namespaces/shop": resource("Namespace", "ns"),
+    "/k/a.io/pods/shop/grandchild": resource("Pod", "c", owner="b"),
+    "/k/b/shop/child": resource("ReplicaSet", "b", owner="a"),
+    "/k/secrets/shop/s": "k8s:enc:aescbc:v1:key1:ciphertext",
+    "/k/deployments/shop/parent": resource("Deployment", "a"),
+    "/k/persistentvolumeclaims/shop/data": resource("PersistentVolumeClaim", "claim", volumeName="pv-1"),
+    "/k/services/specs/shop/web": resource("Service", "web", clusterIP="10.0.0.7"),
+    "/k/services/endpoints/shop/web": resource("Endpoints", "endpoints", owner="web"),
+}
+UNRELATED = ("/k/events/shop/e", "/k/pods/shop2/p", "/k/pods/sho/p", "/k/pods/other/shop", "/k/clusterroles/shop", "/k/health",
+             "/k/a.io/things/shop", "/k2/pods/shop/p")
+UNDELETE_SHOP = ("undelete", "--namespace=shop", "--etcd-prefix=k/")
+
+
+def delete_shop(server, keep=()):
+    put_all(server, [*SHOP.items(), *((key, resource("Other", key)) for key in UNRELATED)])
+    for _ in range(2):
+        put(server, "/k/namespaces/shop", resource("Namespace", "ns", deleting=True))
+    for key in (*UNRELATED, *reversed(SHOP)):
+        if key not in keep:
+            delete(server, key)
+
+
+@test
+def a_terminating_namespace_comes_back_with_owners_first_and_nothing_else():
+    server = Server().start()
+    claim, intact = "/k/persistentvolumeclaims/shop/data", "/k/deployments/shop/parent"
+    delete_shop(server, keep=("/k/namespaces/shop", claim, intact))
+    put(server, claim, resource("PersistentVolumeClaim", "claim", deleting=True))
+    # The namespace controller deletes one more object after the plan was made.
+    with Faster(server, "volumeName", lambda: "/k/namespaces/shop" in state(server) or delete(server, intact)) as way:
+        _, output, warnings = ctl(way, *UNDELETE_SHOP)
+    equal(output, "Namespace shop as of revision 2: 7 created, 1 updated, 1 deleted, 1 unchanged\n")
+    equal(state(server), SHOP)
+    written = {key: int(kv["mod_revision"]) for key, kv in rows(server).items()}
+    order = [written[key] for key in (intact, "/k/b/shop/child", "/k/a.io/pods/shop/grandchild", "/k/secrets/shop/s", "/k/namespaces/shop")]
+    equal(order, sorted(set(order)))
+    for part in ("still terminating", "volume contents", "CustomResourceDefinition pods.a.io does not exist"):
+        contains(warnings, part)
+    server.stop()
+
+
+@test
+def the_plan_of_a_recreated_namespace_keeps_new_objects_and_reports_what_is_lost():
+    server = Server().start()
+    delete_shop(server)
+    put_all(server, [("/k/namespaces/shop", resource("Namespace", "new")), ("/k/deployments/shop/parent", resource("Deployment", "new a")),
+                     ("/k/services/specs/other/db", resource("Service", "db", clusterIPs=["10.0.0.7"]))])
+    status, output, warnings = ctl(server, *UNDELETE_SHOP, "--dry-run", "--command-timeout=50s", check=False)
+    equal((status, output), (1, "+ /k/persistentvolumeclaims/shop/data  (revision 2)\n+ /k/secrets/shop/s  (revision 2)\n"
+                                "Namespace shop as of revision 2: 2 created, 0 updated, 0 deleted, 0 unchanged, 6 skipped "
+                                "(dry run: nothing is written)\n"), warnings)
+    for part in ("parent was recreated", "grandchild is skipped", "cluster IP 10.0.0.7 now belongs to /k/services/specs/other/db",
+                 "pv-1, which has been deleted"):
+        contains(warnings, part)
+    put(server, "/k/namespaces/opaque", "k8s:enc:aescbc:v1:key1:ciphertext")
+    ctl(server, "compaction", str(revision(server)))
+    delete(server, "/k/namespaces/opaque")
+    contains(refused(server, *UNDELETE_SHOP), "--backup")
+    contains(refused(server, "undelete", "--namespace=opaque", "--etcd-prefix=/k"), "encrypted")
+    server.stop()
+
+
+# ---- the web UI's server ---------------------------------------------------------------------------------------------
+
+@test
+def the_web_ui_applies_only_what_it_has_previewed():
+    server = Server().start()
+    then = put(server, "app/a", "old")
+    put(server, "app/a", "new")
+    put(server, "app/b", "new")
+    revert = {"operation": "revert", "key": b64("app/"), "prefix": True, "revision": str(then)}
+    with Ui(server.url) as ui:
+        equal(ui.ask("/ui/undo/apply", {"plan": ui.ask("/ui/undo/preview", revert)[1]["plan"]})[0], 403)
+    with Ui(server.url, f"--rev={then}") as ui:
+        found = ui.ask("/v3/kv/range", span(""))[1]
+        equal((found["header"]["revision"], [kv["value"] for kv in found["kvs"]]), (str(then), [b64("old")]))
+        contains(ui.ask("/ui/undo/preview", revert)[1]["message"], "past state")
+    with Ui(server.url, "--write") as ui:
+        for change, part in (({"prefx": True}, "unknown"), ({"revision": "x"}, "positive"), ({"revision": None}, "positive"),
+                             ({"key": "%"}, "base64"), ({"namespace": "a"}, "namespace"), ({"operation": "x"}, "operation"),
+                             ({"time_ms": 5}, "exclude"), ({"revision": None, "time_ms": 5}, "--backup")):
+            contains(ui.ask("/ui/undo/preview", revert | change)[1]["message"], part, change)
+        now = ui.ask("/ui/undo/preview", revert | {"revision": None, "time_ms": int(time.time() * 1000)})
+        equal(now[0] == 200 or "--backup" in now[1]["message"], True, now)
+        stale = ui.ask("/ui/undo/preview", revert)[1]
+        equal([(one["action"], one["key"]) for one in stale["changes"]], [("update", b64("app/a")), ("delete", b64("app/b"))])
+        put(server, "app/b", "newer")
+        outcome = ui.ask("/ui/undo/apply", {"plan": stale["plan"]})[1]
+        equal((outcome["complete"], outcome["not_applied"], state(server)), (False, 2, {"app/a": "new", "app/b": "newer"}))
+        plan = {"plan": ui.ask("/ui/undo/preview", revert)[1]["plan"]}
+        ctl(server, "compaction", str(put(server, "app/c", "after the preview")))
+        equal(ui.ask("/ui/undo/apply", plan)[1], {"complete": True, "applied": {"create": 0, "update": 1, "delete": 1}, "unknown": 0,
+                                                  "not_applied": 0, "warnings": []})
+        equal((ui.ask("/ui/undo/apply", plan)[0], state(server)), (404, {"app/a": "old", "app/c": "after the preview"}))
+        put_all(server, [(f"many/{i}", "") for i in range(1003)])
+        delete(server, "many/", True)
+        many = ui.ask("/ui/undo/preview", {"operation": "undelete", "key": b64("many/"), "prefix": True})[1]
+        equal((many["counts"]["create"], len(many["changes"]), many["more"]), (1003, 1000, 3))
+    server.stop()
+
+
+run()
