@@ -23,13 +23,15 @@ static FALLIBLE load_config(struct own_member *member, struct env *env, const ch
 {
     static const char *const environment[] = {NULL};
     char *client_url = mem_printf("--listen-client-urls=unix://%s", socket);
+    /* The web UI connects to advertised URLs, where the default would name another server. */
+    char *advertised_url = mem_printf("--advertise-client-urls=unix://%s", socket);
     char *peer_url = mem_printf("--listen-peer-urls=unix://%s.peer", socket);
     const char *argv[] = {
         "etcd",
         "--data-dir",
         data_dir,
         client_url,
-        "--advertise-client-urls=http://localhost:2379",
+        advertised_url,
         peer_url,
         "--unsafe-no-fsync",
         "--quota-backend-bytes=-1",
@@ -47,6 +49,7 @@ static FALLIBLE load_config(struct own_member *member, struct env *env, const ch
     int status = 0;
     enum config_verdict verdict = config_load(&input, &member->config, &status);
     mem_free(client_url);
+    mem_free(advertised_url);
     mem_free(peer_url);
     return verdict == CONFIG_RUN ? ERR_OK : errf(why, ERR_INVALID, "%s cannot be served", data_dir);
 }

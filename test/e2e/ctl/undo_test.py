@@ -251,6 +251,8 @@ def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
     equal([read(*words, f"--rev={then}", "--backup", folder) for words in readers], wanted)
     with Ui(server.url, "--backup", folder, f"--rev={then}") as ui:
         equal(ui.ask("/ui/info")[1]["fixed"], {"revision": str(then), "at": "", "backup": folder})
+        equal([member["clientURLs"] for member in ui.ask("/v3/cluster/member/list", {})[1]["members"]], [ui.ask("/ui/info")[1]["endpoints"]],
+              "the temporary member advertises no other server's address")
         equal([kv["value"] for kv in ui.ask("/v3/kv/range", span(""))[1]["kvs"]], [b64("1"), b64("22")])
     contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder)[2], "before the deletion of 1 of these keys")
     equal(state(server, "app/"), {"app/a": "changed", "app/b": "22"})
