@@ -169,6 +169,12 @@ static void handle_end(struct change_feed *feed, const struct client_watch_updat
     } else if (feed->route == ROUTE_PROXY_WIDE && !feed->is_in_response) {
         feed->route = ROUTE_PROXY_NARROW;
         restart_soon(feed);
+    } else if (strstr(update->error, "received message larger than max") != NULL) {
+        /* Upstream's proxy does not fragment responses. */
+        end_feed(feed, arena_printf(
+                           &feed->arena,
+                           "%s: raise --max-recv-bytes, or connect to a member instead of a proxy",
+                           update->error));
     } else {
         end_feed(feed, update->error);
     }

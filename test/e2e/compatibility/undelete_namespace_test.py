@@ -38,6 +38,10 @@ def populate(cluster, namespace, finalizers=()):
                   resource("v1", "Secret", "password", namespace, stringData={"password": "hunter2"}),
                   resource("v1", "PersistentVolumeClaim", "data", namespace, spec={
                       "volumeName": "gone", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}),
+                  {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": namespace},
+                   "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}},
+                  resource("v1", "PersistentVolumeClaim", "retained", namespace, spec={
+                      "volumeName": namespace, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}),
                   resource("example.com/v1", "Widget", "w", namespace, {"finalizers": list(finalizers)}, spec={"size": 7}))
     found = inventory(cluster, namespace)
     cluster.apply(*(resource("v1", "ConfigMap", f"of-{name}", namespace,
@@ -47,6 +51,7 @@ def populate(cluster, namespace, finalizers=()):
     def is_complete():
         kinds = [kind for kind, _ in inventory(cluster, namespace)]
         return kinds.count("Pod") == 3 and {"EndpointSlice", "ServiceAccount"} <= set(kinds) and kinds.count("ConfigMap") == 3
+    wait_until(lambda: cluster.get("pvc", "retained", "-n", namespace)["status"]["phase"] == "Bound", "the claim to be bound")
     wait_until(is_complete, "the controllers' objects")
     return inventory(cluster, namespace)
 
@@ -57,6 +62,9 @@ def check_recovery(cluster, namespace, before):
     equal(cluster.get("namespace", namespace)["status"]["phase"], "Active")
     equal(base64.b64decode(cluster.get("secret", "password", "-n", namespace)["data"]["password"]), b"hunter2")
     equal(cluster.get("widget", "w", "-n", namespace)["spec"], {"size": 7})
+    wait_until(lambda: cluster.get("pv", namespace)["status"]["phase"] == "Bound", "the retained volume to be bound again")
+    address = cluster.get("service", "web", "-n", namespace)["spec"]["clusterIP"]
+    wait_until(lambda: cluster.run("get", "ipaddress", address).returncode == 0, "the cluster IP to be reserved again", 240)
     cluster.kubectl("scale", "deployment", "web", "-n", namespace, "--replicas=4")
     wait_until(lambda: len(cluster.get("pods", "-n", namespace)["items"]) == 4, "the controllers to manage the Deployment again")
 
