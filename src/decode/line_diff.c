@@ -152,7 +152,8 @@ static bool find_overlap(const struct search *search, int32_t width, int32_t hei
     if ((width - height + edits + search->backward.edits) % 2 != 0) {
         return false;
     }
-    for (int32_t k = -edits; k <= edits; k += 2) {
+    /* Among equally short scripts, the highest diagonal is the one that removes before it adds. */
+    for (int32_t k = edits; k >= -edits; k -= 2) {
         int32_t ahead = reach_of(&search->forward, k);
         int32_t behind = reach_of(&search->backward, width - height - k);
         if (ahead != UNREACHED && behind != UNREACHED && ahead + behind >= width) {
@@ -169,7 +170,7 @@ static int32_t furthest_diagonal(const struct frontier *frontier)
     int32_t best_distance = -1;
     for (int32_t k = -frontier->edits; k <= frontier->edits; k += 2) {
         int32_t x = reach_of(frontier, k);
-        if (x != UNREACHED && 2 * x - k > best_distance) {
+        if (x != UNREACHED && 2 * x - k >= best_distance) {
             best = k;
             best_distance = 2 * x - k;
         }

@@ -104,14 +104,13 @@ static bool has_copy(struct masker *masker, struct slice text, const struct node
 /* kubectl, kapp, Rancher and operators record the applied manifest in an annotation, some of them
  * compressed. Such a copy may be outdated, so a search for the current entries is not sufficient. */
 static bool may_be_copy(struct masker *masker, const struct node *annotation,
-                        const struct node *secret)
+                        const struct node *data, const struct node *string_data)
 {
     struct slice text = annotation->text;
     return annotation->type != NODE_STRING || contains(annotation->key, "applied") ||
            contains(annotation->key, "original") || contains(text, "\"data\"") ||
            contains(text, "stringData") || contains(text, "data:") ||
-           has_copy(masker, text, tree_get(secret, "data")) ||
-           has_copy(masker, text, tree_get(secret, "stringData"));
+           has_copy(masker, text, data) || has_copy(masker, text, string_data);
 }
 
 static bool is_public_field(const struct node *member)
@@ -139,10 +138,12 @@ static void mask_secret(struct masker *masker, struct node *secret)
             mask(masker, entry);
         }
     }
+    const struct node *data = tree_get(secret, "data");
+    const struct node *string_data = tree_get(secret, "stringData");
     struct node *annotations = tree_get(tree_get(secret, "metadata"), "annotations");
     for (struct node *annotation = annotations == NULL ? NULL : annotations->first;
          annotation != NULL; annotation = annotation->next) {
-        if (may_be_copy(masker, annotation, secret)) {
+        if (may_be_copy(masker, annotation, data, string_data)) {
             mask(masker, annotation);
         }
     }

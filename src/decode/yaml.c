@@ -145,13 +145,16 @@ static void write_indent(struct writer *writer, size_t indent)
 
 static void write_quoted(struct writer *writer, struct slice text, uint8_t quote)
 {
+    static const char letters[] = {
+        [0] = '0',    ['\a'] = 'a', ['\b'] = 'b', ['\t'] = 't', ['\n'] = 'n',
+        ['\v'] = 'v', ['\f'] = 'f', ['\r'] = 'r', [0x1b] = 'e'};
     struct buf *out = writer->out;
     buf_append_byte(out, quote);
     while (text.len > 0 && !is_full(writer)) {
         uint32_t rune = 0;
         size_t len = utf8_decode(text, &rune);
-        if (rune == '\n' || rune == '\r' || rune == '\t') {
-            buf_append_str(out, rune == '\n' ? "\\n" : rune == '\r' ? "\\r" : "\\t");
+        if (rune < sizeof(letters) && letters[rune] != 0) {
+            buf_printf(out, "\\%c", letters[rune]);
         } else if (needs_escape(rune)) {
             buf_printf(out, rune < 0x100 ? "\\x%02X" : "\\u%04X", rune);
         } else {
