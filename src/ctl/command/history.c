@@ -147,6 +147,9 @@ static void show_line(const struct history *history, const Mvccpb__Event *event,
         diff_values(pb_bytes(kv->key),
                     event->prev_kv == NULL ? SLICE_EMPTY : pb_bytes(event->prev_kv->value),
                     pb_bytes(kv->value), history->diff, out);
+        if (event->prev_kv == NULL && kv->version != 1) {
+            buf_append_str(out, "\\ The previous value is no longer in the history.\n");
+        }
     }
 }
 
