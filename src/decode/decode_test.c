@@ -133,7 +133,7 @@ TEST(decode, every_copy_of_a_secret_is_masked_until_requested)
         "\"}}]}",
         "[" JSON_SECRET "\"stringData\":{\"p\":\"" PASSWORD "\"}}]",
         "{\"copy\":\"{\\\"kind\\\": \\\"Secret\\\",\\\"data\\\":\\\"" PASSWORD "\\\"}\"}",
-        "\xd9\xd9\xf7\xa2\x44kind\x46Secret\x44\x64\x61ta\xa1\x41p\x48" PASSWORD,
+        ("\xd9\xd9\xf7\xa2\x44kind\x46Secret\x44\x64\x61ta\xa1\x41p\x48" PASSWORD),
     };
     for (size_t i = 0; i < ARRAY_LEN(values); i++) {
         assert_false(reveals_password(SLICE_EMPTY, slice_str(values[i]), false));

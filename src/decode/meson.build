@@ -19,3 +19,5 @@ units += [
   ['decode', files('decode_test.c'), decode_dep],
   ['line_diff', files('line_diff_test.c'), decode_dep],
 ]
+
+fuzzers += [['decode', files('decode_fuzz.c'), decode_dep]]
