@@ -5,6 +5,7 @@
  *                        ├── page/         index.html and what it loads, in the binary
  *                        ├── net/gateway   POST /v3/…: JSON to gRPC calls inside the process
  *                        │     └── forward.c   these calls, to the cluster ───────┐
+ *                        ├── decode.c      POST /ui/decode, /ui/diff              │
  *                        ├── members.c     GET /ui/members: each member's status ─┤ src/client ── cluster
  *                        ├── search.c      POST /ui/search: names and values ─────┤
  *                        └── scrape.c      GET /ui/metrics: a member's /metrics ──┘
