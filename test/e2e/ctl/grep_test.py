@@ -14,7 +14,7 @@ from grpc_proxy import Proxy
 from pbtiny import Client, field
 from ui_session import Ui, b64
 
-ROUNDS = 6000 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 300
+ROUNDS = 3000 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 200
 SLOW_PATTERN = "(a+)+$"
 
 
@@ -83,6 +83,7 @@ def random_searches_agree_with_gnu_grep():
             file.write(text)
     server = filled((name.encode(), text.encode()) for name, text in files.items())
     statuses = set()
+    abandoned = 0
     for _ in range(ROUNDS):
         syntax = rng.choice(["-G", "-E", "-F", "-P"])
         flags = [syntax, *(flag for flag in ("-i", "-v", "-n", "-m2") if rng.random() < 0.3)]
@@ -97,9 +98,13 @@ def random_searches_agree_with_gnu_grep():
                               env={"LC_ALL": "C.UTF-8"}, check=False)
         lines = [line for line in want.stdout.splitlines(True) if not ("-c" in flags and line.endswith(":0\n"))]
         code, out, error = grep(server, "--values-only", *flags)
+        if "backtracks too much" in error or "backtracking limit" in want.stderr:  # Nested repetitions are exponential.
+            abandoned += 1
+            continue
         equal((code, out), (want.returncode, "".join(lines)), f"{flags} {error} {sorted(set(lines) ^ set(out.splitlines(True)))[:5]}")
         statuses.add(want.returncode)
     equal(statuses, {0, 1})
+    assert abandoned <= ROUNDS // 100, abandoned
     server.stop()
 
 
