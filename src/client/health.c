@@ -338,7 +338,8 @@ struct health health_classify(struct arena *arena, const Etcdserverpb__MemberLis
     }
     if (list == NULL) {
         add_rows_without_list(&evidence);
-        health->note = health->via_proxy ? "the gRPC proxy hides the member list"
+        health->note = health->via_proxy
+                           ? "the gRPC proxy hides the member list, so failed members are not shown"
                        : health->state == HEALTH_NO_LEADER
                            ? "the member list requires authentication, which requires a leader"
                            : "the member list is unavailable";

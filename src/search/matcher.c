@@ -10,7 +10,7 @@
 /* This is the cost of trying one item of a pattern. Passing over a byte costs 1. */
 #define STEP_COST 8
 #define MATCH_LIMIT 100000000
-/* This bounds the backtracking state. It suffices to repeat a group over a value of 1.5 MB. */
+/* This bounds the backtracking state. A group can repeat some hundred thousand times within it. */
 #define STACK_BYTES_MAX ((size_t)64 * 1024 * 1024)
 #define STACK_BYTES_MIN ((size_t)32 * 1024)
 

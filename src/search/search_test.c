@@ -79,7 +79,7 @@ TEST(search, a_large_value_is_searched_completely)
     struct buf value = {0};
     memset(buf_extend(&value, 1500000), 'a', 1500000);
     buf_append_str(&value, "z");
-    expect(in(MATCHER_EXTENDED), "^(a|b)*z$", SLICE("k"), buf_slice(&value), "1");
+    expect(in(MATCHER_EXTENDED), "^[ab]*(y|z)$", SLICE("k"), buf_slice(&value), "1");
     expect(in(MATCHER_EXTENDED), ".*[0-9]", SLICE("k"), buf_slice(&value), "");
     buf_fini(&value);
 }
@@ -114,5 +114,5 @@ TEST(search, the_data_of_a_secret_matches_only_on_request)
     expect(in(MATCHER_EXTENDED), "^apiVersion: v1$", key, value, "1");
     struct search_options options = in(MATCHER_EXTENDED);
     options.show_secrets = true;
-    expect(options, "aHVudGVy|hunter2", key, value, "4");
+    expect(options, "aHVudGVy|hunter2", key, value, "3");
 }

@@ -9,7 +9,7 @@
  *    "keys": true,           searches key names
  *    "values": true,         searches values; Kubernetes objects are decoded first
  *    "show_secrets": false,  masked data of Secrets never matches
- *    "revision": "0",        a number or a decimal string; 0 is the current revision
+ *    "revision": "0",        a number or a decimal string; 0 is the revision that the web UI shows
  *    "cursor": "..."}        from the previous response; the other members must stay the same
  *
  * Response:

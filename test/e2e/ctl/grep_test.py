@@ -129,6 +129,8 @@ def names_formats_and_errors():
         contains(error, message)
     revision = json.loads(ctl(server, "del", "other", "-w", "json")[1])["header"]["revision"]
     equal((grep(server, "json", "other")[0], grep(server, f"--rev={revision - 1}", "json", "other")[1]), (1, "other:json\n"))
+    with Ui(server.url, f"--rev={revision - 1}") as ui:
+        equal([keys_of(search(ui, pattern="other", revision=wanted)) for wanted in (0, str(revision))], [["other"], []])
     with open("/dev/full", "wb") as full:
         equal(subprocess.run(command(server, "json"), stdout=full, stderr=subprocess.DEVNULL, check=False).returncode, 2)
     server.stop()

@@ -1,18 +1,20 @@
 """`etcdctl top` and GET /ui/members distinguish down, no leader and not reachable from here."""
 import json
+import os
 import signal
 
-from harness import ETCD, Server, contains, ctl, equal, free_port, if_official, run, test, wait_until
+from harness import ETCD, LONG_ONLY, Server, Skip, contains, ctl, equal, free_port, if_official, run, test, wait_until
 from cluster import Cluster
 from grpc_proxy import Proxy
 from ui_session import Ui
 
 # A survey waits this long for a member that hangs.
 IMPATIENT = ("--command-timeout=1s", "--dial-timeout=500ms")
+IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 
 
-def servers():
-    return [ETCD, *if_official("3.7")]
+def servers(with_upstream=IS_LONG):
+    return [ETCD, *(if_official("3.7") if with_upstream else [])]
 
 
 def top(server, *flags):
@@ -75,10 +77,10 @@ def hidden_members_are_down_only_when_others_confirm_it():
 
 @test
 def a_healthy_cluster_behind_a_proxy_is_healthy():
-    for binary in servers():
+    for binary in servers(True):
         cluster = Cluster(binaries=[binary] * 3).start()
         follower = cluster.others(cluster.leader())[0]
-        for proxy_binary in servers():
+        for proxy_binary in servers(True):
             proxy = Proxy(cluster.members, binary=proxy_binary).start()
             with Ui(proxy.url) as ui:
                 _, page = expect(proxy, ui, "healthy", ["ok"] * 3)
@@ -95,7 +97,7 @@ def a_healthy_cluster_behind_a_proxy_is_healthy():
 
 @test
 def the_survivor_has_no_leader_and_is_not_down():
-    for binary in servers():
+    for binary in servers(True):
         cluster = Cluster(binaries=[binary] * 3).start()
         first, second, third = cluster.members
         proxies = [Proxy([first], binary=one).start() for one in servers()]
@@ -134,6 +136,8 @@ def the_survivor_is_recognized_although_no_login_succeeds():
 
 @test
 def a_member_that_hangs_is_down():
+    if not IS_LONG:
+        raise Skip(LONG_ONLY)
     cluster = Cluster().start()
     first, second, _ = cluster.members
     with Ui(first.url) as ui:

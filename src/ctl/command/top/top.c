@@ -397,11 +397,11 @@ static void look(struct top *top, uint64_t timeout_ns)
 }
 
 /* Surveys the cluster until a member responds or --command-timeout has passed. */
-static int find_members(struct top *top)
+static int find_members(struct top *top, uint64_t timeout_ns)
 {
     mono_ns deadline = ctl__deadline(top->ctl);
     for (;;) {
-        members_ask(&top->members, top->ctl->command_timeout_ns);
+        members_ask(&top->members, timeout_ns);
         while (!members_are_asked(&top->members)) {
             loop_turn(top->ctl->loop, true);
         }
@@ -409,7 +409,10 @@ static int find_members(struct top *top)
         if (result->health.state != HEALTH_UNKNOWN) {
             return CTL_OK;
         }
-        if (result->status != GRPC_UNAVAILABLE || env_now_mono(top->ctl->env) >= deadline) {
+        bool may_recover =
+            result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED;
+        timeout_ns = top->ctl->command_timeout_ns;
+        if (!may_recover || env_now_mono(top->ctl->env) >= deadline) {
             return ctl__fail_text(top->ctl, CTL_ERROR, slice_str(result->error));
         }
         ctl__sleep(top->ctl, INTERVAL_MIN_NS);
@@ -541,7 +544,10 @@ static int top_run(const struct command_call *call)
         /* The watch starts first, on a given endpoint: an advertised URL may lead to another cluster. */
         top.watcher = client_watcher_new(members_client(&top.members), true);
         watch_start(&top);
-        code = find_members(&top);
+        const struct terminal *terminal = ctl->terminal;
+        bool is_watched =
+            !is_once && terminal->take_keys != NULL && terminal->rows(terminal->ctx) > 0;
+        code = find_members(&top, is_watched ? LIVE_TIMEOUT_NS : ctl->command_timeout_ns);
     }
     if (code == CTL_OK) {
         if (!is_once && live_open(&top.live, ctl)) {
