@@ -60,6 +60,13 @@ static void on_interrupt(void *ctx, struct env *env, void (*interrupt)(int signu
     posix_on_signal(env, SIGTERM, interrupt, arg);
 }
 
+static void on_closed_pipe(void *ctx, struct env *env, void (*closed)(int signum, void *arg),
+                           void *arg)
+{
+    (void)ctx;
+    posix_on_signal(env, SIGPIPE, closed, arg);
+}
+
 static bool is_watched(void *ctx)
 {
     (void)ctx;
@@ -97,6 +104,7 @@ int main(int argc, char **argv, char **environment)
         .stop_group = posix_stop_group,
         .exit_text = posix_exit_text,
         .on_interrupt = on_interrupt,
+        .on_closed_pipe = on_closed_pipe,
         .is_watched = is_watched,
         .take_keys = take_keys,
         .rows = rows,

@@ -60,6 +60,9 @@ struct terminal {
      * there are none. */
     void (*on_interrupt)(void *ctx, struct env *env, void (*interrupt)(int signum, void *arg),
                          void *arg);
+    /* This does the same for a write to a closed pipe, which then fails. It may be NULL. */
+    void (*on_closed_pipe)(void *ctx, struct env *env, void (*closed)(int signum, void *arg),
+                           void *arg);
     /* Whether a person reads standard error as it is written. NULL: it is not. */
     bool (*is_watched)(void *ctx);
     /* From now on keys are read one by one as they are typed, and not shown; or as before again.

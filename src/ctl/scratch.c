@@ -5,14 +5,19 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-static void on_interrupt(int signum, void *arg)
+static void remove_and_exit(int signum, void *arg)
 {
     struct ctl *ctl = arg;
-    if (ctl->catches_interrupt) {
-        return;
-    }
     scratch_remove(ctl, ctl->scratch);
-    exit(128 + signum); /* as a shell tells of a signal */
+    exit(128 + signum); /* A shell reports a signal in the same way. */
+}
+
+static void on_interrupt(int signum, void *arg)
+{
+    const struct ctl *ctl = arg;
+    if (!ctl->catches_interrupt) {
+        remove_and_exit(signum, arg);
+    }
 }
 
 static const char *new_path(struct ctl *ctl, const char *prefix)
@@ -32,6 +37,9 @@ FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why)
     const char *prefix = arena_printf(&ctl->arena, "%s/etcdctl", scratch_parent(ctl));
     if (terminal->on_interrupt != NULL && ctl->scratch == NULL) {
         terminal->on_interrupt(terminal->ctx, ctl->env, on_interrupt, ctl);
+    }
+    if (terminal->on_closed_pipe != NULL && ctl->scratch == NULL) {
+        terminal->on_closed_pipe(terminal->ctx, ctl->env, remove_and_exit, ctl);
     }
     ctl->scratch = new_path(ctl, prefix);
     TRY(disk_mkdir(ctl->env->disk, ctl->scratch, 0700, why));

@@ -298,6 +298,8 @@ static int search_all(struct grep *grep, int64_t revision)
     progress_end(&grep->progress);
     pager_fini(&pager);
     if (has_output_failed(grep)) {
+        /* With --backup, the loop handles a closed pipe, and exits without a message. */
+        loop_turn(grep->ctl->loop, false);
         return ctl__fail(grep->ctl, GREP_ERROR, "cannot write to standard output");
     }
     if (grep->output == GREP_NOTHING && grep->has_match) {

@@ -199,6 +199,22 @@ def a_search_reads_one_revision_and_reports_its_compaction():
 
 
 @test
+def a_backup_is_searched_and_a_closed_pipe_leaves_no_copy_of_it():
+    server = filled((b"k%03d" % i, b"match " + b"x" * 2000) for i in range(200))
+    backup, temporary = scratch("backup"), scratch("tmp")
+    service = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "backup", "run", "--to", backup], stderr=subprocess.DEVNULL)
+    wait_until(lambda: grep(server, "--backup", backup, "-l", "match", "k199")[1] == "k199\n", "the first snapshot")
+    service.terminate()
+    service.wait()
+    server.stop()
+    process = subprocess.Popen(command(server, "--backup", backup, "match"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0,
+                               env=dict(os.environ, TMPDIR=temporary))
+    equal((process.stdout.read(1), len(os.listdir(temporary))), (b"k", 1))
+    process.stdout.close()
+    equal((process.stderr.read(), process.wait(), os.listdir(temporary)), (b"", 128 + signal.SIGPIPE, []))
+
+
+@test
 def large_values_take_bounded_memory():
     server = filled([(b"a%03d" % i, b"small") for i in range(150)] + [(b"b%03d" % i, "é".encode() * 749_990 + b"needle") for i in range(80)])
     report = os.path.join(scratch("time"), "peak")
