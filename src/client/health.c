@@ -141,6 +141,7 @@ static struct health_member *add_row(struct evidence *evidence, const Etcdserver
                                      const struct health_probe *probe, bool is_running)
 {
     struct health_member *row = &evidence->health.members[evidence->health.count++];
+    is_running = is_running && probe != NULL;
     *row = (struct health_member){.member = member,
                                   .state = !is_running         ? HEALTH_MEMBER_UNREACHABLE
                                            : has_leader(probe) ? HEALTH_MEMBER_OK

@@ -126,7 +126,10 @@ static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
     buf_printf(out, ",\"mod_revision\":\"%lld\",\"in_key\":%s,\"line_number\":%llu,\"binary\":%s",
                (long long)kv->mod_revision, in_key ? "true" : "false",
                (unsigned long long)hit.line_number, is_binary ? "true" : "false");
-    append_excerpt(is_binary ? &(struct search_hit){0} : &hit, out);
+    if (is_binary) {
+        hit = (struct search_hit){0};
+    }
+    append_excerpt(&hit, out);
     buf_append_byte(out, '}');
 }
 

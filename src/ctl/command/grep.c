@@ -158,10 +158,11 @@ static struct buf *begin_error(struct grep *grep)
 
 static void append_readable_ranges(struct ctl *ctl, char *role, struct buf *out)
 {
-    Etcdserverpb__AuthRoleGetRequest request = ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
+    Etcdserverpb__AuthRoleGetRequest *request =
+        pb_new(&ctl->arena, &etcdserverpb__auth_role_get_request__descriptor);
     struct ctl_rpc rpc = {
-        .method = METHOD_ROLE_GET, .request = &request, .deadline = ctl__deadline(ctl)};
-    request.role = role;
+        .method = METHOD_ROLE_GET, .request = request, .deadline = ctl__deadline(ctl)};
+    request->role = role;
     const Etcdserverpb__AuthRoleGetResponse *reply =
         ctl__call(ctl, ctl->client, &rpc) ? rpc.reply : NULL;
     for (size_t i = 0; reply != NULL && i < reply->n_perm; i++) {
@@ -180,12 +181,13 @@ static void explain_denial(struct grep *grep, const char *error)
 {
     struct ctl *ctl = grep->ctl;
     struct buf prefixes = {0};
-    Etcdserverpb__AuthUserGetRequest request = ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
+    Etcdserverpb__AuthUserGetRequest *request =
+        pb_new(&ctl->arena, &etcdserverpb__auth_user_get_request__descriptor);
     struct ctl_rpc rpc = {
-        .method = METHOD_USER_GET, .request = &request, .deadline = ctl__deadline(ctl)};
-    request.name =
+        .method = METHOD_USER_GET, .request = request, .deadline = ctl__deadline(ctl)};
+    request->name =
         arena_printf(&ctl->arena, "%s", ctl->options.username == NULL ? "" : ctl->options.username);
-    if (request.name[0] != 0 && ctl__call(ctl, ctl->client, &rpc)) {
+    if (request->name[0] != 0 && ctl__call(ctl, ctl->client, &rpc)) {
         const Etcdserverpb__AuthUserGetResponse *user = rpc.reply;
         for (size_t i = 0; i < user->n_roles; i++) {
             append_readable_ranges(ctl, user->roles[i], &prefixes);
