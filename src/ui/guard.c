@@ -97,8 +97,11 @@ enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *
         return GUARD_OTHER_SITE;
     }
     if (request->is_entry && request->token.len > 0) {
-        if (guard->is_token_used || !is_secret(request->token, guard->token)) {
-            return GUARD_USED_TOKEN;
+        if (!is_secret(request->token, guard->token)) {
+            return GUARD_WRONG_TOKEN;
+        }
+        if (guard->is_token_used) {
+            return GUARD_SERVE;
         }
         guard->is_token_used = true;
         return GUARD_BEGIN_SESSION;

@@ -4,10 +4,13 @@
  * The printed address has a single-use token, which is exchanged for the session secret. The web UI
  * keeps the secret in localStorage and sends it in GUARD_SESSION_HEADER. A cookie would not do:
  * browsers send cookies to every port of a host (RFC 6265 section 8.5), whereas storage is scoped to
- * the origin, port included.
+ * the origin, port included. A WebSocket cannot have that header, and names the secret as a
+ * subprotocol instead.
  *
  * The UI's static files need no secret, because a browser cannot add a header when it loads them;
- * they contain nothing about the cluster. Every request must also pass these checks:
+ * they contain nothing about the cluster. An address whose token is spent therefore still leads to
+ * index.html, without the secret, and the browser that has the secret can open it again.
+ * Every request must also pass these checks:
  *   Host            is the server's own, so that no other site's name leads here (DNS rebinding)
  *   Origin          is the server's own, or is absent
  *   Sec-Fetch-Site  names neither another site nor another port of this host
@@ -47,7 +50,7 @@ enum guard_verdict {
     GUARD_BEGIN_SESSION, /* the token was good: respond with the session secret */
     GUARD_WRONG_HOST,
     GUARD_OTHER_SITE,
-    GUARD_USED_TOKEN, /* or a wrong one */
+    GUARD_WRONG_TOKEN,
     GUARD_NO_SESSION,
 };
 

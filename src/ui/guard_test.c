@@ -37,7 +37,9 @@ TEST(guard, a_token_begins_one_session)
     assert_int_equal(strlen(guard.token), 64);
     assert_string_not_equal(guard.token, guard.session);
     assert_int_equal(guard_judge(&guard, &request), GUARD_BEGIN_SESSION);
-    assert_int_equal(guard_judge(&guard, &request), GUARD_USED_TOKEN);
+    assert_int_equal(guard_judge(&guard, &request), GUARD_SERVE);
+    request.is_entry = false;
+    assert_int_equal(guard_judge(&guard, &request), GUARD_NO_SESSION);
 }
 
 TEST(guard, a_wrong_token_does_not_use_up_the_right_one)
@@ -45,9 +47,9 @@ TEST(guard, a_wrong_token_does_not_use_up_the_right_one)
     struct guard guard = guard_at("127.0.0.1", "8080", false);
     struct guard_request request = {
         .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.session), .is_entry = true};
-    assert_int_equal(guard_judge(&guard, &request), GUARD_USED_TOKEN);
+    assert_int_equal(guard_judge(&guard, &request), GUARD_WRONG_TOKEN);
     request.token = SLICE("7");
-    assert_int_equal(guard_judge(&guard, &request), GUARD_USED_TOKEN);
+    assert_int_equal(guard_judge(&guard, &request), GUARD_WRONG_TOKEN);
     request.token = slice_str(guard.token);
     assert_int_equal(guard_judge(&guard, &request), GUARD_BEGIN_SESSION);
 }

@@ -163,6 +163,23 @@ static bool is_get_or_head(const struct http_request *request)
     return slice_eq_str(http_method(request), "GET") || slice_eq_str(http_method(request), "HEAD");
 }
 
+/* The web UI watches over WebSockets, because a browser limits all tabs together to six HTTP/1.1
+ * connections per host. */
+static bool is_watch_socket(const struct http_request *request)
+{
+    return slice_eq_str(http_path(request), "/ui/watch") && gateway_is_upgrade(request);
+}
+
+/* Returns the session secret that the request presents, or an empty slice. */
+static struct slice session_of(const struct http_request *request)
+{
+    const struct slice scheme = SLICE("Bearer, ");
+    struct slice protocols = field_of(request, "Sec-WebSocket-Protocol");
+    return is_watch_socket(request) && slice_starts(protocols, scheme)
+               ? slice_skip(protocols, scheme.len)
+               : field_of(request, GUARD_SESSION_HEADER);
+}
+
 /* Responds with index.html and the session secret: in a <meta> element for the web UI, and in a
  * header for scripts. A redirect to a URL with the secret would leave it in the browser's history.
  * The response has no ETag, so it is not cached. */
@@ -204,7 +221,7 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
         .host = field_of(request, "Host"),
         .origin = field_of(request, "Origin"),
         .site = field_of(request, "Sec-Fetch-Site"),
-        .session = field_of(request, GUARD_SESSION_HEADER),
+        .session = session_of(request),
         .is_entry = is_entry,
         .is_static = is_get_or_head(request) && file_at(http_path(request)) != NULL,
     };
@@ -225,16 +242,16 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
         turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
                   "cross-site requests are rejected: type the address, or let etcdctl open it");
         return false;
-    case GUARD_USED_TOKEN:
-        turn_away(
-            ui, request, is_entry, GRPC_UNAUTHENTICATED,
-            "the token in this address is invalid or already used: open the address without it in "
-            "the browser that used it, or start `etcdctl ui` again");
+    case GUARD_WRONG_TOKEN:
+        turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
+                  "the token in this address is invalid: open the address that the running "
+                  "`etcdctl ui` has printed");
         return false;
     case GUARD_NO_SESSION:
         turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
-                  "this browser has no session here: start `etcdctl ui` again, and use the address "
-                  "that it prints");
+                  "this browser has no session here: open the address that `etcdctl ui` has "
+                  "printed. If that fails, another browser or program has used the address first: "
+                  "start `etcdctl ui` again");
         return false;
     }
     UNREACHABLE();
@@ -257,6 +274,8 @@ static void route(struct ui *ui, struct http_request *request)
     } else if (slice_starts(path, SLICE("/ui/undo/")) &&
                slice_eq_str(http_method(request), "POST")) {
         ui_undo_serve(ui->undo, request);
+    } else if (is_watch_socket(request)) {
+        gateway_serve(&ui->gateway, request, &method_get(METHOD_WATCH)->spec);
     } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
         gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
     } else if (file != NULL) {

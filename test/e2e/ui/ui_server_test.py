@@ -45,10 +45,10 @@ def the_address_is_good_once_and_begins_a_session() -> None:
         secret = fields[SESSION_HEADER]
         assert re.fullmatch("[0-9a-f]{64}", secret) and secret not in ui.address, secret
         contains(text, f'<meta name="session" content="{secret}">')
-        for path, wanted in ((entry, 403), ("/", 200), ("/?token=", 200), ("/ui/index.html", 200), (f"/ui/index.html?{ui.url.query}", 200)):
+        for path, wanted in ((entry, 200), ("/", 200), ("/?token=", 200), ("/ui/index.html", 200), (f"/ui/index.html?{ui.url.query}", 200)):
             status, fields, text = ui.raw("GET", path, {})
             equal((status, secret in f"{fields}{text}"), (wanted, False), path)
-        contains(ui.raw("GET", entry, {})[2], "start `etcdctl ui` again")
+        contains(ui.raw("GET", "/ui/info", {})[2], "start `etcdctl ui` again")
         equal(ui.raw("GET", "/ui/info", {SESSION_HEADER: secret})[0], 200)
     server.stop()
 
@@ -109,6 +109,11 @@ def other_sites_are_refused() -> None:
         upgrade = {**ui.session, "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
                    "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="}
         equal(ui.raw("GET", "/v3/watch", upgrade)[0], 501, "a WebSocket")
+        secret = upgrade.pop(SESSION_HEADER)
+        for path, offered, origin, wanted in (("/ui/watch", secret, own, 101), ("/ui/watch", secret[:-1], own, 401), ("/ui/watch", "", own, 401),
+                                              ("/ui/watch", secret, "localhost:1", 403), ("/ui/info", secret, own, 401)):
+            fields = {**upgrade, "Sec-WebSocket-Protocol": f"Bearer, {offered}", "Origin": f"http://{origin}"}
+            equal(ui.raw("GET", path, fields)[0], wanted, f"{path} {fields}")
     server.stop()
 
 
