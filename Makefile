@@ -133,7 +133,7 @@ test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transc
 	@tools/run-tests
 
 # End-to-end programs that have a long form, and those that put a cluster under load for TSan.
-LONG_E2E := certificate_forms image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease \
+LONG_E2E := certificate_forms image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease ui_stale \
     client_check client_programs kubernetes kubernetes_decode undo undelete_namespace patroni chaos five_members backup_storm backup_model cluster_settings same_line placement sim
 TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm bench_kubernetes
 

@@ -1,8 +1,9 @@
 /** Users, roles, and who may do what with a key. */
 import { END, fromBase64, isInRange, prefixEnd } from './bytes.js';
-import { call, getJson, Refusal } from './api.js';
-import { errorBox, h, replace, table, withDocs } from './dom.js';
-import { keyNodes, parseTyped } from './show.js';
+import { call, getInfo, Refusal, UNIMPLEMENTED } from './api.js';
+import { errorBox, h, patch, replace, table, withDocs } from './dom.js';
+import { Follower } from './follow.js';
+import { BAD_ESCAPE, keyNodes, parseTyped } from './show.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{start: Bytes, end: Bytes, canRead: boolean, canWrite: boolean}} Permission */
@@ -10,8 +11,7 @@ import { keyNodes, parseTyped } from './show.js';
 
 /** The role that may do everything, whatever it was granted. */
 const ROOT = 'root';
-/** gRPC's code. etcd 3.4 cannot be asked whether users are switched on; then somebody has logged in or not. */
-const UNIMPLEMENTED = 12;
+const INTERVAL_MS = 2000;
 
 /** @param {string} role @returns {Promise<Permission[]>} */
 async function permissionsOf(role) {
@@ -36,26 +36,27 @@ export async function readableRanges(user) {
   return ranges.flat().filter((range) => range.canRead);
 }
 
-/** @returns {Promise<boolean>} whether logins are needed */
-async function areUsersOn() {
+/** @returns {Promise<{enabled?: boolean, authRevision?: string}>} */
+async function readStatus() {
   try {
-    return (/** @type {{enabled?: boolean}} */ (await call('auth/status', {}))).enabled === true;
+    return await call('auth/status', {});
   } catch (error) {
+    // etcd 3.4 has no AuthStatus, so authentication counts as enabled if a user was given.
     if (error instanceof Refusal && error.code === UNIMPLEMENTED) {
-      return (/** @type {import('./api.js').Info} */ (await getJson('/ui/info'))).user !== '';
+      return { enabled: (await getInfo()).user !== '' };
     }
     throw error;
   }
 }
 
-/** @returns {Promise<Rights>} */
-async function readRights() {
+/** @param {boolean} enabled @returns {Promise<Rights>} */
+async function readRights(enabled) {
   /** @type {{users?: string[]}} */
   const { users = [] } = await call('auth/user/list', {});
   /** @type {{roles?: string[]}} */
   const { roles = [] } = await call('auth/role/list', {});
   /** @type {Rights} */
-  const rights = { enabled: await areUsersOn(), users: new Map(), roles: new Map() };
+  const rights = { enabled, users: new Map(), roles: new Map() };
   for (const user of users) {
     rights.users.set(user, await rolesOf(user));
   }
@@ -63,6 +64,25 @@ async function readRights() {
     rights.roles.set(role, await permissionsOf(role));
   }
   return rights;
+}
+
+/**
+ * Calls `draw` with the users and roles, and again when they may have changed.
+ * @param {HTMLElement} element @param {AbortSignal} signal @param {(rights: Rights) => void} draw
+ */
+function followRights(element, signal, draw) {
+  let seen = '';
+  new Follower({
+    name: 'access', element, signal, intervalMs: INTERVAL_MS, onError: (error) => patch(element, errorBox(error)),
+    read: async (isFull) => {
+      const { enabled = false, authRevision } = await readStatus();
+      const version = `${enabled} ${authRevision}`;
+      if (isFull || authRevision === undefined || version !== seen) {
+        draw(await readRights(enabled));
+        seen = version;
+      }
+    },
+  });
 }
 
 /** @param {Permission} permission @returns {string} */
@@ -85,10 +105,10 @@ function whoMayTable(rights, key) {
   return rows.length > 0 ? table(['User', 'May', 'Granted by role'], rows) : h('p', {}, 'No user has access to this key.');
 }
 
-/** @param {Bytes} key @returns {HTMLElement} filled when the answer is there */
-export function whoMay(key) {
+/** @param {Bytes} key @param {AbortSignal} signal @returns {HTMLElement} is kept current until the signal aborts */
+export function whoMay(key, signal) {
   const element = h('div', {}, h('p', { class: 'quiet' }, 'Reading roles …'));
-  readRights().then((rights) => replace(element, rights.enabled ? whoMayTable(rights, key) : h('p', {}, withDocs(NO_USERS))), (error) => replace(element, errorBox(error)));
+  followRights(element, signal, (rights) => patch(element, rights.enabled ? whoMayTable(rights, key) : h('p', {}, withDocs(NO_USERS))));
   return element;
 }
 
@@ -106,22 +126,31 @@ export class AccessView {
   constructor(element) {
     const content = h('div', {}, h('p', { class: 'quiet' }, 'Reading users and roles …'));
     replace(element, h('div', { class: 'page' }, h('h1', {}, 'Access'), content));
-    readRights().then((rights) => this.draw(content, rights), (error) => replace(content, errorBox(error)));
+    this.control = new AbortController();
+    /** @type {Rights | null} */
+    this.rights = null;
+    this.notice = h('div', {});
+    this.result = h('div', { 'aria-live': 'polite' });
+    this.tables = h('div', {});
+    this.key = h('input', {
+      type: 'text', id: 'search', spellcheck: 'false', autocomplete: 'off', 'aria-label': 'Key', placeholder: 'A key, such as config/app',
+      input: () => this.rights && this.draw(this.rights),
+    });
+    followRights(content, this.control.signal, (rights) => {
+      if (!this.rights) {
+        replace(content, this.notice, h('h2', {}, 'Check access to a key'), h('div', { class: 'bar' }, this.key), this.result, this.tables);
+      }
+      this.rights = rights;
+      this.draw(rights);
+    });
   }
 
-  /** @param {HTMLElement} content @param {Rights} rights */
-  draw(content, rights) {
-    const result = h('div', { 'aria-live': 'polite' });
-    const ask = h('input', {
-      type: 'text', id: 'search', spellcheck: false, autocomplete: 'off', 'aria-label': 'Key', placeholder: 'A key, such as config/app',
-      input: () => {
-        const key = parseTyped(ask.value);
-        replace(result, key === null ? 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.' : key !== '' && whoMayTable(rights, key));
-      },
-    });
-    replace(content,
-      !rights.enabled && h('p', { class: 'notice' }, withDocs(NO_USERS)),
-      h('h2', {}, 'Check access to a key'), h('div', { class: 'bar' }, ask), result,
+  /** @param {Rights} rights */
+  draw(rights) {
+    const key = parseTyped(this.key.value);
+    patch(this.notice, !rights.enabled && h('p', { class: 'notice' }, withDocs(NO_USERS)));
+    patch(this.result, key === null ? BAD_ESCAPE : key !== '' && whoMayTable(rights, key));
+    patch(this.tables,
       h('h2', {}, 'Users'), rights.users.size > 0
         ? table(['User', 'Roles'], [...rights.users].map(([user, roles]) => [user, roles.join(', ') || 'none']))
         : h('p', { class: 'quiet' }, 'There are none.'),
@@ -132,5 +161,7 @@ export class AccessView {
         : h('p', { class: 'quiet' }, 'There are none.'));
   }
 
-  close() {}
+  close() {
+    this.control.abort();
+  }
 }

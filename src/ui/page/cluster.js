@@ -1,10 +1,11 @@
 /** The cluster: what is wrong, its members, and plots of the last minutes. */
-import { getJson, metricsOf } from './api.js';
-import { errorBox, h, replace, table, withDocs } from './dom.js';
+import { getJson, getText } from './api.js';
+import { errorBox, h, patch, replace, table, withDocs } from './dom.js';
+import { Follower } from './follow.js';
 import { parseMetrics, quantile, rate } from './metrics.js';
 import { Plot } from './plot.js';
 import { count, duration, size } from './show.js';
-import { lagOf, leaderOf, nameOf, signsOf } from './signs.js';
+import { blindSpotsOf, lagOf, leaderOf, nameOf, signsOf } from './signs.js';
 
 /** @typedef {import('./api.js').Member} Member */
 /** @typedef {import('./api.js').Members} Members */
@@ -18,7 +19,9 @@ import { lagOf, leaderOf, nameOf, signsOf } from './signs.js';
 const learnerRole = (member) => /^7e911ca0[0-9a-f]{8}$/.test(member.id) ? 'replica' : 'learner';
 
 const STATUS_MS = 3000;
+const STATUS_TIMEOUT_MS = 8000;
 const METRICS_MS = 5000;
+const PLOT_MS = 2000;
 const SPAN_SECONDS = 600;
 const SPAN_SECONDS_MIN = 120;
 
@@ -47,44 +50,53 @@ function read({ kind, names }, before, after) {
 /** Readings of each member by its id. They outlive the view, so that coming back finds the last minutes. @type {Map<string, Sample[]>} */
 const samples = new Map();
 
-/** Tells of the cluster's state every few seconds. */
+/** Why the last scrape of a member failed, by its ID. @type {Map<string, string>} */
+const scrapeErrors = new Map();
+
+/** @type {Record<import('./api.js').MemberState, string>} */
+const STATE_NAMES = { ok: 'ok', no_leader: 'no leader', down: 'down', unreachable: 'not reachable from here', not_started: 'not started' };
+
+/** Reads the state of the cluster and the metrics of its members every few seconds. */
 export class ClusterPoll {
-  /** @param {(cluster: Members | null, error: unknown) => void} onAnswer */
-  constructor(onAnswer) {
+  /** @param {HTMLElement} light is marked when the state is stale @param {(cluster: Members | null, error: unknown) => void} onAnswer */
+  constructor(light, onAnswer) {
     this.onAnswer = onAnswer;
     /** @type {Members | null} */
     this.cluster = null;
-    void this.poll();
-    setInterval(() => void this.readMetrics(), METRICS_MS);
+    new Follower({ name: 'cluster status', element: light, signal: new AbortController().signal, intervalMs: STATUS_MS, read: () => this.read() });
   }
 
-  async poll() {
+  async read() {
+    const isFirst = this.cluster === null;
     try {
-      const isFirst = this.cluster === null;
-      this.cluster = /** @type {Members} */ (await getJson('/ui/members'));
-      this.cluster.members.sort((a, b) => nameOf(a) < nameOf(b) ? -1 : 1);
-      this.onAnswer(this.cluster, null);
-      if (isFirst) {
-        void this.readMetrics();
-      }
+      this.cluster = /** @type {Members} */ (await getJson('/ui/members', AbortSignal.timeout(STATUS_TIMEOUT_MS)));
     } catch (error) {
       this.onAnswer(null, error);
+      throw error;
     }
-    setTimeout(() => void this.poll(), STATUS_MS);
+    this.cluster.members.sort((a, b) => nameOf(a) < nameOf(b) ? -1 : 1);
+    this.onAnswer(this.cluster, null);
+    if (isFirst) {
+      void this.scrape();
+    }
   }
 
-  async readMetrics() {
-    if (document.hidden) {
-      return;
-    }
-    for (const { id, endpoint, status } of this.cluster?.members ?? []) {
-      if (status) {
-        const time = Date.now() / 1000;
-        const text = await metricsOf(endpoint, AbortSignal.timeout(METRICS_MS)).catch(() => '');
-        const kept = (samples.get(id) ?? []).filter((sample) => sample.time > time - SPAN_SECONDS);
-        samples.set(id, text === '' ? kept : [...kept, parseMetrics(text, WANTED, time)]);
+  /** Scrapes one member at a time, so that slow members occupy only one of the browser's connections. */
+  async scrape() {
+    for (const { id, endpoint, status } of document.hidden ? [] : this.cluster?.members ?? []) {
+      const time = Date.now() / 1000;
+      const kept = (samples.get(id) ?? []).filter((sample) => sample.time > time - SPAN_SECONDS);
+      samples.set(id, kept);
+      scrapeErrors.delete(id);
+      try {
+        if (status) {
+          kept.push(parseMetrics(await getText(`/ui/metrics?endpoint=${encodeURIComponent(endpoint)}`, AbortSignal.timeout(METRICS_MS)), WANTED, time));
+        }
+      } catch (error) {
+        scrapeErrors.set(id, error instanceof Error ? error.message : String(error));
       }
     }
+    setTimeout(() => void this.scrape(), METRICS_MS);
   }
 }
 
@@ -99,7 +111,7 @@ function sizeCell({ status }) {
 
 /** @param {Members} cluster @returns {HTMLElement} how many more voters may fail, and why not more */
 function toleranceLine({ failureTolerance }) {
-  const [value, meaning] = !failureTolerance ? ['unknown', 'No leader reports it.']
+  const [value, meaning] = !failureTolerance ? ['unknown', 'Only an etcd.c leader that is reachable from here reports it.']
     : [failureTolerance.failures, failureTolerance.reason ? `${failureTolerance.reason}.` : 'This many more voters can fail without quorum loss.'];
   return h('p', { class: 'tolerance' }, h('strong', {}, `Failure tolerance: ${value}.`), ` ${meaning}`);
 }
@@ -109,27 +121,31 @@ export class ClusterView {
   constructor(element) {
     this.signs = h('div', { 'aria-live': 'polite' });
     this.members = h('div', {}, h('p', { class: 'quiet' }, 'Querying the members …'));
-    this.signsText = '';
+    this.scrapeNotes = h('div', {});
+    /** @type {Members | null} */
+    this.cluster = null;
     this.plots = CHARTS.map(({ title, least, format }) => new Plot(title, least, format));
-    replace(element, h('div', { class: 'page' }, h('h1', {}, 'Cluster'), this.signs, this.members,
-      h('h2', {}, 'Recent metrics'), h('div', { class: 'plots' }, this.plots.map((plot) => plot.element))));
+    replace(element, h('div', { class: 'page cluster' }, h('h1', {}, 'Cluster'), this.signs, this.members,
+      h('h2', {}, 'Recent metrics'), this.scrapeNotes, h('div', { class: 'plots' }, this.plots.map((plot) => plot.element))));
+    // The plots advance on their own, so that "now" stays true while no response arrives.
+    this.timer = setInterval(() => this.cluster && this.drawPlots(this.cluster), PLOT_MS);
   }
 
   /** @param {Members | null} cluster @param {unknown} error */
   onCluster(cluster, error) {
     if (!cluster) {
-      replace(this.signs, errorBox(error));
+      patch(this.signs, errorBox(error));
+      replace(this.members);
       return;
     }
+    this.cluster = cluster;
     const signs = signsOf(cluster);
-    const text = JSON.stringify(signs);
-    // Unchanged signs stay, so that a screen reader does not tell them again.
-    if (text !== this.signsText) {
-      this.signsText = text;
-      replace(this.signs, signs.length === 0 ? h('p', { class: 'sign good' }, h('strong', {}, 'All members respond, a leader is elected, and no alarm is active.'))
-        : signs.map(({ level, title, meaning, docs }) => h('div', { class: `sign ${level}` },
-          h('strong', {}, title), h('p', {}, `${meaning} `, withDocs(`See ${docs}.`)))));
-    }
+    const isAllSeen = cluster.isComplete && cluster.members.every(({ status }) => status);
+    patch(this.signs,
+      signs.length === 0 && h('p', { class: 'sign good' },
+        h('strong', {}, isAllSeen ? 'All members respond, a leader is elected, and no alarm is active.' : 'A leader is elected, and no failure is known.')),
+      signs.map(({ level, title, meaning, docs }) => h('div', { class: `sign ${level}` }, h('strong', {}, title), h('p', {}, `${meaning} `, withDocs(`See ${docs}.`)))),
+      blindSpotsOf(cluster).map((text) => h('p', { class: 'sign quiet' }, text)));
     this.drawMembers(cluster);
     this.drawPlots(cluster);
   }
@@ -137,17 +153,21 @@ export class ClusterView {
   /** @param {Members} cluster */
   drawMembers(cluster) {
     const leader = leaderOf(cluster);
-    replace(this.members, table(['Member', 'Role', 'Lag', 'Term', 'Applied', 'Database', 'Version', 'Address'], cluster.members.map((member) => {
-      const { status } = member;
-      const role = !status ? 'away' : member === leader ? 'leader' : member.isLearner ? learnerRole(member) : 'follower';
-      return [[h('b', {}, nameOf(member)), ' ', h('code', { class: 'quiet' }, member.id)], h('span', { class: `role ${role}` }, role),
-        ...status ? [count(lagOf(member, leader) ?? 0), status.raftTerm, count(Number(status.raftAppliedIndex ?? 0)), sizeCell(member), status.version]
+    patch(this.members, table(['Member', 'State', 'Role', 'Lag', 'Term', 'Applied', 'Database', 'Version', 'Address'], cluster.members.map((member) => {
+      const { status, state } = member;
+      const role = member === leader ? 'leader' : member.isLearner ? learnerRole(member) : state === 'ok' ? 'follower' : 'voter';
+      const lag = lagOf(member, leader);
+      return [[h('b', {}, nameOf(member)), ' ', member.id !== '0' && h('code', { class: 'quiet' }, member.id)],
+        h('span', { class: `member-state ${state}`, title: member.error || undefined }, STATE_NAMES[state]), h('span', { class: `role ${role}` }, role),
+        ...status ? [lag === null ? '–' : count(lag), status.raftTerm, count(Number(status.raftAppliedIndex ?? 0)), sizeCell(member), status.version]
           : ['–', '–', '–', '–', '–'], member.endpoint];
     })), toleranceLine(cluster));
   }
 
   /** @param {Members} cluster */
   drawPlots({ members }) {
+    patch(this.scrapeNotes, members.filter(({ id }) => scrapeErrors.has(id)).map((member) =>
+      h('p', { class: 'quiet' }, `No current metrics of ${nameOf(member)}: ${scrapeErrors.get(member.id)}`)));
     const now = Date.now() / 1000;
     const first = Math.min(now, ...[...samples.values()].flatMap((kept) => kept[0]?.time ?? []));
     const span = Math.min(SPAN_SECONDS, Math.max(SPAN_SECONDS_MIN, now - first));
@@ -158,5 +178,7 @@ export class ClusterView {
     }), now, span));
   }
 
-  close() {}
+  close() {
+    clearInterval(this.timer);
+  }
 }

@@ -1,69 +1,71 @@
-/** The lines that differ between two values. */
-import { h } from './dom.js';
-import { textNodes } from './show.js';
-import { comparableLines } from './value.js';
+/** The differences between two values, as hunks whose context expands. `etcdctl ui` computes them (src/ui/decode.h). */
+import { toBase64 } from './bytes.js';
+import { post } from './api.js';
+import { errorBox, h, replace } from './dom.js';
+import { count, textNodes } from './show.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
-/** @typedef {{sign: ' ' | '-' | '+' | '…', text: string}} Line */
+/** @typedef {{op: 'equal' | 'removed' | 'added', lines: string[]}} Run */
+/** @typedef {{masked: boolean, truncated: boolean, note: string, runs: Run[]}} Diff */
+/** @typedef {{op: Run['op'], text: string}} Line */
+/** @typedef {Line | {hidden: Line[]}} Part a line, or unchanged lines that are collapsed */
 
-/** Cells of the table; beyond it the parts that differ are shown as a whole. */
-const CELLS_MAX = 4_000_000;
-const CONTEXT = 2;
+const CONTEXT = 3;
+const LINES_MAX = 400;
+/** Lines that one click adds; more would block the browser noticeably. */
+const EXPAND_LINES = 2000;
+const STYLES = { equal: ['same', ' '], removed: ['removed', '-'], added: ['added', '+'] };
 
-/** @param {string[]} a @param {string[]} b @returns {Line[]} a longest common subsequence stays, the rest goes and comes */
-function compare(a, b) {
-  let start = 0;
-  while (start < a.length && start < b.length && a[start] === b[start]) {
-    start++;
-  }
-  let tail = 0;
-  while (tail < a.length - start && tail < b.length - start && a[a.length - 1 - tail] === b[b.length - 1 - tail]) {
-    tail++;
-  }
-  const from = a.slice(start, a.length - tail);
-  const to = b.slice(start, b.length - tail);
-  /** @type {Line[]} */
-  const lines = a.slice(0, start).map((text) => ({ sign: ' ', text }));
-  const width = to.length + 1;
-  const isSmall = (from.length + 1) * width <= CELLS_MAX;
-  // common[i * width + j]: the length of the longest common subsequence of from[i..] and to[j..].
-  const common = new Uint32Array(isSmall ? (from.length + 1) * width : 0);
-  for (let i = from.length - 1; isSmall && i >= 0; i--) {
-    for (let j = to.length - 1; j >= 0; j--) {
-      common[i * width + j] = from[i] === to[j] ? common[(i + 1) * width + j + 1] + 1
-        : Math.max(common[(i + 1) * width + j], common[i * width + j + 1]);
-    }
-  }
-  for (let i = 0, j = 0; i < from.length || j < to.length;) {
-    if (isSmall && i < from.length && j < to.length && from[i] === to[j]) {
-      lines.push({ sign: ' ', text: from[i++] });
-      j++;
-    } else if (i < from.length && (j === to.length || !isSmall || common[(i + 1) * width + j] >= common[i * width + j + 1])) {
-      lines.push({ sign: '-', text: from[i++] });
-    } else {
-      lines.push({ sign: '+', text: to[j++] });
-    }
-  }
-  return lines.concat(a.slice(a.length - tail).map((text) => ({ sign: ' ', text })));
+/** @param {Run[]} runs @returns {Part[]} */
+function toParts(runs) {
+  return runs.flatMap(({ op, lines }, i) => {
+    const all = lines.map((text) => ({ op, text }));
+    const from = i === 0 ? 0 : CONTEXT;
+    const to = all.length - (i === runs.length - 1 ? 0 : CONTEXT);
+    return op !== 'equal' || to - from < 2 ? all : [...all.slice(0, from), { hidden: all.slice(from, to) }, ...all.slice(to)];
+  });
 }
 
-/** @param {Line[]} lines @returns {Line[]} without equal lines that are far from a change */
-function shorten(lines) {
-  const isNear = lines.map((_, i) => lines.slice(Math.max(0, i - CONTEXT), i + CONTEXT + 1).some(({ sign }) => sign !== ' '));
-  return lines.flatMap((line, i) => isNear[i] ? [line] : i === 0 || isNear[i - 1] ? [{ sign: '…', text: '' }] : []);
+/** @param {Part[]} parts @param {string} label @returns {HTMLElement} a button that is replaced by the parts */
+function expander(parts, label) {
+  const row = h('div', { class: 'expand' }, h('button', {
+    type: 'button', class: 'plain', click: () => row.replaceWith(...drawParts(parts, EXPAND_LINES)),
+  }, `Show ${count(parts.length)} ${label} ${parts.length === 1 ? 'line' : 'lines'}`));
+  return row;
 }
 
-const NAMES = { '-': 'removed', '+': 'added', ' ': 'same', '…': 'same' };
+/** @param {Part[]} parts @param {number} linesMax @returns {HTMLElement[]} */
+function drawParts(parts, linesMax) {
+  const rows = parts.slice(0, linesMax).map((part) => 'hidden' in part ? expander(part.hidden, 'unchanged')
+    : h('div', { class: STYLES[part.op][0] }, h('span', { class: 'diff-sign' }, STYLES[part.op][1]), textNodes(part.text)));
+  return parts.length > linesMax ? [...rows, expander(parts.slice(linesMax), 'more')] : rows;
+}
 
-/** @param {Bytes} before @param {Bytes} after @param {number} [shownMax] lines @returns {HTMLElement} */
-export function diffView(before, after, shownMax = 400) {
-  const lines = before === after ? [] : shorten(compare(comparableLines(before), comparableLines(after)));
-  if (lines.every(({ sign }) => sign === ' ' || sign === '…')) {
-    return h('p', { class: 'quiet' }, before === after ? 'The value is the same.' : 'Only white space or unreadable parts differ.');
+/**
+ * @param {Bytes} key @param {Bytes} before @param {Bytes} after
+ * @param {{linesMax?: number, showsSecrets?: boolean}} [options]
+ * @returns {HTMLElement} is filled when the response arrives
+ */
+export function diffView(key, before, after, { linesMax = LINES_MAX, showsSecrets = false } = {}) {
+  if (before === after) {
+    return h('p', { class: 'quiet' }, 'The value is the same.');
   }
-  const more = lines.length - shownMax;
-  return h('div', { class: 'diff scroll-x', tabindex: 0, role: 'region', 'aria-label': 'Differences' },
-    lines.slice(0, shownMax).map(({ sign, text }) =>
-      h('div', { class: NAMES[sign] }, h('span', { class: 'diff-sign' }, sign), textNodes(text))),
-    more > 0 && h('p', { class: 'quiet' }, `${more} more lines`));
+  const element = h('div', {}, h('p', { class: 'quiet' }, 'Comparing …'));
+  /** @param {boolean} isRevealed */
+  const load = async (isRevealed) => {
+    try {
+      /** @type {Diff} */
+      const diff = await post('/ui/diff', { key: toBase64(key), old: toBase64(before), new: toBase64(after), show_secrets: isRevealed });
+      replace(element,
+        diff.runs.some(({ op }) => op !== 'equal') &&
+          h('div', { class: 'diff scroll-x', tabindex: 0, role: 'region', 'aria-label': 'Differences' }, drawParts(toParts(diff.runs), linesMax)),
+        diff.note !== '' && h('p', { class: 'quiet' }, diff.note),
+        diff.truncated && h('p', { class: 'quiet' }, 'The values are too large to compare in full.'),
+        diff.masked && h('button', { type: 'button', class: 'plain', click: () => load(true) }, 'Reveal secrets'));
+    } catch (error) {
+      replace(element, errorBox(error), h('button', { type: 'button', click: () => load(isRevealed) }, 'Compare again'));
+    }
+  };
+  void load(showsSecrets);
+  return element;
 }

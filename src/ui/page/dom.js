@@ -34,6 +34,45 @@ export function replace(parent, ...children) {
   append(parent, ...children);
 }
 
+/** @param {Node} parent @param {Node[]} wanted */
+function patchNodes(parent, wanted) {
+  wanted.forEach((node, i) => {
+    const old = parent.childNodes[i];
+    if (!old) {
+      parent.appendChild(node);
+    } else if (old.cloneNode(false).isEqualNode(node.cloneNode(false))) {
+      patchNodes(old, [...node.childNodes]);
+    } else {
+      parent.replaceChild(node, old);
+    }
+  });
+  [...parent.childNodes].slice(wanted.length).forEach((node) => node.remove());
+}
+
+/**
+ * Like replace(), but keeps the nodes that are equal, so that a periodic redraw does not lose the focus, a selection
+ * or a click. A kept element keeps its listeners: what they depend on must be in its attributes.
+ * @param {Element} parent @param {Child[]} children
+ */
+export function patch(parent, ...children) {
+  const fragment = document.createDocumentFragment();
+  append(fragment, ...children);
+  patchNodes(parent, [...fragment.childNodes]);
+}
+
+/** @param {string} label @param {() => unknown} click @param {string} [className] @returns {HTMLButtonElement} */
+export function button(label, click, className) {
+  return h('button', { type: 'button', class: className, click }, label);
+}
+
+let lastFieldId = 0;
+
+/** @param {string} text @param {HTMLElement} field @param {string} [hint] @returns {HTMLElement} */
+export function labelled(text, field, hint) {
+  field.id = `field-${++lastFieldId}`;
+  return h('div', { class: 'field' }, h('label', { for: field.id }, text), field, hint && h('p', { class: 'quiet' }, hint));
+}
+
 /**
  * @template {keyof HTMLElementTagNameMap} K
  * @param {K} tag

@@ -1,151 +1,154 @@
-/** Writing a key: its value, a new one, and what to do when somebody else has changed it meanwhile. */
-import { fromHex, fromText, toHex, toText } from './bytes.js';
+/** The form that edits a value or creates a key, with a diff of the changes and the resolution of conflicts. */
+import { TextArea } from './area.js';
 import { diffView } from './diff.js';
-import { errorBox, h, replace } from './dom.js';
-import { toLines } from './fold.js';
-import { compactJson, parseJson } from './json.js';
-import { isEditableText, keyNodes, parseTyped, keyText } from './show.js';
-import { change } from './store.js';
+import { button, errorBox, h, labelled, replace } from './dom.js';
+import { mayDiscardDraft, protectDraft, releaseDraft } from './draft.js';
+import { toEditable } from './editable.js';
+import { isJson } from './json.js';
+import { keyText, requireKey } from './show.js';
+import { change, changeWithTtl } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
 
-let lastId = 0;
+/** The diff and the JSON check wait for this pause in typing. */
+const PAUSE_MS = 400;
+/** A longer text is checked and compared only on request, because either would delay the next keystroke. */
+const AUTOMATIC_MAX = 100_000;
+/** etcd's maximum lease TTL, in seconds. */
+const TTL_MAX = 9_000_000_000;
 
-/** @param {string} text @param {HTMLElement} field @param {string} [hint] @returns {HTMLElement} */
-export function labelled(text, field, hint) {
-  field.id = `field-${++lastId}`;
-  return h('div', { class: 'field' }, h('label', { for: field.id }, text), field, hint && h('p', { class: 'quiet' }, hint));
+/** @param {string} text @returns {number} seconds; 0 for an empty text */
+function parseTtl(text) {
+  const ttl = Number(text);
+  if (text !== '' && (!/^\d+$/.test(text) || ttl < 1 || ttl > TTL_MAX)) {
+    throw new Error(`The TTL must be a whole number of seconds from 1 to ${TTL_MAX}, or empty.`);
+  }
+  return ttl;
 }
 
-/**
- * A form for the value of a key.
- * @param {{key: Bytes | null, prefix?: Bytes, value: Bytes, base: Entry | null, onDone: (key: Bytes) => void, onCancel: () => void}} options
- *   `key` is null if it is to be typed; `base` is what the key held when it was read
- * @returns {HTMLElement}
- */
-export function editor({ key, prefix = '', value, base, onDone, onCancel }) {
-  const isText = isEditableText(value);
-  const name = h('input', { type: 'text', autocomplete: 'off', spellcheck: false, value: keyText(prefix) });
-  const area = h('textarea', { rows: 18, spellcheck: false });
-  const text = toText(value) ?? '';
-  const json = isText ? parseJson(text) : null;
-  // JSON on one line is edited on many, and becomes one line again.
-  const isCompact = json !== null && compactJson(text) === text;
-  area.value = isCompact ? toLines(json).join('\n') : isText ? text : (toHex(value).match(/.{1,32}/g) ?? []).join('\n');
-  const note = h('p', { class: 'note', role: 'status' });
-  const outcome = h('div', {});
-  const save = h('button', { class: 'main', type: 'submit' }, key === null ? 'Create' : 'Save');
+export class Editor {
+  /**
+   * @param {{base: Entry | null, prefix?: Bytes, onDone: (key: Bytes) => void, onCancel: () => void}} options
+   *   `base` is the key as it was read, or null for a new key, whose name begins with `prefix`
+   */
+  constructor(options) {
+    const { base, prefix = '' } = options;
+    this.options = options;
+    this.editable = toEditable(base?.value ?? '');
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    this.timer = undefined;
+    this.name = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false', value: keyText(prefix) });
+    this.ttl = h('input', { type: 'text', inputmode: 'numeric', autocomplete: 'off', placeholder: 'none' });
+    this.area = new TextArea(this.editable.text, this.editable.label, this.editable.hint, () => this.onInput());
+    this.note = h('p', { class: 'note', role: 'status' });
+    this.outcome = h('div', {});
+    this.review = h('div', { class: 'review' });
+    this.save = h('button', { class: 'main', type: 'submit' }, base ? 'Save' : 'Create');
+    this.element = h('form', {
+      class: 'editor', submit: (/** @type {Event} */ event) => this.submit(event), keydown: (/** @type {KeyboardEvent} */ event) => this.onKey(event),
+    },
+    !base && labelled('Key', this.name, 'With escapes where needed: \\n, \\xff, \\\\ for a backslash.'),
+    this.area.element,
+    !base && labelled('TTL in seconds', this.ttl, 'With a TTL, the key gets a new lease and is deleted when it expires.'),
+    h('div', { class: 'actions' }, this.save, base && button('Show changes', () => this.showChanges()), button('Cancel', () => this.cancel()),
+      h('span', { class: 'quiet wide' }, 'Ctrl+Enter saves, Escape cancels')),
+    this.note, this.outcome, this.review);
+    protectDraft(this.element, () => this.area.text() !== this.editable.text || this.name.value !== keyText(prefix) || this.ttl.value !== '');
+  }
 
-  area.addEventListener('input', () => {
-    note.textContent = json && !parseJson(area.value) ? 'The value is no longer valid JSON.' : '';
-  });
+  focus() {
+    (this.options.base ? this.area : this.name).focus();
+  }
 
-  /** @param {Bytes} target @param {Entry | null} from */
-  const write = async (target, from) => {
-    const isStillJson = isCompact && parseJson(area.value) !== null;
-    const bytes = isText ? fromText(isStillJson ? compactJson(area.value) : area.value) : fromHex(area.value);
-    if (bytes === null) {
-      replace(outcome, errorBox('Invalid hexadecimal: write each byte as two digits from 0 to 9 and a to f.'));
+  onInput() {
+    clearTimeout(this.timer);
+    // The diff of the previous text would no longer be what Save writes.
+    this.review.classList.add('outdated');
+    this.timer = setTimeout(() => {
+      if (this.area.length() <= AUTOMATIC_MAX) {
+        this.showChanges();
+      } else {
+        replace(this.review);
+        replace(this.note);
+      }
+    }, PAUSE_MS);
+  }
+
+  showChanges() {
+    const { base } = this.options;
+    const text = this.area.text();
+    this.review.classList.remove('outdated');
+    replace(this.note, this.editable.isJson && !isJson(text) && 'The value is no longer valid JSON.');
+    try {
+      // The editor displays the stored value, so there is no secret left to mask.
+      replace(this.review, base && [h('h3', {}, 'Changes to be saved'), diffView(base.key, base.value, this.editable.toValue(text), { showsSecrets: true })]);
+    } catch (error) {
+      replace(this.review, errorBox(error));
+    }
+  }
+
+  /** @param {KeyboardEvent} event */
+  onKey(event) {
+    if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) {
+      this.submit(event);
+    } else if (event.key === 'Escape' && !event.isComposing) {
+      event.stopPropagation();
+      this.cancel();
+    }
+  }
+
+  cancel() {
+    if (mayDiscardDraft()) {
+      this.options.onCancel();
+    }
+  }
+
+  /** @param {Event} event */
+  submit(event) {
+    event.preventDefault();
+    void this.write(this.options.base);
+  }
+
+  /** @param {Entry | null} expected what the key must hold for the write to happen */
+  async write(expected) {
+    if (this.save.disabled) {
       return;
     }
-    save.disabled = true;
+    clearTimeout(this.timer);
+    this.save.disabled = true;
+    // Text that is typed while the request is in flight would be lost when the editor closes.
+    this.area.setReadOnly(true);
     try {
-      const result = await change(target, bytes, from);
-      if (result.isDone) {
-        onDone(target);
-      } else {
-        replace(outcome, conflict(result.current, bytes, () => write(target, result.current), onCancel));
+      const key = this.options.base?.key ?? requireKey(this.name.value);
+      const value = this.editable.toValue(this.area.text());
+      const ttl = parseTtl(this.ttl.value.trim());
+      const { isDone, current } = await (ttl > 0 ? changeWithTtl(key, value, expected, ttl) : change(key, value, expected));
+      if (!isDone) {
+        this.showConflict(key, current, value);
+      } else if (this.element.isConnected) {
+        releaseDraft();
+        this.options.onDone(key);
       }
     } catch (error) {
-      replace(outcome, errorBox(error));
+      replace(this.outcome, errorBox(error));
     }
-    save.disabled = false;
-  };
+    this.area.setReadOnly(false);
+    this.save.disabled = false;
+  }
 
-  const submit = (/** @type {Event} */ event) => {
-    event.preventDefault();
-    const target = key ?? parseTyped(name.value);
-    if (target === null || target === '') {
-      replace(outcome, errorBox(target === '' ? 'The key must not be empty.' : 'A backslash starts an escape sequence: \\\\ \\n \\t \\xff \\u{1f600}.'));
-    } else {
-      void write(target, base);
-    }
-  };
-  return h('form', {
-    class: 'editor', submit, keydown: (/** @type {KeyboardEvent} */ event) => {
-      if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) {
-        submit(event);
-      } else if (event.key === 'Escape') {
-        event.stopPropagation();
-        onCancel();
-      }
-    },
-  },
-  key === null && labelled('Key', name, 'With escapes where needed: \\n, \\xff, \\\\ for a backslash.'),
-  labelled(isText ? 'Value' : 'Value in hexadecimal, because it is not plain text', area,
-    isCompact ? 'Saved on one line, like the original.' : undefined),
-  note, outcome,
-  h('div', { class: 'actions' }, save, h('button', { type: 'button', click: onCancel }, 'Cancel'),
-    h('span', { class: 'quiet wide' }, 'Ctrl+Enter saves, Escape cancels')));
-}
-
-/** @param {Entry | null} current @param {Bytes} mine @param {() => void} onOverwrite @param {() => void} onTake @returns {HTMLElement} */
-function conflict(current, mine, onOverwrite, onTake) {
-  return h('div', { class: 'conflict', role: 'alert' },
-    h('strong', {}, current ? `Somebody else has changed this key, at revision ${current.mod}.` : 'Somebody else has deleted this key.'),
-    h('p', {}, 'Your change has not been saved.', current && ' Current value (−) and your value (+):'),
-    current && diffView(current.value, mine),
-    h('div', { class: 'actions' }, h('button', { type: 'button', class: 'danger', click: onOverwrite }, 'Overwrite with my value'),
-      h('button', { type: 'button', click: onTake }, 'Keep the current value')));
-}
-
-/**
- * Asks before something that cannot be taken back at once.
- * @param {import('./dom.js').Child} question @param {string} verb @param {() => Promise<void>} act may throw
- */
-export function confirm(question, verb, act) {
-  const outcome = h('div', {});
-  const button = h('button', {
-    type: 'button', class: 'danger', click: async () => {
-      button.disabled = true;
-      try {
-        await act();
-        dialog.close();
-      } catch (error) {
-        replace(outcome, errorBox(error));
-        button.disabled = false;
-      }
-    },
-  }, verb);
-  const dialog = h('dialog', { close: () => dialog.remove() }, h('div', {}, question), outcome,
-    h('div', { class: 'actions' }, button, h('button', { type: 'button', autofocus: true, click: () => dialog.close() }, 'Cancel')));
-  document.body.append(dialog);
-  dialog.showModal();
-}
-
-/** @param {Entry} entry @param {() => void} onDone */
-export function confirmDelete(entry, onDone) {
-  confirm(h('p', {}, 'Delete ', h('code', {}, keyNodes(entry.key)), '? It can be restored from its history until the next compaction.'),
-    'Delete', async () => {
-      const result = await change(entry.key, null, entry);
-      if (!result.isDone && result.current) {
-        throw new Error(`Somebody else has changed this key, at revision ${result.current.mod}. It was not deleted: review the change first.`);
-      }
-      onDone();
-    });
-}
-
-/** Writes an old value again. @param {Entry} old @param {Entry | null} current @param {() => void} onDone */
-export function confirmRestore(old, current, onDone) {
-  confirm(h('div', {},
-    h('p', {}, current ? 'Give ' : 'Create ', h('code', {}, keyNodes(old.key)), ` ${current ? '' : 'again with '}the value of revision ${old.mod}`, current ? ' again?' : '?'),
-    current && diffView(current.value, old.value)),
-  current ? 'Revert' : 'Undelete', async () => {
-    const result = await change(old.key, old.value, current);
-    if (!result.isDone) {
-      throw new Error('Somebody else has changed this key meanwhile. Nothing was written: review the change first.');
-    }
-    onDone();
-  });
+  /** @param {Bytes} key @param {Entry | null} current @param {Bytes} mine */
+  showConflict(key, current, mine) {
+    const title = !current ? 'Somebody else has deleted this key.' : !this.options.base ? 'This key exists already.'
+      : `Somebody else has changed this key, at revision ${current.mod}.`;
+    replace(this.review);
+    replace(this.outcome, h('div', { class: 'conflict', role: 'alert' }, h('strong', {}, title),
+      h('p', {}, 'Your change has not been saved.', current && ' Current value (−) and your value (+):'),
+      current && diffView(key, current.value, mine),
+      h('div', { class: 'actions' }, button('Overwrite with my value', () => this.write(current), 'danger'),
+        button('Keep the current value', () => {
+          releaseDraft();
+          this.options.onCancel();
+        }))));
+  }
 }

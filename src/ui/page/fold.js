@@ -1,4 +1,4 @@
-/** Nested data (JSON, protobuf) as lines that fold. */
+/** JSON as lines that fold. */
 import { append, h } from './dom.js';
 import { count, textNodes } from './show.js';
 
@@ -71,15 +71,11 @@ function draw(item, comma, level, isOpen) {
 
 /** @param {Item} item @returns {HTMLElement} */
 export function foldable(item) {
-  const tops = item.text === '' && item.close === '' ? item.children : [item];
-  return h('div', { class: 'fold' }, tops.map((top) => draw(top, '', 0, true)));
+  return h('div', { class: 'fold' }, draw(item, '', 0, true));
 }
 
-/** @param {Item} item @param {string} [indent] @param {string} [comma] @returns {string[]} all of it, for a comparison */
+/** @param {Item} item @param {string} [indent] @param {string} [comma] @returns {string[]} all of it, indented for editing */
 export function toLines(item, indent = '', comma = '') {
-  if (item.text === '' && item.close === '') {
-    return item.children.flatMap((child) => toLines(child, indent));
-  }
   const start = indent + (item.label === '' ? '' : `${item.label}: `) + item.text;
   if (item.children.length === 0) {
     return [start + (item.kind === 'object' ? item.close : '') + comma];

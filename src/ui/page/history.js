@@ -1,20 +1,30 @@
 /**
- * What has become of a key. Its revisions are read backwards, each a range at the revision before the
- * last one found. Such a walk ends where the key was created; a watch for deletions since the first
- * revision that the server has finds the lives before, and stays for those to come.
+ * The history of a key. Its revisions are read backwards, each with a range at the revision before the
+ * last one found. That walk ends where the key was created; a watch for deletions finds its earlier generations.
  */
-import { fromBase64, toBase64 } from './bytes.js';
-import { Refusal, watch } from './api.js';
+import { toBase64 } from './bytes.js';
+import { Refusal, UNAVAILABLE } from './api.js';
 import { diffView } from './diff.js';
-import { errorBox, h, replace } from './dom.js';
-import { previewNodes, size } from './show.js';
-import { get, toEntry } from './store.js';
-import { timeOf } from './times.js';
+import { errorBox, h, patch, replace } from './dom.js';
+import { Follower } from './follow.js';
+import { size } from './show.js';
+import { firstRevision, get, peek } from './store.js';
+import { forgetTimes, timeOf } from './times.js';
+import { valuePreview } from './value.js';
+import { Watch } from './watch.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
+/** @typedef {{revision: number, entry: Entry | null}} Change `entry` is null for a deletion */
 
-/** @param {number} revision @returns {HTMLElement} empty until its time is known */
+const STEP = 20;
+const DIFF_LINES = 24;
+/** A watch does not report the end of its replay, so the history counts as complete after this much silence. */
+const REPLAY_MS = 500;
+/** A watch that owes a deletion is replaced after this much silence. */
+const PATIENCE_MS = 3000;
+
+/** @param {number} revision @returns {HTMLElement} empty unless its time is known */
 function timeNode(revision) {
   const node = h('time', { class: 'quiet' });
   void timeOf(revision).then((time) => {
@@ -26,134 +36,145 @@ function timeNode(revision) {
   return node;
 }
 
-const STEPS = 20;
-const DIFF_LINES = 24;
-
 export class History {
   /**
    * @param {Bytes} key
+   * @param {AbortSignal} signal closes it
    * @param {{onOpen: (revision: number) => void, onRestore: ((entry: Entry) => void) | null}} options
    */
-  constructor(key, options) {
+  constructor(key, signal, options) {
     this.key = key;
+    this.signal = signal;
     this.options = options;
-    /** @type {Map<number, Entry | null>} by revision; null is a deletion */
-    this.changes = new Map();
-    /** @type {Set<number>} revisions whose value is still to be read */
-    this.ahead = new Set([0]);
+    this.limit = STEP;
+    /** The compaction revision; 0 if there was no compaction. */
     this.first = 0;
-    this.isReading = false;
-    this.control = new AbortController();
+    /** The store's revision at the last read. */
+    this.revision = 0;
+    /** @type {Change[]} newest first; one more than `limit` if there are older ones */
+    this.changes = [];
+    /** @type {number[]} in ascending order */
+    this.deletions = [];
+    /** @type {Map<number, Entry | null>} the key as of a revision */
+    this.cache = new Map();
+    /** @type {Map<string, HTMLElement>} rows are reused, so that expanded diffs stay expanded */
+    this.rows = new Map();
+    /** @type {Watch | null} */
+    this.watch = null;
     this.list = h('ol', { class: 'timeline' });
-    this.foot = h('div', {});
-    this.element = h('div', {}, this.list, this.foot);
-    void this.read();
-    void this.findDeletions(1);
+    this.foot = h('div', {}, h('p', { class: 'quiet' }, 'Reading the history …'));
+    this.element = h('div', { class: 'history' }, this.list, this.foot);
+    this.follower = new Follower({
+      name: 'history', element: this.element, signal, read: () => this.read(), onError: (error) => replace(this.foot, errorBox(error)),
+    });
+    signal.addEventListener('abort', () => this.watch?.close(), { once: true });
   }
 
-  /** Reads the next revisions, newest first. */
   async read() {
-    if (this.isReading) {
-      return;
+    const first = await firstRevision(this.key, this.watch?.error ? 0 : this.first);
+    const { entry, revision } = await peek(this.key);
+    if (!this.watch || this.watch.error || first !== this.first || revision < this.revision) {
+      await this.restart(first, revision);
     }
-    this.isReading = true;
-    try {
-      for (let step = 0; step < STEPS && this.ahead.size > 0 && !this.control.signal.aborted; step++) {
-        const revision = this.ahead.has(0) ? 0 : Math.max(...this.ahead);
-        this.ahead.delete(revision);
-        const entry = revision > 0 && revision < this.first ? null : await get(this.key, revision);
-        if (entry && !this.changes.has(entry.mod)) {
-          this.changes.set(entry.mod, entry);
-          if (entry.version > 1) {
-            this.ahead.add(entry.mod - 1);
-          }
-        }
-      }
-      this.draw();
-    } catch (error) {
-      if (error instanceof Refusal && /compacted/.test(error.message)) {
-        this.ahead.clear();
-        this.draw();
-      } else {
-        replace(this.foot, errorBox(error));
-      }
-    }
-    this.isReading = false;
+    this.revision = revision;
+    this.checkDeletion(entry);
+    this.changes = await this.walk(entry, revision);
+    this.draw();
   }
 
-  /** @param {number} revision */
-  async findDeletions(revision) {
-    const create = { key: toBase64(this.key), start_revision: String(revision), filters: ['NOPUT'] };
-    try {
-      for await (const answer of watch(create, this.control.signal)) {
-        if (answer.compact_revision) {
-          this.first = Number(answer.compact_revision);
-          this.draw();
-          return void this.findDeletions(this.first);
-        }
-        for (const event of answer.events ?? []) {
-          const deleted = Number(event.kv.mod_revision);
-          this.changes.set(deleted, null);
-          this.ahead.add(deleted - 1);
-        }
-        if (answer.events) {
-          await this.read();
-        }
-      }
-    } catch (error) {
-      if (!this.control.signal.aborted) {
-        replace(this.foot, errorBox(error));
-      }
+  /** Forgets everything, because the store may have been compacted or restored. @param {number} first @param {number} revision */
+  async restart(first, revision) {
+    this.signal.throwIfAborted();
+    this.watch?.close();
+    Object.assign(this, { first, revision, changes: [], deletions: [], cache: new Map(), rows: new Map() });
+    forgetTimes();
+    const request = { key: toBase64(this.key), start_revision: String(Math.max(first, 1)), filters: ['NOPUT'] };
+    const watch = new Watch(request, (events) => {
+      events.forEach(({ kv }) => this.deletions.push(Number(kv.mod_revision)));
+      this.follower.refresh();
+    }, ({ error }) => this.follower.fail(error));
+    this.watch = watch;
+    await watch.ready;
+    if (watch.error) {
+      throw watch.error;
     }
   }
 
-  /** Reads what is new since. */
-  refresh() {
-    this.ahead.add(0);
-    void this.read();
+  /** Throws if the key was deleted since the last read, and the watch has not reported it. @param {Entry | null} current */
+  checkDeletion(current) {
+    const shown = this.changes[0]?.entry;
+    if (shown && current?.create !== shown.create && (this.deletions.at(-1) ?? 0) < shown.mod) {
+      if (this.watch && Date.now() - Math.max(this.watch.heardAt, this.follower.confirmedAt) > PATIENCE_MS) {
+        this.watch.close();
+        this.watch = null;
+      }
+      throw new Refusal('A deletion has not arrived yet.', UNAVAILABLE, '');
+    }
+  }
+
+  /** @param {Entry | null} current without its value @param {number} revision of the store @returns {Promise<Change[]>} */
+  async walk(current, revision) {
+    const oldest = Math.max(this.first, 1);
+    const cache = new Map();
+    /** @type {Change[]} */
+    const changes = [];
+    let exists = current !== null;
+    let at = current ? Math.max(current.mod, oldest) : revision;
+    while (at >= oldest && changes.length <= this.limit && !this.signal.aborted) {
+      /** @type {Entry | null} */
+      const entry = exists ? this.cache.get(at) ?? await get(this.key, at) : null;
+      const changed = entry ? entry.mod : this.deletions.filter((deletion) => deletion <= at).at(-1);
+      if (changed === undefined) {
+        break;
+      }
+      cache.set(at, entry);
+      changes.push({ revision: changed, entry });
+      exists = entry?.version !== 1;
+      at = changed - 1;
+    }
+    this.cache = cache;
+    return changes;
   }
 
   draw() {
-    const revisions = [...this.changes.keys()].sort((a, b) => b - a);
-    replace(this.list, revisions.map((revision, i) => this.drawChange(revision, this.changes.get(revisions[i + 1]) ?? null)));
-    replace(this.foot, this.ahead.size > 0
-      ? h('button', { type: 'button', click: () => this.read() }, 'Older')
-      : h('p', { class: 'quiet' }, revisions.length === 0 ? 'This key has no history. ' : '',
-        this.first > 0 ? `History before revision ${this.first} has been compacted.` : 'This is the complete history.'));
+    const { changes, limit } = this;
+    /** @type {Map<string, HTMLElement>} */
+    const rows = new Map();
+    changes.slice(0, limit).forEach((change, i) => {
+      const before = change.entry?.version === 1 ? null : changes[i + 1]?.entry ?? null;
+      const id = `${change.revision} ${before?.mod}`;
+      rows.set(id, this.rows.get(id) ?? this.drawChange(change, before));
+    });
+    this.rows = rows;
+    const wanted = new Set(rows.values());
+    [...this.list.children].filter((row) => !wanted.has(/** @type {HTMLElement} */ (row))).forEach((row) => row.remove());
+    [...wanted].forEach((row, i) => this.list.children[i] === row || this.list.insertBefore(row, this.list.children[i] ?? null));
+
+    const isReplayed = Date.now() - (this.watch?.heardAt ?? 0) > REPLAY_MS;
+    patch(this.foot, changes.length > limit ? h('button', { type: 'button', click: () => this.showOlder() }, 'Older')
+      : h('p', { class: 'quiet' }, !isReplayed ? 'Looking for deletions …' : [changes.length === 0 && 'This key has no history. ',
+        this.first > 0 ? `History before revision ${this.first} has been compacted.` : 'This is the complete history.']));
   }
 
-  /** @param {number} revision @param {Entry | null} before @returns {HTMLElement} */
-  drawChange(revision, before) {
-    const entry = this.changes.get(revision);
+  showOlder() {
+    this.limit += STEP;
+    this.follower.refresh();
+  }
+
+  /** @param {Change} change @param {Entry | null} before @returns {HTMLElement} */
+  drawChange({ revision, entry }, before) {
     if (!entry) {
       return h('li', { class: 'deleted' }, h('div', { class: 'change' }, h('strong', {}, String(revision)), ' deleted', timeNode(revision)));
     }
-    const { onRestore } = this.options;
-    const isKnown = entry.version === 1 || before !== null;
+    const { onOpen, onRestore } = this.options;
     return h('li', {},
       h('div', { class: 'change' }, h('strong', {}, String(revision)), entry.version === 1 ? ' created' : ` changed, version ${entry.version}`,
         h('span', { class: 'quiet' }, size(entry.value.length)), timeNode(revision),
-        h('button', { type: 'button', class: 'plain', click: () => this.options.onOpen(revision) }, 'Open'),
+        // A value that is older than the compaction can only be read at the compaction revision or later.
+        h('button', { type: 'button', class: 'plain', click: () => onOpen(Math.max(revision, this.first)) }, 'Open'),
         onRestore && h('button', { type: 'button', class: 'plain', click: () => onRestore(entry) }, 'Restore')),
-      entry.version > 1 && before ? diffView(before.value, entry.value, DIFF_LINES)
-        : h('p', { class: 'preview' }, previewNodes(entry.value, 200), !isKnown && h('span', { class: 'quiet' }, ' (the previous value is not loaded yet, or was compacted)')));
-  }
-
-  close() {
-    this.control.abort();
-  }
-}
-
-/**
- * Tells of each later change of a key.
- * @param {Bytes} key @param {number} revision the first of interest @param {AbortSignal} signal
- * @param {(entry: Entry, isDeleted: boolean) => void} onChange
- */
-export async function follow(key, revision, signal, onChange) {
-  for await (const answer of watch({ key: toBase64(key), start_revision: String(revision) }, signal)) {
-    const event = answer.events?.at(-1);
-    if (event && fromBase64(event.kv.key) === key) {
-      onChange(toEntry(event.kv), event.type === 'DELETE');
-    }
+      before ? diffView(this.key, before.value, entry.value, { linesMax: DIFF_LINES })
+        : h('p', { class: 'preview' }, valuePreview(this.key, entry.value),
+          entry.version > 1 && h('span', { class: 'quiet' }, ' (the previous value has been compacted)')));
   }
 }

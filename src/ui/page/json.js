@@ -13,14 +13,22 @@ export function compactJson(text) {
   return (text.match(TOKEN) ?? []).join('');
 }
 
-/** @param {string} text @returns {Item | null} null if it is no JSON, or a scalar alone */
-export function parseJson(text) {
+/** @param {string} text @returns {boolean} whether it is a JSON object or array */
+export function isJson(text) {
   if (!/^\s*[[{]/.test(text)) {
-    return null;
+    return false;
   }
   try {
     JSON.parse(text);
+    return true;
   } catch {
+    return false;
+  }
+}
+
+/** @param {string} text @returns {Item | null} null unless it is a JSON object or array */
+export function parseJson(text) {
+  if (!isJson(text)) {
     return null;
   }
   // The text is valid, so its tokens need no further checks.

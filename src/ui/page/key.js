@@ -1,201 +1,192 @@
-/** One key: its value, where it stands, its history, who may use it, and the buttons that change it. */
+/** One key: its value, revisions and history, who may use it, and the buttons that change it. */
 import { idToHex } from './bytes.js';
-import { Refusal } from './api.js';
 import { whoMay } from './access.js';
-import { errorBox, h, replace } from './dom.js';
-import { confirmDelete, confirmRestore, editor } from './editor.js';
-import { follow, History } from './history.js';
+import { confirmDelete, confirmRename } from './dialogs.js';
+import { button, errorBox, h, patch, replace } from './dom.js';
+import { Editor } from './editor.js';
+import { Follower } from './follow.js';
+import { History } from './history.js';
 import { timeLeft } from './leases.js';
 import { link } from './route.js';
 import { count, duration, keyNodes, size } from './show.js';
-import { countKeys, get } from './store.js';
+import { firstRevision, get, peek } from './store.js';
+import { copy, download } from './transfer.js';
+import { UndoDialog } from './undo.js';
 import { valueView } from './value.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
 /** @typedef {'Value' | 'History' | 'Access'} Part */
+/**
+ * @typedef {object} KeyOptions
+ * @property {import('./api.js').Info} info
+ * @property {AbortSignal} signal closes the panel
+ * @property {{part: Part}} memory outlasts the panel, so that the next key opens with the same tab
+ * @property {(key: Bytes) => void} onChanged the user has written this key
+ */
+
+/** A larger value is read again only when its revision has changed, or when the follower demands a full read. */
+const REREAD_MAX = 16 * 1024;
+
+/** @param {Entry | null} a @param {Entry | null} b @returns {boolean} */
+function isSameRevision(a, b) {
+  return a?.mod === b?.mod && a?.create === b?.create && a?.version === b?.version;
+}
 
 export class KeyPanel {
-  /**
-   * @param {HTMLElement} element
-   * @param {{canWrite: boolean, onChanged: (key: Bytes) => void, onOpen: (key: Bytes, revision: number) => void}} options
-   */
-  constructor(element, options) {
-    this.element = element;
-    this.options = options;
-    /** @type {Part} */
-    this.part = 'Value';
-    this.key = '';
-    this.revision = 0;
-    /** @type {Entry | null} */
-    this.entry = null;
-    /** @type {History | null} */
-    this.history = null;
-    this.control = new AbortController();
-    this.isEditing = false;
-    this.notice = h('div', { role: 'status' });
-    this.body = h('div', {});
-  }
-
-  /** @param {Bytes} key @param {number} revision 0 for the present */
-  async show(key, revision) {
-    this.close();
-    const control = new AbortController();
-    this.control = control;
+  /** @param {HTMLElement} parent @param {Bytes} key @param {number} revision 0 for the present @param {KeyOptions} options */
+  constructor(parent, key, revision, options) {
     this.key = key;
     this.revision = revision;
-    this.isEditing = false;
-    try {
-      const entry = await get(key, revision);
-      if (!control.signal.aborted) {
-        this.entry = entry;
-        this.draw();
-        void this.followChanges(control.signal);
-      }
-    } catch (error) {
-      if (!control.signal.aborted) {
-        replace(this.element, this.heading(), errorBox(error));
-      }
+    this.options = options;
+    /** @type {Entry | null} */
+    this.entry = null;
+    /** @type {Entry | null} what the editor started from; null unless the key is being edited */
+    this.edited = null;
+    /** @type {import('./value.js').Choices} */
+    this.choices = { format: null, showsSecrets: false };
+    /** Closes the History or Access tab. */
+    this.partControl = new AbortController();
+    this.isLoaded = false;
+    this.actions = h('div', { class: 'actions' });
+    this.notice = h('div', { role: 'status' });
+    this.facts = h('div', {});
+    this.tabs = h('div', { class: 'tabs', role: 'group', 'aria-label': 'Of this key' });
+    this.value = h('div', {});
+    this.body = h('div', {}, h('p', { class: 'quiet' }, 'Reading …'));
+    this.element = h('div', { class: 'key-panel' },
+      h('div', { class: 'panel-head' }, h('h2', { class: 'key', tabindex: -1 }, keyNodes(key)), this.actions),
+      revision > 0 && h('p', { class: 'notice' }, `As of revision ${revision}. `,
+        h('a', { href: link('keys', key) }, options.info.fixed ? `Show revision ${options.info.fixed.revision}` : 'Show the latest revision')),
+      this.notice, this.facts, this.body);
+    replace(parent, this.element);
+    this.follower = new Follower({
+      name: 'key', element: this.element, signal: options.signal, read: (isFull) => this.read(isFull),
+      onError: (error) => replace(this.body, errorBox(error)),
+    });
+    options.signal.addEventListener('abort', () => this.partControl.abort(), { once: true });
+  }
+
+  /** @param {boolean} isFull */
+  async read(isFull) {
+    const old = this.entry;
+    const found = (await peek(this.key, this.revision)).entry;
+    const isKnown = !isFull && old !== null && old.value.length > REREAD_MAX && isSameRevision(old, found);
+    const entry = isKnown ? old : found && await get(this.key, this.revision);
+    const isPresent = this.revision === 0 && !this.options.info.fixed;
+    const ttl = entry && entry.lease !== '0' && isPresent ? await timeLeft(entry.lease).catch(() => null) : null;
+    if (!this.isLoaded || entry?.value !== old?.value) {
+      replace(this.value, entry ? await valueView(this.key, entry.value, this.choices)
+        : h('p', { class: 'quiet' }, isPresent ? 'There is no such key. If it was deleted, its history may still have it.'
+          : 'There was no such key at this revision.'));
+    }
+    this.options.signal.throwIfAborted();
+    this.entry = entry;
+    this.drawFacts(ttl);
+    if (this.edited) {
+      patch(this.notice, !isSameRevision(this.edited, entry) && h('p', { class: 'notice' },
+        `Somebody has ${entry ? 'changed' : 'deleted'} this key while you edit it${entry ? ` (revision ${entry.mod})` : ''}. Saving will show both.`));
+    } else if (!this.isLoaded || (old === null) !== (entry === null)) {
+      this.drawActions();
+    }
+    if (!this.isLoaded) {
+      this.isLoaded = true;
+      this.choose(this.options.memory.part);
     }
   }
 
-  /** Draws the key anew when somebody changes it; while it is edited, only tells so. @param {AbortSignal} signal */
-  async followChanges(signal) {
-    if (this.revision > 0) {
-      return;
-    }
-    try {
-      const from = (this.entry?.mod ?? 0) + 1;
-      await follow(this.key, this.entry ? from : 0, signal, (entry, isDeleted) => {
-        if (this.isEditing) {
-          replace(this.notice, h('p', { class: 'notice' },
-            `Somebody ${isDeleted ? 'deletes' : 'changes'} this key while you edit it (revision ${entry.mod}). Saving will show both.`));
-          return;
-        }
-        this.entry = isDeleted ? null : entry;
-        this.history?.refresh();
-        this.draw();
-      });
-    } catch {
-      // Without the watch the panel shows what was read; the next request tells of a lost connection.
-    }
-  }
-
-  /** @returns {HTMLElement} */
-  heading() {
-    return h('h2', { class: 'key', tabindex: -1 }, keyNodes(this.key));
-  }
-
-  draw() {
-    const { entry } = this;
+  drawActions() {
+    const canWrite = this.options.info.write;
     const isPast = this.revision > 0;
-    const { canWrite } = this.options;
-    replace(this.notice);
-    replace(this.element,
-      h('div', { class: 'panel-head' }, this.heading(),
-        canWrite && h('div', { class: 'actions' },
-          !isPast && entry && h('button', { type: 'button', click: () => this.edit(entry) }, 'Edit'),
-          !isPast && entry && h('button', { type: 'button', click: () => confirmDelete(entry, () => this.changed()) }, 'Delete'),
-          isPast && entry && h('button', { type: 'button', click: () => this.restore(entry) }, 'Restore this value'))),
-      isPast && h('p', { class: 'notice' }, `As of revision ${this.revision}. `,
-        h('a', { href: link('keys', this.key) }, 'Show the latest revision')),
-      this.notice, entry && this.facts(entry),
-      h('div', { class: 'tabs', role: 'group', 'aria-label': 'Of this key' }, /** @type {Part[]} */ (['Value', 'History', 'Access']).map((part) =>
-        h('button', { type: 'button', 'aria-pressed': String(part === this.part), click: () => this.choose(part) }, part))),
-      this.body);
-    this.drawPart();
+    /** The buttons outlast changes of the key. @param {string} label @param {(entry: Entry) => unknown} act */
+    const action = (label, act) => button(label, () => this.entry && act(this.entry));
+    replace(this.actions, !this.entry
+      ? canWrite && !isPast && button('Undelete', () => new UndoDialog({ operation: 'undelete', scope: 'key', key: this.key }, () => this.changed()))
+      : [canWrite && (isPast ? action('Restore this value', () => this.restore(this.revision))
+        : [action('Edit', (entry) => this.edit(entry)), action('Rename', (entry) => confirmRename(entry, this.options.onChanged)),
+          action('Delete', (entry) => confirmDelete(entry, () => this.changed()))]),
+      action('Copy key', ({ key }) => this.copy(key, 'key')), action('Copy value', ({ value }) => this.copy(value, 'value')),
+      action('Download', ({ key, value }) => download(key, value))]);
   }
 
-  /** @param {Entry} entry @returns {HTMLElement} */
-  facts(entry) {
-    const left = h('span', { class: 'quiet' });
-    if (entry.lease !== '0' && this.revision === 0) {
-      timeLeft(entry.lease).then((seconds) => replace(left, seconds < 0 ? ' expired' : ` ${duration(seconds)} left`), () => {});
-    }
+  /** @param {number | null} ttl seconds that the lease has left; null if that is unknown */
+  drawFacts(ttl) {
+    const { entry } = this;
     /** @param {string} name @param {import('./dom.js').Child} value */
     const fact = (name, value) => h('div', {}, h('dt', {}, name), h('dd', {}, value));
-    return h('dl', { class: 'facts' },
+    patch(this.facts, entry && h('dl', { class: 'facts' },
       fact('Changed at revision', String(entry.mod)), fact('Version', count(entry.version)),
       fact('Created at revision', String(entry.create)), fact('Size', size(entry.value.length)),
-      fact('Lease', entry.lease === '0' ? 'none' : [h('a', { href: link('leases') }, h('code', {}, idToHex(entry.lease))), left]));
+      fact('Lease', entry.lease === '0' ? 'none' : [h('a', { href: link('leases') }, h('code', {}, idToHex(entry.lease))),
+        ttl !== null && h('span', { class: 'quiet' }, ttl < 0 ? ' expired' : ` ${duration(ttl)} left`)])));
   }
 
   /** @param {Part} part */
   choose(part) {
-    this.part = part;
-    this.draw();
+    const { info, memory } = this.options;
+    this.partControl.abort();
+    this.partControl = new AbortController();
+    const { signal } = this.partControl;
+    memory.part = part;
+    patch(this.tabs, /** @type {Part[]} */ (info.fixed ? ['Value', 'History'] : ['Value', 'History', 'Access']).map((name) =>
+      h('button', { type: 'button', 'aria-pressed': String(name === part), click: () => this.choose(name) }, name)));
+    replace(this.body, this.tabs, part === 'Value' ? this.value : part === 'Access' ? whoMay(this.key, signal) : new History(this.key, signal, {
+      onOpen: (revision) => {
+        this.choose('Value');
+        location.hash = link('keys', this.key, revision);
+      },
+      onRestore: info.write ? (entry) => void this.restore(entry.mod) : null,
+    }).element);
   }
 
-  drawPart() {
-    if (this.part !== 'History') {
-      this.history?.close();
-      this.history = null;
-    }
-    if (this.part === 'History') {
-      this.history ??= new History(this.key, {
-        onOpen: (revision) => {
-          this.part = 'Value';
-          this.options.onOpen(this.key, revision);
-        },
-        onRestore: this.options.canWrite ? (entry) => void this.restore(entry) : null,
-      });
-      replace(this.body, this.history.element);
-    } else if (this.part === 'Access') {
-      replace(this.body, whoMay(this.key));
-    } else {
-      replace(this.body, this.entry ? valueView(this.entry.value)
-        : h('p', { class: 'quiet' }, this.revision > 0 ? 'There was no such key at this revision.'
-          : 'There is no such key. If it was deleted, its history may still have it.'));
-    }
-  }
-
-  /** @param {Entry} entry */
-  edit(entry) {
-    this.isEditing = true;
-    const onDone = () => {
-      this.isEditing = false;
-      this.changed();
-    };
-    const form = editor({
-      key: entry.key, value: entry.value, base: entry, onDone, onCancel: () => void this.show(this.key, 0),
-    });
-    replace(this.element, this.heading(), this.notice, form);
-    form.querySelector('textarea')?.focus();
-  }
-
-  /** @param {Entry} old */
-  async restore(old) {
+  /** @param {Bytes} bytes @param {string} what */
+  async copy(bytes, what) {
     try {
-      confirmRestore(old, await get(old.key), () => this.changed());
+      const report = h('p', { class: 'quiet' }, await copy(bytes, what));
+      replace(this.notice, report);
+      setTimeout(() => report.remove(), 4000);
     } catch (error) {
       replace(this.notice, errorBox(error));
     }
   }
 
+  /** @param {Entry} entry */
+  edit(entry) {
+    const leave = () => {
+      this.edited = null;
+      replace(this.notice);
+      this.drawActions();
+      this.choose(this.options.memory.part);
+    };
+    const editor = new Editor({
+      base: entry, onCancel: leave, onDone: () => {
+        leave();
+        this.changed();
+      },
+    });
+    this.edited = entry;
+    this.partControl.abort();
+    replace(this.actions);
+    replace(this.notice);
+    replace(this.body, editor.element);
+    editor.focus();
+  }
+
+  /** Offers to write the value that the key had at a revision. @param {number} revision */
+  async restore(revision) {
+    try {
+      const operation = (await peek(this.key)).entry ? 'revert' : 'undelete';
+      const readable = Math.max(revision, await firstRevision(this.key, 0));
+      new UndoDialog({ operation, scope: 'key', key: this.key, revision: readable }, () => this.changed());
+    } catch (error) {
+      replace(this.notice, errorBox(error));
+    }
+  }
+
+  /** The displayed value is known to be outdated, so the panel is rebuilt. */
   changed() {
-    this.options.onChanged(this.key);
-  }
-
-  close() {
-    this.control.abort();
-    this.history?.close();
-    this.history = null;
-  }
-}
-
-/**
- * What is known of a folder.
- * @param {HTMLElement} element @param {Bytes} prefix @param {number} revision @param {(() => void) | null} onCreate
- */
-export async function showFolder(element, prefix, revision, onCreate) {
-  const sum = h('p', {}, 'Counting …');
-  replace(element, h('div', { class: 'panel-head' }, h('h2', { class: 'key', tabindex: -1 }, keyNodes(prefix)),
-    h('div', { class: 'actions' }, onCreate && h('button', { type: 'button', click: onCreate }, 'New key here'),
-      h('a', { class: 'button', href: link('live', prefix) }, 'Follow changes'))),
-  sum, h('h3', {}, 'Access'), whoMay(prefix));
-  try {
-    replace(sum, `${count(await countKeys(prefix, revision))} keys have this prefix${revision > 0 ? `, as of revision ${revision}` : ''}.`);
-  } catch (error) {
-    replace(sum, error instanceof Refusal ? errorBox(error) : '');
+    if (!this.options.signal.aborted) {
+      this.options.onChanged(this.key);
+    }
   }
 }

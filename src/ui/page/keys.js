@@ -1,14 +1,18 @@
 /** The view of keys: search, the slider over the store's revisions, the tree, and the key or folder chosen in it. */
 import { fromText, prefixEnd } from './bytes.js';
-import { Refusal } from './api.js';
+import { PERMISSION_DENIED, Refusal } from './api.js';
 import { readableRanges } from './access.js';
-import { errorBox, h, replace } from './dom.js';
-import { editor } from './editor.js';
-import { KeyPanel, showFolder } from './key.js';
-import { link } from './route.js';
-import { keyNodes, keyText, parseTyped } from './show.js';
-import { currentRevision, firstRevision } from './store.js';
+import { button, errorBox, h, patch, replace } from './dom.js';
+import { mayDiscardDraft } from './draft.js';
+import { Editor } from './editor.js';
+import { showFolder } from './folder.js';
+import { KeyPanel } from './key.js';
+import { link, parseRoute } from './route.js';
+import { Search } from './search.js';
+import { BAD_ESCAPE, keyNodes, keyText, parseTyped } from './show.js';
+import { Slider } from './slider.js';
 import { Tree } from './tree.js';
+import { UndoDialog } from './undo.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./route.js').Route} Route */
@@ -24,69 +28,73 @@ export class KeysView {
     this.revision = 0;
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     this.timer = undefined;
+    /** Closes what the panel shows. */
+    this.panelControl = new AbortController();
+    /** @type {import('./key.js').KeyOptions['memory']} */
+    this.memory = { part: 'Value' };
+    /** @type {Promise<void> | null} resolves when the tree has been listed */
+    this.listed = null;
 
-    this.search = h('input', {
-      type: 'search', id: 'search', placeholder: 'Search by prefix', title: 'Press / to search', autocomplete: 'off', spellcheck: false,
-      'aria-label': 'Keys that begin with', input: () => this.later(() => this.list()),
+    this.input = h('input', {
+      type: 'search', id: 'search', placeholder: 'Prefix or search text', title: 'Press / to search', autocomplete: 'off', spellcheck: 'false',
+      'aria-label': 'A prefix, or text to search for in key names and values', input: () => this.onInput(),
       keydown: (/** @type {KeyboardEvent} */ event) => this.onSearchKey(event),
     });
-    this.slider = h('input', { type: 'range', 'aria-label': 'Revision of the store', step: 1, input: () => this.onSlide() });
-    this.number = h('output', {}, 'now');
-    this.present = h('a', { class: 'button', href: link('keys') }, 'Now');
+    this.search = new Search();
+    this.offer = h('div', { class: 'offer absent' }, button('Search names and values (Enter)', () => this.startSearch(), 'plain'));
+    this.slider = new Slider(info.fixed?.revision ?? 'now', (revision) => this.travel(revision));
     this.treeElement = h('div', { class: 'tree', role: 'tree', tabindex: 0, 'aria-label': 'Keys' });
     this.message = h('div', { class: 'tree-message' });
     this.panelElement = h('div', { class: 'panel' });
     replace(element, h('div', { class: 'keys' },
       h('div', { class: 'side' },
-        h('div', { class: 'bar' }, this.search,
-          info.write && h('button', { type: 'button', click: () => this.create(this.prefix) }, 'New key')),
-        h('div', { class: 'time' }, h('span', { class: 'quiet' }, 'Revision'), this.slider, this.number, this.present),
-        this.message, this.treeElement),
+        h('div', { class: 'bar' }, this.input, info.write && [button('New key', () => this.create(this.prefix)), button('Undo', () => this.undo())]),
+        this.slider.element, this.search.element, this.offer, this.message, this.treeElement),
       this.panelElement));
     this.element = /** @type {HTMLElement} */ (element.firstElementChild);
 
     this.tree = new Tree(this.treeElement, {
       separator: this.separator,
       onSelect: (key, isFolder) => this.select(key, isFolder),
+      onListed: () => patch(this.message, parseTyped(this.input.value) === null ? h('p', { class: 'notice' }, BAD_ESCAPE)
+        : this.tree.rows.length === 0 && h('p', { class: 'quiet' }, this.prefix === '' ? 'The store has no keys.' : 'No key has this prefix.')),
       onError: (error) => void this.showError(error),
     });
-    this.panel = new KeyPanel(this.panelElement, {
-      canWrite: info.write,
-      onChanged: (key) => {
-        void this.list();
-        this.select(key, false);
-      },
-      onOpen: (key, revision) => {
-        location.hash = link('keys', key, revision);
-      },
-    });
-    this.isListed = false;
-    void this.findRevisions();
   }
 
   /** @param {Route} route */
   update(route) {
-    const isOtherTime = route.revision !== this.revision;
-    const isChosenHere = this.tree.isSelected(route.key, route.isFolder);
-    this.revision = route.revision;
-    this.drawTime();
-    const listed = isOtherTime || !this.isListed ? this.list() : Promise.resolve();
-    this.isListed = true;
-    if (!isChosenHere) {
-      void listed.then(() => this.tree.reveal(route.key));
+    const { key, isFolder, revision } = route;
+    const isOtherTime = revision !== this.revision;
+    this.revision = revision;
+    this.slider.show(revision);
+    if (isOtherTime || !this.listed) {
+      this.list();
     }
-    this.element.classList.toggle('chosen', route.key !== '');
-    this.tree.select(route.key, route.isFolder);
-    if (route.key === '') {
-      this.panel.close();
+    if (isOtherTime && this.search.isOpen()) {
+      this.startSearch();
+    }
+    if (key !== '' && !this.tree.isSelected(key, isFolder)) {
+      void this.listed?.then(() => this.tree.reveal(key));
+    }
+    this.element.classList.toggle('chosen', key !== '');
+    this.tree.select(key, isFolder);
+    const options = { info: this.info, signal: this.clearPanel() };
+    if (key === '') {
       this.welcome();
-    } else if (route.isFolder) {
-      this.panel.close();
-      void showFolder(this.panelElement, route.key, this.revision, this.info.write ? () => this.create(route.key) : null);
+    } else if (isFolder) {
+      showFolder(this.panelElement, key, revision, { ...options, onCreate: () => this.create(key), onChanged: () => this.tree.follower?.refresh() });
     } else {
-      void this.panel.show(route.key, route.revision);
+      new KeyPanel(this.panelElement, key, revision, { ...options, memory: this.memory, onChanged: (changed) => this.showWritten(changed) });
     }
     this.addBack();
+  }
+
+  /** @returns {AbortSignal} for the next contents of the panel */
+  clearPanel() {
+    this.panelControl.abort();
+    this.panelControl = new AbortController();
+    return this.panelControl.signal;
   }
 
   /** On a narrow screen the chosen key hides the tree; this leads back. */
@@ -99,117 +107,113 @@ export class KeysView {
     /** @param {string} key @param {string} what */
     const line = (key, what) => h('div', {}, h('dt', {}, h('kbd', {}, key)), h('dd', {}, what));
     replace(this.panelElement, h('div', { class: 'welcome' }, h('h2', {}, 'Choose a key'),
-      h('dl', {}, line('/', 'search by prefix'), line('↑ ↓', 'move'), line('→ ←', 'open and close a folder'),
+      h('dl', {}, line('/', 'filter by prefix; Enter searches names and values'), line('↑ ↓', 'move'), line('→ ←', 'open and close a folder'),
         line('Enter', 'show a key'), line('Esc', 'leave a field, then the key')),
-      !this.info.write && h('p', { class: 'quiet' }, 'The web UI is read-only. Start etcdctl ui with --write to change data.')));
+      !this.info.write && !this.info.fixed && h('p', { class: 'quiet' }, 'The web UI is read-only. Start etcdctl ui with --write to change data.')));
   }
 
   /** Lists the tree for the prefix that is typed. */
-  async list() {
-    const prefix = parseTyped(this.search.value);
-    if (prefix === null) {
-      replace(this.message, h('p', { class: 'notice' }, 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.'));
-      return;
-    }
-    this.prefix = prefix;
-    replace(this.message);
-    await this.tree.show(prefix, this.revision);
-    if (this.prefix === prefix && this.tree.rows.length === 0) {
-      replace(this.message, h('p', { class: 'quiet' }, prefix === '' ? 'The store has no keys.' : 'No key has this prefix.'));
-    }
+  list() {
+    const prefix = parseTyped(this.input.value);
+    replace(this.message, prefix === null && h('p', { class: 'notice' }, BAD_ESCAPE));
+    this.prefix = prefix ?? this.prefix;
+    this.offer.classList.toggle('absent', this.input.value === '');
+    this.listed = this.tree.show(this.prefix, this.revision);
   }
 
-  /** @param {Bytes} key @param {boolean} isFolder */
-  select(key, isFolder) {
-    this.tree.select(key, isFolder);
-    const target = link(isFolder ? 'folder' : 'keys', key, this.revision);
-    // A folder is opened in the tree; on a narrow screen that must not hide the tree.
-    if (isFolder && matchMedia('(max-width: 760px)').matches) {
-      return;
-    }
+  /** Shows an address, even if it is the current one. @param {string} target */
+  go(target) {
     if (location.hash === target) {
-      void this.panel.show(key, this.revision);
+      this.update(parseRoute(target));
     } else {
       location.hash = target;
     }
   }
 
-  /** @param {Bytes} prefix of the new key */
-  create(prefix) {
-    this.panel.close();
-    this.element.classList.add('chosen');
-    const form = editor({
-      key: null, prefix, value: '', base: null,
-      onDone: (key) => {
-        void this.list();
-        this.select(key, false);
-      },
-      onCancel: () => this.update({ view: 'keys', key: '', isFolder: false, revision: this.revision }),
-    });
-    replace(this.panelElement, h('h2', {}, 'New key'), form);
-    form.querySelector('input')?.focus();
+  /** @param {Bytes} key @param {boolean} isFolder */
+  select(key, isFolder) {
+    // A folder is opened in the tree; on a narrow screen that must not hide the tree.
+    const staysInTree = isFolder && matchMedia('(max-width: 760px)').matches;
+    if (staysInTree || mayDiscardDraft()) {
+      this.tree.select(key, isFolder);
+      if (!staysInTree) {
+        this.go(link(isFolder ? 'folder' : 'keys', key, this.revision));
+      }
+    }
   }
 
-  /** @param {() => void} act */
-  later(act) {
+  /** Shows the present state of a key that the user has written. @param {Bytes} key */
+  showWritten(key) {
+    this.tree.follower?.refresh();
+    this.tree.select('', false);
+    this.go(link('keys', key));
+  }
+
+  /** @param {number} revision 0 for the present */
+  travel(revision) {
+    if (!mayDiscardDraft()) {
+      this.slider.show(this.revision);
+      return;
+    }
+    const { key, isFolder } = this.tree.selected;
+    history.replaceState(null, '', link(isFolder ? 'folder' : 'keys', key, revision));
+    this.update({ view: 'keys', key, isFolder, revision });
+  }
+
+  /** @param {Bytes} prefix of the new key */
+  create(prefix) {
+    if (!mayDiscardDraft()) {
+      return;
+    }
+    this.clearPanel();
+    this.element.classList.add('chosen');
+    const editor = new Editor({ base: null, prefix, onDone: (key) => this.showWritten(key), onCancel: () => this.update(parseRoute(location.hash)) });
+    replace(this.panelElement, h('h2', {}, 'New key'), editor.element);
+    editor.focus();
+  }
+
+  /** Opens the undo dialog for keys that the tree no longer shows. */
+  undo() {
+    new UndoDialog({ operation: 'undelete', scope: 'prefix', key: this.prefix, revision: this.revision }, () => this.tree.follower?.refresh());
+  }
+
+  onInput() {
+    this.search.close();
     clearTimeout(this.timer);
-    this.timer = setTimeout(act, TYPING_MS);
+    this.timer = setTimeout(() => this.list(), TYPING_MS);
+  }
+
+  startSearch() {
+    this.search.start(this.input.value, this.revision);
   }
 
   /** @param {KeyboardEvent} event */
   onSearchKey(event) {
-    if (event.key === 'ArrowDown' || event.key === 'Enter') {
+    if (event.key === 'Enter' && this.input.value !== '') {
+      this.startSearch();
+    } else if (event.key === 'ArrowDown' || event.key === 'Enter') {
       event.preventDefault();
-      this.treeElement.focus();
+      (this.search.results.querySelector('a') ?? this.treeElement).focus();
     } else if (event.key === 'Escape') {
       event.stopPropagation();
-      this.search.value = '';
+      this.input.value = '';
+      this.search.close();
       this.treeElement.focus();
-      void this.list();
+      this.list();
     }
-  }
-
-  /** Gives the slider its ends. */
-  async findRevisions() {
-    try {
-      const last = await currentRevision();
-      this.slider.max = String(last);
-      this.slider.min = String(await firstRevision('\0'));
-    } catch {
-      // Who may not read all keys has no slider; the history of each key remains.
-      this.slider.parentElement?.classList.add('absent');
-    }
-    this.drawTime();
-  }
-
-  drawTime() {
-    const isPast = this.revision > 0;
-    this.slider.value = isPast ? String(this.revision) : this.slider.max;
-    this.number.textContent = isPast ? String(this.revision) : 'now';
-    this.present.classList.toggle('absent', !isPast);
-    this.slider.setAttribute('aria-valuetext', isPast ? `revision ${this.revision}` : 'now');
-  }
-
-  onSlide() {
-    const revision = this.slider.value === this.slider.max ? 0 : Number(this.slider.value);
-    this.number.textContent = revision > 0 ? String(revision) : 'now';
-    this.later(() => {
-      const { key, isFolder } = this.tree.selected;
-      history.replaceState(null, '', link(isFolder ? 'folder' : 'keys', key, revision));
-      this.update({ view: 'keys', key, isFolder, revision });
-    });
   }
 
   /** @param {unknown} error why nothing is listed; who may not read all keys gets those ranges that he may */
   async showError(error) {
-    replace(this.message, errorBox(error));
-    if (error instanceof Refusal && error.code === 7 && this.info.user !== '') {
+    if (!(error instanceof Refusal && error.code === PERMISSION_DENIED && this.info.user !== '')) {
+      patch(this.message, errorBox(error));
+    } else {
       const ranges = await readableRanges(this.info.user).catch(() => []);
-      replace(this.message, h('p', {}, `The user ${this.info.user} has no permission to read this range. Readable ranges:`),
+      patch(this.message, h('p', {}, `The user ${this.info.user} has no permission to read this range. Readable ranges:`),
         h('ul', { class: 'plain-list' }, ranges.map(({ start, end }) => h('li', {}, h('button', {
-          type: 'button', click: () => {
-            this.search.value = keyText(start);
-            void this.list();
+          type: 'button', title: keyText(start), click: () => {
+            this.input.value = keyText(start);
+            this.list();
           },
         }, keyNodes(start), end === prefixEnd(start) && ' …')))),
         ranges.length === 0 && errorBox(error));
@@ -228,7 +232,9 @@ export class KeysView {
 
   close() {
     clearTimeout(this.timer);
-    this.panel.close();
+    this.panelControl.abort();
+    this.search.close();
+    this.slider.close();
     this.tree.close();
   }
 }

@@ -5,11 +5,12 @@
  */
 import { fromBase64, idToHex, prefixEnd, toBase64 } from './bytes.js';
 import { call } from './api.js';
-import { errorBox, h, replace, table } from './dom.js';
-import { confirm } from './editor.js';
+import { confirm } from './dialogs.js';
+import { errorBox, h, patch, replace, table } from './dom.js';
+import { Follower } from './follow.js';
 import { link } from './route.js';
-import { count, duration, keyNodes, previewNodes } from './show.js';
-import { toEntry } from './store.js';
+import { count, counted, duration, keyNodes, previewNodes } from './show.js';
+import { requireQuorum, toEntry } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
@@ -18,6 +19,7 @@ import { toEntry } from './store.js';
 const SHOWN_MAX = 500;
 const AT_ONCE = 4;
 const KEYS_SHOWN = 5;
+const INTERVAL_MS = 2000;
 
 /** @param {string} id @param {boolean} hasKeys @returns {Promise<Lease>} */
 async function readLease(id, hasKeys) {
@@ -58,31 +60,34 @@ export class LeasesView {
     this.info = info;
     this.locks = h('div', {}, h('p', { class: 'quiet' }, 'Reading leases …'));
     this.leases = h('div', {});
-    replace(element, h('div', { class: 'page' },
-      h('div', { class: 'panel-head' }, h('h1', {}, 'Locks and elections'), h('button', { type: 'button', click: () => this.read() }, 'Refresh')),
-      this.locks, h('h1', {}, 'Leases'), this.leases));
-    void this.read();
+    this.control = new AbortController();
+    const page = h('div', { class: 'page' }, h('h1', {}, 'Locks and elections'), this.locks, h('h1', {}, 'Leases'), this.leases);
+    replace(element, page);
+    this.follower = new Follower({
+      name: 'leases', element: page, signal: this.control.signal, intervalMs: INTERVAL_MS, read: () => this.read(),
+      onError: (error) => replace(this.locks, errorBox(error)),
+    });
   }
 
   async read() {
-    try {
-      /** @type {{leases?: {ID: string}[]}} */
-      const answer = await call('lease/leases', {});
-      const ids = (answer.leases ?? []).map(({ ID }) => ID);
-      /** @type {Lease[]} */
-      const leases = [];
-      for (let i = 0; i < Math.min(ids.length, SHOWN_MAX); i += AT_ONCE) {
-        leases.push(...await Promise.all(ids.slice(i, i + AT_ONCE).map((id) => readLease(id, true))));
-      }
-      this.drawLeases(leases.filter(({ ttl }) => ttl >= 0).sort((a, b) => a.ttl - b.ttl), ids.length);
-      await this.drawLocks([...findNames(leases)].sort());
-    } catch (error) {
-      replace(this.locks, errorBox(error));
+    // Upstream etcd lists leases from the member's own state, even without quorum; this read needs a leader.
+    await requireQuorum();
+    /** @type {{leases?: {ID: string}[]}} */
+    const answer = await call('lease/leases', {});
+    // The order by ID keeps the rows in place while leases are renewed.
+    const ids = (answer.leases ?? []).map(({ ID }) => ID).sort((a, b) => BigInt(a) < BigInt(b) ? -1 : 1);
+    /** @type {Lease[]} */
+    const leases = [];
+    for (let i = 0; i < Math.min(ids.length, SHOWN_MAX); i += AT_ONCE) {
+      this.control.signal.throwIfAborted();
+      leases.push(...await Promise.all(ids.slice(i, i + AT_ONCE).map((id) => readLease(id, true))));
     }
+    this.drawLeases(leases.filter(({ ttl }) => ttl >= 0), ids.length);
+    await this.drawLocks([...findNames(leases)].sort(), ids.length > SHOWN_MAX);
   }
 
-  /** @param {Bytes[]} names */
-  async drawLocks(names) {
+  /** @param {Bytes[]} names @param {boolean} isPartial whether some leases were not read */
+  async drawLocks(names, isPartial) {
     const rows = [];
     for (const name of names) {
       const [holder, ...waiting] = await contenders(name);
@@ -93,29 +98,34 @@ export class LeasesView {
             h('li', {}, h('a', { href: link('keys', entry.key) }, h('code', {}, idToHex(entry.lease))), entry.value !== '' && [' ', previewNodes(entry.value, 60)])))]);
       }
     }
-    replace(this.locks, rows.length > 0 ? table(['Name', 'Kind', 'Held by', 'Waiting'], rows)
-      : h('p', { class: 'quiet' }, 'Nobody holds a lock or leads an election.'));
+    patch(this.locks, isPartial && h('p', { class: 'notice' }, `Only the first ${SHOWN_MAX} leases were searched for locks and elections.`),
+      rows.length > 0 ? table(['Name', 'Kind', 'Held by', 'Waiting'], rows)
+        : !isPartial && h('p', { class: 'quiet' }, 'Nobody holds a lock or leads an election.'));
   }
 
   /** @param {Lease[]} leases @param {number} all */
   drawLeases(leases, all) {
-    replace(this.leases, all > SHOWN_MAX && h('p', { class: 'notice' }, `${SHOWN_MAX} of ${count(all)} leases are shown.`),
+    patch(this.leases, all > SHOWN_MAX && h('p', { class: 'notice' }, `${SHOWN_MAX} of ${count(all)} leases are shown.`),
       leases.length === 0 ? h('p', { class: 'quiet' }, 'There are no leases.')
         : table(['Lease', 'Time left', 'Of', 'Keys'].concat(this.info.write ? [''] : []), leases.map((lease) => [
           h('code', {}, idToHex(lease.id)), duration(lease.ttl), duration(lease.granted),
           h('ul', { class: 'plain-list' }, lease.keys.slice(0, KEYS_SHOWN).map((key) => h('li', {}, h('a', { href: link('keys', key) }, h('code', {}, keyNodes(key))))),
             lease.keys.length > KEYS_SHOWN && h('li', { class: 'quiet' }, `and ${count(lease.keys.length - KEYS_SHOWN)} more`)),
-        ].concat(this.info.write ? [h('button', { type: 'button', class: 'plain', click: () => this.revoke(lease) }, 'Revoke')] : []))));
+        ].concat(this.info.write ? [h('button', {
+          type: 'button', class: 'plain', 'data-lease': `${lease.id} ${lease.keys.length}`, click: () => this.revoke(lease),
+        }, 'Revoke')] : []))));
   }
 
   /** @param {Lease} lease */
   revoke(lease) {
-    confirm(h('p', {}, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${count(lease.keys.length)} keys immediately.`),
+    confirm(h('p', {}, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${counted(lease.keys.length, 'key')} immediately.`),
       'Revoke', async () => {
         await call('lease/revoke', { ID: lease.id });
-        await this.read();
+        this.follower.refresh();
       });
   }
 
-  close() {}
+  close() {
+    this.control.abort();
+  }
 }

@@ -25,13 +25,25 @@ export class VirtualList {
     this.observer.observe(scroller);
   }
 
-  /** Draws all rows anew. @param {number} count */
+  /** Redraws the rows. Those that are unchanged keep their elements, so that a click on them is not lost. @param {number} count */
   reset(count) {
     this.count = count;
     this.space.style.height = `${count * this.rowHeight}px`;
-    this.drawn.clear();
-    this.space.replaceChildren();
+    for (const [index, old] of this.drawn) {
+      const row = index < count ? this.place(index) : old;
+      if (!row.isEqualNode(old)) {
+        old.replaceWith(row);
+        this.drawn.set(index, row);
+      }
+    }
     this.update();
+  }
+
+  /** @param {number} index @returns {HTMLElement} */
+  place(index) {
+    const row = this.draw(index);
+    row.style.top = `${index * this.rowHeight}px`;
+    return row;
   }
 
   /** Draws the rows that have come into sight, and removes those that have left it. */
@@ -47,10 +59,10 @@ export class VirtualList {
     }
     for (let index = first; index <= last; index++) {
       if (!this.drawn.has(index)) {
-        const row = this.draw(index);
-        row.style.top = `${index * this.rowHeight}px`;
+        const row = this.place(index);
         this.drawn.set(index, row);
-        this.space.append(row);
+        // Screen readers and the Tab key follow the order of the elements.
+        this.space.insertBefore(row, this.space.children[index - first] ?? null);
       }
     }
   }

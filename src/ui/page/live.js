@@ -1,19 +1,32 @@
-/** Changes below a prefix as they happen, or from a past revision on: the newest first, so many and no more. */
-import { fromBase64, prefixEnd, toBase64 } from './bytes.js';
-import { Refusal, watch } from './api.js';
+/** The changes under a prefix as they happen, or from a past revision on, newest first. */
+import { fromText } from './bytes.js';
 import { errorBox, h, replace } from './dom.js';
+import { Feed } from './feed.js';
+import { Follower } from './follow.js';
 import { VirtualList } from './list.js';
 import { link } from './route.js';
-import { count, keyNodes, keyText, parseTyped, previewNodes, size } from './show.js';
+import { BAD_ESCAPE, clockTime, count, counted, keyNodes, keyText, parseTyped, size } from './show.js';
+import { timeOf } from './times.js';
+import { valuePreview } from './value.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
-/** @typedef {{time: string, revision: number, kind: 'created' | 'changed' | 'deleted', key: Bytes, value: Bytes, size: number}} Change */
+/**
+ * @typedef {object} Change
+ * @property {Date | null | undefined} time undefined until it has been looked up; null if it is unknown
+ * @property {number} revision
+ * @property {'created' | 'changed' | 'deleted'} kind
+ * @property {Bytes} key
+ * @property {Bytes} value
+ * @property {boolean} [isMatch] whether it passes the current text filter; absent until it has been tested
+ */
 
+/** The oldest changes are dropped beyond either limit, and the status line reports it. */
 const KEPT_MAX = 5000;
-const VALUE_KEPT = 200;
+const KEPT_BYTES_MAX = 64 * 1024 * 1024;
+/** Beyond this number, the oldest gaps are reported as one. */
+const GAPS_MAX = 4;
 const ROW_HEIGHT = 26;
 const DRAW_MS = 150;
-const RETRY_MS = 2000;
 
 export class LiveView {
   /** @param {HTMLElement} element */
@@ -22,6 +35,12 @@ export class LiveView {
     this.changes = [];
     /** @type {Change[]} newest first, those that the filter lets through */
     this.shown = [];
+    /** @type {Set<Change>} */
+    this.pendingTimes = new Set();
+    /** @type {{from: number, to: number}[]} */
+    this.gaps = [];
+    this.timesFrame = 0;
+    this.keptBytes = 0;
     this.seen = 0;
     this.drawnAt = 0;
     this.isPaused = false;
@@ -31,18 +50,19 @@ export class LiveView {
     this.timer = undefined;
 
     const restart = () => this.start();
-    this.prefix = h('input', { type: 'text', id: 'search', spellcheck: false, autocomplete: 'off', placeholder: 'All keys, or a prefix', 'aria-label': 'Below the prefix', change: restart });
+    this.prefix = h('input', { type: 'text', id: 'search', spellcheck: 'false', autocomplete: 'off', placeholder: 'All keys, or a prefix', 'aria-label': 'Below the prefix', change: restart });
     this.from = h('input', { type: 'text', inputmode: 'numeric', size: 9, placeholder: 'now', 'aria-label': 'From revision', change: restart });
-    this.filter = h('input', { type: 'text', spellcheck: false, autocomplete: 'off', placeholder: 'Filter by text …', 'aria-label': 'Only keys and values with this text', input: () => this.draw() });
+    this.filter = h('input', { type: 'text', spellcheck: 'false', autocomplete: 'off', placeholder: 'Filter by text …', 'aria-label': 'Only keys and values with this text', input: () => this.refilter() });
     this.kind = h('select', { 'aria-label': 'Kind of change', change: () => this.draw() },
       ['all changes', 'created', 'changed', 'deleted'].map((kind) => h('option', {}, kind)));
     this.pause = h('button', { type: 'button', 'aria-pressed': 'false', click: () => this.togglePause() }, 'Pause');
     this.state = h('p', { class: 'quiet state', role: 'status' });
+    this.notices = h('div', { class: 'notices', role: 'status' });
     this.listElement = h('div', { class: 'live', tabindex: 0, role: 'region', 'aria-label': 'Changes' });
     replace(element, h('div', { class: 'live-page' },
       h('div', { class: 'bar' }, this.prefix, h('label', { class: 'inline' }, 'from revision ', this.from), this.filter, this.kind, this.pause,
         h('button', { type: 'button', click: () => this.clear() }, 'Clear')),
-      this.state, this.listElement));
+      this.notices, this.state, this.listElement));
     this.list = new VirtualList(this.listElement, ROW_HEIGHT, (index) => this.drawRow(index));
   }
 
@@ -53,66 +73,72 @@ export class LiveView {
   }
 
   start() {
+    this.control.abort();
+    this.control = new AbortController();
     this.isWatching = false;
     this.clear();
     const prefix = parseTyped(this.prefix.value);
     const revision = Number(this.from.value.trim() || 0);
     if (prefix === null || !Number.isSafeInteger(revision) || revision < 0) {
-      replace(this.state, prefix === null ? 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.' : 'A revision is a number, such as 42.');
-      return;
-    }
-    this.control.abort();
-    this.control = new AbortController();
-    void this.run(prefix, revision, this.control.signal);
-  }
-
-  /** Watches, and again from where it was after a lost connection. @param {Bytes} prefix @param {number} next @param {AbortSignal} signal */
-  async run(prefix, next, signal) {
-    while (!signal.aborted) {
-      try {
-        const create = { key: toBase64(prefix || '\0'), range_end: toBase64(prefixEnd(prefix)), start_revision: String(next) };
-        for await (const answer of watch(create, signal)) {
-          if (answer.compact_revision) {
-            next = Number(answer.compact_revision);
-            break;
-          }
-          if (answer.canceled) {
-            throw new Refusal(answer.cancel_reason || 'The server canceled the watch.', 7);
-          }
-          this.isWatching = true;
-          next = next || Number(answer.header.revision) + 1;
-          for (const event of answer.events ?? []) {
-            this.add(event);
-            next = Number(event.kv.mod_revision) + 1;
-          }
-          this.drawSoon();
-        }
-      } catch (error) {
-        if (signal.aborted) {
-          return;
-        }
-        replace(this.state, errorBox(error));
-        if (!(error instanceof Refusal) || error.code !== 14) {
-          return;
-        }
-        await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-      }
+      replace(this.state, prefix === null ? BAD_ESCAPE : 'A revision is a number, such as 42.');
+    } else {
+      this.follow(prefix, revision, this.control.signal);
     }
   }
 
-  /** @param {import('./api.js').EventMessage} event */
-  add({ type, kv }) {
-    const value = fromBase64(kv.value);
-    this.changes.push({
-      time: new Date().toLocaleTimeString('en-GB'), revision: Number(kv.mod_revision),
-      kind: type === 'DELETE' ? 'deleted' : kv.version === '1' ? 'created' : 'changed',
-      key: fromBase64(kv.key), value: value.slice(0, VALUE_KEPT), size: value.length,
+  /** @param {Bytes} prefix @param {number} revision @param {AbortSignal} signal */
+  follow(prefix, revision, signal) {
+    const feed = new Feed(prefix, revision, {
+      // The arrival time is the time of a change only while the connection is known to work.
+      onChange: (entry, isDeleted, isReplayed) => this.add(entry, isDeleted, isReplayed || follower.mark() === 'stale' ? undefined : new Date()),
+      onGap: (from, to) => this.addGap(from, to),
+      onRestore: () => {
+        if (!signal.aborted) {
+          this.clear();
+          replace(this.notices, h('p', { class: 'notice' }, 'The store was restored or replaced. The list has restarted at its current revision.'));
+        }
+      },
+      onEnd: ({ error, compactRevision }) => compactRevision > 0 ? follower.refresh() : follower.fail(error),
     });
-    this.seen++;
-    // In steps, since each removal moves all that stay.
-    if (this.changes.length > KEPT_MAX * 1.2) {
-      this.changes.splice(0, this.changes.length - KEPT_MAX);
+    const follower = new Follower({
+      name: 'live changes', element: this.listElement, signal, runsHidden: true, onError: (error) => replace(this.state, errorBox(error)),
+      read: async () => {
+        await feed.check();
+        signal.throwIfAborted();
+        this.isWatching = true;
+        this.drawState();
+      },
+    });
+    signal.addEventListener('abort', () => feed.close(), { once: true });
+  }
+
+  /** @param {number} from @param {number} to */
+  addGap(from, to) {
+    const { gaps } = this;
+    gaps.push({ from, to });
+    if (gaps.length > GAPS_MAX) {
+      gaps.splice(0, 2, { from: gaps[0].from, to: gaps[1].to });
     }
+    this.notices.querySelector('.gaps')?.remove();
+    this.notices.append(h('p', { class: 'notice gaps' }, `Changes in revisions ${gaps.map((gap) => `${gap.from} to ${gap.to}`).join(', ')} `,
+      'may be missing: they were compacted before they could be read.'));
+  }
+
+  /** @param {import('./store.js').Entry} entry @param {boolean} isDeleted @param {Date | undefined} time */
+  add({ key, value, mod, version }, isDeleted, time) {
+    this.changes.push({ time, revision: mod, kind: isDeleted ? 'deleted' : version === 1 ? 'created' : 'changed', key, value });
+    this.keptBytes += key.length + value.length;
+    this.seen++;
+    while (this.changes.length > KEPT_MAX || this.keptBytes > KEPT_BYTES_MAX) {
+      const dropped = /** @type {Change} */ (this.changes.shift());
+      this.keptBytes -= dropped.key.length + dropped.value.length;
+    }
+    this.drawSoon();
+  }
+
+  refilter() {
+    this.changes.forEach((change) => delete change.isMatch);
+    this.draw();
   }
 
   drawSoon() {
@@ -127,10 +153,12 @@ export class LiveView {
   }
 
   draw() {
-    const text = this.filter.value;
-    const kind = this.kind.value;
-    this.shown = this.changes.filter((change) => (this.kind.selectedIndex === 0 || change.kind === kind) &&
-      (text === '' || keyText(change.key).includes(text) || keyText(change.value).includes(text))).reverse();
+    // The text matches literally, and also with its escapes resolved.
+    const needles = [...new Set([fromText(this.filter.value), parseTyped(this.filter.value)])].filter((needle) => needle !== null);
+    this.shown = this.changes.filter((change) => {
+      change.isMatch ??= needles.some((needle) => change.key.includes(needle) || change.value.includes(needle));
+      return change.isMatch && (this.kind.selectedIndex === 0 || change.kind === this.kind.value);
+    }).reverse();
     this.list.reset(this.shown.length);
     this.drawnAt = this.seen;
     this.drawState();
@@ -138,19 +166,42 @@ export class LiveView {
 
   drawState() {
     const kept = this.changes.length < this.seen ? `, the last ${count(this.changes.length)} are kept` : '';
-    this.state.textContent = this.isPaused ? `Paused; ${count(this.seen - this.drawnAt)} changes since.`
-      : !this.isWatching ? 'Connecting …' : this.seen === 0 ? 'Waiting for changes.' : `${count(this.seen)} ${this.seen === 1 ? 'change' : 'changes'}${kept}.`;
+    const text = this.isPaused ? `Paused; ${counted(this.seen - this.drawnAt, 'change')} since.`
+      : this.seen > 0 ? `${counted(this.seen, 'change')}${kept}.` : this.isWatching ? 'Waiting for changes.' : 'Connecting …';
+    if (this.state.textContent !== text) {
+      this.state.textContent = text;
+    }
+  }
+
+  /** Looks up the time of a replayed change, unless its row scrolls out of view first. @param {Change} change */
+  async findTime(change) {
+    const isDrawn = () => [...this.list.drawn.keys()].some((index) => this.shown[index] === change);
+    this.pendingTimes.add(change);
+    const time = await timeOf(change.revision, isDrawn);
+    this.pendingTimes.delete(change);
+    if (time || isDrawn()) {
+      change.time = time;
+      this.timesFrame ||= requestAnimationFrame(() => {
+        this.timesFrame = 0;
+        this.list.reset(this.shown.length);
+      });
+    }
   }
 
   /** @param {number} index @returns {HTMLElement} */
   drawRow(index) {
-    const { time, revision, kind, key, value, size: bytes } = this.shown[index];
-    // The value that a deletion took is that of the revision before.
+    const change = this.shown[index];
+    const { time, revision, kind, key, value } = change;
+    if (time === undefined && !this.pendingTimes.has(change)) {
+      void this.findTime(change);
+    }
+    // The value that a deletion removed is that of the revision before.
     const href = link('keys', key, kind === 'deleted' ? revision - 1 : revision);
     return h('a', { class: `live-row ${kind}`, href, title: keyText(key) },
-      h('span', { class: 'when' }, time), h('span', { class: 'revision' }, String(revision)), h('span', { class: 'kind' }, kind),
-      h('span', { class: 'name' }, keyNodes(key)), h('span', { class: 'preview' }, previewNodes(value, VALUE_KEPT - 1)),
-      h('span', { class: 'size' }, kind === 'deleted' ? '' : size(bytes)));
+      h('span', { class: 'when' }, time === undefined ? '…' : time === null ? 'unknown' : clockTime(time)),
+      h('span', { class: 'revision' }, String(revision)), h('span', { class: 'kind' }, kind),
+      h('span', { class: 'name' }, keyNodes(key)), h('span', { class: 'preview' }, valuePreview(key, value)),
+      h('span', { class: 'size' }, kind === 'deleted' ? '' : size(value.length)));
   }
 
   togglePause() {
@@ -162,7 +213,10 @@ export class LiveView {
 
   clear() {
     this.changes = [];
+    this.keptBytes = 0;
     this.seen = 0;
+    this.gaps = [];
+    replace(this.notices);
     this.draw();
   }
 

@@ -1,9 +1,10 @@
 /** The page's frame: which view is shown, the cluster's light, and the keys that work everywhere. */
-import { getJson } from './api.js';
+import { getInfo } from './api.js';
 import { AccessView } from './access.js';
 import { ClusterPoll, ClusterView } from './cluster.js';
 import { DocsView } from './docs.js';
 import { byId, errorBox, h, replace } from './dom.js';
+import { mayDiscardDraft } from './draft.js';
 import { KeysView } from './keys.js';
 import { LeasesView } from './leases.js';
 import { LiveView } from './live.js';
@@ -31,10 +32,35 @@ let viewName = '';
 /** @type {[Members | null, unknown] | null} */
 let lastAnswer = null;
 
+/**
+ * The other views describe the present, so a past state omits them. A backup is served by a temporary member.
+ * @param {Info} info @param {string} name @returns {boolean}
+ */
+function hasView({ fixed }, name) {
+  return Object.hasOwn(VIEWS, name) && (!fixed || name === 'keys' || name === 'docs' || (name === 'cluster' && fixed.backup === ''));
+}
+
+/** @param {Info} info @returns {string} where the data comes from */
+function sourceOf({ endpoints, fixed }) {
+  return fixed?.backup || `${endpoints[0].replace(/^https?:\/\//, '')}${endpoints.length > 1 ? ` +${endpoints.length - 1}` : ''}`;
+}
+
+/** @param {Info} info */
+function drawHeader(info) {
+  const { fixed } = info;
+  replace(byId('whom'), h('span', { class: 'endpoint', title: fixed?.backup || info.endpoints.join(', ') }, sourceOf(info)),
+    info.user !== '' && h('span', { class: 'user' }, info.user), !info.write && h('span', { class: 'tag' }, 'read-only'));
+  replace(byId('fixed'), fixed && h('p', {}, h('strong', {}, 'This is not the current state. '),
+    `It is ${fixed.backup ? `the backup in ${fixed.backup}` : 'the store'} at revision ${fixed.revision}${fixed.at ? ` (--at ${fixed.at})` : ''}, and is read-only.`));
+  for (const tab of document.querySelectorAll('nav a')) {
+    tab.classList.toggle('absent', !hasView(info, parseRoute(tab.getAttribute('href') ?? '').view));
+  }
+}
+
 /** @param {Info} info */
 function show(info) {
   const route = parseRoute(location.hash);
-  const name = Object.hasOwn(VIEWS, route.view) ? route.view : 'keys';
+  const name = hasView(info, route.view) ? route.view : 'keys';
   if (name !== viewName) {
     view?.close();
     viewName = name;
@@ -42,7 +68,7 @@ function show(info) {
     for (const tab of document.querySelectorAll('nav a')) {
       if (tab.getAttribute('href') === `#/${name}`) {
         tab.setAttribute('aria-current', 'page');
-        document.title = `${tab.textContent} · etcd`;
+        document.title = `${tab.textContent} · ${sourceOf(info)} · etcd`;
       } else {
         tab.removeAttribute('aria-current');
       }
@@ -87,13 +113,14 @@ function onKey(event) {
 
 async function start() {
   try {
-    const info = /** @type {Info} */ (await getJson('/ui/info'));
-    replace(byId('whom'), info.user !== '' && h('span', { class: 'user' }, info.user), !info.write && h('span', { class: 'tag' }, 'read-only'));
-    byId('whom').title = info.endpoints.join(', ');
-    window.addEventListener('hashchange', () => show(info));
+    const info = await getInfo();
+    drawHeader(info);
+    window.addEventListener('hashchange', (event) => mayDiscardDraft() ? show(info) : history.replaceState(null, '', event.oldURL));
     document.addEventListener('keydown', onKey);
     show(info);
-    new ClusterPoll(onCluster);
+    if (hasView(info, 'cluster')) {
+      new ClusterPoll(byId('light'), onCluster);
+    }
   } catch (error) {
     replace(main, h('div', { class: 'page' }, errorBox(error)));
   }

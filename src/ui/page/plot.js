@@ -92,10 +92,10 @@ export class Plot {
     }));
   }
 
-  /** @param {Point[]} points @returns {Point | undefined} the one under the pointer */
+  /** @param {Point[]} points @returns {Point | undefined} the one at the pointer or the present, if there is a reading near that time */
   nearest(points) {
-    const { pointer } = this;
-    return pointer === null ? points.at(-1) : points.reduce((/** @type {Point | undefined} */ best, point) =>
-      !best || Math.abs(point.time - pointer) < Math.abs(best.time - pointer) ? point : best, undefined);
+    const time = this.pointer ?? this.now;
+    return points.filter((point) => Math.abs(point.time - time) <= GAP_SECONDS)
+      .sort((a, b) => Math.abs(a.time - time) - Math.abs(b.time - time))[0];
   }
 }

@@ -112,12 +112,12 @@ export function previewNodes(value, length) {
   return nodes;
 }
 
-/** @param {Bytes} value @returns {boolean} whether it can be edited as text without a change to the rest of it */
-export function isEditableText(value) {
-  const text = toText(value);
-  // A text field turns \r into \n, and shows nothing of a control character.
-  return text !== null && !text.matchAll(UNSEEN_IN_LINES).next().value;
+/** @param {string} text @returns {boolean} whether it has characters that valueNodes() shows as escapes */
+export function hasUnseen(text) {
+  return text.search(UNSEEN_IN_LINES) >= 0;
 }
+
+export const BAD_ESCAPE = 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.';
 
 const ESCAPE = /\\(?:x([0-9a-f]{2})|u\{([0-9a-f]{1,6})\}|([nrt\\]))|([^\\]+)|(\\)/giu;
 const LONG = new Map([['n', '\n'], ['r', '\r'], ['t', '\t'], ['\\', '\\']]);
@@ -139,11 +139,30 @@ export function parseTyped(typed) {
   return bytes;
 }
 
+/** @param {string} typed @returns {Bytes} the key; throws if it is empty or has an invalid escape */
+export function requireKey(typed) {
+  const key = parseTyped(typed);
+  if (!key) {
+    throw new Error(key === '' ? 'The key must not be empty.' : BAD_ESCAPE);
+  }
+  return key;
+}
+
 const number = new Intl.NumberFormat('en-US', { maximumFractionDigits: 1 });
 
 /** @param {number} value @returns {string} */
 export function count(value) {
   return number.format(value);
+}
+
+/** @param {number} value @param {string} noun in the singular @returns {string} such as "1 key" or "2 keys" */
+export function counted(value, noun) {
+  return `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+}
+
+/** @param {Date} time @returns {string} local time, with the date unless it is today */
+export function clockTime(time) {
+  return time.toDateString() === new Date().toDateString() ? time.toLocaleTimeString('sv-SE') : time.toLocaleString('sv-SE');
 }
 
 /** @param {number} bytes @returns {string} */

@@ -11,9 +11,8 @@ const QUOTA_NEAR = 0.8;
 const LAG_MAX = 5000;
 
 /** @param {Members} cluster @returns {Member | undefined} */
-export function leaderOf({ members }) {
-  const ids = members.flatMap(({ status }) => status?.leader && status.leader !== '0' ? [idToHex(status.leader)] : []);
-  return members.find(({ id }) => ids.includes(id));
+export function leaderOf({ members, leader }) {
+  return members.find(({ id }) => id === leader);
 }
 
 /** @param {Member} member @param {Member | undefined} leader @returns {number | null} entries that it has still to apply */
@@ -24,7 +23,17 @@ export function lagOf(member, leader) {
 
 /** @param {Member} member @returns {string} */
 export function nameOf(member) {
-  return member.name || member.id;
+  return member.name || (member.id === '0' ? member.endpoint : member.id);
+}
+
+/** @param {Members} cluster @returns {string[]} what cannot be seen from here, which is not a failure of the cluster */
+export function blindSpotsOf({ members, isComplete, viaProxy, note }) {
+  const names = members.filter(({ state }) => state === 'unreachable').map(nameOf);
+  return [
+    ...viaProxy ? ['The endpoint is a gRPC proxy.'] : [],
+    ...isComplete ? [] : [`The member list may be incomplete: ${note.replace(/\.$/, '')}.`],
+    ...names.length > 0 ? [`Not reachable from here: ${names.join(', ')}. That alone does not mean that a member is down.`] : [],
+  ];
 }
 
 /** @param {Members} cluster @returns {Sign[]} the worst first */
@@ -33,16 +42,14 @@ export function signsOf(cluster) {
   const signs = [];
   const { members } = cluster;
   const leader = leaderOf(cluster);
-  const away = members.filter(({ status }) => !status);
-  const voters = members.filter(({ isLearner }) => !isLearner);
   /** @param {string | undefined} id */
   const byAlarm = (id) => nameOf(members.find((member) => member.id === idToHex(id)) ?? { ...members[0], name: '', id: idToHex(id) });
 
-  if (!leader) {
-    const isLost = voters.filter(({ status }) => status).length * 2 <= voters.length;
+  if (cluster.state === 'no_leader') {
+    const isLost = cluster.isQuorumLost;
     signs.push({
       level: 'bad', title: 'No leader', docs: isLost ? 'docs/runbooks/lost-majority.md' : 'docs/monitoring.md',
-      meaning: isLost ? 'Too few members respond to elect a leader, so writes fail. Start the members that are down.'
+      meaning: isLost ? 'Too few members are running to elect a leader, so writes fail. Start the members that are down.'
         : 'Writes fail until a leader is elected. If this persists, check the network between the members.',
     });
   }
@@ -55,11 +62,23 @@ export function signsOf(cluster) {
       meaning: 'Its quota is exceeded or its disk is full. The cluster rejects writes until space is freed and the alarm is disarmed.',
     });
   }
-  for (const member of away) {
-    signs.push({
-      level: 'bad', title: `${nameOf(member)} does not respond`, docs: 'docs/runbooks/lost-machine.md',
-      meaning: `${member.error || 'It is unreachable'}. Restart it; if its machine or disk is lost, replace it.`,
-    });
+  for (const member of members) {
+    const name = nameOf(member);
+    if (member.state === 'down') {
+      signs.push({
+        level: 'bad', title: `${name} is down`, docs: 'docs/runbooks/lost-machine.md',
+        meaning: `${member.error || 'It does not respond'}. Restart it; if its machine or disk is lost, replace it.`,
+      });
+    } else if (member.state === 'no_leader' && cluster.state !== 'no_leader') {
+      signs.push({
+        level: 'bad', title: `${name} has no leader`, docs: 'docs/trouble.md',
+        meaning: 'It is running, but does not hear from the leader. Check the network between the members.',
+      });
+    } else if (member.state === 'not_started') {
+      signs.push({
+        level: 'warn', title: `${name} has not started`, docs: 'docs/members.md', meaning: 'It was added and has never run. Start it, or remove it.',
+      });
+    }
   }
   for (const member of members) {
     const { status } = member;

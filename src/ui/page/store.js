@@ -1,6 +1,7 @@
 /** The store: keys, guarded changes, and listings that skip what lies inside folders. */
 import { END, fromBase64, prefixEnd, successor, toBase64 } from './bytes.js';
-import { call, Refusal, watch } from './api.js';
+import { call, PERMISSION_DENIED, Refusal, UNAVAILABLE } from './api.js';
+import { Watch } from './watch.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./api.js').RangeAnswer} RangeAnswer */
@@ -27,20 +28,90 @@ export function toEntry(kv) {
   };
 }
 
+/** @typedef {{cluster: string, revision: number}} Position */
+
+/** The timeout of the small reads that views repeat. It exceeds the default --command-timeout, whose error says more. */
+const PROBE_MS = 8000;
+const COMPACTION_MS = 5000;
+
+/** @param {object} request @param {AbortSignal} [signal] @returns {Promise<RangeAnswer>} */
+export function range(request, signal) {
+  return call('kv/range', request, signal);
+}
+
+/** @param {Bytes} prefix @returns {{key: string, range_end: string}} */
+export function prefixRange(prefix) {
+  return { key: toBase64(prefix || '\0'), range_end: toBase64(prefixEnd(prefix)) };
+}
+
+/** @param {unknown} error @returns {boolean} */
+export function isCompacted(error) {
+  return error instanceof Refusal && /compacted/.test(error.message);
+}
+
+/** @param {unknown} error @returns {boolean} */
+export function isFuture(error) {
+  return error instanceof Refusal && /future revision/.test(error.message);
+}
+
 /** @param {Bytes} key @param {number} [revision] 0 for the present @returns {Promise<Entry | null>} */
 export async function get(key, revision = 0) {
-  /** @type {RangeAnswer} */
-  const answer = await call('kv/range', { key: toBase64(key), revision: String(revision) });
+  const answer = await range({ key: toBase64(key), revision: String(revision) });
   return answer.kvs ? toEntry(answer.kvs[0]) : null;
+}
+
+/**
+ * Reads a key without its value, and the position of the store.
+ * @param {Bytes} key @param {number} [revision] @returns {Promise<Position & {entry: Entry | null}>}
+ */
+export async function peek(key, revision = 0) {
+  const { header, kvs } = await range({ key: toBase64(key), keys_only: true, revision: String(revision) }, AbortSignal.timeout(PROBE_MS));
+  return { entry: kvs ? toEntry(kvs[0]) : null, cluster: header.cluster_id ?? '', revision: Number(header.revision) };
+}
+
+/** @param {Bytes} prefix one that the user may read @returns {Promise<Position>} */
+export function readPosition(prefix) {
+  return peek(prefix || '\0');
+}
+
+/** Throws unless the cluster completes a linearizable read. A denied read counts, because any user must be able to call this. */
+export async function requireQuorum() {
+  try {
+    await readPosition('');
+  } catch (error) {
+    if (!(error instanceof Refusal && error.code === PERMISSION_DENIED)) {
+      throw error;
+    }
+  }
+}
+
+/**
+ * Wraps the read of a Follower, so that it is skipped while the store's revision is unchanged.
+ * @param {Bytes} prefix one that the user may read @param {() => Promise<void>} read
+ * @returns {(isFull: boolean) => Promise<void>}
+ */
+export function whenChanged(prefix, read) {
+  let seen = 0;
+  return async (isFull) => {
+    const { revision } = await readPosition(prefix);
+    if (isFull || revision !== seen) {
+      await read();
+      seen = revision;
+    }
+  };
 }
 
 /** @param {Bytes} prefix @param {number} revision @returns {Promise<number>} */
 export async function countKeys(prefix, revision) {
-  /** @type {RangeAnswer} */
-  const answer = await call('kv/range', {
-    key: toBase64(prefix || '\0'), range_end: toBase64(prefixEnd(prefix)), count_only: true, revision: String(revision),
-  });
-  return Number(answer.count ?? 0);
+  return Number((await range({ ...prefixRange(prefix), count_only: true, revision: String(revision) })).count ?? 0);
+}
+
+/** @typedef {{response_range?: RangeAnswer, response_delete_range?: {deleted?: string}}} ResponseOp */
+/** @typedef {{header: import('./api.js').Header, succeeded?: boolean, responses?: ResponseOp[]}} TxnAnswer */
+
+/** @param {Bytes} key @param {Entry | null} base @returns {object} a comparison: the key is as it was read, or still absent */
+function isUnchanged(key, base) {
+  return { key: toBase64(key), target: 'MOD', result: 'EQUAL', mod_revision: String(base?.mod ?? 0) };
 }
 
 /**
@@ -48,21 +119,63 @@ export async function countKeys(prefix, revision) {
  * @param {Bytes} key
  * @param {Bytes | null} value null deletes
  * @param {Entry | null} base what was read; null if there was no such key
+ * @param {string} [lease] by default, an existing key keeps its lease
  * @returns {Promise<{isDone: boolean, revision: number, current: Entry | null}>} not done: `current` is what is there
  */
-export async function change(key, value, base) {
+export async function change(key, value, base, lease) {
   const encoded = toBase64(key);
-  const request = value === null ? { request_delete_range: { key: encoded } }
-    // A key that is changed keeps its lease.
-    : { request_put: { key: encoded, value: toBase64(value), ignore_lease: base !== null } };
-  /** @type {{header: import('./api.js').Header, succeeded?: boolean, responses?: {response_range?: RangeAnswer}[]}} */
+  const leasing = lease ? { lease } : { ignore_lease: base !== null };
+  /** @type {TxnAnswer} */
   const answer = await call('kv/txn', {
-    compare: [{ key: encoded, target: 'MOD', result: 'EQUAL', mod_revision: String(base?.mod ?? 0) }],
-    success: [request],
+    compare: [isUnchanged(key, base)],
+    success: [value === null ? { request_delete_range: { key: encoded } } : { request_put: { key: encoded, value: toBase64(value), ...leasing } }],
     failure: [{ request_range: { key: encoded } }],
   });
   const kv = answer.responses?.[0]?.response_range?.kvs?.[0];
   return { isDone: answer.succeeded === true, revision: Number(answer.header.revision), current: kv ? toEntry(kv) : null };
+}
+
+/**
+ * Like change(), with a new lease. If the request fails, the lease is left to expire, because the key may have been written.
+ * @param {Bytes} key @param {Bytes} value @param {Entry | null} base @param {number} ttl in seconds
+ * @returns {ReturnType<typeof change>}
+ */
+export async function changeWithTtl(key, value, base, ttl) {
+  /** @type {{ID: string}} */
+  const { ID } = await call('lease/grant', { TTL: String(ttl) });
+  const result = await change(key, value, base, ID);
+  if (!result.isDone) {
+    await call('lease/revoke', { ID });
+  }
+  return result;
+}
+
+/** Moves a key with its value and lease in one transaction, or throws. @param {Entry} entry @param {Bytes} target */
+export async function rename(entry, target) {
+  /** @type {TxnAnswer} */
+  const answer = await call('kv/txn', {
+    compare: [isUnchanged(entry.key, entry), isUnchanged(target, null)],
+    success: [{ request_put: { key: toBase64(target), value: toBase64(entry.value), lease: entry.lease } },
+      { request_delete_range: { key: toBase64(entry.key) } }],
+    failure: [{ request_range: { key: toBase64(target), count_only: true } }],
+  });
+  if (!answer.succeeded) {
+    throw new Error(Number(answer.responses?.[0]?.response_range?.count ?? 0) > 0 ? 'A key with that name exists. Nothing was changed.'
+      : 'Somebody else has changed this key meanwhile. Nothing was changed: review the change first.');
+  }
+}
+
+/**
+ * Deletes the keys with a prefix, unless one was created after `revision`, at which they were counted.
+ * @param {Bytes} prefix @param {number} revision @returns {Promise<number | null>} the number deleted; null if refused
+ */
+export async function deletePrefix(prefix, revision) {
+  /** @type {TxnAnswer} */
+  const answer = await call('kv/txn', {
+    compare: [{ ...prefixRange(prefix), target: 'CREATE', result: 'LESS', create_revision: String(revision + 1) }],
+    success: [{ request_delete_range: prefixRange(prefix) }],
+  });
+  return answer.succeeded ? Number(answer.responses?.[0]?.response_delete_range?.deleted ?? 0) : null;
 }
 
 /** @typedef {{key: Bytes, isFolder: boolean}} Child a key, or the prefix that all keys of a folder share */
@@ -117,40 +230,31 @@ export async function listPage(base, separator, from, end, revision, wanted) {
   return page;
 }
 
-/** @returns {Promise<number>} the store's present revision */
-export async function currentRevision() {
-  /** @type {RangeAnswer} */
-  const answer = await call('kv/range', { key: toBase64('\0'), count_only: true });
-  return Number(answer.header.revision);
-}
-
 /**
- * The first revision that can still be read. No request asks for it; a watch from revision 1 is told.
+ * Returns the compaction revision, or 0 if revision 1 can be read. No request returns it, but a watch that starts
+ * before it is canceled with it.
  * @param {Bytes} key one that the user may read
+ * @param {number} known the previous result, which is confirmed with one read
  * @returns {Promise<number>}
  */
-export async function firstRevision(key) {
-  const control = new AbortController();
+export async function firstRevision(key, known) {
   try {
-    for await (const answer of watch({ key: toBase64(key), start_revision: '1' }, control.signal)) {
-      if (answer.compact_revision) {
-        return Number(answer.compact_revision);
-      }
-      if (answer.canceled) {
-        throw new Refusal(answer.cancel_reason ?? 'the watch was refused', 7);
-      }
-      // The answer that tells of a compaction comes behind the one that tells of the watch, or not at all.
-      if (!answer.created) {
-        return 1;
-      }
-      setTimeout(() => control.abort(), 300);
-    }
+    await peek(key, Math.max(known, 1));
+    // After a restore, older revisions may be readable again; callers pass 0 after an interruption.
+    return known;
   } catch (error) {
-    if (!control.signal.aborted) {
+    if (known > 0 && isFuture(error)) {
+      return firstRevision(key, 0);
+    }
+    if (!isCompacted(error)) {
       throw error;
     }
-  } finally {
-    control.abort();
   }
-  return 1;
+  return new Promise((resolve, reject) => {
+    const watch = new Watch({ key: toBase64(key), start_revision: '1', filters: ['NOPUT', 'NODELETE'] }, () => {}, ({ compactRevision, error }) => {
+      clearTimeout(timer);
+      return compactRevision > 0 ? resolve(compactRevision) : reject(error);
+    });
+    const timer = setTimeout(() => watch.end(new Refusal('The server did not report its compaction revision.', UNAVAILABLE, '')), COMPACTION_MS);
+  });
 }

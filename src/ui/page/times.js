@@ -1,37 +1,68 @@
-/** When revisions came. etcd.c notes it; other servers of etcd do not, and then nothing is known. */
-import { call, Refusal } from './api.js';
+/** The times of revisions. etcd.c records them; upstream etcd does not, so they are unknown there. */
+import { call, Refusal, UNIMPLEMENTED } from './api.js';
 
 /** @typedef {{times?: string[], revisions?: string[], now?: string}} PointsAnswer revisions[i] was current at times[i] */
+/** @typedef {{after: number, last: number, time: Date | null}} Span the revisions in (after, last] share a time */
 
-const UNIMPLEMENTED = 12;
+const POINTS = 200;
+const SPANS_MAX = 5000;
 
-/** @type {Map<number, Promise<Date | null>>} by revision */
-const asked = new Map();
-let isUnknown = false;
+/** @type {Span[]} */
+let spans = [];
+let isUnsupported = false;
+/** Requests run one at a time, because one response usually covers the neighbouring revisions too. */
+let queue = Promise.resolve();
 
-/** Two points farther apart enclose a time in which the server was away: timeline_distance_max() in src/state/timeline.c. */
-/** @param {number} age in ms @returns {number} */
+/**
+ * Two points that are farther apart enclose a downtime, as in timeline_distance_max() of src/state/timeline.c.
+ * @param {number} age in ms @returns {number}
+ */
 const distanceMax = (age) => 5000 + age / 3600;
 
-/** @param {number} revision @returns {Promise<Date | null>} */
-async function ask(revision) {
+/** @param {number} revision */
+async function readSpans(revision) {
   /** @type {PointsAnswer} */
-  const answer = await call('timeline/points', { revision: String(revision), limit: '2' });
-  const [before, since] = (answer.times ?? []).map(Number);
-  const isInside = Number(answer.revisions?.[0] ?? 0) < revision && Number(answer.revisions?.[1] ?? 0) >= revision;
-  return isInside && since - before <= distanceMax(Number(answer.now) - since) ? new Date(since) : null;
+  const answer = await call('timeline/points', { revision: String(Math.max(1, revision - POINTS / 4)), limit: String(POINTS) });
+  addSpans(answer);
+  if (!findSpan(revision)) {
+    addSpans(await call('timeline/points', { revision: String(revision), limit: '2' }));
+  }
 }
 
-/** @param {number} revision @returns {Promise<Date | null>} to a second; null where it is not known */
-export function timeOf(revision) {
-  let answer = asked.get(revision);
-  if (!answer) {
-    answer = isUnknown ? Promise.resolve(null) : ask(revision).catch((error) => {
-      isUnknown = error instanceof Refusal && error.code === UNIMPLEMENTED;
-      asked.delete(revision);
-      return null;
-    });
-    asked.set(revision, answer);
+/** @param {PointsAnswer} answer */
+function addSpans(answer) {
+  const times = (answer.times ?? []).map(Number);
+  const revisions = (answer.revisions ?? []).map(Number);
+  spans = spans.slice(-SPANS_MAX);
+  for (let i = 1; i < times.length; i++) {
+    const isExact = times[i] - times[i - 1] <= distanceMax(Number(answer.now) - times[i]);
+    if (revisions[i] > revisions[i - 1]) {
+      spans.push({ after: revisions[i - 1], last: revisions[i], time: isExact ? new Date(times[i]) : null });
+    }
   }
-  return answer;
+}
+
+/** @param {number} revision @returns {Span | undefined} */
+function findSpan(revision) {
+  return spans.find(({ after, last }) => after < revision && revision <= last);
+}
+
+/**
+ * @param {number} revision
+ * @param {() => boolean} isWanted is called before a request is sent; rows scroll out of view while they wait
+ * @returns {Promise<Date | null>} accurate to a second; null if the time is unknown or cannot be read
+ */
+export async function timeOf(revision, isWanted = () => true) {
+  if (!findSpan(revision)) {
+    queue = queue.then(() => isUnsupported || findSpan(revision) || !isWanted() ? undefined : readSpans(revision)).catch((error) => {
+      isUnsupported = error instanceof Refusal && error.code === UNIMPLEMENTED;
+    });
+    await queue;
+  }
+  return findSpan(revision)?.time ?? null;
+}
+
+/** Empties the cache. After an interruption, the store may have been restored and may reuse revisions. */
+export function forgetTimes() {
+  spans = [];
 }

@@ -2,12 +2,16 @@
  * The tree of keys, by the separator. A folder is listed when it is opened, page by page as one scrolls,
  * and only rows in sight have elements. Keyboard and roles: the ARIA pattern "tree view", with the focus
  * on the tree and `aria-activedescendant` for its row, since rows come and go.
+ *
+ * To stay current at a cost that does not depend on the size of the store, the tree lists the keys in
+ * view again whenever the revision has changed, and whenever other rows come into view.
  */
-import { prefixEnd } from './bytes.js';
+import { prefixEnd, successor } from './bytes.js';
 import { h } from './dom.js';
+import { Follower } from './follow.js';
 import { VirtualList } from './list.js';
 import { count, keyNodes, keyText } from './show.js';
-import { listPage } from './store.js';
+import { countKeys, listPage, readPosition } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 
@@ -22,9 +26,10 @@ import { listPage } from './store.js';
  * @property {Bytes | null} next where the next page begins; null if there is none
  * @property {number} count keys below a folder; -1 before it is opened
  * @property {Promise<void> | null} loading while a page of it is read
- * @property {unknown} error that ended its listing
+ * @property {unknown} error of its last page; the next refresh tries again
  */
 /** @typedef {{item: Item, kind: 'item' | 'more' | 'error'}} Row */
+/** @typedef {{from: Bytes, to: Bytes | null}} Span the keys of consecutive rows, both included; `to` is null for no limit */
 
 const ROW_HEIGHT = 26;
 const FIRST_PAGE = 200;
@@ -33,6 +38,12 @@ const NEXT_PAGE = 5000;
 const REVEAL_PAGES = 20;
 /** Rows of a folder that are listed without scrolling: its scroll bar tells its length. */
 const AHEAD_MAX = 200_000;
+/** A refresh includes this many rows above and below those in view. */
+const REFRESH_MARGIN = 30;
+/** If a refresh finds more children than this, the rest of the folder is listed again on demand. */
+const REFRESH_MAX = 1000;
+/** The rows of the previous prefix or revision stay this long, which avoids flicker while the user types. */
+const REPLACE_MS = 300;
 
 /** @param {Bytes} key @param {boolean} isFolder @param {Item | null} parent @returns {Item} */
 function newItem(key, isFolder, parent) {
@@ -42,10 +53,21 @@ function newItem(key, isFolder, parent) {
   };
 }
 
+/** @param {Item} item @returns {Bytes} the smallest key after the item and its contents */
+function keyAfter(item) {
+  return item.isFolder ? prefixEnd(item.key) : successor(item.key);
+}
+
+/** @param {Item[]} items @param {(item: Item) => boolean} test @returns {number} the first index that passes, or the length */
+function firstIndex(items, test) {
+  const index = items.findIndex(test);
+  return index < 0 ? items.length : index;
+}
+
 export class Tree {
   /**
    * @param {HTMLElement} element
-   * @param {{separator: Bytes, onSelect: (key: Bytes, isFolder: boolean) => void, onError: (error: unknown) => void}} options
+   * @param {{separator: Bytes, onSelect: (key: Bytes, isFolder: boolean) => void, onListed: () => void, onError: (error: unknown) => void}} options
    */
   constructor(element, options) {
     this.element = element;
@@ -57,10 +79,18 @@ export class Tree {
     this.selected = { key: '', isFolder: false };
     this.revision = 0;
     this.root = newItem('', true, null);
-    this.end = '\0';
+    this.prefix = '';
+    /** @type {Span | null} the rows that the last refresh confirmed */
+    this.confirmed = null;
+    /** Listings run one at a time, because each changes the children that the next one starts from. */
+    this.queue = Promise.resolve();
+    this.control = new AbortController();
+    /** @type {Follower | null} */
+    this.follower = null;
     this.list = new VirtualList(element, ROW_HEIGHT, (index) => this.drawRow(index));
     element.addEventListener('keydown', (event) => this.onKey(event));
     element.addEventListener('click', (event) => this.onClick(event));
+    element.addEventListener('scroll', () => this.refreshIfPartial(), { passive: true });
     element.addEventListener('focus', () => {
       // A click gives the focus, too: rows that moved under the pointer would not be clicked.
       if (element.matches(':focus-visible')) {
@@ -70,23 +100,52 @@ export class Tree {
   }
 
   /**
-   * Lists anew: what begins with `prefix`, as of `revision`, with the folders open that were.
+   * Lists and follows the keys that begin with `prefix`. Folders that were open stay open.
    * @param {Bytes} prefix
    * @param {number} revision 0 for the present
+   * @returns {Promise<void>} resolves after the first successful listing
    */
-  async show(prefix, revision) {
+  show(prefix, revision) {
     const open = new Set(this.rows.filter((row) => row.kind === 'item' && row.item.isOpen).map((row) => row.item.key));
     const cut = this.separator === '' ? -1 : prefix.lastIndexOf(this.separator);
     const root = newItem(cut < 0 ? '' : prefix.slice(0, cut + this.separator.length), true, null);
-    root.isOpen = true;
-    root.next = prefix;
-    this.end = prefixEnd(prefix);
-    this.root = root;
-    this.revision = revision;
+    Object.assign(root, { isOpen: true, next: prefix });
+    this.control.abort();
+    Object.assign(this, { root, prefix, revision, confirmed: null, control: new AbortController(), queue: Promise.resolve() });
+    setTimeout(() => this.root === root && this.layOut(), REPLACE_MS);
+    let seen = 0;
+    return new Promise((resolve) => {
+      const read = async (/** @type {boolean} */ isFull) => {
+        const position = await readPosition(prefix);
+        if (seen === 0) {
+          await this.listFirst(root, open);
+        }
+        if (seen === 0 || isFull || position.revision !== seen || this.isPartial() || this.rows.some(({ kind }) => kind === 'error')) {
+          await this.refresh(root);
+        }
+        seen = position.revision;
+        if (this.root === root) {
+          this.options.onListed();
+          resolve();
+        }
+      };
+      this.follower = new Follower({
+        name: 'tree', element: this.element, signal: this.control.signal, read, isPartial: () => this.isPartial(),
+        onError: (error) => {
+          root.error = error;
+          this.layOut();
+          this.options.onError(error);
+        },
+      });
+    });
+  }
+
+  /** @param {Item} root @param {Set<Bytes>} open the folders to open */
+  async listFirst(root, open) {
     await this.load(root, FIRST_PAGE);
     for (let i = 0; i < this.rows.length && this.root === root; i++) {
       const { item, kind } = this.rows[i];
-      // One folder alone is opened, too: below it is what one wants to see.
+      // A single folder is opened, too: its contents are what the user wants to see.
       if (kind === 'item' && item.isFolder && !item.isOpen && (open.has(item.key) || this.rows.length === 1)) {
         item.isOpen = true;
         await this.load(item, FIRST_PAGE);
@@ -94,41 +153,123 @@ export class Tree {
     }
   }
 
+  /** @param {() => Promise<void>} listing @returns {Promise<void>} the caller handles its failure */
+  enqueue(listing) {
+    const done = this.queue.then(listing);
+    this.queue = done.catch(() => {});
+    return done;
+  }
+
   /** Reads the next page of a folder. @param {Item} item @param {number} wanted @returns {Promise<void>} */
   load(item, wanted) {
-    item.loading ??= this.loadPage(item, wanted).finally(() => {
+    const { root } = this;
+    item.loading ??= this.enqueue(() => this.loadPage(root, item, wanted)).finally(() => {
       item.loading = null;
     });
     return item.loading;
   }
 
-  /** @param {Item} item @param {number} wanted */
-  async loadPage(item, wanted) {
-    if (item.next === null) {
+  /** @param {Item} root @param {Item} item @param {number} wanted */
+  async loadPage(root, item, wanted) {
+    const { children } = item;
+    if (item.next === null || this.root !== root) {
       return;
     }
-    const { root } = this;
     try {
-      const end = item === root ? this.end : prefixEnd(item.key);
-      const page = await listPage(item.key, this.separator, item.next, end, this.revision, wanted);
-      for (const child of page.children) {
-        item.children.push(newItem(child.key, child.isFolder, item));
+      const page = await listPage(item.key, this.separator, item.next, prefixEnd(this.startOf(item)), this.revision, wanted);
+      // Closing a folder replaces its list of children.
+      if (item.children === children) {
+        page.children.forEach((child) => children.push(newItem(child.key, child.isFolder, item)));
+        Object.assign(item, { count: item.count < 0 ? page.count : item.count, next: page.next, error: null });
       }
-      item.count = item.count < 0 ? page.count : item.count;
-      item.next = page.next;
-      item.error = null;
-      if (page.isDense && page.next !== null && item.children.length < AHEAD_MAX) {
+      if (page.isDense && page.next !== null && children.length < AHEAD_MAX) {
         setTimeout(() => this.root === root && item.isOpen && this.load(item, NEXT_PAGE), 20);
       }
     } catch (error) {
       item.error = error;
-      item.next = null;
-      if (item === this.root) {
-        this.options.onError(error);
-      }
     }
     if (this.root === root) {
       this.layOut();
+    }
+  }
+
+  /** @param {Item} folder @returns {Bytes} the prefix of its keys */
+  startOf(folder) {
+    return folder.parent ? folder.key : this.prefix;
+  }
+
+  /** @param {number} margin rows to include above and below @returns {Span} the rows in view */
+  spanInView(margin) {
+    const { rows, element } = this;
+    let first = Math.min(Math.floor(element.scrollTop / ROW_HEIGHT), rows.length - 1) - margin;
+    let last = Math.ceil((element.scrollTop + element.clientHeight) / ROW_HEIGHT) + margin;
+    while (first > 0 && rows[first].kind !== 'item') {
+      first--;
+    }
+    while (last < rows.length && rows[last].kind !== 'item') {
+      last++;
+    }
+    return { from: first > 0 ? rows[first].item.key : '', to: rows[last]?.item.key ?? null };
+  }
+
+  /** @returns {boolean} whether rows are in view that the last refresh did not confirm */
+  isPartial() {
+    const { confirmed } = this;
+    const { from, to } = this.spanInView(0);
+    return !confirmed || from < confirmed.from || (confirmed.to !== null && (to === null || to > confirmed.to));
+  }
+
+  refreshIfPartial() {
+    if (this.confirmed && this.follower?.error === null && this.isPartial()) {
+      this.follower.mark();
+      this.follower.refresh();
+    }
+  }
+
+  /** Lists the rows in view again. @param {Item} root */
+  async refresh(root) {
+    await this.enqueue(async () => {
+      const span = this.spanInView(REFRESH_MARGIN);
+      try {
+        await this.relist(root, root, span);
+        this.confirmed = this.root === root ? span : this.confirmed;
+      } finally {
+        if (this.root === root) {
+          this.layOut();
+        }
+      }
+    });
+  }
+
+  /** Replaces the children of a folder that lie in a span, and theirs. @param {Item} root @param {Item} folder @param {Span} span */
+  async relist(root, folder, span) {
+    const { children } = folder;
+    const isObsolete = () => this.root !== root || folder.children !== children;
+    const start = this.startOf(folder);
+    const i = firstIndex(children, ({ key, isFolder }) => key >= span.from || (isFolder && span.from.startsWith(key)));
+    const j = firstIndex(children, ({ key }) => span.to !== null && key > span.to);
+    // After an error, the listing extends into the part that could not be read.
+    const isToEnd = j === children.length && (folder.next === null || folder.error !== null);
+    const end = children[j]?.key ?? (isToEnd ? prefixEnd(start) : folder.next);
+    const old = new Map(children.slice(i, j).map((item) => [item.key, item]));
+    /** @type {Item[]} */
+    const fresh = [];
+    /** @type {Bytes | null} */
+    let next = i === 0 ? start : keyAfter(children[i - 1]);
+    next = next === end && !isToEnd ? null : next;
+    while (next !== null && fresh.length < REFRESH_MAX && !isObsolete()) {
+      const page = await listPage(folder.key, this.separator, next, end, this.revision, old.size + FIRST_PAGE / 4);
+      fresh.push(...page.children.map(({ key, isFolder }) => old.get(key) ?? newItem(key, isFolder, folder)));
+      next = page.next;
+    }
+    const total = folder.parent ? await countKeys(start, this.revision) : -1;
+    if (isObsolete()) {
+      return;
+    }
+    children.splice(i, next === null ? j - i : Infinity, ...fresh);
+    Object.assign(folder, { count: total, error: null, next: next ?? (isToEnd ? null : folder.next) });
+    for (const item of fresh.filter(({ isOpen }) => isOpen)) {
+      await this.relist(root, item, span);
     }
   }
 
@@ -151,12 +292,23 @@ export class Tree {
       }
     };
     add(this.root);
-    const active = this.rows[this.active]?.item;
+    /** @param {Row | undefined} old @returns {number} */
+    const indexOf = (old) => old?.kind !== 'item' ? -1
+      : rows.findIndex(({ kind, item }) => kind === 'item' && item.key === old.item.key && item.isFolder === old.item.isFolder);
+    const { scrollTop } = this.element;
+    const top = Math.floor(scrollTop / ROW_HEIGHT);
+    const newTop = top > 0 ? indexOf(this.rows[top]) : -1;
+    const active = indexOf(this.rows[this.active]);
     this.rows = rows;
-    this.active = Math.max(0, active ? rows.findIndex((row) => row.kind === 'item' && row.item.key === active.key &&
-      row.item.isFolder === active.isFolder) : 0);
+    this.active = active >= 0 ? active : Math.max(0, Math.min(this.active, rows.length - 1));
     this.list.reset(rows.length);
+    // Keys that appear or disappear above the view must not move the rows under the pointer.
+    if (newTop >= 0 && newTop !== top) {
+      this.element.scrollTop = scrollTop + (newTop - top) * ROW_HEIGHT;
+      this.list.update();
+    }
     this.markActive();
+    this.refreshIfPartial();
   }
 
   /** @param {number} index @returns {HTMLElement} */
@@ -167,7 +319,8 @@ export class Tree {
     indent.style.width = `${(level - 1) * 16}px`;
     if (kind !== 'item') {
       if (kind === 'more') {
-        setTimeout(() => this.load(item, NEXT_PAGE));
+        const { root } = this;
+        setTimeout(() => this.root === root && this.confirmed && item.isOpen && this.load(item, NEXT_PAGE));
       }
       return h('div', { class: 'tree-row note', role: 'none' }, indent,
         kind === 'more' ? 'Reading …' : item.error instanceof Error ? item.error.message : 'error');
@@ -175,7 +328,7 @@ export class Tree {
     const parentKey = item.parent ? item.parent.key : '';
     const name = item.key.slice(parentKey.length);
     return h('div', {
-      class: `tree-row${item.isFolder ? ' folder' : ''}`, role: 'treeitem', id: `row-${index}`,
+      class: `tree-row${item.isFolder ? ' folder' : ''}${index === this.active ? ' active' : ''}`, role: 'treeitem', id: `row-${index}`,
       'data-index': index, 'aria-level': level, 'aria-expanded': item.isFolder ? String(item.isOpen) : undefined,
       'aria-selected': String(this.isSelected(item.key, item.isFolder)), 'aria-setsize': item.parent?.next === null ? item.parent.children.length : -1,
       title: keyText(item.key),
@@ -208,9 +361,11 @@ export class Tree {
   /** Opens the folders that a key is in, and one of that name. @param {Bytes} key */
   async reveal(key) {
     const { root } = this;
+    // The key may be new, and outside the rows that are kept current.
+    await this.enqueue(() => this.relist(root, root, { from: key, to: key })).catch((error) => this.follower?.fail(error));
     for (let folder = /** @type {Item | undefined} */ (root); folder && this.root === root;) {
       folder.isOpen = true;
-      for (let page = 0; folder.next !== null && folder.next <= key && page < REVEAL_PAGES; page++) {
+      for (let page = 0; folder.next !== null && folder.error === null && folder.next <= key && page < REVEAL_PAGES; page++) {
         await this.load(folder, FIRST_PAGE);
       }
       folder = folder.children.find((item) => item.isFolder && key.startsWith(item.key));
@@ -243,12 +398,12 @@ export class Tree {
 
   /** @param {Item} item @param {boolean} isOpen */
   setOpen(item, isOpen) {
-    item.isOpen = isOpen;
-    if (isOpen && item.children.length === 0 && item.next !== null) {
+    // A closed folder is not kept current, so it forgets its contents.
+    Object.assign(item, { isOpen, children: [], next: item.key, count: -1, error: null });
+    if (isOpen) {
       void this.load(item, FIRST_PAGE);
-    } else {
-      this.layOut();
     }
+    this.layOut();
   }
 
   /** @param {MouseEvent} event */
@@ -300,6 +455,7 @@ export class Tree {
   }
 
   close() {
+    this.control.abort();
     this.root = newItem('', true, null);
     this.list.close();
   }

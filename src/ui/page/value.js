@@ -1,33 +1,40 @@
 /** A value, shown as what it seems to be: an object of Kubernetes, JSON, YAML, text or bytes; or as one chooses. */
-import { toText } from './bytes.js';
-import { h, replace } from './dom.js';
-import { foldable, toLines } from './fold.js';
+import { fromText, toBase64, toText } from './bytes.js';
+import { post } from './api.js';
+import { button, errorBox, h, replace } from './dom.js';
+import { foldable } from './fold.js';
 import { parseJson } from './json.js';
-import { parseKubernetes } from './protobuf.js';
-import { size, valueNodes } from './show.js';
+import { previewNodes, size, valueNodes } from './show.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
-/** @typedef {'Kubernetes' | 'JSON' | 'YAML' | 'Text' | 'Bytes'} Format */
+/** @typedef {'Kubernetes' | 'Protobuf' | 'Encrypted' | 'JSON' | 'YAML' | 'Text' | 'Bytes'} Format */
+/** @typedef {{kind: string, text: string, masked: boolean, truncated: boolean}} Decoded see src/ui/decode.h */
+/** @typedef {{format: Format | null, showsSecrets: boolean}} Choices what the user chose; they outlast changes of the value */
+
+/** The formats whose text comes from the decoder, by its kind. @type {Record<string, Format | undefined>} */
+const DECODED = { kubernetes: 'Kubernetes', protobuf: 'Protobuf', encrypted: 'Encrypted' };
+const PREVIEW_BYTES = 200;
 
 /** Bytes that are drawn without being asked for. */
 const SHOWN_MAX = 128 * 1024;
 
 /** A value's text is looked at once for all formats. */
 class Reading {
-  /** @param {Bytes} value */
-  constructor(value) {
+  /** @param {Bytes} value @param {Decoded} decoded */
+  constructor(value, decoded) {
     this.value = value;
+    this.decoded = decoded;
+    this.decodedFormat = decoded.masked ? 'Kubernetes' : DECODED[decoded.kind];
     this.text = toText(value);
-    this.object = parseKubernetes(value);
     this.json = this.text === null ? null : parseJson(this.text);
   }
 
   /** @returns {Format[]} what fits, best first */
   formats() {
     /** @type {Format[]} */
-    const formats = [];
-    if (this.object) {
-      formats.push('Kubernetes');
+    const formats = this.decodedFormat ? [this.decodedFormat] : [];
+    if (this.decoded.masked) {
+      return formats; // The other formats would show the secrets.
     }
     if (this.json) {
       formats.push('JSON');
@@ -80,45 +87,64 @@ function cut(value) {
   return value.slice(0, end);
 }
 
-/** @param {Reading} reading @param {Format} format @param {boolean} isWhole @returns {Node} */
-function draw(reading, format, isWhole) {
+/** @param {Reading} reading @param {Format} format @param {HTMLElement} content @param {boolean} isWhole */
+function draw(reading, format, content, isWhole) {
   if (format === 'JSON' && reading.json) {
-    return foldable(reading.json);
+    replace(content, foldable(reading.json));
+    return;
   }
-  if (format === 'Kubernetes' && reading.object) {
-    return foldable(reading.object);
-  }
-  const value = isWhole || reading.value.length <= SHOWN_MAX ? reading.value : cut(reading.value);
-  return h('pre', { class: format === 'Bytes' ? 'bytes' : 'text' },
-    format === 'Bytes' ? hexLines(value).join('\n') : format === 'YAML' ? yamlNodes(value) : valueNodes(value));
+  const isDecoded = format === reading.decodedFormat;
+  const whole = isDecoded ? fromText(reading.decoded.text) : reading.value;
+  const shown = isWhole || whole.length <= SHOWN_MAX ? whole : cut(whole);
+  replace(content,
+    h('pre', { class: format === 'Bytes' ? 'bytes' : 'text' },
+      format === 'Bytes' ? hexLines(shown).join('\n') : format === 'Text' ? valueNodes(shown) : yamlNodes(shown)),
+    shown.length < whole.length && button(`Show all ${size(whole.length)}`, () => draw(reading, format, content, true)),
+    isDecoded && reading.decoded.truncated && h('p', { class: 'notice' }, 'The value is too large to decode in full.'));
 }
 
-/** @param {Bytes} value @returns {HTMLElement} */
-export function valueView(value) {
+/** @param {Bytes} key @param {Bytes} value @param {Choices} choices is updated by the buttons @returns {Promise<HTMLElement>} */
+export async function valueView(key, value, choices) {
   if (value === '') {
     return h('p', { class: 'quiet' }, 'The value is empty.');
   }
-  const reading = new Reading(value);
+  const reading = new Reading(value,
+    await post('/ui/decode', { key: toBase64(key), value: toBase64(value), show_secrets: choices.showsSecrets }));
   const formats = reading.formats();
   const content = h('div', { class: 'value scroll-x', tabindex: 0, role: 'region', 'aria-label': 'Value' });
-  /** @param {Format} format @param {boolean} isWhole */
-  const show = (format, isWhole) => {
-    const isCut = !isWhole && value.length > SHOWN_MAX && (format === 'Text' || format === 'YAML' || format === 'Bytes');
-    replace(content, draw(reading, format, isWhole), isCut &&
-      h('button', { type: 'button', click: () => show(format, true) }, `Show all ${size(value.length)}`));
-    for (const button of choice.children) {
-      button.setAttribute('aria-pressed', String(button.textContent === format));
+  /** @param {Format} format */
+  const show = (format) => {
+    draw(reading, format, content, false);
+    for (const option of choice.children) {
+      option.setAttribute('aria-pressed', String(option.textContent === format));
     }
   };
   const choice = h('div', { class: 'choice', role: 'group', 'aria-label': 'Show the value as' },
-    formats.map((format) => h('button', { type: 'button', click: () => show(format, false) }, format)));
-  show(formats[0], false);
-  return h('div', {}, choice, content);
+    formats.map((format) => button(format, () => show(choices.format = format))));
+  const toggleSecrets = async () => {
+    choices.showsSecrets = reading.decoded.masked;
+    element.replaceWith(await valueView(key, value, choices).catch((error) => {
+      element.append(errorBox(error));
+      return element;
+    }));
+  };
+  /** @type {HTMLElement} */
+  const element = h('div', {}, h('div', { class: 'value-bar' }, choice,
+    (reading.decoded.masked || choices.showsSecrets) && button(choices.showsSecrets ? 'Hide secrets' : 'Reveal secrets', toggleSecrets, 'plain')),
+  content);
+  show(formats.find((format) => format === choices.format) ?? formats[0]);
+  return element;
 }
 
-/** @param {Bytes} value @returns {string[]} lines that tell it apart from another */
-export function comparableLines(value) {
-  const reading = new Reading(value);
-  const item = reading.object ?? reading.json;
-  return item ? toLines(item) : reading.text === null ? hexLines(value) : reading.text.split('\n');
+/**
+ * Returns the beginning of a value on one line. Previews are not decoded, so whatever may be a Kubernetes Secret is
+ * replaced by a label.
+ * @param {Bytes} key @param {Bytes} value @returns {Node | string}
+ */
+export function valuePreview(key, value) {
+  if (value.startsWith('k8s:enc:')) {
+    return '(encrypted Kubernetes object)';
+  }
+  const isObject = value.startsWith('k8s\0') || (key.includes('/secrets/') && /"kind"\s*:\s*"Secret"/.test(value));
+  return isObject ? '(Kubernetes object)' : previewNodes(value, PREVIEW_BYTES);
 }

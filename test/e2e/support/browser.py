@@ -81,8 +81,8 @@ picture.src = `data:image/png;base64,${png}`;
 class Page:
     """One `etcdctl ui`, with the address that it has printed."""
 
-    def __init__(self, endpoints, *flags):
-        self.port = free_port()
+    def __init__(self, endpoints, *flags, port=None):
+        self.port = port or free_port()
         command = [ETCDCTL, "--endpoints", endpoints.replace("http://", ""), "ui", "--no-open",
                    "--listen", f"127.0.0.1:{self.port}", *flags]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)

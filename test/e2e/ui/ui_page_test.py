@@ -93,7 +93,7 @@ def a_member_that_is_away_is_a_red_light_with_its_page():
     browser.shows("Failure tolerance: 1.")
     away = cluster.others(leader)[0]
     away.kill()
-    browser.shows(f"{away.name} does not respond")
+    browser.shows(f"{away.name} is down")
     browser.shows(f"Failure tolerance: 0. {away.name} (")
     browser.find(".light.bad")
     browser.check(allowed="status of 503")  # a request may have been on its way to the killed member
@@ -182,7 +182,7 @@ def a_database_near_its_quota_is_a_yellow_light_with_its_page():
 
 
 @test
-def a_member_that_lags_is_a_yellow_light_with_its_page():
+def a_member_that_is_cut_off_lags_and_has_no_leader():
     _, browser = shared()
     cluster = Cluster()
     gate = PeerGate(cluster)
@@ -196,8 +196,9 @@ def a_member_that_lags_is_a_yellow_light_with_its_page():
     browser.open(page, "#/cluster")
     browser.shows(f"{slow.name} is ", ".sign.warn")
     contains(browser.text(".sign.warn"), "entries behind")
-    browser.find(".light.warn", f"{slow.name} is ")
-    browser.check(allowed="/v3/watch - Failed to load resource: the server responded with a status of 503")  # at `slow`
+    browser.shows(f"{slow.name} has no leader", ".sign.bad")
+    browser.find(".light.bad", "2 problems")
+    browser.check(allowed="the server responded with a status of 50")  # A read may have been sent to `slow`.
     browser.click(".sign a", "docs/tuning.md")
     browser.find("h1", "Tuning")
     page.stop()
@@ -215,7 +216,8 @@ def a_page_that_only_reads_has_no_buttons_for_changes():
         browser.go(view)
         time.sleep(0.5)
         words = browser.script("return [...document.querySelectorAll('button')].map((button) => button.textContent)")
-        equal([word for word in words if word in ("New key", "New key here", "Edit", "Delete", "Restore", "Revoke")], [])
+        equal([word for word in words if word in ("New key", "New key here", "Edit", "Delete", "Restore", "Revoke",
+                                                  "Rename", "Delete folder", "Undo", "Undelete", "Revert")], [])
     equal(browser.script("""return import('/ui/session.js').then((session) => fetch('/v3/kv/put',
         {method: 'POST', headers: session.SESSION_HEADERS, body: '{"key":"YQ=="}'})).then((answer) => answer.status)"""), 403)
     browser.complaints()
@@ -305,7 +307,7 @@ def it_appears_at_once():
           f"{min(worked):.0f} ms of work until all is there")
     files = browser.script("return performance.getEntriesByType('resource').filter((it) => /[.](js|css)$/.test(it.name))"
                            ".map((it) => it.decodedBodySize)")
-    assert 0 < len(files) < 50 and sum(files) < 200_000, files
+    assert 0 < len(files) < 50 and sum(files) < 280_000, files
 
 
 @test

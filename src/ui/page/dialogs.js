@@ -1,0 +1,90 @@
+/** Dialogs that confirm a deletion or a rename. */
+import { button, errorBox, h, labelled, replace } from './dom.js';
+import { counted, keyNodes, keyText, requireKey } from './show.js';
+import { change, deletePrefix, prefixRange, range, rename } from './store.js';
+
+/** @typedef {import('./bytes.js').Bytes} Bytes */
+/** @typedef {import('./store.js').Entry} Entry */
+
+/** @param {import('./dom.js').Child[]} children @returns {HTMLDialogElement} is removed when it closes */
+export function openDialog(...children) {
+  const dialog = h('dialog', { close: () => dialog.remove() }, ...children);
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+/**
+ * Asks before a change, and shows its error.
+ * @param {import('./dom.js').Child} question @param {string} verb
+ * @param {() => Promise<void>} act may throw, which keeps the dialog open
+ * @returns {HTMLButtonElement} the button that acts
+ */
+export function confirm(question, verb, act) {
+  const outcome = h('div', {});
+  const accept = h('button', { type: 'submit', class: 'danger' }, verb);
+  const submit = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    accept.disabled = true;
+    try {
+      await act();
+      dialog.close();
+    } catch (error) {
+      replace(outcome, errorBox(error));
+      accept.disabled = false;
+      if (!dialog.open) {
+        // The user closed the dialog while the request was in flight, and must still learn that it failed.
+        const report = openDialog(errorBox(error), h('div', { class: 'actions' }, button('Close', () => report.close())));
+      }
+    }
+  };
+  const dialog = openDialog(h('form', { submit }, h('div', {}, question), outcome,
+    h('div', { class: 'actions' }, accept, h('button', { type: 'button', autofocus: true, click: () => dialog.close() }, 'Cancel'))));
+  return accept;
+}
+
+/** @param {Entry} entry @param {() => void} onDone */
+export function confirmDelete(entry, onDone) {
+  confirm(h('p', {}, 'Delete ', h('code', {}, keyNodes(entry.key)), '? It can be restored from its history until the next compaction.'),
+    'Delete', async () => {
+      const result = await change(entry.key, null, entry);
+      if (!result.isDone && result.current) {
+        throw new Error(`Somebody else has changed this key, at revision ${result.current.mod}. It was not deleted: review the change first.`);
+      }
+      onDone();
+    });
+}
+
+/** @param {Entry} entry @param {(target: Bytes) => void} onDone */
+export function confirmRename(entry, onDone) {
+  const name = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false', autofocus: true, value: keyText(entry.key) });
+  confirm(labelled('New name', name, 'The value and the lease move in one transaction. The history stays with the old name.'), 'Rename', async () => {
+    const target = requireKey(name.value);
+    if (target === entry.key) {
+      throw new Error('The new name is the same as the old one.');
+    }
+    await rename(entry, target);
+    onDone(target);
+  });
+}
+
+/** Counts the keys with a prefix, and deletes at most those. @param {Bytes} prefix @param {(deleted: number) => void} onDone */
+export async function confirmDeleteFolder(prefix, onDone) {
+  const question = h('p', {});
+  let revision = 0;
+  const recount = async () => {
+    const { header, count } = await range({ ...prefixRange(prefix), count_only: true });
+    revision = Number(header.revision);
+    replace(question, 'Delete ', h('strong', {}, counted(Number(count ?? 0), 'key')), ' with the prefix ', h('code', {}, keyNodes(prefix)),
+      '? They can be undeleted until the next compaction.');
+  };
+  await recount();
+  confirm(question, 'Delete', async () => {
+    const deleted = await deletePrefix(prefix, revision);
+    if (deleted === null) {
+      await recount();
+      throw new Error('Keys were created in this folder meanwhile. Nothing was deleted: check the new count.');
+    }
+    onDone(deleted);
+  });
+}
