@@ -198,8 +198,12 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
             return;
         }
         const Etcdserverpb__RangeResponse *range = reply->responses[i]->response_range;
-        struct kv_row row = range->n_kvs == 0 ? (struct kv_row){0} : cursor_row_of(range->kvs[0]);
-        const struct kv_row *current = range->n_kvs == 0 ? NULL : &row;
+        struct kv_row row = {0};
+        const struct kv_row *current = NULL;
+        if (range->n_kvs > 0) {
+            row = cursor_row_of(range->kvs[0]);
+            current = &row;
+        }
         if (applier->pass == PASS_VERIFY) {
             verify_object(undo, change, current);
         } else if (row.mod_revision != change->current_revision &&

@@ -177,7 +177,7 @@ def a_value_that_is_too_large_or_a_missing_permission_is_found_before_the_first_
 @test
 def a_large_prefix_is_restored_in_bounded_memory():
     server = Server().start()
-    count = 400 if IS_LONG else 120
+    count = 400 if IS_LONG else 80
     for i in range(count):
         ctl(server, "put", f"big/{i:03}", stdin=f"<{i:03}>" * 200_000)
     delete(server, "big/", True)
@@ -190,8 +190,7 @@ def a_large_prefix_is_restored_in_bounded_memory():
         process = subprocess.Popen([ETCDCTL, "--endpoints", way.url, "--command-timeout=50s", "undelete", "big/", "--prefix"],
                                    stdout=subprocess.PIPE, text=True)
         equal(process.communicate(timeout=600)[0], f"{count} created, 0 updated, 0 deleted, 0 unchanged\n")
-    print(f"# {max(peaks):.0f} MiB for {count} MB")
-    memory_within(max(peaks), 100, "MiB of undelete")
+    memory_within(max(peaks), 70, "MiB of undelete")
     for i in (0, count // 2, count - 1):
         equal(state(server, f"big/{i:03}") == {f"big/{i:03}": f"<{i:03}>" * 200_000}, True, i)
     server.stop()
