@@ -82,6 +82,8 @@ export class Tree {
     this.prefix = '';
     /** @type {Span | null} the rows that the last refresh confirmed */
     this.confirmed = null;
+    /** @type {Map<Bytes, Item>} open folders that have become empty; they come back open */
+    this.vanished = new Map();
     /** Listings run one at a time, because each changes the children that the next one starts from. */
     this.queue = Promise.resolve();
     this.control = new AbortController();
@@ -111,6 +113,7 @@ export class Tree {
     const root = newItem(cut < 0 ? '' : prefix.slice(0, cut + this.separator.length), true, null);
     Object.assign(root, { isOpen: true, next: prefix });
     this.control.abort();
+    this.vanished.clear();
     Object.assign(this, { root, prefix, revision, confirmed: null, control: new AbortController(), queue: Promise.resolve() });
     setTimeout(() => this.root === root && this.layOut(), REPLACE_MS);
     let seen = 0;
@@ -259,18 +262,26 @@ export class Tree {
     next = next === end && !isToEnd ? null : next;
     while (next !== null && fresh.length < REFRESH_MAX && !isObsolete()) {
       const page = await listPage(folder.key, this.separator, next, end, this.revision, old.size + FIRST_PAGE / 4);
-      fresh.push(...page.children.map(({ key, isFolder }) => old.get(key) ?? newItem(key, isFolder, folder)));
+      fresh.push(...page.children.map(({ key, isFolder }) => old.get(key) ?? this.revive(key, folder) ?? newItem(key, isFolder, folder)));
       next = page.next;
     }
     const total = folder.parent ? await countKeys(start, this.revision) : -1;
     if (isObsolete()) {
       return;
     }
-    children.splice(i, next === null ? j - i : Infinity, ...fresh);
+    const replaced = children.splice(i, next === null ? j - i : Infinity, ...fresh);
+    replaced.filter(({ isOpen }) => isOpen).forEach((item) => this.vanished.set(item.key, item));
+    fresh.forEach(({ key }) => this.vanished.delete(key));
     Object.assign(folder, { count: total, error: null, next: next ?? (isToEnd ? null : folder.next) });
     for (const item of fresh.filter(({ isOpen }) => isOpen)) {
       await this.relist(root, item, span);
     }
+  }
+
+  /** @param {Bytes} key @param {Item} parent @returns {Item | undefined} the folder as it was before it became empty */
+  revive(key, parent) {
+    const item = this.vanished.get(key);
+    return item?.parent === parent ? item : undefined;
   }
 
   /** Makes the rows of what is open. */

@@ -390,7 +390,7 @@ def more_live_windows_than_connections_all_follow():
 
 
 @test
-def rows_that_scroll_into_view_are_current():
+def rows_that_scroll_into_view_are_current_and_an_emptied_folder_comes_back_open():
     server = Server().start()
     for start in range(0, 1000, 100):
         call(server, "kv/txn", success=[{"request_put": {"key": encoded(f"k{i:03d}")}} for i in range(start, start + 100)])
@@ -410,6 +410,13 @@ def rows_that_scroll_into_view_are_current():
         }, {once: true});
         tree.scrollTop = 26 * 500;""")
     equal(shown[shown.index("k504"):][:3], ["k504", "k504-new", "k510"])
+    put(server, "z/gone", "")
+    view.go("#/folder/z%2F")
+    view.find(".tree-row", "gone")
+    call(server, "kv/deleterange", key=encoded("z/gone"))
+    view.until(lambda: "z/" not in view.text(".tree"))
+    put(server, "z/fresh", "")
+    view.until(view.script, "document.querySelector('.tree').scrollTop = 1e6; return document.querySelector('[title=\"z/fresh\"]')")
     page.stop()
     server.stop()
 
