@@ -36,7 +36,7 @@ export class KeysView {
     this.listed = null;
 
     this.input = h('input', {
-      type: 'search', id: 'search', placeholder: 'Prefix or search text', title: 'Press / to search', autocomplete: 'off', spellcheck: 'false',
+      type: 'search', id: 'search', placeholder: 'Search keys', title: 'Press / to search', autocomplete: 'off', spellcheck: 'false',
       'aria-label': 'A prefix, or text to search for in key names and values', input: () => this.onInput(),
       keydown: (/** @type {KeyboardEvent} */ event) => this.onSearchKey(event),
     });

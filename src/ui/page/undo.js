@@ -84,7 +84,7 @@ export class UndoDialog {
     this.etcdPrefixField = labelled('--etcd-prefix of the API server', this.etcdPrefix);
     this.fields = h('fieldset', { class: 'fields', input: () => this.discard() },
       labelled('Operation', this.operation), labelled('Scope', this.scope), labelled('Name', this.name),
-      labelled('Revision, time or age (optional for undelete)', this.moment), this.etcdPrefixField);
+      labelled('Revision, time or age', this.moment), this.etcdPrefixField);
     this.result = h('div', { 'aria-live': 'polite' });
     this.actions = h('div', { class: 'actions' });
     this.dialog = openDialog(h('form', {
