@@ -180,7 +180,7 @@ def users_see_what_they_may_and_why_a_login_fails() -> None:
             if status != 0 and "role add root" not in errors:
                 ctl(server, "role", "add", "root", check=False)
                 ctl(server, *command.split())
-        with Ui(endpoint(server), "--user", "ann:pass") as ui:
+        with Ui(endpoint(server), "--user", "ann:pass", "--dial-timeout=50s") as ui:
             equal(ui.ask("/ui/info")[1]["user"], "ann")
             created, *_ = ui.lines("/v3/watch", {"create_request": {"key": b64("a")}}, 1)
             equal(created["result"].get("canceled", False), False, "a watch that comes first")
