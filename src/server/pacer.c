@@ -71,7 +71,9 @@ bool pacer_sample(struct pacer *pacer, raft_index commit, const struct raft_peer
         follower->match[pacer->samples % PACER_SAMPLES] = voter->match;
         is_any_starving = is_any_starving || is_starving(pacer, follower);
     }
-    return is_any_starving && pacer->saturated_samples >= PACER_SAMPLES_PER_TIMEOUT;
+    bool is_committing = commit > earlier(pacer, pacer->commit, 1, LAG_MIN);
+    return is_any_starving && is_committing &&
+           pacer->saturated_samples >= PACER_SAMPLES_PER_TIMEOUT;
 }
 
 void pacer_tick(struct pacer *pacer, const struct raft *raft, uint64_t tick_ns,

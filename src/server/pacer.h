@@ -11,7 +11,9 @@
  *   1. Proposals have been waiting at the leader for a whole election timeout.
  *   2. The follower has clients that write: it has forwarded proposals recently.
  *   3. It receives entries at a third of the commit rate or more.
- *   4. It is less than three election timeouts behind, which also bounds the wait.
+ *   4. It is less than three election timeouts behind.
+ *   5. An entry was committed in the last half election timeout, which bounds the pause. A follower
+ *      that has had the uplink to itself for that long is not held back by competition.
  *
  * It has no clock, and takes PACER_SAMPLES_PER_TIMEOUT samples per election timeout. */
 #ifndef SERVER_PACER_H

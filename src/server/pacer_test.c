@@ -19,6 +19,7 @@ struct outcome {
     raft_index commit;
     raft_index lag_max;
     unsigned waits;
+    unsigned stall_max; /* the longest run of samples without a commit */
 };
 
 static raft_index receive(raft_index *match, raft_index last, raft_index most)
@@ -35,12 +36,15 @@ static struct outcome run(const struct model *model)
     struct outcome outcome = {0};
     raft_index last = 0;
     bool waits = false;
+    unsigned stall = 0;
     for (unsigned sample = 1; sample <= SAMPLES; sample++) {
         bool is_dead = model->dies_at > 0 && sample >= model->dies_at;
         last = waits ? last : outcome.commit + WINDOW;
         raft_index fast = receive(&voters[0].match, last, UPLINK - model->slow_share);
         (void)receive(&voters[1].match, last,
                       is_dead ? 0 : (model->is_shared ? UPLINK - fast : model->slow_share));
+        stall = fast == 0 ? stall + 1 : 0;
+        outcome.stall_max = stall > outcome.stall_max ? stall : outcome.stall_max;
         outcome.commit = voters[0].match;
         pacer_forwarded(&pacer, 2);
         if (model->slow_forwards && !is_dead) {
@@ -69,6 +73,14 @@ TEST(pacer, a_much_slower_follower_slows_only_itself)
 {
     struct model model = {.slow_share = 90, .slow_forwards = true, .is_saturated = true};
     assert_int_equal(run(&model).waits, 0);
+}
+
+TEST(pacer, a_somewhat_slower_follower_stalls_commits_for_at_most_half_an_election_timeout)
+{
+    for (unsigned share = 200; share < 500; share += 20) {
+        struct model model = {.slow_share = share, .slow_forwards = true, .is_saturated = true};
+        assert_in_range(run(&model).stall_max, 0, PACER_SAMPLES_PER_TIMEOUT / 2);
+    }
 }
 
 TEST(pacer, nobody_waits_for_a_follower_without_writers_or_while_the_leader_keeps_up)
