@@ -160,7 +160,7 @@ TEST(config, a_wrong_flag_is_gos_sentence_and_the_usage_with_status_two)
                                         "invalid value (expected new or existing)\n"},
         {"--discovery-fallback x",
          "invalid value \"x\" for flag -discovery-fallback: invalid value "
-         "(it is exit or proxy)\n"},
+         "(expected exit or proxy)\n"},
         {"--v2-deprecation not-yet",
          "invalid value \"not-yet\" for flag -v2-deprecation: invalid value \"not-yet\"\n"},
         {"--listen-client-urls ftp://a:1",
@@ -227,7 +227,7 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
         {"--election-timeout 50001",
          "--election-timeout[50001ms] is too long, and should be set less than 50000ms"},
         {"--auto-compaction-mode x",
-         "unknown auto-compaction-mode \"x\" (it is periodic or revision)"},
+         "unknown auto-compaction-mode \"x\" (expected periodic or revision)"},
         {"--auto-compaction-mode=", "undefined auto-compaction-mode"},
         {"--compact-hash-check-time 0s", "--compact-hash-check-time must be >0 (set to 0s)"},
         {"--experimental-compact-hash-check-time -1s",

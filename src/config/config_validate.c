@@ -196,7 +196,7 @@ static enum err check_bootstrap(const struct config *config, struct errbuf *why)
     int ways = (config->discovery[0] != 0) + (config->initial_cluster[0] != 0) +
                (config->discovery_srv[0] != 0) + (config->discovery_endpoints.count > 0);
     if (strcmp(state, "new") != 0 && strcmp(state, "existing") != 0) {
-        return errf(why, ERR_INVALID, "unexpected clusterState %s (it is new or existing)",
+        return errf(why, ERR_INVALID, "unexpected clusterState %s (expected new or existing)",
                     config__quote(config, state));
     }
     if (ways > 1) {
@@ -305,7 +305,7 @@ static enum err check_compaction(const struct config *config, struct errbuf *why
     }
     if (strcmp(mode, "periodic") != 0 && strcmp(mode, "revision") != 0) {
         return errf(why, ERR_INVALID,
-                    "unknown auto-compaction-mode %s (it is periodic or revision)",
+                    "unknown auto-compaction-mode %s (expected periodic or revision)",
                     config__quote(config, mode));
     }
     return ERR_OK;

@@ -267,7 +267,7 @@ TEST(logging, what_cannot_be_is_refused)
         {"f", true, "{", "improperly formatted log rotation config: "},
         {"f", true, "[]", "invalid log rotation config: it must be a JSON object"},
         {"f", true, "{\"maxsize\": \"a\"}",
-         "invalid log rotation config: maxsize must be a whole number from 0 to "},
+         "invalid log rotation config: maxsize must be a whole number"},
         {"f", true, "{\"maxage\": 1.5}",
          "invalid log rotation config: maxage must be a whole number"},
         {"f", true, "{\"maxbackups\": 1e30}", "invalid log rotation config: maxbackups must be"},

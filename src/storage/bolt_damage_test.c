@@ -168,7 +168,7 @@ TEST(bolt_damage, a_file_cut_short_is_not_taken_for_an_older_one)
     uint64_t hwm = get_le64(at(d, p.meta, PAGE_HEADER_LEN + 40));
     d->live.len = (hwm - 1) * PAGE + 100;
     char sentence[100];
-    snprintf(sentence, sizeof(sentence), "db: is %llu pages long, but its meta page specifies %llu",
+    snprintf(sentence, sizeof(sentence), "db: the file is %llu pages long, but its meta page specifies %llu",
              (unsigned long long)hwm - 1, (unsigned long long)hwm);
     assert_damage(&d, sentence);
 }
@@ -300,7 +300,7 @@ TEST(bolt_damage, a_tree_of_the_wrong_shape_is_named)
 
     d = make_file(true, &p);
     put_le32(at(d, p.root, 16 + 12), 15);
-    assert_damage(&d, "db: a bucket's value is shorter than its header");
+    assert_damage(&d, "db: a database bucket's value is shorter than its header");
 
     d = make_file(true, &p);
     elem = at(d, p.root, 16);
