@@ -151,6 +151,12 @@ HTTP = {
         ("GET /ui/info", ANYONE, 200),
         ("GET /ui/members", ANY_USER, 200),
         ("GET /ui/metrics?endpoint={endpoint}", ANYONE, 200),
+        ("GET /ui/watch", ANYONE, 404),  # It is only a WebSocket; ui_server_test.py checks its guard.
+        ("POST /ui/decode", ANYONE, 200, json.dumps({"key": S, "value": S})),
+        ("POST /ui/diff", ANYONE, 200, json.dumps({"key": S, "old": S, "new": S})),
+        ("POST /ui/search", PERMITTED, 200, json.dumps({"pattern": "protected", "prefix": S})),
+        ("POST /ui/undo/preview", PERMITTED, 400, json.dumps({"operation": "undelete", "key": S})),  # Root learns that it is not deleted.
+        ("POST /ui/undo/apply", ANYONE, 404, json.dumps({"plan": "0"})),
     ],
 }
 STATIC = ("GET /", "GET /ui/index.html")
@@ -446,7 +452,7 @@ def web_ui():
         urls = {identity: f"http://{ui.url.netloc}" for identity, ui in uis.items()}
 
         # Root's UI serves nobody without its session secret: not with another UI's, and not with a token.
-        routes = [(row[0], ANYONE if row[0] in STATIC else NOBODY, 200) for row in HTTP["ui"]]
+        routes = [(route, ANYONE if route in STATIC else NOBODY, *rest) for route, _, *rest in HTTP["ui"]]
         routes += [(f"POST {path}", NOBODY, None, "{}") for paths in methods.values() for path in paths]
         check_http(urls["root"], routes, member.headers)
         check_http(urls["root"], routes, lambda identity: uis[identity].session, IDENTITIES[:-1])
