@@ -51,7 +51,10 @@ static FALLIBLE load_config(struct own_member *member, struct env *env, const ch
     mem_free(client_url);
     mem_free(advertised_url);
     mem_free(peer_url);
-    return verdict == CONFIG_RUN ? ERR_OK : errf(why, ERR_INVALID, "%s cannot be served", data_dir);
+    return verdict == CONFIG_RUN
+               ? ERR_OK
+               : errf(why, ERR_INVALID,
+                      "cannot start a temporary member on the data restored to %s", data_dir);
 }
 
 static void on_serving(void *ctx)

@@ -297,8 +297,10 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
         }
     }
     if (snapshot == NULL) {
-        return errf(why, ERR_NOT_FOUND, "%s begins with revision %" PRId64, folder->path,
-                    first->last);
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: the requested revision is older than the backup, which begins with "
+                    "revision %" PRId64,
+                    folder->path, first->last);
     }
     follow(folder, snapshot, revision, out);
     const struct backup_file *later = behind_gap(folder, out);
@@ -306,7 +308,10 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
         return ERR_OK;
     }
     if (later == NULL) {
-        return errf(why, ERR_NOT_FOUND, "%s ends with revision %" PRId64, folder->path, out->last);
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: the requested revision is newer than the backup, which ends with revision "
+                    "%" PRId64,
+                    folder->path, out->last);
     }
     return errf(why, ERR_NOT_FOUND, "%s: revisions %" PRId64 " to %" PRId64 " are missing",
                 folder->path, out->last + 1, later->after);

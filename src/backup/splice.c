@@ -21,7 +21,8 @@ static FALLIBLE check_listed(struct backup_folder *folder, struct period *period
     uint64_t taken = 0;
     backup_chain_on(folder, period->snapshot->last, period->last, &chain);
     if (chain.last < period->last) {
-        return errf(why, ERR_NOT_FOUND, "%s: the changes after %s are no longer in the backup",
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: the change files that follow the snapshot %s are no longer in the backup",
                     folder->path, period->snapshot->name);
     }
     struct backup_rows rows = {.disk = folder->disk,

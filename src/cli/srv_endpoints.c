@@ -54,7 +54,7 @@ FALLIBLE srv_endpoints(struct arena *arena, const struct srv_endpoints_options *
     enum err err = ERR_OK;
     if (options->resolver == NULL) {
         return errf(why, ERR_UNSUPPORTED,
-                    "--discovery-srv: DNS lookups are not available in this environment");
+                    "--discovery-srv: this program was built without DNS lookups");
     }
     ask(&found, "https", "etcd-client-ssl", ignored, &errors);
     ask(&found, "http", "etcd-client", ignored, &errors);

@@ -363,7 +363,7 @@ static enum err bad_enum(struct json_in *in, pb_field *field, struct slice token
     if (in->why != NULL) {
         char sentence[sizeof(in->why->text)];
         snprintf(sentence, sizeof(sentence), "%s", in->why->text);
-        err = errf(in->why, err, "%s; the values are %s", sentence, buf_cstr(&names));
+        err = errf(in->why, err, "%s; the allowed values are %s", sentence, buf_cstr(&names));
     }
     buf_fini(&names);
     return err;

@@ -139,9 +139,9 @@ TEST(pbjson, a_comparison_that_would_not_test_what_it_says_is_refused)
         const char *compare;
         const char *why;
     } rows[] = {
-        {"{\"result\":\"NOTEQUAL\"}",
-         "proto: (line 1:23): invalid value for enum field result: \"NOTEQUAL\"; the values are "
-         "EQUAL, GREATER, LESS, NOT_EQUAL"},
+        {"{\"result\":\"NOTEQUAL\"}", "proto: (line 1:23): invalid value for enum field result: "
+                                      "\"NOTEQUAL\"; the allowed values are "
+                                      "EQUAL, GREATER, LESS, NOT_EQUAL"},
         {"{\"result\":7}", "proto: (line 1:23): invalid value for enum field result: 7; the values "
                            "are EQUAL, GREATER, LESS, NOT_EQUAL"},
         {"{\"target\":\"VERSION\",\"value\":\"YQ==\"}",

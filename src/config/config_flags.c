@@ -365,7 +365,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_V2,
      AT(v2_deprecation),
      .initial = "write-only",
-     .help = "Has no effect except for write-only-skip-check: see --enable-v2. Deprecated, to be "
+     .help = "Has no effect, except that write-only-skip-check skips the startup check for v2 "
+             "data. Deprecated, to be "
              "removed in v3.8.\n"
              "Values:\n"
              "  'write-only'             refuse to start if there is v2 content\n"
@@ -732,8 +733,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_INT,
      AT(max_learners),
      .initial = "1",
-     .help =
-         "Deprecated alias of --max-learners. OpenShift's operator sets its environment variable.",
+     .help = "Deprecated alias of --max-learners, kept for OpenShift's etcd operator.",
      .successor = "max-learners",
      .warning = PAST("max-learners")},
     {.name = "downgrade-check-time",

@@ -85,7 +85,8 @@ static FALLIBLE advertise_listened(struct config *config, const struct side *sid
                               side->advertise, why);
     }
     return errf(why, ERR_INVALID,
-                "--%s is required: no listen address can be advertised to other hosts",
+                "--%s is required, because none of the listen addresses is suitable for "
+                "advertising to other hosts",
                 side->advertise_flag);
 }
 

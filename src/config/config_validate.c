@@ -128,7 +128,8 @@ static enum err check_join_password(const struct config *config, struct errbuf *
                     config__typed(config, config__row("join-password")));
     }
     if (strchr(config->join_user, ':') != NULL) {
-        return errf(why, ERR_INVALID, "%s is set, so %s must be a name without a password", file,
+        return errf(why, ERR_INVALID,
+                    "%s is set, so %s must contain only the user name, without \":password\"", file,
                     user);
     }
     return ERR_OK;
@@ -238,7 +239,9 @@ static enum err check_ticks(const struct config *config, struct errbuf *why)
 static enum err check_v2(const struct config *config, struct errbuf *why)
 {
     if (config->enable_discovery_service && !config->enable_v2) {
-        return errf(why, ERR_INVALID, "%s needs --enable-v2: tokens are keys of the v2 API",
+        return errf(why, ERR_INVALID,
+                    "%s needs --enable-v2, because the discovery service stores its data through "
+                    "the v2 API",
                     config__typed(config, config__row("enable-discovery-service")));
     }
     static const char *const modes[] = {"off", "readonly", "on"};

@@ -24,7 +24,7 @@ int ctl__exec(struct ctl *ctl, const struct ctl_exec *exec, struct errbuf *why)
     const struct terminal *terminal = ctl->terminal;
     struct run run = {0};
     if (terminal->run == NULL) {
-        errf(why, ERR_UNSUPPORTED, "running programs is not supported in this environment");
+        errf(why, ERR_UNSUPPORTED, "this build cannot execute external commands");
         return CTL_ERROR;
     }
     ctl__flush(ctl);

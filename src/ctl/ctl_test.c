@@ -174,7 +174,7 @@ TEST(ctl, wrong_command_lines_end_with_their_words_and_codes)
         {"get|foo|--endpoints=", 2, "Error: etcdclient: no available endpoints\n"},
         {"get|foo|--cacert=/x|--endpoints=h:1", 2, "Error: open /x: no such file or directory\n"},
         {"get|foo|--discovery-srv=example.org", 1,
-         "Error: --discovery-srv: DNS lookups are not available in this environment\n"},
+         "Error: --discovery-srv: this program was built without DNS lookups\n"},
         {"get|foo|--max-request-bytes=9|--max-recv-bytes=8", 2,
          "Error: gRPC message recv limit (8 bytes) must be greater than send limit (9 bytes)\n"},
     };

@@ -86,7 +86,7 @@ static int run_program(struct ctl2 *ctl, const char *const *argv, const struct k
     struct errbuf why;
     ctl2__flush(ctl);
     if (ctl->terminal->run == NULL) {
-        return ctl2__refuse(ctl, "running programs is not supported in this environment");
+        return ctl2__refuse(ctl, "this build cannot execute external commands");
     }
     const char **environment = environment_join(ctl->environment, variables);
     const struct terminal_process process = {

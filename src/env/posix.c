@@ -277,7 +277,7 @@ struct env *posix_env_new(void)
     }
     failed = uv_async_init(&env->uv, &env->async, async_woken);
     if (failed != 0) {
-        fatal("cannot start the event loop's wake-up: %s", uv_strerror(failed));
+        fatal("cannot create the descriptor that wakes the event loop: %s", uv_strerror(failed));
     }
     uv_timer_init(&env->uv, &env->deadline);
     prctl(PR_SET_TIMERSLACK, (unsigned long)POSIX_TIMER_SLACK_NS, 0, 0,

@@ -136,7 +136,7 @@ static FALLIBLE begin(struct errbuf *why)
 {
     bool was_taken = false;
     if (!atomic_compare_exchange_strong(&is_taken, &was_taken, true)) {
-        return errf(why, ERR_EXISTS, "another profile is in progress");
+        return errf(why, ERR_EXISTS, "another CPU profile is being recorded");
     }
     struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART};
     sigemptyset(&action.sa_mask);

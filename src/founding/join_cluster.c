@@ -85,7 +85,10 @@ static FALLIBLE check_database_is_empty(const struct config *config, struct disk
     if (bolt_open(disk, path, &options, &db, why) != ERR_OK) {
         /* A crash during the first start leaves such a file, which the server initializes. */
         struct log log = config_log(config);
-        LOG_WARN(&log, "cannot read the database of a member without a WAL", log_error(why->text));
+        LOG_WARN(&log,
+                 "the data directory has no WAL, and its database is unreadable; treating the "
+                 "directory as empty",
+                 log_error(why->text));
         return ERR_OK;
     }
     struct bolt_tx *tx = bolt_read_begin(db);
@@ -265,7 +268,7 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
         is_ip ? arena_strndup(&join->arena, (const char *)host.data, host.len) : "127.0.0.1";
     if (join->on_loopback != NULL && !config_is_loopback(text)) {
         errf(&join->refusal, ERR_INVALID,
-             "member %s, which only its own host can reach: add a network address to its "
+             "member %s, which is reachable only from its own host: add a network address to its "
              "--listen-peer-urls, and advertise it with `etcdctl member update ID --peer-urls=...`",
              join->on_loopback);
         refuse(join);
@@ -485,7 +488,8 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
     if (strstr(result->error, "too many learner") != NULL && join->learners.text[0] != 0) {
         struct errbuf text;
         errf(&text, ERR_AGAIN,
-             "%s: blocked by %s; if that lasts, see that member's log, remove it with `etcdctl "
+             "%s: this member cannot join while the cluster has %s; if that persists, see the "
+             "learner's log, remove it with `etcdctl "
              "member remove`, or set --dead-member-timeout",
              result->error, join->learners.text);
         wait_for(join, "add this member", text.text);
@@ -716,8 +720,9 @@ void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *don
              log_strs("endpoints", join->config->join.items, join->config->join.count),
              log_bool("may-bootstrap", join->may_bootstrap));
     if (join->config->initial_cluster[0] != 0) {
-        LOG_INFO(&join->log, "with --join, --initial-cluster does not bootstrap a cluster: that "
-                             "requires --cluster-size and as many empty hosts in --join");
+        LOG_INFO(&join->log,
+                 "--initial-cluster does not create a cluster when --join is set; to create one, "
+                 "set --cluster-size and list at least that many hosts without data in --join");
     }
     begin(join, find_cluster, done, ctx);
 }

@@ -43,7 +43,7 @@ static void on_survey_reply(struct client_call *call, const struct client_result
     void *decoded = NULL;
     if (result->status != GRPC_OK ||
         client_rpc_decode(&survey->arena, METHOD_AUTH_STATUS, reply, &decoded, &why) != ERR_OK) {
-        LOG_DEBUG(&survey->log, "an endpoint of --join has not reported its cluster",
+        LOG_DEBUG(&survey->log, "cannot get the cluster ID from an endpoint of --join",
                   log_str("endpoint", endpoint),
                   log_error(result->status != GRPC_OK ? result->error : why.text));
         return;

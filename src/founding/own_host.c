@@ -128,7 +128,7 @@ FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *
             err = config_set_host(config, host, why);
             err = err == ERR_OK ? own_host_save(config, env->disk, host, why) : err;
         } else { /* The server refuses to start if the others cannot reach it now. */
-            LOG_WARN(&log, "cannot determine this member's recorded address",
+            LOG_WARN(&log, "cannot read this member's URLs from the member list in its database",
                      log_error(reason.text));
         }
     }

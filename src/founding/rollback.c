@@ -57,7 +57,9 @@ static FALLIBLE check_mark(const struct config *config, struct disk *disk, const
     enum err err = ERR_OK;
     if (disk_exists(disk, path) && config->force_new_cluster) {
         struct log log = config_log(config);
-        LOG_WARN(&log, "forcing a new cluster from a data directory that was rolled back",
+        LOG_WARN(&log,
+                 "forcing a new cluster from an outdated copy of the data directory, which lacks "
+                 "acknowledged writes",
                  log_str("data-dir", config->data_dir), log_str("mark", name));
         err = disk_unlink(disk, path, why);
         err = err == ERR_OK ? disk_sync_dir(disk, config_member_dir(config), why) : err;
@@ -121,7 +123,9 @@ static FALLIBLE move_aside(const struct config *config, struct env *env, struct 
     }
     TRY(disk_rename(env->disk, config_member_dir(config), aside, why));
     TRY(disk_sync_dir(env->disk, config->data_dir, why));
-    LOG_WARN(&log, "moved the rolled-back data aside; joining as a new member",
+    LOG_WARN(&log,
+             "the data directory was an outdated copy, such as an old disk image; moved it aside, "
+             "and joining as a new member",
              log_str("path", aside),
              log_str("remedy", "delete the old data once this member is a voter again"));
     return ERR_OK;
@@ -135,5 +139,8 @@ FALLIBLE rollback_set_aside(const struct config *config, struct env *env, struct
     enum err err = disk_exists(env->disk, path) ? move_aside(config, env, &arena, why) : ERR_OK;
     arena_fini(&arena);
     mem_free(path);
-    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot move the rolled-back data aside");
+    return err == ERR_OK ? ERR_OK
+                         : err_wrap(why, err,
+                                    "the data directory is an outdated copy, and cannot be renamed "
+                                    "to make room for a new one");
 }

@@ -121,7 +121,9 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
     if (backend_is_defragmenting(machine->backend)) {
         backend_defrag_cancel(machine->backend, ERR_CANCELED,
                               "a snapshot from the leader is replacing the database");
-        return errf(why, ERR_AGAIN, "a defragmentation is being aborted");
+        return errf(
+            why, ERR_AGAIN,
+            "the snapshot will be installed after the running defragmentation has been aborted");
     }
     uint64_t budget = UINT64_MAX;
     while (machine->entry.is_on && !machine_step(machine, &budget)) {

@@ -211,7 +211,7 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     FAILPOINT(beforeApplyOneConfChange);
     if (raft_conf_change_decode(entry->type, raft_payload_slice(entry->payload), &conf) != ERR_OK) {
         fatal("log entry %" PRIu64 " is a membership change that cannot be read; the WAL is "
-                                   "corrupt: restore this member from a snapshot or replace it",
+              "corrupt: restore this member from a snapshot or replace it",
               entry->index);
     }
     /* Changes that raft proposes itself name no member, or have no context: the membership ignores them. */
@@ -222,8 +222,8 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     }
     if (status == STATUS_TOO_MANY_LEARNERS && writes) {
         LOG_ERROR(&machine->options.log,
-                  "rejected a learner because of this member's --max-learners; a member with a "
-                  "higher limit accepts it, and then has a different member list",
+                  "rejected a learner because of this member's --max-learners; if other members "
+                  "have a higher limit, their member lists now differ from this member's",
                   log_hex("member-id", change.member.id),
                   log_i64("max-learners", machine->options.config->max_learners),
                   log_str("remedy", "give all members and read replicas the same --max-learners; "

@@ -129,7 +129,7 @@ bool admission_has_memory(struct admission *admission, enum admission_class clas
     refused(admission, LIMIT_MEMORY, used, max);
     errf(why, ERR_TOO_LARGE,
          "etcdserver: memory is short: %" PRIu64
-         " bytes are in use or reserved, and this request is accepted only below %" PRIu64
+         " bytes are in use or reserved, and the limit for this type of request is %" PRIu64
          " (--max-memory-bytes=%" PRIu64 ")",
          used, share(max, class), max);
     return false;
@@ -149,7 +149,7 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
         refused(admission, LIMIT_REQUESTS, admission->held, max);
         errf(why, ERR_TOO_LARGE,
              "etcdserver: too many requests: %" PRIu64
-             " bytes are in flight, and this request is accepted only up to %" PRIu64
+             " bytes are in flight, and the limit for this type of request is %" PRIu64
              " (--max-request-bytes-in-flight=%" PRIu64 ")",
              admission->held, share(max, class), max);
         return false;

@@ -76,8 +76,8 @@ TEST(admission, each_class_may_use_up_its_part_of_the_bytes_in_flight)
     }
     assert_int_equal(held, 900000);
     assert_string_equal(
-        why.text, "etcdserver: too many requests: 900000 bytes are in flight, and this request is "
-                  "accepted only up to 900000 (--max-request-bytes-in-flight=1000000)");
+        why.text, "etcdserver: too many requests: 900000 bytes are in flight, and the limit for "
+                  "this type of request is 900000 (--max-request-bytes-in-flight=1000000)");
     assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, ADMISSION_REQUEST_BULK, &why));
     assert_true(admission_hold(world.admission, ADMISSION_WRITE, 0, 60000, &why));
     assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, 60000, &why));
@@ -126,8 +126,8 @@ TEST(admission, what_was_taken_counts_before_memory_is_measured_again)
     }
     assert_false(admission_hold(world.admission, ADMISSION_BULK, 0, MIB, &why));
     assert_string_equal(
-        why.text, "etcdserver: memory is short: 838860800 bytes are in use or reserved, and this "
-                  "request is accepted only below 838860800 (--max-memory-bytes=1048576000)");
+        why.text, "etcdserver: memory is short: 838860800 bytes are in use or reserved, and the "
+                  "limit for this type of request is 838860800 (--max-memory-bytes=1048576000)");
     admission_release(world.admission, 150 * MIB);
     assert_int_equal(measured, 1);
     admission_took(world.admission, 15 * MIB);

@@ -118,7 +118,8 @@ static FALLIBLE rebuild_snapshot(struct boot *boot)
                                        config_wal_dir(boot->config), &boot->snap, boot->why);
     if (err != ERR_OK) {
         err = err_wrap(boot->why, err,
-                       "%s has no usable .snap file, and the database's membership cannot be used",
+                       "%s has no usable .snap file, and the member list cannot be recovered from "
+                       "the database instead",
                        config_snap_dir(boot->config));
         return say_remedy(boot->why, err, "restore this member from a snapshot or replace it");
     }
@@ -406,7 +407,7 @@ static FALLIBLE identity_again(struct boot *boot)
     TRY(identity_from_flags(boot));
     if (server->machine->member_id != own_id || server->machine->cluster_id != cluster_id) {
         return errf(boot->why, ERR_INVALID,
-                    "the WAL in %s was created with other flags, by member %" PRIx64
+                    "the WAL in %s was created with different --initial-* flags, by member %" PRIx64
                     " of cluster %" PRIx64
                     ", and holds no entry; start with those flags, or remove the data directory",
                     config_wal_dir(boot->config), own_id, cluster_id);

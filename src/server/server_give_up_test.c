@@ -151,7 +151,7 @@ TEST(server_give_up, a_founding_cut_short_goes_on_only_with_the_same_flags)
     world_free(&w); /* before the first turn: nothing but the metadata is in the log */
     assert_int_equal(open_only(&w, second, disk, &why), ERR_INVALID);
     assert_null(w.server);
-    assert_non_null(strstr(why.text, "with other flags"));
+    assert_non_null(strstr(why.text, "with different --initial-* flags"));
     assert_non_null(strstr(why.text, "/data/member/wal"));
     world_free(&w);
     world_open(&w, first, disk);

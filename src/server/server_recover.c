@@ -73,7 +73,8 @@ static FALLIBLE read_membership(struct backend *backend, struct member_set *memb
     TRY(scan.err);
     backend_scan(backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, scan_member, &scan);
     TRY(scan.err);
-    return member_set_count(members) > 0 ? ERR_OK : errf(why, ERR_CORRUPT, "it lists no members");
+    return member_set_count(members) > 0 ? ERR_OK
+                                         : errf(why, ERR_CORRUPT, "the member list is empty");
 }
 
 static bool is_named_by_change(const struct wal_contents *contents, member_id id)
@@ -102,7 +103,8 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
     for (size_t i = 0; i < recorded.voters.count; i++) {
         member_id id = recorded.voters.ids[i];
         if (member_set_find(members, id) == NULL && !member_set_is_removed(members, id)) {
-            return errf(why, ERR_CORRUPT, "it lacks member %" PRIx64 " of the WAL", id);
+            return errf(why, ERR_CORRUPT,
+                        "the member list lacks member %" PRIx64 ", which the WAL names", id);
         }
     }
     enum err err =
@@ -111,7 +113,7 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
         member_id id = member_set_at(members, i)->id;
         if (!raft_id_set_has(&recorded.voters, id) && !raft_id_set_has(&recorded.learners, id) &&
             !is_named_by_change(&contents, id)) {
-            err = errf(why, ERR_CORRUPT, "its member %" PRIx64 " is not in the WAL", id);
+            err = errf(why, ERR_CORRUPT, "the database's member %" PRIx64 " is not in the WAL", id);
         }
     }
     wal_contents_fini(&contents);

@@ -23,7 +23,9 @@ static FALLIBLE create_file(struct spool *spool, struct errbuf *why)
 {
     struct env *env = spool->options->env;
     if (spool->options->dir == NULL) {
-        return errf(why, ERR_TOO_LARGE, "the memory limit is reached");
+        return errf(why, ERR_TOO_LARGE,
+                    "the data is too large to hold in memory, and no directory for temporary files "
+                    "is available");
     }
     char *path = mem_printf("%s/etcdctl-%016" PRIx64, spool->options->dir, env_random_u64(env));
     enum err err = disk_open(env->disk, path, FILE_READ | FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE,

@@ -244,8 +244,8 @@ static FALLIBLE options_check(const struct bolt_options *options, const char *pa
                     size);
     }
     if (options->initial_map_size > (uint64_t)1 << 46) {
-        return errf(why, ERR_INVALID, "%s: an initial map of %" PRIu64 " bytes is invalid", path,
-                    options->initial_map_size);
+        return errf(why, ERR_INVALID, "%s: an initial mmap size of %" PRIu64 " bytes is invalid",
+                    path, options->initial_map_size);
     }
     return ERR_OK;
 }

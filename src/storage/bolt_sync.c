@@ -354,7 +354,8 @@ static FALLIBLE explain(const struct bolt_sync *sync, enum err err, struct errbu
             return errf(why, err, "%s", all[i]->why.text);
         }
     }
-    return errf(why, ERR_CORRUPT, "%s: a database row is missing from its expected position",
+    return errf(why, ERR_CORRUPT,
+                "%s: the database is inconsistent: a row that is being updated cannot be found",
                 sync->to->db->path);
 }
 

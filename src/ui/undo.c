@@ -224,7 +224,8 @@ static FALLIBLE check_members(const struct json *body, struct errbuf *why)
             is_valid |= slice_eq_str(member->key, strings[i]) && member->kind == JSON_STRING;
         }
         if (!is_valid) {
-            return errf(why, ERR_INVALID, "member \"%.*s\" is unknown or has the wrong type",
+            return errf(why, ERR_INVALID,
+                        "the JSON field \"%.*s\" is unknown or has the wrong type",
                         member->key.len < 64 ? (int)member->key.len : 64,
                         member->key.len == 0 ? "" : (const char *)member->key.data);
         }
@@ -242,7 +243,8 @@ static FALLIBLE read_subject(struct slot *slot, const struct json *body, struct 
     if ((key == NULL) == (name == NULL) ||
         (name != NULL && (wanted->operation != UNDO_UNDELETE || wanted->is_prefix))) {
         return errf(why, ERR_INVALID,
-                    "the request needs a \"key\", or a \"namespace\" to undelete");
+                    "the request needs the field \"key\", or \"namespace\" to undelete a "
+                    "Kubernetes namespace");
     }
     enum err err = ERR_OK;
     if (name != NULL) {

@@ -282,7 +282,8 @@ FALLIBLE undo_request_check(const struct undo_request *request, struct errbuf *w
     }
     return is_valid ? ERR_OK
                     : errf(why, ERR_INVALID,
-                           "invalid namespace name: it must have 1 to %d lowercase letters, digits "
+                           "invalid Kubernetes namespace name: it must have 1 to %d lowercase "
+                           "letters, digits "
                            "and hyphens",
                            NAMESPACE_NAME_MAX);
 }

@@ -8,7 +8,7 @@
 #define BACKUP_FLAG                                                                                \
     {                                                                                              \
         "backup", 0, PFLAG_NONEMPTY, "",                                                           \
-            "read from this `etcdctl backup run` directory instead of the cluster", NULL           \
+            "read from this continuous backup directory instead of the cluster", NULL              \
     }
 
 /* Titles of etcdctl 3.7. */

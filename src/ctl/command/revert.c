@@ -22,7 +22,7 @@
          0,                                                                                        \
          PFLAG_NONEMPTY,                                                                           \
          "",                                                                                       \
-         "read old values from this `etcdctl backup run` directory instead of the history",        \
+         "read old values from this continuous backup directory instead of the history",           \
          NULL},                                                                                    \
         {"dry-run", 0, PFLAG_BOOL, "false", "print the changes without applying them", NULL},      \
         {"prefix", 0, PFLAG_BOOL, "false", "restore all keys with the given prefix", NULL},        \
@@ -248,7 +248,9 @@ static int print_plan(struct restore *restore)
 {
     struct errbuf why;
     if (undo_visit(restore->undo, print_change, restore->ctl, &why) != ERR_OK) {
-        return ctl__fail(restore->ctl, CTL_IO, "cannot read the plan: %s", why.text);
+        return ctl__fail(restore->ctl, CTL_IO,
+                         "cannot read the temporary file that holds the planned changes: %s",
+                         why.text);
     }
     return print_summary(restore, &undo_summary(restore->undo)->planned,
                          " (dry run: nothing is written)");

@@ -90,8 +90,8 @@ static int new_password(const struct command_call *call, const char *user, char 
     }
     if (code == CTL_OK && again[0] == 0 && (*out)[0] != 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "the password is not confirmed (--interactive=false reads it once, from "
-                         "standard input)");
+                         "the password was not entered a second time; to read it once from "
+                         "standard input, use --interactive=false");
     }
     return code == CTL_OK && strcmp(*out, again) != 0
                ? ctl__fail(ctl, CTL_BAD_ARGS, "given passwords are different")

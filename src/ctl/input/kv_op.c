@@ -20,7 +20,7 @@ const struct pflag_spec kv_get_flags[KV_GET_FLAGS] = {
      "read the store as of a time: '10 minutes ago', 'yesterday 10:00', 2026-12-23T10:00 (etcd.c)",
      NULL},
     {"backup", 0, PFLAG_NONEMPTY, "",
-     "read from this `etcdctl backup run` directory instead of the cluster", NULL},
+     "read from this continuous backup directory instead of the cluster", NULL},
     {"decode", 0, PFLAG_BOOL, "false",
      "print Kubernetes objects as YAML, JSON indented, and binary values as a hex dump", NULL},
     KV_SHOW_SECRETS_FLAG,

@@ -40,11 +40,13 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"mark-compacted", 0, PFLAG_BOOL, "false",
      "mark the bumped revision as compacted (required with --bump-revision)", NULL},
     {"from", 0, PFLAG_NONEMPTY, "",
-     "restore from this etcdctl backup run directory instead of a file (-: read its files from "
-     "standard input)",
+     "restore from this continuous backup directory instead of a snapshot file (-: read its "
+     "concatenated files from standard input)",
      NULL},
     {"timeline", 0, PFLAG_NONEMPTY, "",
-     "with --from: the timeline to restore (default: the newest that matches)", NULL},
+     "with --from: ID of the history to restore, from etcdctl backup list (default: the newest one "
+     "that covers the requested time or revision)",
+     NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},
     {"to-time", 0, PFLAG_TIME, "",

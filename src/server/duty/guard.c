@@ -115,7 +115,9 @@ static void stop_diverged(struct server *server, const struct raft_message *mess
     rollback_explain_diverged(server->config, evidence.text, &guard->exit_reason);
     if (rollback_mark_diverged(server->config, server->options.env->disk, evidence.text, &why) !=
         ERR_OK) {
-        LOG_ERROR(&server->log, "cannot mark the data directory as diverged; do not restart it",
+        LOG_ERROR(&server->log,
+                  "cannot record in the data directory that it has diverged from the cluster; do "
+                  "not restart this member with it",
                   log_error(why.text));
     }
     /* An etcd.c leader drops this acknowledgement and logs the cause. An upstream leader would count it. */
@@ -191,7 +193,7 @@ void server__on_invalid_message(struct server *server, const struct raft_message
         raft_status(node_raft(server->node), &raft);
         errf(&evidence, ERR_OK,
              "member %" PRIx64 " has acknowledged entry %" PRIu64 " in term %" PRIu64
-             ", but its WAL, which ends at entry %" PRIu64 ", is older",
+             ", but its WAL, which ends at entry %" PRIu64 ", no longer has it",
              server->machine->member_id, message->commit, message->term, raft.last_index);
         server__on_rollback(server, evidence.text);
     }
@@ -225,10 +227,11 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
                          server->leader == RAFT_NONE &&
                          guard->foreign_members.count >= wanted_quorum(server);
     if ((is_undersized(server) || is_superseded) && !server->config->force_new_cluster) {
-        fatal("%s in --join serves cluster %" PRIx64 ", but %s belongs to cluster %" PRIx64
-              ", which lacks a quorum of --cluster-size; keep the data of one cluster, and empty "
-              "the data directories of the other hosts so that they join it",
-              endpoint, cluster_id, server->config->data_dir, server->machine->cluster_id);
+        fatal(
+            "%s in --join serves cluster %" PRIx64 ", but %s belongs to cluster %" PRIx64
+            ", which has too few available voters for --cluster-size; decide which cluster's data "
+            "to keep, and empty the data directories of the other hosts so that they join it",
+            endpoint, cluster_id, server->config->data_dir, server->machine->cluster_id);
     }
     if (may_log_error(server)) {
         LOG_ERROR(&server->log,
@@ -286,7 +289,8 @@ static void survey_tick(struct server *server)
     enum err err = join_survey_start(server->options.env, server->loop, server->config,
                                      on_survey_response, server, &guard->survey, &why);
     if (err != ERR_OK && may_log_error(server)) {
-        LOG_WARN(&server->log, "cannot ask the endpoints of --join for their cluster",
+        LOG_WARN(&server->log,
+                 "cannot check whether the endpoints of --join belong to this member's cluster",
                  log_error(why.text));
     }
 }

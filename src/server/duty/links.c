@@ -327,7 +327,8 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
     }
     if (tolerance_with(server, id) < tolerance_with(server, 0)) {
         return errf(why, ERR_AGAIN,
-                    "promoting the learner would reduce the cluster's failure tolerance");
+                    "with the currently failed members or connections, promoting the learner would "
+                    "reduce the cluster's failure tolerance");
     }
     return ERR_OK;
 }

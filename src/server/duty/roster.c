@@ -260,11 +260,11 @@ static FALLIBLE check_identity(const struct roster *roster, const struct member 
                 roster->absences[k].id == voter->id && is_dead(roster, &roster->absences[k]);
         }
         if (shared != NULL && shared[0] != 0 && !is_exempt) {
-            return errf(
-                why, ERR_AGAIN,
-                "it has the same %s as voter %" PRIx64
-                ", %.200s: change that, or remove one of the two with `etcdctl member remove`",
-                shared == learner->name ? "name" : "client URL", voter->id, shared);
+            return errf(why, ERR_AGAIN,
+                        "the learner has the same %s as voter %" PRIx64
+                        " (%.200s): change it, or remove one of the two members with `etcdctl "
+                        "member remove`",
+                        shared == learner->name ? "name" : "client URL", voter->id, shared);
         }
     }
     return ERR_OK;

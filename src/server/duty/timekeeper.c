@@ -149,7 +149,9 @@ static void write_done(struct job *job)
         return;
     }
     if (!keeper->has_failed) {
-        LOG_WARN(&keeper->server->log, "cannot save revision timestamps",
+        LOG_WARN(&keeper->server->log,
+                 "cannot save the times of revisions, which `etcdctl get --at` uses; keys are not "
+                 "affected",
                  log_str("path", keeper->path), log_error(keeper->why.text));
     }
     keeper->has_failed = true;
@@ -179,7 +181,9 @@ static void read_file(struct timekeeper *keeper)
     }
     if (err != ERR_OK) {
         file_close(&keeper->file);
-        LOG_WARN(&keeper->server->log, "cannot load revision timestamps",
+        LOG_WARN(&keeper->server->log,
+                 "cannot load the recorded times of revisions, which `etcdctl get --at` uses; keys "
+                 "are not affected",
                  log_str("path", keeper->path), log_error(why.text));
     }
     buf_fini(&text);

@@ -204,7 +204,7 @@ def a_corrupt_file_does_not_replace_its_off_site_copy():
     with backup:
         backup.wait_current("uploaded")
         backup.stop()
-    contains(backup.said(), "renaming a corrupt file")
+    contains(backup.said(), "setting a corrupt backup file aside")
     backup_ctl("verify", offsite)
     server.stop()
 

@@ -78,7 +78,7 @@ def a_value_comes_back_from_a_backup():
     status, _, said = etcdctl("revert", "other", f"--rev={first + 1}", "--backup", folder, server=server)
     equal((status, said), (1, f"Error: other did not exist at revision {first + 1}\n"))
     status, _, said = etcdctl("get", "config", f"--rev={first + 3}", "--backup", folder)
-    equal((status, said), (1, f"Error: {folder} ends with revision {first + 2}\n"))
+    equal((status, said), (1, f"Error: {folder}: the requested revision is newer than the backup, which ends with revision {first + 2}\n"))
     server.stop()
 
 

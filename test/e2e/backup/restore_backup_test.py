@@ -216,7 +216,7 @@ def damage_is_named_with_its_file_and_nothing_is_left():
     with open(path, "r+b") as file:
         file.truncate(os.path.getsize(path) - 3)
     contains(refused(folder), f"{path}: the file is truncated")
-    equal(refused(folder, "--to-revision", str(first + 50)), f"Error: {folder} ends with revision {first + 5}")
+    equal(refused(folder, "--to-revision", str(first + 50)), f"Error: {folder}: the requested revision is newer than the backup, which ends with revision {first + 5}")
     os.unlink(path)
     path = backup_files.write_file(folder, first + 3, first + 5, found[3:5], cluster=9)
     contains(refused(folder), f"{path}: belongs to a different cluster than the previous files")

@@ -165,7 +165,7 @@ def members_keep_their_address_without_join_and_after_a_restore() -> None:
     shutil.rmtree(first.data_dir)
     logged = len(first.logged())
     first.start(wait=False)
-    wait_until(lambda: "--initial-cluster does not bootstrap" in first.logged()[logged:], first.logged)
+    wait_until(lambda: "--initial-cluster does not create a cluster" in first.logged()[logged:], first.logged)
     equal(os.path.exists(os.path.join(first.data_dir, "member/wal")), False)
     first.stop()
 
@@ -298,7 +298,7 @@ def a_member_that_only_its_own_host_reaches_is_named() -> None:
     first = founder()
     first.peer_url = "http://127.0.0.1:2380"
     first.start()
-    ends(Joiner(1, first), "which only its own host can reach", "http://127.0.0.1:2380", "etcdctl member update")
+    ends(Joiner(1, first), "which is reachable only from its own host", "http://127.0.0.1:2380", "etcdctl member update")
     first.stop()
 
 

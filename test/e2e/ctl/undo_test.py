@@ -216,7 +216,7 @@ def bad_arguments_name_their_cause():
     server = Server().start()
     for words, part in (("revert a --prefix", "needs --rev or --at"), ("revert a --rev=2 --at=1s", "exclude each other"),
                         ("undelete a --rev=-1", "negative"), ("undelete a --rev=0", "positive"), ("undelete --prefix", "one key"),
-                        ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid namespace name"),
+                        ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid Kubernetes namespace name"),
                         ("undelete a --etcd-prefix=/x", "needs --namespace"), ("undelete a --timeline=1", "needs --backup"),
                         ("undelete --namespace=a", "--etcd-prefix"), ("revert a --rev=9", "future revision"),
                         ("ui --rev=1 --write", "read-only"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):

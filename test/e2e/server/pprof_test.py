@@ -90,7 +90,7 @@ def one_profile_at_a_time_and_a_stop_does_not_wait_for_it():
     first.start()
     while (second := profiled(server, 1))[0] == 200:
         pass
-    equal(second, (500, b"Could not enable CPU profiling: another profile is in progress\n"))
+    equal(second, (500, b"Could not enable CPU profiling: another CPU profile is being recorded\n"))
     ctl(server, "put", "k", "v")
     server.stop()
     first.join()

@@ -157,7 +157,7 @@ static void on_hashed(struct job *job)
         backup__diverged(backup, why.text);
     } else if (!prover->is_equal) {
         errf(&why, ERR_INVALID,
-             "the cluster was restored or rebuilt: its revision %" PRId64
+             "the cluster was restored or rebuilt: the content of its revision %" PRId64
              " differs from the recorded one",
              prover->revision);
         backup__diverged(backup, why.text);

@@ -34,7 +34,9 @@ int64_t backup__now(struct backup *backup)
     if (backup->started == 0) {
         backup->started = mono;
     } else if (step > CLOCK_STEP_MS || step < -CLOCK_STEP_MS) {
-        LOG_WARN(&backup->ctl->log, "the system clock was stepped; retention pauses",
+        LOG_WARN(&backup->ctl->log,
+                 "the system clock has jumped; the deletion of old backup files is paused as a "
+                 "precaution",
                  log_i64("step-seconds", step / 1000));
         backup->clock_steps++;
         backup->stepped = mono;

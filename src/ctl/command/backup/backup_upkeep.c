@@ -126,7 +126,8 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
     const char *path = backup_folder_path(folder, folder->unreadable);
-    LOG_ERROR(&upkeep->backup->ctl->log, "renaming a corrupt file to *" CORRUPT_END,
+    LOG_ERROR(&upkeep->backup->ctl->log,
+              "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_END,
               log_error(why->text));
     return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
                        why);

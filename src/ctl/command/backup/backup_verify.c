@@ -277,9 +277,10 @@ static FALLIBLE check_start(struct verification *v, struct errbuf *why)
     enum err err = mvcc_open(&store_options, &store, why);
     mvcc_close(&store);
     backend_close(&store_options.backend);
-    return err == ERR_OK
-               ? err
-               : err_wrap(why, err, "a server cannot start from the newest restored state");
+    return err == ERR_OK ? err
+                         : err_wrap(why, err,
+                                    "verification failed: a trial restore of the backup's latest "
+                                    "revision gives a database that a server cannot open");
 }
 
 /* Hashing both as if compacted at the last revision compares the live keys. */
