@@ -164,7 +164,7 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
     }
     if (!changes_nothing(request)) {
         fatal("log entry %" PRIu64 " is a request that this version does not support; start the "
-                                   "etcd version that wrote this data directory",
+              "etcd version that wrote this data directory",
               machine->entry.index);
     }
 }
@@ -278,7 +278,7 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
     }
     if (err != ERR_OK) {
         fatal("log entry %" PRIu64 " is not a valid request (%s); the WAL is corrupt: restore this "
-                                   "member from a snapshot or replace it",
+              "member from a snapshot or replace it",
               entry->index, why.text);
     }
 }

@@ -168,7 +168,8 @@ TEST(bolt_damage, a_file_cut_short_is_not_taken_for_an_older_one)
     uint64_t hwm = get_le64(at(d, p.meta, PAGE_HEADER_LEN + 40));
     d->live.len = (hwm - 1) * PAGE + 100;
     char sentence[100];
-    snprintf(sentence, sizeof(sentence), "db: the file is %llu pages long, but its meta page specifies %llu",
+    snprintf(sentence, sizeof(sentence),
+             "db: the file is %llu pages long, but its meta page specifies %llu",
              (unsigned long long)hwm - 1, (unsigned long long)hwm);
     assert_damage(&d, sentence);
 }
