@@ -35,8 +35,10 @@ static void end_pair(struct backup_moment *found, const struct backup_moment *ne
 {
     found->next_ms = next->point.ms;
     found->next_revision = next->point.revision;
-    found->is_uncertain =
-        !is_same_state(found, next) && found->next_ms - found->point.ms > DISTANCE_MAX_MS;
+    /* After a gap, the changes in between are missing, however short it was. */
+    bool is_interrupted = next->point.is_after_step || next->timeline != found->timeline;
+    found->is_uncertain = !is_same_state(found, next) &&
+                          (is_interrupted || found->next_ms - found->point.ms > DISTANCE_MAX_MS);
 }
 
 /* The wanted time lies between the previous point and `next`. */

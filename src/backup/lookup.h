@@ -16,7 +16,7 @@ struct backup_moment {
     /* The next point; the writes in between happened at unknown times. 0: the backup ends before the time. */
     int64_t next_ms;
     int64_t next_revision;
-    bool is_uncertain; /* a later revision may have been current for more than a few seconds */
+    bool is_uncertain; /* the recording was interrupted, or is a few seconds or more apart */
 };
 
 /* Searches all timelines, or only the selected one, and selects the timeline of the result.

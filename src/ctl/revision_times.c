@@ -54,6 +54,13 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
                          print_after(ctl, reply->earliest),
                          ctl->reading == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
     }
+    if (result == TIME_POINT_DISCARDED) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "the cluster was restored from a backup, and has no history between '%s' "
+                         "and '%s'. For that period, " UNDO_BACKUP_HINT,
+                         print_after(ctl, reply->discarded_from),
+                         print_after(ctl, reply->discarded_until));
+    }
     if (result == TIME_POINT_GAP) {
         return ctl__fail(
             ctl, CTL_ERROR,

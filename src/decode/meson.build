@@ -8,6 +8,7 @@ decode_lib = static_library('decode', files(
   'decode.c',
   'json.c',
   'line_diff.c',
+  'metadata.c',
   'protobuf.c',
   'secrets.c',
   'tree.c',

@@ -221,7 +221,7 @@ static void add_time(void *ctx, const struct changefile_point *point)
 
 static FALLIBLE write_times(struct restore *r)
 {
-    const struct timeline *times = r->options->times;
+    struct timeline *times = r->options->times;
     const char *path = arena_printf(&r->arena, "%s/member/times", r->options->data_dir);
     struct buf text = {0};
     if (times == NULL) {
@@ -230,6 +230,12 @@ static FALLIBLE write_times(struct restore *r)
     timeline_write_head(r->cluster_id, &text);
     for (size_t i = 0; i < times->count; i++) {
         timeline_write(times->points[i], &text);
+    }
+    if (!r->options->is_temporary && times->count > 0) {
+        int64_t last_ms = times->points[times->count - 1].ms;
+        times->discarded_from_ms =
+            last_ms > times->discarded_from_ms ? last_ms : times->discarded_from_ms;
+        timeline_write_discarded(times, &text);
     }
     enum err err = disk_write_file(r->disk, path, buf_slice(&text), r->why);
     buf_fini(&text);

@@ -9,6 +9,9 @@
 /* A loop that is busy notes a point late. */
 #define DISTANCE_MIN_MS 5000
 #define MAGIC UINT64_C(0x31656d6974637465) /* "etctime1" */
+/* A record with one of these in place of a revision is an end of the discarded period. */
+#define DISCARDED_FROM INT64_MIN
+#define DISCARDED_UNTIL (INT64_MIN + 1)
 
 void timeline_fini(struct timeline *timeline)
 {
@@ -136,6 +139,16 @@ void timeline_write(struct timeline_point point, struct buf *out)
     write_record((uint64_t)point.ms, (uint64_t)point.revision, out);
 }
 
+void timeline_write_discarded(const struct timeline *timeline, struct buf *out)
+{
+    if (timeline->discarded_from_ms != 0) {
+        write_record((uint64_t)timeline->discarded_from_ms, (uint64_t)DISCARDED_FROM, out);
+    }
+    if (timeline->discarded_until_ms != 0) {
+        write_record((uint64_t)timeline->discarded_until_ms, (uint64_t)DISCARDED_UNTIL, out);
+    }
+}
+
 size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slice file)
 {
     size_t at = TIMELINE_RECORD_LEN;
@@ -146,10 +159,16 @@ size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slic
     while (file.len - at >= TIMELINE_RECORD_LEN && is_whole(file.data + at)) {
         struct timeline_point point = {.ms = (int64_t)get_le64(file.data + at),
                                        .revision = (int64_t)get_le64(file.data + at + 8)};
-        if (point.ms < 0 || point.revision < 0) {
+        if (point.ms < 0 || (point.revision < 0 && point.revision > DISCARDED_UNTIL)) {
             break;
         }
-        timeline_add(timeline, point);
+        if (point.revision == DISCARDED_FROM) {
+            timeline->discarded_from_ms = point.ms;
+        } else if (point.revision == DISCARDED_UNTIL) {
+            timeline->discarded_until_ms = point.ms;
+        } else {
+            timeline_add(timeline, point);
+        }
         at += TIMELINE_RECORD_LEN;
     }
     return at;

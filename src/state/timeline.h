@@ -28,6 +28,10 @@ struct timeline {
     struct timeline_point *points;
     size_t count;
     size_t cap;
+    /* A restore has discarded whatever was written between these times, although the points on both
+     * sides may have the same revision. The end is the member's first start, and 0 until then. */
+    int64_t discarded_from_ms; /* 0: the store was not restored */
+    int64_t discarded_until_ms;
 };
 
 void timeline_fini(struct timeline *timeline);
@@ -54,6 +58,8 @@ int64_t timeline_distance_max(int64_t age_ms);
 /* The first record of a file, of the cluster with this id. */
 void timeline_write_head(uint64_t cluster_id, struct buf *out);
 void timeline_write(struct timeline_point point, struct buf *out);
+/* Writes the ends of the discarded period that are known. */
+void timeline_write_discarded(const struct timeline *timeline, struct buf *out);
 /* Adds the points of a file up to the first damaged record. Returns the length of the undamaged part;
  * 0 if the file is of another kind or cluster. */
 size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slice file);

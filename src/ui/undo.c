@@ -185,6 +185,10 @@ static void ui_undo_on_points(void *ctx, const struct client_result *result, voi
         reject(slot, GRPC_OUT_OF_RANGE,
                "that time is before the retained history: " UNDO_BACKUP_HINT);
         return;
+    case TIME_POINT_DISCARDED:
+        reject(slot, GRPC_OUT_OF_RANGE,
+               "a restore has discarded the history of that time: " UNDO_BACKUP_HINT);
+        return;
     case TIME_POINT_GAP:
         reject(slot, GRPC_FAILED_PRECONDITION,
                arena_printf(&slot->arena,

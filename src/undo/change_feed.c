@@ -15,7 +15,8 @@
  *
  * After a watch's first response, upstream's proxy may merge it with another client's watch that is
  * ahead of it, and so skip events. The feed therefore confirms a jump past `newest`, and silence
- * behind a proxy, with a new watch. */
+ * behind a proxy, with a new watch. That watch can itself join another client's and get nothing, so
+ * silence after a full response is never taken for the end. */
 #include "undo/change_feed.h"
 
 #include "client/watcher.h"
@@ -30,6 +31,8 @@
 #define READ_BYTES_PER_SEC 10000000
 /* The wait after a full response is this many times longer, because more almost always follows. */
 #define FULL_PATIENCE 10
+/* Behind a proxy, the feed fails after this many silent watches that follow a full response. */
+#define SILENT_WATCHES_MAX 4
 
 enum route {
     ROUTE_UNKNOWN,
@@ -59,12 +62,14 @@ struct change_feed {
     int64_t newest;
     int64_t known; /* a revision that has a change, or 0 */
     int64_t compacted;
-    int64_t seen;        /* All earlier revisions are complete. */
-    size_t seen_count;   /* the events of `seen` that were handled */
-    size_t repeat_count; /* those of them that a resumed watch will send again */
-    size_t responses;    /* complete responses with events in this watch */
-    size_t revisions;    /* in the current or last response */
-    bool is_in_response; /* More fragments of the response follow. */
+    int64_t seen;            /* All earlier revisions are complete. */
+    size_t seen_count;       /* the events of `seen` that were handled */
+    size_t repeat_count;     /* those of them that a resumed watch will send again */
+    size_t responses;        /* complete responses with events in this watch */
+    size_t revisions;        /* in the current or last response */
+    bool is_in_response;     /* More fragments of the response follow. */
+    bool expects_more;       /* The last response of any watch was full. */
+    unsigned silent_watches; /* since that response */
     bool has_delivered;
     /* The timer acts on these, because a watcher cannot be freed in its own callback. */
     bool wants_restart;
@@ -152,6 +157,10 @@ static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchRes
     }
     feed->is_in_response = response->fragment;
     feed->responses += !response->fragment;
+    if (feed->revisions > 0) {
+        feed->expects_more = feed->revisions >= REVISIONS_FULL;
+        feed->silent_watches = 0;
+    }
     if (!feed->is_over && !response->fragment && feed->seen == feed->newest) {
         end_feed(feed, NULL);
     }
@@ -297,6 +306,13 @@ static void judge_silence(struct change_feed *feed, mono_ns now)
     } else if (feed->route != ROUTE_DIRECT && silence > patience(feed)) {
         if (feed->route != ROUTE_OLD_SERVER && feed->responses > 0) {
             restart_soon(feed);
+        } else if (feed->route != ROUTE_OLD_SERVER && feed->expects_more) {
+            if (++feed->silent_watches < SILENT_WATCHES_MAX) {
+                restart_soon(feed);
+            } else {
+                end_feed(feed, "the gRPC proxy may have sent only a part of the history: connect "
+                               "to a member instead");
+            }
         } else if (feed->seen >= feed->known) {
             end_feed(feed, NULL);
         }

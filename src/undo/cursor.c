@@ -65,6 +65,7 @@ static void keep_page(struct cursor *cursor, const Etcdserverpb__RangeResponse *
     if (cursor->revision == 0 && page->header != NULL) {
         cursor->revision = page->header->revision;
     }
+    cursor->cluster_id = page->header == NULL ? 0 : page->header->cluster_id;
     cursor->has_more = page->more && page->n_kvs > 0;
     if (cursor->has_more) {
         cursor->limit = paging_next_limit(page);

@@ -35,6 +35,7 @@ enum cursor_state { CURSOR_ROW, CURSOR_END, CURSOR_WAIT, CURSOR_FAILED };
 
 struct cursor {
     int64_t revision;    /* of all pages; known after the first one */
+    uint64_t cluster_id; /* known after the first page */
     struct errbuf error; /* after CURSOR_FAILED */
     /* Private. */
     void (*wake)(void *ctx);

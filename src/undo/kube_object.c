@@ -3,6 +3,7 @@
 
 #include "codec/json.h"
 #include "codec/pbwire.h"
+#include "decode/metadata.h"
 
 #include <inttypes.h>
 
@@ -159,12 +160,36 @@ static bool read_json(struct arena *arena, struct slice text, struct kube_object
     return kind.len > 0 && metadata != NULL && metadata->kind == JSON_OBJECT;
 }
 
+/* ---- CBOR ------------------------------------------------------------------------------------- */
+
+struct cbor_reading {
+    struct arena *arena;
+    struct kube_object *object;
+};
+
+/* Only custom resources are stored in CBOR, so the metadata is all that matters. */
+static void on_cbor_field(void *ctx, enum metadata_field field, struct slice text)
+{
+    const struct cbor_reading *reading = ctx;
+    struct slice copy = slice_of(arena_dup(reading->arena, text.data, text.len), text.len);
+    if (field == METADATA_FIELD_UID) {
+        reading->object->uid = copy;
+    } else if (field == METADATA_FIELD_OWNER_UID) {
+        list_append(&reading->object->owners, copy);
+    } else {
+        reading->object->is_terminating = true;
+    }
+}
+
 bool kube_object_read(struct arena *arena, struct slice value, struct kube_object *out)
 {
     *out = (struct kube_object){0};
-    bool is_object = slice_starts(value, PROTOBUF_MAGIC)
-                         ? read_protobuf(arena, slice_skip(value, PROTOBUF_MAGIC.len), out)
-                         : slice_starts(value, SLICE("{")) && read_json(arena, value, out);
+    bool is_object =
+        slice_starts(value, PROTOBUF_MAGIC)
+            ? read_protobuf(arena, slice_skip(value, PROTOBUF_MAGIC.len), out)
+        : slice_starts(value, SLICE("{"))
+            ? read_json(arena, value, out)
+            : metadata_read_cbor(value, on_cbor_field, &(struct cbor_reading){arena, out});
     if (!is_object) {
         *out = (struct kube_object){0};
     }
@@ -173,7 +198,7 @@ bool kube_object_read(struct arena *arena, struct slice value, struct kube_objec
 
 bool kube_object_is_terminating(struct slice value)
 {
-    struct slice field = SLICE("\"deletionTimestamp\"");
+    struct slice field = SLICE("deletionTimestamp");
     struct kube_object object;
     struct arena arena;
     if (!slice_starts(value, PROTOBUF_MAGIC) &&

@@ -23,7 +23,7 @@ struct kube_object {
     struct slice volume;        /* of a PersistentVolumeClaim: the PersistentVolume's name */
 };
 
-/* Reads an object in protobuf or JSON. Returns false and clears *out for any other value, such as an
+/* Reads an object in protobuf, JSON or CBOR. Returns false and clears *out for any other value, such as an
  * encrypted one. The slices point into `value` or `arena`. */
 bool kube_object_read(struct arena *arena, struct slice value, struct kube_object *out);
 /* Returns true for an object with a deletionTimestamp. It is fast for other values. */

@@ -10,7 +10,7 @@ undo_lib = static_library('undo', files(
   'undo.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-undo_dep = declare_dependency(link_with: undo_lib, dependencies: [client_dep, spool_dep, state_dep])
+undo_dep = declare_dependency(link_with: undo_lib, dependencies: [client_dep, decode_dep, spool_dep, state_dep])
 
 units += [
   ['kube_object', files('kube_object_test.c'), undo_dep],

@@ -226,6 +226,8 @@ static bool conclude(struct undo *undo)
                    "The backup ends at revision %" PRId64 ", before the deletion of %" PRIu64
                    " of these keys, so their values may be outdated.",
                    change_feed_newest(undo->feed), keys->unrecorded);
+    } else {
+        undo__warn_if_stale(undo);
     }
     if (request->is_prefix && undo->feed != NULL && change_feed_compacted(undo->feed) > 0 &&
         !undo__reads_backup(undo)) {
@@ -260,6 +262,12 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
     struct key_planner *keys = undo->keys;
     struct undo_change change = undo__change(&keys->old, current);
     keys->has_old = false;
+    if (current != NULL && current->lease != 0 && keys->old.lease == 0) {
+        undo__warn(undo, TOPIC_NEW_LEASE,
+                   "%s had no lease at this revision, but keeps its current lease %016" PRIx64
+                   " and will expire with it. To make it permanent, put it again without --lease.",
+                   undo__show(change.key).text, (uint64_t)current->lease);
+    }
     /* A single key is written even if it has the value, as a put would do. */
     if (undo->request.is_prefix && current != NULL && slice_eq(current->value, change.value)) {
         undo->summary.unchanged++;

@@ -96,6 +96,18 @@ void undo__decide_object(const struct undo *undo, struct undo_change *change,
 
 /* ---- the plan --------------------------------------------------------------------------------- */
 
+/* The API server keeps its allocations in keys of its own, which only it can update safely. */
+static void warn_of_addresses(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    if (planner->addresses.len > 0) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "The API server learns of the node ports and cluster IPs of restored Services "
+                   "only at its next repair run, by default within 3 minutes. Until then, do not "
+                   "create Services: they could get the same ones.");
+    }
+}
+
 static bool emit_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -107,6 +119,7 @@ static bool emit_step(struct undo *undo)
             undo__warn(undo, TOPIC_GENERAL,
                        "Not restored: Events, volume contents, external resources such as load "
                        "balancers, and cluster-scoped objects such as PersistentVolumes.");
+            warn_of_addresses(undo);
         }
         return undo__finish(undo);
     }
@@ -513,8 +526,9 @@ static bool trail_step(struct undo *undo)
          planner->now.create_revision > change_feed_newest(undo->feed))) {
         undo->summary.revision = change_feed_newest(undo->feed);
         undo__warn(undo, TOPIC_GENERAL,
-                   "The backup ends at revision %" PRId64 ", before the deletion of namespace %s "
-                   "began, so later changes are missing.",
+                   "The backup ends at revision %" PRId64
+                   " and lacks the deletion of namespace %s, "
+                   "so the last changes before it may be missing.",
                    undo->summary.revision, name_of(undo).text);
         return start_objects(undo);
     }
@@ -535,6 +549,7 @@ static bool trail_step(struct undo *undo)
                           name_of(undo).text, undo__show(planner->key).text);
     }
     undo->summary.revision = trail->deletion - 1;
+    undo__warn_if_stale(undo);
     return start_objects(undo);
 }
 

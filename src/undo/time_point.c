@@ -24,6 +24,9 @@ enum time_point_result time_point_find(const Etcdcpb__PointsResponse *reply, int
     if (reply->times[at] > ms || reply->revisions[at] < reply->compact_revision) {
         return TIME_POINT_TOO_OLD;
     }
+    if (ms - TIMELINE_STEP_MS > reply->discarded_from && ms < reply->discarded_until) {
+        return TIME_POINT_DISCARDED;
+    }
     bool is_gap = at + 1 < reply->n_times && reply->revisions[at + 1] != reply->revisions[at] &&
                   reply->times[at + 1] - reply->times[at] >
                       timeline_distance_max(reply->now - reply->times[at + 1]);

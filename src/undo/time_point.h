@@ -11,8 +11,9 @@
 enum time_point_result {
     TIME_POINT_FOUND,
     TIME_POINT_MALFORMED,
-    TIME_POINT_TOO_OLD, /* The time is before reply->earliest. */
-    TIME_POINT_GAP,     /* The member was down between point *index_out and the next one. */
+    TIME_POINT_TOO_OLD,   /* The time is before reply->earliest. */
+    TIME_POINT_GAP,       /* The member was down between point *index_out and the next one. */
+    TIME_POINT_DISCARDED, /* The cluster was later restored to a state before the time. */
 };
 
 /* Returns the request for a time in milliseconds since 1970. */

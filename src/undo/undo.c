@@ -52,6 +52,7 @@ static void summarize_warnings(struct undo *undo)
 {
     static const char *const rest[TOPIC_COUNT] = {
         [TOPIC_LEASE] = "keys are restored without their leases",
+        [TOPIC_NEW_LEASE] = "keys keep a lease that they did not have",
         [TOPIC_TERMINATING] = "objects were being deleted",
         [TOPIC_LOST] = "keys cannot be restored",
         [TOPIC_RECREATED] = "objects were recreated and are kept",
@@ -77,6 +78,19 @@ bool undo__reads_backup(const struct undo *undo)
 const char *undo__backup_hint(const struct undo *undo)
 {
     return undo__reads_backup(undo) ? "" : ": " UNDO_BACKUP_HINT;
+}
+
+void undo__warn_if_stale(struct undo *undo)
+{
+    if (undo->feed != NULL && undo__reads_backup(undo) &&
+        change_feed_newest(undo->feed) < undo->summary.target_revision) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "The backup ends at revision %" PRId64
+                   ", and the cluster is at revision %" PRId64
+                   ". Anything that was recreated and deleted again in between is restored with an "
+                   "older value, or not at all.",
+                   change_feed_newest(undo->feed), undo->summary.target_revision);
+    }
 }
 
 /* ---- steps ------------------------------------------------------------------------------------ */
@@ -154,6 +168,10 @@ bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why)
 bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **out)
 {
     enum cursor_state state = cursor_peek(cursor, out);
+    if (cursor == &undo->current && undo->summary.target_revision == 0) {
+        undo->summary.target_revision = cursor->revision;
+        undo->summary.target_cluster_id = cursor->cluster_id;
+    }
     if (state != CURSOR_FAILED) {
         return state != CURSOR_WAIT;
     }

@@ -71,7 +71,9 @@ struct undo_counts {
 };
 
 struct undo_summary {
-    int64_t revision; /* of the restored state; 0: each key has its own */
+    int64_t revision;        /* of the restored state; 0: each key has its own */
+    int64_t target_revision; /* with which the plan compared */
+    uint64_t target_cluster_id;
     struct undo_counts planned;
     uint64_t unchanged;
     uint64_t skipped; /* keys that the plan leaves out, for reasons that the warnings give */

@@ -15,6 +15,7 @@ typedef bool undo_step_fn(struct undo *undo);
 enum undo_topic {
     TOPIC_GENERAL,
     TOPIC_LEASE,
+    TOPIC_NEW_LEASE,
     TOPIC_TERMINATING,
     TOPIC_LOST,
     TOPIC_RECREATED,
@@ -66,6 +67,8 @@ void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
 bool undo__reads_backup(const struct undo *undo);
 /* Returns ": use --backup ...", or "" if the source is a backup. */
 const char *undo__backup_hint(const struct undo *undo);
+/* Warns if the feed has read a backup that lacks the target's latest changes. */
+void undo__warn_if_stale(struct undo *undo);
 
 /* Stored bytes for a message: shortened, and quoted if necessary. undo__show(bytes).text is valid
  * until the end of the full expression. */

@@ -25,6 +25,12 @@
          "read old values from this continuous backup directory instead of the history",           \
          NULL},                                                                                    \
         {"dry-run", 0, PFLAG_BOOL, "false", "print the changes without applying them", NULL},      \
+        {"other-cluster",                                                                          \
+         0,                                                                                        \
+         PFLAG_BOOL,                                                                               \
+         "false",                                                                                  \
+         "let a --backup with another cluster ID overwrite and delete keys",                       \
+         NULL},                                                                                    \
         {"prefix", 0, PFLAG_BOOL, "false", "restore all keys with the given prefix", NULL},        \
         {"rev", 0, PFLAG_INT64, "0", "restore the state of this revision", NULL}, KV_TIMELINE_FLAG
 
@@ -54,7 +60,8 @@ struct restore {
     struct ctl *ctl;
     const struct pflag_set *flags;
     struct undo_request request;
-    struct client *cluster; /* with --backup; otherwise ctl->client is the cluster's */
+    struct client *cluster;      /* with --backup; otherwise ctl->client is the cluster's */
+    struct backup_origin origin; /* with --backup */
     struct undo *undo;
     bool is_done;
 };
@@ -91,6 +98,9 @@ static int read_request(struct restore *restore, const char *command)
     }
     if (pflag_changed(flags, "rev") && pflag_i64(flags, "rev") == 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--rev must be positive");
+    }
+    if (pflag_bool(flags, "other-cluster") && !pflag_changed(flags, "backup")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--other-cluster needs --backup");
     }
     request->revision = pflag_i64(flags, "rev");
     return read_source_check(ctl, flags);
@@ -141,6 +151,7 @@ static int open_backup(struct restore *restore, struct slice key, bool is_prefix
                               .flags = restore->flags,
                               .range = backup_read_range(ctl, key, is_prefix),
                               .revision = revision,
+                              .origin = &restore->origin,
                               .time = pflag_str(restore->flags, "at"),
                               .with_history = revision == 0 && !pflag_changed(restore->flags, "at"),
                           });
@@ -168,6 +179,53 @@ static int locate_in_backup(struct restore *restore)
     return code;
 }
 
+/* A restored cluster has a new ID too, so a different one cannot simply be an error. */
+static int check_cluster(struct restore *restore)
+{
+    struct ctl *ctl = restore->ctl;
+    const struct undo_summary *summary = undo_summary(restore->undo);
+    uint64_t id = restore->origin.cluster_id;
+    if (id == summary->target_cluster_id || pflag_bool(restore->flags, "other-cluster")) {
+        return CTL_OK;
+    }
+    if (id == 0 || summary->target_cluster_id == 0) {
+        buf_append_str(&ctl->err, "Warning: cannot check that the backup is from this cluster, "
+                                  "because a cluster ID is unknown.\n");
+        return CTL_OK;
+    }
+    bool is_destructive = summary->planned.updated + summary->planned.deleted > 0;
+    const char *text = arena_printf(
+        &ctl->arena, "the backup is from cluster %" PRIx64 ", but this is cluster %" PRIx64 "%s",
+        id, summary->target_cluster_id,
+        is_destructive ? ". To overwrite or delete keys anyway, for example on a cluster that was "
+                         "restored from this backup, add --other-cluster"
+                       : "");
+    if (is_destructive && !pflag_bool(restore->flags, "dry-run")) {
+        return ctl__fail(ctl, CTL_ERROR, "%s", text);
+    }
+    buf_printf(&ctl->err, "Warning: %s.\n", text);
+    return CTL_OK;
+}
+
+/* The end of a backup is a gap too, if the cluster has changed since. */
+static int check_backup(struct restore *restore)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    const struct undo_summary *summary = undo_summary(restore->undo);
+    int code = check_cluster(restore);
+    if (code == CTL_OK && restore->origin.is_past_end &&
+        summary->target_revision != summary->revision) {
+        return ctl__fail(restore->ctl, CTL_ERROR,
+                         "that time is after the end of the backup at revision %" PRId64
+                         ", and the cluster is at revision %" PRId64 ". For the last state in the "
+                         "backup, use --rev=%" PRId64 " --timeline=%s instead of --at",
+                         summary->revision, summary->target_revision, summary->revision,
+                         backup_timeline_text(restore->origin.timeline, id));
+    }
+    ctl__flush(restore->ctl);
+    return code;
+}
+
 static int make_plan(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
@@ -192,6 +250,14 @@ static int make_plan(struct restore *restore)
     code = code == CTL_OK ? plan(restore, request) : code;
     if (restore->cluster != NULL) {
         close_backup(restore);
+        if (code != CTL_OK && request->operation == UNDO_NAMESPACE &&
+            restore->origin.before_gap != 0) {
+            buf_printf(&ctl->err,
+                       "If the namespace was deleted during the gap, --rev=%" PRId64
+                       " selects the last state before it.\n",
+                       restore->origin.before_gap);
+        }
+        code = code == CTL_OK ? check_backup(restore) : code;
     }
     return code;
 }
@@ -274,7 +340,13 @@ static void print_remainder(struct restore *restore)
     buf_append_str(err, "Run the command again");
     if (pflag_changed(restore->flags, "at")) {
         /* A relative time would select another revision. */
-        buf_printf(err, ", with --rev=%" PRId64 " instead of --at,", summary->revision);
+        buf_printf(err, ", with --rev=%" PRId64, summary->revision);
+        if (restore->cluster != NULL) {
+            /* Another timeline may have a revision with the same number. */
+            char id[BACKUP_TIMELINE_LEN + 1];
+            buf_printf(err, " --timeline=%s", backup_timeline_text(restore->origin.timeline, id));
+        }
+        buf_append_str(err, " instead of --at,");
     }
     buf_append_str(err, " to apply the rest. With --dry-run, it lists the remaining changes.\n");
 }

@@ -119,7 +119,7 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
 {
     struct restore_options options = *common;
     struct backup_findings findings = {0};
-    struct timeline times = {0};
+    struct timeline times = {.discarded_from_ms = moment->ms};
     bool had_alarms = false;
     /* A compaction after the last write is in no change file. */
     if (moment->status.timeline == moment->folder.timeline &&

@@ -111,6 +111,7 @@ static void write_all(const struct timekeeper *keeper, struct buf *out)
     for (size_t i = 0; i < timeline->count; i++) {
         timeline_write(timeline->points[i], out);
     }
+    timeline_write_discarded(timeline, out);
 }
 
 static void write_pending(struct timekeeper *keeper)
@@ -195,6 +196,10 @@ static void note(struct timekeeper *keeper, int64_t ms, int64_t revision)
 {
     struct timeline_point point = {.ms = ms, .revision = revision};
     keeper->noted_at = loop_now(keeper->server->loop);
+    if (keeper->timeline.discarded_from_ms != 0 && keeper->timeline.discarded_until_ms == 0) {
+        keeper->timeline.discarded_until_ms = ms;
+        timeline_write_discarded(&keeper->timeline, &keeper->pending);
+    }
     timeline_add(&keeper->timeline, point);
     timeline_write(point, &keeper->pending);
 }
@@ -369,6 +374,11 @@ void server__times(struct server *server, struct server_request *request)
     out->compact_revision = compacted > 0 ? compacted : 0;
     out->earliest = earliest(keeper, compacted);
     out->now = now_ms(keeper);
+    if (timeline->discarded_from_ms != 0) {
+        out->discarded_from = timeline->discarded_from_ms;
+        out->discarded_until =
+            timeline->discarded_until_ms != 0 ? timeline->discarded_until_ms : out->now;
+    }
     out->times = arena_alloc(arena, (count + 1) * sizeof(int64_t));
     out->revisions = arena_alloc(arena, (count + 1) * sizeof(int64_t));
     for (size_t i = 0; i < count; i++) {

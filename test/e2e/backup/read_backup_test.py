@@ -69,7 +69,7 @@ def a_value_comes_back_from_a_backup():
     first = backup_files.add_snapshot(folder, server)
     for value in ("good", "bad"):
         ctl(server, "put", "config", value)
-    backup_files.add_changes(folder, server, first, first + 2)
+    backup_files.add_changes(folder, server, first, first + 2, cluster=backup_files.cluster_of(server))
     ctl(server, "put", "config", "worse")
     ctl(server, "compact", str(first + 3))
     equal(etcdctl("revert", "config", f"--rev={first + 1}", server=server)[0], 1)
@@ -79,6 +79,64 @@ def a_value_comes_back_from_a_backup():
     equal((status, said), (1, f"Error: other did not exist at revision {first + 1}\n"))
     status, _, said = etcdctl("get", "config", f"--rev={first + 3}", "--backup", folder)
     equal((status, said), (1, f"Error: {folder}: the requested revision is newer than the backup, which ends with revision {first + 2}\n"))
+    server.stop()
+
+
+@test
+def a_write_refuses_a_time_that_the_backup_does_not_cover():
+    server, folder = Server().start(), scratch("backup")
+    now = backup_files.now_ms() // 1000
+    backup_files.add_snapshot(folder, server, ms=(now - 100) * 1000)
+    ctl(server, "put", "k", "old")
+    backup_files.write_file(folder, 1, 2, backup_files.changes(backup_files.events(server, 1, 2)),
+                            times=((now - 61) * 1000, (now - 60) * 1000), cluster=backup_files.cluster_of(server))
+    for value in ("missed", "after the gap"):
+        ctl(server, "put", "k", value)
+    backup_files.add_snapshot(folder, server, ms=(now - 57) * 1000)
+    ctl(server, "put", "k", "newest")
+    in_gap = ("k", f"--at=@{now - 58}", "--backup", folder)
+    contains(etcdctl("get", *in_gap)[2], "does not record the exact revision")
+    for args, parts in ((in_gap, ("in a gap", "revision 2 at", "revision 4 at")),
+                        (("k", "--at=10s", "--backup", folder), ("after the end of the backup at revision 4", "revision 5"))):
+        status, _, said = etcdctl("revert", *args, server=server)
+        equal(status, 1, said)
+        for part in parts:
+            contains(said, part)
+    equal(ctl(server, "get", "k")[1], "k\nnewest\n")
+    advice = said.split("use ")[-1].split()[:2]
+    equal(etcdctl("revert", "k", *advice, "--backup", folder, server=server)[0], 0)
+    equal(ctl(server, "get", "k")[1], "k\nafter the gap\n")
+    server.stop()
+
+
+@test
+def a_backup_of_another_cluster_overwrites_only_on_request_and_a_stale_one_warns():
+    server, folder = Server().start(), scratch("backup")
+    backup_files.add_snapshot(folder, server)
+    for words in ("put a old", "put b v1", "del b", "put b v2", "del b", "put a new"):
+        ctl(server, *words.split())
+    backup_files.add_changes(folder, server, 1, 4)
+    revert = ("revert", "a", "--rev=2", "--backup", folder)
+    for flags, wanted in (((), 1), (("--dry-run",), 0)):
+        status, _, said = etcdctl(*revert, *flags, server=server)
+        equal((status, "--other-cluster" in said, ctl(server, "get", "a")[1]), (wanted, True, "a\nnew\n"), said)
+    status, _, said = etcdctl("undelete", "b", "--backup", folder, server=server)
+    equal(status, 0)
+    contains(said, "Warning: the backup is from cluster 4d,")
+    contains(said, "ends at revision 4, and the cluster is at revision 7")
+    equal(etcdctl(*revert, "--other-cluster", server=server), (0, "OK\n", ""))
+    equal(ctl(server, "get", "a")[1], "a\nold\n")
+    for words in ("user add root:r", "user grant-role root root", "user add reader:r", "role add reader", "user grant-role reader reader",
+                  "role grant-permission reader read b --prefix", "auth enable"):
+        ctl(server, *words.split())
+    ctl(server, "--user=root:r", "del", "b")
+    now = backup_files.now_ms()
+    timed = scratch("timed")
+    ctl(server, "--user=root:r", "put", "b", "v3")
+    ctl(server, "--user=root:r", "snapshot", "save", f"{timed}/000000000011_{backup_files.stamp(now - 2000)}_20260101000000-abcdef.db")
+    ctl(server, "--user=root:r", "put", "b", "v4")
+    said = etcdctl("--user=reader:r", "revert", "b", "--prefix", f"--at=@{now // 1000}", "--backup", timed, server=server)[2]
+    contains(said, "with --rev=11 --timeline=20260101000000-abcdef instead of --at")
     server.stop()
 
 

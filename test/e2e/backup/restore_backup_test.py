@@ -104,6 +104,12 @@ def a_time_is_found_and_what_nobody_saw_is_said():
         equal("The backup" in done.stderr, bool(said), done.stderr)
     equal(ctl(started(other), "get", "k", "--print-value-only")[1], "19\n")
     equal(ctl(other, "get", "k", "--at", seconds_ago(795)[1], "--print-value-only")[1], "4\n")
+    for _ in range(2):  # The restore has discarded what came later, which a restart does not forget.
+        equal(ctl(other, "get", "k", "--at", time, "--print-value-only")[1], "19\n")
+        contains(ctl(other, "get", "k", "--at", seconds_ago(300)[1], check=False)[2], "restored from a backup")
+        equal(ctl(other, "get", "k", "--at", "now", "--print-value-only")[1], "19\n")
+        other.stop()
+        other.start()
     other.stop()
     _, done = restore(folder, "--to-time", seconds_ago(2000)[1], check=False)
     equal(done.returncode, 1)

@@ -208,6 +208,10 @@ def a_lost_lease_is_announced_and_a_kept_one_is_not():
     warning = "Warning: app/leader had a lease and is restored without it, so it will not expire.\n"
     equal(ctl(server, "undelete", "app/", "--prefix", "--dry-run")[2], warning)
     equal(ctl(server, "undelete", "app/leader"), (0, "OK\n", warning))
+    permanent, lease = revision(server), call(server, "lease/grant", TTL="600")["ID"]
+    put(server, "app/leader", "a", lease=lease)
+    for words in (("app/", "--prefix", "--dry-run"), ("app/", "--prefix"), ("app/leader",)):
+        contains(ctl(server, "revert", *words, f"--rev={permanent}")[2], f"keeps its current lease {int(lease):016x} and will expire")
     server.stop()
 
 
@@ -239,7 +243,7 @@ def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
                 for line in ctl(server, *words)[1].splitlines()]
     wanted = [read(*words) for words in readers]
     put(server, "app/a", "changed")
-    backup_files.add_changes(folder, server, first, delete(server, "app/a"))
+    backup_files.add_changes(folder, server, first, delete(server, "app/a"), cluster=backup_files.cluster_of(server))
     equal([read(*words, f"--rev={then}") for words in readers], wanted)
     delete(server, "app/b")  # The backup lacks this deletion.
     ctl(server, "compaction", str(put(server, "other", "x")))
@@ -305,6 +309,14 @@ def an_object_comes_back_as_it_was_before_its_deletion_began():
         delete(server, key)
         contains(ctl(server, "undelete", key)[2], "deletionTimestamp")
         equal(state(server, key), {key: resource("Widget", "w", version=intact - 1)})
+    head = b"\xd9\xd9\xf7\xa2\x44kind\x41W\x48metadata"
+    values = [base64.b64encode(head + rest).decode()
+              for rest in (b"\xa1\x43uid\x411", b"\xa2\x43uid\x411\x51deletionTimestamp\x542026-01-01T00:00:00Z")]
+    for value in values:
+        call(server, "kv/put", key=b64("cbor"), value=value)
+    delete(server, "cbor")
+    contains(ctl(server, "undelete", "cbor")[2], "deletionTimestamp")
+    equal(rows(server)["cbor"]["value"], values[0])
     ctl(server, "compaction", str(put(server, key, resource("Widget", "w", deleting=True))))
     delete(server, key)
     contains(refused(server, "undelete", key), "--backup")
@@ -350,7 +362,7 @@ def a_terminating_namespace_comes_back_with_owners_first_and_nothing_else():
     written = {key: int(kv["mod_revision"]) for key, kv in rows(server).items()}
     order = [written[key] for key in (intact, "/k/b/shop/child", "/k/a.io/pods/shop/grandchild", "/k/secrets/shop/s", "/k/namespaces/shop")]
     equal(order, sorted(set(order)))
-    for part in ("still terminating", "volume contents", "CustomResourceDefinition pods.a.io does not exist"):
+    for part in ("still terminating", "volume contents", "next repair run", "CustomResourceDefinition pods.a.io does not exist"):
         contains(warnings, part)
     server.stop()
 

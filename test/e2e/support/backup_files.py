@@ -87,8 +87,12 @@ def write_file(folder, after, last, records, times=None, cluster=CLUSTER, has_en
     return path
 
 
-def add_changes(folder, server, after, last, extra=()):
-    return write_file(folder, after, last, changes(events(server, after, last)) + list(extra))
+def add_changes(folder, server, after, last, extra=(), cluster=CLUSTER):
+    return write_file(folder, after, last, changes(events(server, after, last)) + list(extra), cluster=cluster)
+
+
+def cluster_of(server):
+    return json.loads(ctl(server, "get", "x", "-w", "json")[1])["header"]["cluster_id"]
 
 
 # ---- servers -----------------------------------------------------------------------------------

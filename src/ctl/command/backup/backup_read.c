@@ -105,9 +105,34 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
                        "Warning: the backup lacks revisions %" PRId64 " to %" PRId64
                        ", so changes from that period may be missing.\n",
                        first, last);
+            if (ctl->reading->wanted.origin != NULL) {
+                ctl->reading->wanted.origin->before_gap = span.last;
+            }
         }
     }
     return ERR_OK;
+}
+
+/* A timeline belongs to one cluster. Snapshots do not record its ID, and an off-site copy has no
+ * status file. A corrupt file is skipped here; the extraction reports it if it is needed. */
+static uint64_t cluster_id_of(struct restore_point *moment)
+{
+    struct backup_folder *folder = &moment->folder;
+    uint64_t id = 0;
+    for (size_t i = folder->count; i > 0 && id == 0; i--) {
+        const struct backup_file *file = &folder->files[i - 1];
+        struct changefile_reader *reader = NULL;
+        struct changefile_record record = {0};
+        struct errbuf why;
+        if (!file->is_snapshot &&
+            changefile_reader_open(folder->disk, backup_folder_path(folder, file), &reader, &why) ==
+                ERR_OK &&
+            changefile_reader_next(reader, &record, &why) == ERR_OK) {
+            id = record.origin.cluster_id;
+        }
+        changefile_reader_free(&reader);
+    }
+    return id == 0 && moment->status.timeline == folder->timeline ? moment->status.cluster_id : id;
 }
 
 static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_outdated_out,
@@ -117,6 +142,7 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
     const struct restore_point_wish wish = {.directory = pflag_str(wanted->flags, "backup"),
                                             .timeline = pflag_str(wanted->flags, "timeline"),
                                             .revision = wanted->revision,
+                                            .needs_exact_time = wanted->origin != NULL,
                                             .time = wanted->time == NULL ? "" : wanted->time};
     struct restore_point moment;
     enum err err;
@@ -134,6 +160,11 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
         err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
                                    : extract_state(ctl, &moment, database, why);
     } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, why));
+    if (err == ERR_OK && wanted->origin != NULL) {
+        wanted->origin->cluster_id = cluster_id_of(&moment);
+        wanted->origin->timeline = moment.folder.timeline;
+        wanted->origin->is_past_end = moment.is_past_end;
+    }
     *is_outdated_out = restore_point_is_outdated(&moment, err);
     restore_point_fini(&moment);
     return err;

@@ -11,6 +11,14 @@
 #include "backup/replay.h"
 #include "ctl/ctl_priv.h"
 
+/* What a command that writes to a cluster has to know about the state that it has read. */
+struct backup_origin {
+    uint64_t cluster_id; /* 0: the backup does not record it */
+    uint64_t timeline;
+    bool is_past_end;   /* The time is after the end of the backup. */
+    int64_t before_gap; /* with history: the revision before the last gap; 0: there is no gap */
+};
+
 /* What a command wants to see. */
 struct backup_read {
     const struct pflag_set
@@ -19,6 +27,8 @@ struct backup_read {
     int64_t revision;  /* of the store; 0: the newest */
     const char *time;  /* instead of a revision, as people write it; "" or NULL: none */
     bool with_history; /* of all revisions, not only what the store had at that one */
+    /* A command that writes sets this to receive the origin. A time in a gap is then an error. */
+    struct backup_origin *origin;
 };
 
 /* Makes the next ctl__connect() go to the backup, if the command has been given one. */

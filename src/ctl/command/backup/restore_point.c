@@ -8,6 +8,8 @@
 
 /* File names have a precision of one second. */
 #define PRECISION_MS 1000
+/* A running service writes a change to its directory within this time. */
+#define LAG_MS 5000
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
 
@@ -149,6 +151,23 @@ static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int6
     }
 }
 
+static FALLIBLE refuse_gap(const struct backup_moment *found, struct errbuf *why)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    struct buf sides = {0};
+    buf_printf(&sides, "revision %" PRId64 " at ", found->point.revision);
+    time_text_print(found->point.ms, &sides);
+    buf_printf(&sides, " and revision %" PRId64 " at ", found->next_revision);
+    time_text_print(found->next_ms, &sides);
+    enum err err =
+        errf(why, ERR_INVALID,
+             "that time is in a gap of the backup, between %s. For the state before "
+             "the gap, use --rev=%" PRId64 " --timeline=%s instead of --at",
+             buf_cstr(&sides), found->point.revision, backup_timeline_text(found->timeline, id));
+    buf_fini(&sides);
+    return err;
+}
+
 static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish,
                           struct restore_point *out, struct errbuf *why)
 {
@@ -169,6 +188,10 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
         backup_folder_select(&out->folder, expected);
     }
     TRY(backup_moment_at(&out->folder, out->ms, wish->timeline[0] == '\0', &found, why));
+    if (found.is_uncertain && wish->needs_exact_time) {
+        return refuse_gap(&found, why);
+    }
+    out->is_past_end = found.next_ms == 0 && out->ms > found.point.ms + LAG_MS;
     say_unknown(ctl, &found, out->ms);
     if (found.timeline != expected) {
         buf_printf(&ctl->err, "That time is in the older timeline %s.\n",

@@ -9,9 +9,10 @@
 
 struct restore_point_wish {
     const char *directory;
-    const char *timeline; /* "": the newest one that has the revision or the time */
-    int64_t revision;     /* 0: the newest */
-    const char *time;     /* instead of a revision, as people write it; "": none */
+    const char *timeline;  /* "": the newest one that has the revision or the time */
+    int64_t revision;      /* 0: the newest */
+    const char *time;      /* instead of a revision, as people write it; "": none */
+    bool needs_exact_time; /* A time at which the service was not recording is an error. */
 };
 
 struct restore_point {
@@ -19,7 +20,8 @@ struct restore_point {
     struct backup_status status; /* zero if the directory has no status.json */
     struct backup_chain chain;   /* leads to `revision` */
     int64_t revision;
-    int64_t ms; /* the time that was asked for; 0: none was */
+    int64_t ms;       /* the time that was asked for; 0: none was */
+    bool is_past_end; /* The time is well after the last one that the backup records. */
 };
 
 /* Opens the directory and finds the chain. Warnings go to standard error, for example where the backup does not
