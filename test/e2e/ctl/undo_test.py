@@ -388,6 +388,23 @@ def the_plan_of_a_recreated_namespace_keeps_new_objects_and_reports_what_is_lost
     server.stop()
 
 
+@test
+def a_namespace_from_a_stale_backup_or_one_with_a_gap_is_announced():
+    server, folder = Server().start(), scratch("backup")
+    backup_files.add_snapshot(folder, server)
+    delete_shop(server)
+    alive = put(server, "/k/namespaces/shop", resource("Namespace", "second"))
+    backup_files.add_changes(folder, server, 1, alive - 1)
+    delete(server, "/k/namespaces/shop")
+    words = (*UNDELETE_SHOP, "--backup", folder, "--dry-run")
+    contains(ctl(server, *words)[2], f"ends at revision {alive - 1}, and the cluster is at revision {alive + 1}")
+    backup_files.add_changes(folder, server, alive - 1, alive)
+    ctl(server, "compaction", "--physical", str(put(server, "other", "x")))
+    backup_files.add_snapshot(folder, server)
+    contains(refused(server, *words), f"--rev={alive} selects")
+    server.stop()
+
+
 # ---- the web UI's server ---------------------------------------------------------------------------------------------
 
 @test
