@@ -16,7 +16,10 @@
  * After a watch's first response, upstream's proxy may merge it with another client's watch that is
  * ahead of it, and so skip events. The feed therefore confirms a jump past `newest`, and silence
  * behind a proxy, with a new watch. That watch can itself join another client's and get nothing, so
- * silence after a full response is never taken for the end. */
+ * silence after a full response is never taken for the end.
+ *
+ * That proxy also sends all watches with the credentials of its first watching client, and drops the
+ * server's rejections. Silence of the watch of all keys therefore proves nothing, and leads to way 4. */
 #include "undo/change_feed.h"
 
 #include "client/watcher.h"
@@ -103,6 +106,12 @@ static void restart_soon(struct change_feed *feed)
     schedule(feed, 0);
 }
 
+static void narrow(struct change_feed *feed)
+{
+    feed->route = ROUTE_PROXY_NARROW;
+    restart_soon(feed);
+}
+
 static void deliver(struct change_feed *feed, const Mvccpb__Event *event)
 {
     feed->has_delivered = true;
@@ -176,8 +185,7 @@ static void handle_end(struct change_feed *feed, const struct client_watch_updat
         feed->wants_oldest = true;
         schedule(feed, 0);
     } else if (feed->route == ROUTE_PROXY_WIDE && !feed->is_in_response) {
-        feed->route = ROUTE_PROXY_NARROW;
-        restart_soon(feed);
+        narrow(feed);
     } else if (strstr(update->error, "received message larger than max") != NULL) {
         /* Upstream's proxy does not fragment responses. */
         end_feed(feed, arena_printf(
@@ -306,6 +314,8 @@ static void judge_silence(struct change_feed *feed, mono_ns now)
     } else if (feed->route != ROUTE_DIRECT && silence > patience(feed)) {
         if (feed->route != ROUTE_OLD_SERVER && feed->responses > 0) {
             restart_soon(feed);
+        } else if (feed->route == ROUTE_PROXY_WIDE) {
+            narrow(feed);
         } else if (feed->route != ROUTE_OLD_SERVER && feed->expects_more) {
             if (++feed->silent_watches < SILENT_WATCHES_MAX) {
                 restart_soon(feed);
@@ -327,6 +337,9 @@ static void tick(struct change_feed *feed)
     if (client_watch_is_active(feed->main.watch) && feed->main.is_created &&
         !feed->is_in_response) {
         judge_silence(feed, now);
+    } else if (feed->route == ROUTE_PROXY_WIDE && !feed->main.is_created &&
+               now - feed->main.heard > feed->read_ns) {
+        narrow(feed);
     }
     if (!feed->is_over && timeout_ns > 0 &&
         now > feed->main.heard + timeout_ns + FULL_PATIENCE * feed->read_ns) {
