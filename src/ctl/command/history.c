@@ -54,16 +54,27 @@ struct history {
     struct audit_log who; /* with --audit-log */
     /* With --limit the last changes wait here, printed, until the newest one is known. */
     int64_t limit;
-    struct list kept;
-    int64_t kept_count;
+    struct heap kept;
+    uint64_t arrivals;
     size_t kept_bytes;
     bool is_too_large;
 };
 
 struct kept {
-    struct list link;
+    struct heap_node node;
+    int64_t revision;
+    uint64_t arrival; /* orders the changes of one revision */
     struct buf text;
 };
+
+/* The changes that survive a compaction arrive in key order, so arrival alone does not give the age. */
+static bool is_older(const struct heap_node *a, const struct heap_node *b)
+{
+    const struct kept *left = CONTAINER_OF_CONST(a, struct kept, node);
+    const struct kept *right = CONTAINER_OF_CONST(b, struct kept, node);
+    return left->revision != right->revision ? left->revision < right->revision
+                                             : left->arrival < right->arrival;
+}
 
 static const char *verb(const Mvccpb__Event *event)
 {
@@ -187,9 +198,9 @@ static void show_json(const struct history *history, const Mvccpb__Event *event,
 
 static void drop_oldest(struct history *history)
 {
-    struct kept *kept = CONTAINER_OF(list_pop(&history->kept), struct kept, link);
+    struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
+    heap_remove(&history->kept, &kept->node);
     history->kept_bytes -= kept->text.len;
-    history->kept_count--;
     buf_fini(&kept->text);
     mem_free(kept);
 }
@@ -208,9 +219,11 @@ static bool tell(void *ctx, const Mvccpb__Event *event)
         ctl__flush(history->ctl);
         return true;
     }
-    list_add_tail(&history->kept, &kept->link);
+    kept->revision = event->kv->mod_revision;
+    kept->arrival = history->arrivals++;
+    heap_push(&history->kept, &kept->node);
     history->kept_bytes += kept->text.len;
-    if (++history->kept_count > history->limit) {
+    if (history->kept.count > (uint64_t)history->limit) {
         drop_oldest(history);
     }
     history->is_too_large = history->kept_bytes > KEPT_BYTES_MAX;
@@ -305,14 +318,15 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
         code = ctl__fail(ctl, CTL_ERROR, "the requested changes exceed %zu MiB: lower --limit",
                          KEPT_BYTES_MAX >> 20);
     }
-    while (!list_empty(&history->kept)) {
-        struct kept *kept = CONTAINER_OF(history->kept.next, struct kept, link);
+    while (history->kept.count > 0) {
+        struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
         if (code == CTL_OK) {
             buf_append_slice(&ctl->out, buf_slice(&kept->text));
             ctl__flush(ctl);
         }
         drop_oldest(history);
     }
+    heap_fini(&history->kept);
     return code;
 }
 
@@ -325,7 +339,7 @@ static int history_run(const struct command_call *call)
                               .limit = pflag_i64(call->flags, "limit")};
     history.diff = (struct diff_options){.context = (size_t)pflag_i64(call->flags, "unified"),
                                          .show_secrets = pflag_bool(call->flags, "show-secrets")};
-    list_init(&history.kept);
+    heap_init(&history.kept, is_older);
     int code = check(ctl, call->flags);
     if (code == CTL_OK) {
         struct slice key = slice_str(pflag_arg(call->flags, 0));

@@ -8,6 +8,7 @@ import signal
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, memory_within, official, pick_seed, run, scratch, test
 import backup_files
@@ -265,6 +266,18 @@ def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
 
 
 @test
+def history_limit_selects_the_newest_changes_after_a_compaction():
+    server = Server().start()
+    for key in ("p/z", "p/a", "p/y", "p/b", "other"):
+        last = put(server, key, "v")
+    ctl(server, "compaction", str(last))
+    put(server, "p/m", "v")
+    lines = ctl(server, "history", "p/", "--prefix", "--limit=3", "-w", "json")[1].splitlines()
+    equal([json.loads(line)["key"] for line in lines], ["p/y", "p/b", "p/m"])
+    server.stop()
+
+
+@test
 def the_history_is_complete_behind_upstreams_proxy():
     """The proxy drops progress requests, and merges a watch that is catching up with another client's."""
     upstream = os.path.join(official("3.7"), "etcd")
@@ -286,6 +299,18 @@ def the_history_is_complete_behind_upstreams_proxy():
             ctl(server, *words.split())
         equal(ctl(proxy, "--user=app:a", "undelete", "app/key")[1], "OK\n")
         equal(ctl(server, "--user=app:a", "get", "app/key")[1], "app/key\n1099\n")
+
+        # The proxy now uses app's credentials for root's watches, so those of all keys are rejected unnoticed.
+        ctl(server, "--user=root:r", "del", "app/key")
+        ctl(server, "--user=root:r", "put", "other", "y")
+        other = subprocess.Popen([ETCDCTL, "--endpoints", proxy.url, "--user=app:a", "watch", "app/", "--prefix", "--rev=1104"],
+                                 stdout=subprocess.PIPE, text=True)
+        equal(other.stdout.readline(), "PUT\n")
+        with ThreadPoolExecutor(3) as pool:
+            outputs = pool.map(lambda _: ctl(proxy, "--user=root:r", "history", "app/", "--prefix", "-w", "json")[1], range(3))
+            equal([len(output.splitlines()) for output in outputs], [1103] * 3)
+        other.kill()
+        other.communicate()
         proxy.kill()
         server.stop()
 
