@@ -132,6 +132,8 @@ TEST(decode, every_copy_of_a_secret_is_masked_until_requested)
         "{\"kind\":\"SecretList\",\"apiVersion\":\"v1\",\"items\":[{\"data\":{\"p\":\"" PASSWORD
         "\"}}]}",
         "[" JSON_SECRET "\"stringData\":{\"p\":\"" PASSWORD "\"}}]",
+        "{\"apiVersion\":\"v1\",\"kind\":\"ConfigMap\",\"data\":{\"m.yaml\":"
+        "\"kind: Secret\\nstringData:\\n  p: " PASSWORD "\\n\"}}",
         "{\"copy\":\"{\\\"kind\\\": \\\"Secret\\\",\\\"data\\\":\\\"" PASSWORD "\\\"}\"}",
         ("\xd9\xd9\xf7\xa2\x44kind\x46Secret\x44\x64\x61ta\xa1\x41p\x48" PASSWORD),
     };

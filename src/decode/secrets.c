@@ -157,14 +157,26 @@ static bool is_embedded_secret(const struct node *node)
             tree_get(node, "metadata") != NULL);
 }
 
+/* Returns true if the text seems to contain the manifest of a Secret, in JSON or YAML. */
+static bool has_manifest(struct slice text)
+{
+    if (contains(text, "kind: Secret") || contains(text, "kind: \"Secret\"")) {
+        if (slice_starts(text, SLICE("data:")) || contains(text, "\ndata:") ||
+            contains(text, " data:") || contains(text, "stringData:")) {
+            return true;
+        }
+    }
+    return has_secret_kind(text) &&
+           (contains(text, "\"data\"") || contains(text, "\"stringData\""));
+}
+
 static void mask_below(struct masker *masker, struct node *node, bool is_secret)
 {
     if (node->type == NODE_MAP && (is_secret || is_embedded_secret(node))) {
         mask_secret(masker, node);
         return;
     }
-    if ((node->type == NODE_STRING || node->type == NODE_BINARY) && has_secret_kind(node->text) &&
-        (contains(node->text, "\"data\"") || contains(node->text, "\"stringData\""))) {
+    if ((node->type == NODE_STRING || node->type == NODE_BINARY) && has_manifest(node->text)) {
         mask(masker, node);
     }
     /* The items of a SecretList do not state their kind. */

@@ -145,6 +145,8 @@ export function valuePreview(key, value) {
   if (value.startsWith('k8s:enc:')) {
     return '(encrypted Kubernetes object)';
   }
-  const isObject = value.startsWith('k8s\0') || (key.includes('/secrets/') && /"kind"\s*:\s*"Secret"/.test(value));
+  // This has to cover every value that src/decode/secrets.c masks. The second prefix marks CBOR.
+  const isObject = value.startsWith('k8s\0') || value.startsWith('\xd9\xd9\xf7') ||
+    /^\/(registry|kubernetes\.io)\/secrets\//.test(key) || /kind[\\"]*\s*:[\s\\"]*Secret/.test(value);
   return isObject ? '(Kubernetes object)' : previewNodes(value, PREVIEW_BYTES);
 }

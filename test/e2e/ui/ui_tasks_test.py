@@ -67,12 +67,13 @@ def secrets_are_masked_until_they_are_revealed():
     server, browser = shared()
     first = put(server, "/registry/secrets/shop/db", secret("hunter2"))
     put(server, "/registry/secrets/shop/db", secret("hunter3"))
+    put(server, "copy/db", '{"apiVersion":"v1","kind":"Secret","data":{"p":"hunter2"}}')
 
     def is_shown():
         return any(form in browser.text() for password in ("hunter2", "hunter3") for form in (password, encoded(password)))
     browser.go("#/live")
     browser.find('[aria-label="From revision"]').send_keys(f"{first}\n")
-    browser.shows("2 changes")
+    browser.shows("3 changes")
     equal(is_shown(), False)
     browser.go("#/keys/%2Fregistry%2Fsecrets%2Fshop%2Fdb")
     for tab in ("Value", "History"):
