@@ -221,9 +221,9 @@ def a_reply_is_as_of_its_request_whatever_is_written_while_it_is_read():
     client.close()
 
 
-def peak_mib(server_):
+def peak_mib(server_, field="VmHWM"):
     with open(f"/proc/{server_.process.pid}/status", encoding="ascii") as status:
-        return int(re.search(r"VmHWM:\s+(\d+)", status.read()).group(1)) / 1024
+        return int(re.search(rf"{field}:\s+(\d+)", status.read()).group(1)) / 1024
 
 
 @test
@@ -240,7 +240,7 @@ def a_reply_of_the_whole_store_makes_neither_it_nor_the_database_resident():
     equal(client.kv("Range", range_request(b"k000000"))[0], "OK")
     with open(f"/proc/{large.process.pid}/clear_refs", "w", encoding="ascii") as refs:
         refs.write("5")  # the peak begins anew
-    before = peak_mib(large)
+    before, mapped = peak_mib(large), peak_mib(large, "RssFile")
     for request in (dict(key=b"k", end=b"l"), dict(key=b"k", end=b"l", target=0, order=2), dict(key=b"k", end=b"l", keys_only=True)):
         with socket.create_connection(("127.0.0.1", large.port), timeout=30) as sock:
             sock.sendall(PREFACE + WIDE + ask(1, range_request(**request)))
@@ -252,7 +252,8 @@ def a_reply_of_the_whole_store_makes_neither_it_nor_the_database_resident():
         equal(size > (1 if request.get("keys_only") else 200) << 20, True, f"{request}: {size} bytes")
     growth = peak_mib(large) - before
     print(f"# three replies of 80,000 rows, 200 MiB: the peak grew by {growth:.1f} MiB")
-    memory_within(growth, 16, "MiB of growth")  # what is promised is 32; the first 64 rows by way of the map were 22
+    memory_within(growth, 32, "MiB of growth")  # Each of up to 56 reader threads keeps about 0.4 MiB.
+    memory_within(peak_mib(large, "RssFile") - mapped, 4, "MiB of mapped pages")
     client.close()
     large.stop()
     shutil.rmtree(large.dir)
