@@ -52,7 +52,9 @@ while [ $# -gt 1 ]; do cp -p "$1" "/hosts/${last#root@}"; shift; done
                 super().type(command, lines)
                 break
             except AssertionError as difference:
-                if "failure tolerance" not in str(difference) or time.monotonic() > end:
+                # A joined member is ready while it is still a learner.
+                is_early = any(text in str(difference) for text in ("failure tolerance", "not supported for learner"))
+                if not is_early or time.monotonic() > end:
                     raise
                 time.sleep(1)
 
