@@ -143,6 +143,25 @@ void places_tend(struct world *world)
     }
 }
 
+/* A power loss can take the commit index of a removal from every member. Until they commit it again,
+ * they need a quorum of the old configuration, as upstream's do. */
+static bool counts_removed_member(const struct world *world, unsigned host)
+{
+    const struct server *server = world_server(&world->members[host]);
+    if (server == NULL) {
+        return false;
+    }
+    const struct member_set *members = server->machine->members;
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        unsigned at = host_of(world, member);
+        if (at < MEMBERS_MAX && world->places[at].id != member->id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* May this member's data go for good? Only when all other voters have theirs: the cluster owes its data
  * as long as a majority has it. And there must be a client that replaces the member. */
 static bool may_lose(const struct world *world, const struct world_member *member)
@@ -152,6 +171,9 @@ static bool may_lose(const struct world *world, const struct world_member *membe
         const struct place *place = &world->places[i];
         bool is_whole = world->members[i].id == place->id && !world_is_lost(world, i);
         if (place->id != 0 && !(is_whole && place->is_started)) {
+            return false;
+        }
+        if (place->id != 0 && counts_removed_member(world, i)) {
             return false;
         }
         bool may_go = place->id == world->members[i].unwanted; /* at any time */
