@@ -28,6 +28,8 @@
 #define REFS_CAP_MIN 64
 /* What a step of the heap costs: some twenty levels in memory that is not cached. */
 #define SIFT_UNITS 4
+/* Copying a shorter row that is in memory costs the loop less than passing it to a reader thread. */
+#define DEFER_BYTES_MIN 1024
 
 typedef Etcdserverpb__RangeRequest RangeRequest;
 
@@ -47,8 +49,8 @@ static void row_load(struct range *range, struct revision mod, uint32_t row_len,
                      struct mvcc_row *out, uint64_t *budget)
 {
     if (mvcc_row_parse(row_read(range, mod, row_len, budget), out) != ERR_OK) {
-        fatal("the database holds a row that is not a valid key-value pair; restore it from a "
-              "snapshot");
+        fatal("the database is corrupt: a record is not a valid key-value pair; restore this "
+              "member from a snapshot or replace it");
     }
 }
 
@@ -459,8 +461,8 @@ static struct slice row_body(struct range *range, struct range_deferred *deferre
     if (deferred == NULL) {
         return row_read(range, range->row, range->row_len, budget);
     }
-    if (!deferred->takes_all &&
-        !mvcc_read_try_row(&range->read, range->row, range->row_len, &body)) {
+    bool is_for_readers = deferred->takes_large && range->row_len >= DEFER_BYTES_MIN;
+    if (!is_for_readers && !mvcc_read_try_row(&range->read, range->row, range->row_len, &body)) {
         deferred->list.is_cold = true;
         body = (struct slice){.len = range->row_len};
     }

@@ -65,7 +65,7 @@ _Static_assert(sizeof(struct range_ref) == 32, "what a sorted Range keeps of a r
  * list has been read. */
 struct range_deferred {
     struct read_list list;
-    bool takes_all; /* every row that is in the file, and not only those that are not in memory */
+    bool takes_large; /* large rows even if they are in memory */
 };
 
 /* Embed; all is private. */

@@ -91,7 +91,7 @@ static size_t lay_out(struct server_source *job, uint8_t *at, size_t room,
 static void read_ahead(struct server_source *job)
 {
     while (job->left > 0 && step_units(job->server) > 0) {
-        struct range_deferred deferred = {.takes_all = true};
+        struct range_deferred deferred = {.takes_large = true};
         size_t room = 0;
         uint8_t *at = read_ahead_begin(&job->ahead, job->left, &room);
         if (at == NULL) {
