@@ -311,7 +311,7 @@ void mvcc_hash_end(struct mvcc_hash **hash, struct mvcc_hash_result *out)
     ASSERT(ended->store->hash_count > 0);
     ended->store->hash_count--;
     if (ended->err != ERR_OK) {
-        backend_damaged(ended->store->backend, "%s", ended->why.text);
+        backend_read_failed(ended->store->backend, ended->err, ended->why.text);
     }
     *out = ended->result;
     out->hash = ended->crc;

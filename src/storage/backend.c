@@ -45,6 +45,17 @@ void backend_damaged(const struct backend *backend, const char *format, ...)
           backend->options.path, why);
 }
 
+void backend_read_failed(const struct backend *backend, enum err err, const char *why)
+{
+    if (err != ERR_IO && err != ERR_EOF) {
+        backend_damaged(backend, "%s", why);
+    }
+    /* The same words as for a fault in the map: which of the two reads a page depends on timing. */
+    fatal("cannot read %s: the disk returned an error, or another program truncated the file (%s); "
+          "repair the disk and restart, or restore this member from a snapshot",
+          backend->options.path, why);
+}
+
 const char *backend_path(const struct backend *backend)
 {
     return backend->options.path;
@@ -76,7 +87,7 @@ bool backend__tree_get(struct backend *backend, enum backend_bucket bucket, stru
 {
     enum err err = bolt_get(backend->bucket[bucket], key, out);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        backend_damaged(backend, "%s", bolt_tx_why(backend->tree));
+        backend_read_failed(backend, err, bolt_tx_why(backend->tree));
     }
     return err == ERR_OK;
 }

@@ -263,7 +263,7 @@ static void part_done(struct job *job)
     struct backend_read *read = part->read;
     struct backend *backend = read->list.backend;
     if (part->err != ERR_OK) {
-        backend_damaged(backend, "%s", part->why.text);
+        backend_read_failed(backend, part->err, part->why.text);
     }
     if (read->list.count >= SLOW_ROWS_MIN && part->count > 0 &&
         part->took_ns > part->count * SLOW_ROW_NS) {

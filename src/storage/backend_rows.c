@@ -178,7 +178,7 @@ static FALLIBLE tree_row(struct backend *backend, struct revision rev, enum look
     enum err err = how == LOOKUP_ONE ? bolt_get(backend->bucket[BUCKET_KEY], key, out)
                                      : bolt_walk_find(backend->walk, key, is_long, out);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_AGAIN) {
-        backend_damaged(backend, "%s", bolt_tx_why(backend->tree));
+        backend_read_failed(backend, err, bolt_tx_why(backend->tree));
     }
     return err;
 }
@@ -257,7 +257,7 @@ static FALLIBLE scan(struct backend *backend, enum backend_bucket bucket, struct
         mem_free(batches);
     }
     if (err != ERR_OK && err != ERR_AGAIN) {
-        backend_damaged(backend, "%s", why.text);
+        backend_read_failed(backend, err, why.text);
     }
     return err;
 }

@@ -44,7 +44,7 @@ static void slice_done(struct job *job)
     struct scrub *scrub = CONTAINER_OF(job, struct scrub, job);
     struct bolt_scrub_stats pass;
     if (scrub->err != ERR_OK) {
-        backend_damaged(scrub->backend, "%s", scrub->why.text);
+        backend_read_failed(scrub->backend, scrub->err, scrub->why.text);
     }
     bolt_read_end(&scrub->tx);
     backend__defrag_tidy(scrub->backend);
