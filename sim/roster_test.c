@@ -241,7 +241,7 @@ TEST(roster, a_voter_that_only_the_leader_misses_is_not_dead)
     cluster_boot(&scene.cluster, 3);
     WAIT_UNTIL(&scene, is_voter(&scene, 3)); /* With four voters, a dead one would be removed. */
     cut(&scene, scene.cluster.leader, missed, true);
-    wait_for_log(&scene, scene.cluster.leader, "it does not count as dead");
+    wait_for_log(&scene, scene.cluster.leader, "not treating it as failed");
     cluster_run(&scene.cluster, 3 * TIMEOUT_NS);
     assert_int_equal(voter_count(&scene), VOTERS + 1);
     kill_member(&scene, missed);

@@ -53,7 +53,7 @@ static void null_is_refused(void)
     etcd_config_free(&config);
     /* What a program does that has not looked whether it could connect. */
     IS(etcd_put(client, "a", "1", &error), ETCD_INVALID_ARGUMENT);
-    CHECK(strcmp(error.text, "the client is NULL: it is not open") == 0);
+    CHECK(strcmp(error.text, "the client argument is NULL: open a client first") == 0);
     IS(etcd_session_open(client, 10, NULL, NULL, &session, &error), ETCD_INVALID_ARGUMENT);
     IS(etcd_lock(session, etcd_str("a"), 0, &claim, &error), ETCD_INVALID_ARGUMENT);
     client = open_with(NULL);

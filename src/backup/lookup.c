@@ -209,9 +209,10 @@ FALLIBLE backup_moment_at(struct backup_folder *folder, int64_t ms, bool in_all_
            : l.previous.point.ms <= ms ? l.previous
                                        : l.unreliable;
     if (!is_found(out)) {
-        return errf(why, ERR_NOT_FOUND,
-                    "%s: the requested point is older than the backup, which begins with %s",
-                    folder->path, first);
+        return errf(
+            why, ERR_NOT_FOUND,
+            "%s: the requested time or revision is older than the backup, which begins with %s",
+            folder->path, first);
     }
     backup_folder_select(folder, out->timeline);
     return ERR_OK;

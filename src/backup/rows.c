@@ -244,8 +244,9 @@ static enum err check_version(void *ctx, const struct backup_row *row)
     }
     if (!follows && row->revision.main > versions->after) {
         return errf(versions->why, ERR_CORRUPT,
-                    "revision %" PRId64 " contradicts the earlier versions of its key: the files "
-                    "mix two histories",
+                    "revision %" PRId64
+                    " contradicts the earlier versions of its key: the backup mixes files from "
+                    "different clusters, or from before and after a restore",
                     row->revision.main);
     }
     return note_newest(&versions->newest, row);

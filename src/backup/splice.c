@@ -43,7 +43,8 @@ static FALLIBLE check_listed(struct backup_folder *folder, struct period *period
     TRY(backup_rows_sum_live(&rows, period->last, &taken, why));
     return replayed == taken
                ? ERR_OK
-               : errf(why, ERR_CORRUPT, "%s: the snapshot does not match the changes before it",
+               : errf(why, ERR_CORRUPT,
+                      "%s: the snapshot does not match the change files recorded before it",
                       rows.database);
 }
 

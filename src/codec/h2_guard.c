@@ -161,13 +161,15 @@ static bool stream_check(struct h2_guard *guard, uint8_t type, uint8_t flags, ui
     uint8_t *state = state_of(guard, id);
     if (*state == STREAM_RESET) {
         return type != FRAME_HEADERS ||
-               refuse(out, H2_STREAM_CLOSED, "a request on a stream that its client has reset");
+               refuse(out, H2_STREAM_CLOSED,
+                      "received a request on a stream that the client has reset");
     }
     if (is_message && *state == STREAM_OVER) {
-        return refuse(out, H2_STREAM_CLOSED, "a frame on a stream that its client has ended");
+        return refuse(out, H2_STREAM_CLOSED,
+                      "received a frame on a stream that the client has closed");
     }
     if (is_message && *state == STREAM_PASSED_OVER) {
-        return refuse(out, H2_PROTOCOL_ERROR, "a frame on a stream ID that was skipped");
+        return refuse(out, H2_PROTOCOL_ERROR, "received a frame on a stream that was never opened");
     }
     if (type == FRAME_RST_STREAM) {
         *state = STREAM_RESET;
@@ -185,10 +187,12 @@ static bool priority_check(const uint8_t *head, size_t head_len, uint32_t id,
                            struct h2_verdict *out)
 {
     if (id == 0) {
-        return refuse(out, H2_PROTOCOL_ERROR, "a priority of stream 0");
+        return refuse(out, H2_PROTOCOL_ERROR,
+                      "received a PRIORITY frame for stream 0, which HTTP/2 forbids");
     }
     if (head_len == GUARD_HEAD_MAX && (get_be32(head + GUARD_HEAD_LEN) & ID_MASK) == id) {
-        return refuse(out, H2_PROTOCOL_ERROR, "a stream that depends on itself");
+        return refuse(out, H2_PROTOCOL_ERROR,
+                      "a stream's priority depends on the stream itself, which HTTP/2 forbids");
     }
     return true;
 }
@@ -228,7 +232,8 @@ static bool head_check(struct h2_guard *guard, const uint8_t *head, size_t head_
     guard->skip = len - (uint32_t)(head_len - GUARD_HEAD_LEN);
     guard->type = type;
     if (len > FRAME_LEN_MAX) {
-        return refuse(out, H2_FRAME_SIZE_ERROR, "a frame over SETTINGS_MAX_FRAME_SIZE");
+        return refuse(out, H2_FRAME_SIZE_ERROR,
+                      "received a frame larger than SETTINGS_MAX_FRAME_SIZE");
     }
     /* Inside of a header block nghttp2 refuses all but its CONTINUATION. */
     if (!guard->in_block) {

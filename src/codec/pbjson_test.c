@@ -142,8 +142,9 @@ TEST(pbjson, a_comparison_that_would_not_test_what_it_says_is_refused)
         {"{\"result\":\"NOTEQUAL\"}", "proto: (line 1:23): invalid value for enum field result: "
                                       "\"NOTEQUAL\"; the allowed values are "
                                       "EQUAL, GREATER, LESS, NOT_EQUAL"},
-        {"{\"result\":7}", "proto: (line 1:23): invalid value for enum field result: 7; the values "
-                           "are EQUAL, GREATER, LESS, NOT_EQUAL"},
+        {"{\"result\":7}",
+         "proto: (line 1:23): invalid value for enum field result: 7; the allowed values "
+         "are EQUAL, GREATER, LESS, NOT_EQUAL"},
         {"{\"target\":\"VERSION\",\"value\":\"YQ==\"}",
          "proto: (line 1:13): a comparison whose target is VERSION needs the field version"},
         {"{\"value\":\"YQ==\"}",

@@ -60,7 +60,7 @@ struct ws *ws_new(size_t message_max, ws_message_fn *on_message, void *ctx)
     ws->on_message = on_message;
     ws->ctx = ctx;
     if (wslay_event_context_server_init(&ws->context, &callbacks, ws) != 0) {
-        fatal("out of memory: a WebSocket connection");
+        fatal("out of memory while opening a WebSocket connection");
     }
     wslay_event_config_set_max_recv_msg_length(ws->context, message_max);
     return ws;

@@ -56,7 +56,7 @@ static enum err parser_error(struct loader *loader)
         parser->problem != NULL ? parser->problem : "unknown problem parsing YAML content";
     if (loader->is_list && strstr(problem, "cannot start any token") != NULL) {
         return errf(loader->why, ERR_INVALID,
-                    "invalid YAML: a tab as indentation, or an unquoted @, ` or %%");
+                    "invalid YAML: found a tab as indentation, or an unquoted @, ` or %%");
     }
     if (loader->is_list) {
         return errf(loader->why, ERR_INVALID, "invalid YAML: %s%s%s", problem,

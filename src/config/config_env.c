@@ -62,8 +62,8 @@ static enum err set_from(struct config *config, const struct config_row *row,
     const char *oddity = config__oddity(value);
     if (oddity != NULL) {
         LOG_WARN(&priv->early,
-                 "the value of an environment variable contains unexpected characters, which are "
-                 "used as part of the value",
+                 "an environment variable contains unexpected characters; they are not stripped, "
+                 "so check its value",
                  log_str("variable-name", variable->name), log_str("part", oddity));
     }
     if (config__set_text(config, row, value, why) != ERR_OK) {

@@ -174,8 +174,8 @@ static void check_value(const struct log *log, const char *path, const struct ya
     }
     if (odd != NULL) {
         LOG_WARN(log,
-                 "a value in the configuration file contains an unusual character, which is used "
-                 "as part of the value",
+                 "a value in the configuration file contains an unusual character; it is not "
+                 "stripped, so check the value",
                  log_str("key", path), log_u64("line", node->line), log_str("character", odd));
     }
 }
@@ -199,7 +199,9 @@ static void warn_of_key(const struct config *config, const char *path, enum key_
     const char *nearest = nearest_key(config, path);
     const char *odd = odd_character(slice_str(path));
     if (kind == KEY_FLAG_ONLY) {
-        LOG_WARN(&log, "key has no effect in the configuration file: it is a flag only",
+        LOG_WARN(&log,
+                 "this setting is ignored in the configuration file: it exists only as a "
+                 "command-line flag",
                  log_str("key", path), log_u64("line", line));
     } else {
         LOG_WARN(&log, "unknown key in the configuration file", log_str("key", path),

@@ -665,7 +665,8 @@ TEST(config, keys_and_flags_that_do_not_exist_are_named_with_the_nearest)
         "\"unknown key in the configuration file\",\"key\":\"data-dirr\",\"line\":2,\"nearest\":"
         "\"data-dir\"}",
         "\"key\":\"cert-file\",\"line\":3,\"nearest\":\"client-transport-security.cert-file\"}",
-        "\"key has no effect in the configuration file: it is a flag only\",\"key\":"
+        "\"this setting is ignored in the configuration file: it exists only as a command-line "
+        "flag\",\"key\":"
         "\"raft-read-timeout\",\"line\":4}",
         "\"key\":\"peer-transport-securty\",\"line\":5,\"nearest\":\"peer-transport-security\"}",
         "\"key\":\"client-transport-security.ca-file\",\"line\":6,\"nearest\":"

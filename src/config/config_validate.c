@@ -129,7 +129,7 @@ static enum err check_join_password(const struct config *config, struct errbuf *
     }
     if (strchr(config->join_user, ':') != NULL) {
         return errf(why, ERR_INVALID,
-                    "%s is set, so %s must contain only the user name, without \":password\"", file,
+                    "%s is set, so %s must contain only the user name, without a password", file,
                     user);
     }
     return ERR_OK;

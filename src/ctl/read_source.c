@@ -8,10 +8,10 @@
 int read_source_check(struct ctl *ctl, const struct pflag_set *flags)
 {
     if (pflag_i64(flags, "rev") < 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--rev may not be negative");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--rev must not be negative");
     }
     if (pflag_changed(flags, "at") && pflag_i64(flags, "rev") > 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--at and --rev exclude each other");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--at and --rev are mutually exclusive");
     }
     return CTL_OK;
 }

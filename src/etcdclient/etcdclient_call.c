@@ -68,7 +68,8 @@ int etcd__forked(struct etcd_error *error)
 int etcd__may_wait(const struct etcd_client *client, struct etcd_error *error)
 {
     if (client == NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT, "the client is NULL: it is not open");
+        return etcd__error(error, ETCD_INVALID_ARGUMENT,
+                           "the client argument is NULL: open a client first");
     }
     if (etcd__is_forked(client)) {
         return etcd__forked(error);

@@ -187,7 +187,8 @@ int etcd_claim_with(struct etcd_session *session, enum etcd_claim_kind kind, str
                     struct etcd_claim **out, struct etcd_error *error)
 {
     if (session == NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT, "the session is NULL: it is not open");
+        return etcd__error(error, ETCD_INVALID_ARGUMENT,
+                           "the session argument is NULL: open a session first");
     }
     struct etcd_claim *claim = claim_new(session, kind, name, value, limits);
     int code = etcd__call_wait(&claim->call, error);
@@ -308,7 +309,7 @@ int etcd_proclaim_with(struct etcd_claim *claim, struct etcd_slice value,
 {
     if (claim == NULL) {
         return etcd__error(error, ETCD_INVALID_ARGUMENT,
-                           "the claim is NULL: no lock or leadership is held");
+                           "the claim argument is NULL: acquire a lock or win an election first");
     }
     proclaim_init(claim, value, limits);
     return etcd__call_wait(&claim->call, error);

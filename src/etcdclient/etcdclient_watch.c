@@ -438,7 +438,7 @@ int etcd_watch_next(struct etcd_watch *watch, uint32_t timeout_ms,
     }
     if (watch->fn != NULL) {
         return etcd__error(error, ETCD_INVALID_ARGUMENT,
-                           "this watch delivers its events to a callback");
+                           "cannot wait for events of a watch that delivers them to a callback");
     }
     response_free(&watch->last);
     if (!await(watch, etcd__deadline(watch->client, timeout_ms))) {

@@ -466,7 +466,8 @@ static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_se
         }
     }
     if (member_set_find(members, bootstrap->plan.member_id) == NULL) {
-        return errf(why, ERR_AGAIN, "no endpoint of --join refers to this host");
+        return errf(why, ERR_AGAIN,
+                    "--join must list this host too, if it is to help create the cluster");
     }
     if (member_set_count(members) < size) {
         return errf(why, ERR_AGAIN,

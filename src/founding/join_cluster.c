@@ -423,9 +423,10 @@ static void find_cluster(struct join_cluster *join)
     bool needs_host = join->may_bootstrap && config_needs_host(join->config);
     if (needs_host &&
         own_host_find_listed(join->config, join->env, &join->arena, &join->host, &why) != ERR_OK) {
-        LOG_WARN(&join->log,
-                 "this host cannot take part in a bootstrap; looking for a cluster to join",
-                 log_error(why.text));
+        LOG_WARN(
+            &join->log,
+            "this host will not help create a new cluster; looking for an existing cluster to join",
+            log_error(why.text));
         look(join);
     } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
         refuse(join);

@@ -150,7 +150,8 @@ static FALLIBLE match(struct joining *joining, const struct json *members, struc
     /* Each entry has its member, and one entry is this one's; but a stranger may have sent the ids. */
     return joined->member_id != 0
                ? ERR_OK
-               : errf(why, ERR_INVALID, "the received member list has no ID for this member");
+               : errf(why, ERR_INVALID,
+                      "the member list received from the cluster has no ID for this member");
 }
 
 static void ask_next(struct joining *joining);

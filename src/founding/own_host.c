@@ -156,7 +156,7 @@ FALLIBLE own_host_find_listed(const struct config *config, struct env *env, stru
     const char *found = NULL;
     const char *other = NULL;
     bool has_remote = false;
-    errf(why, ERR_NOT_FOUND, "no endpoint of --join is an address and client port of this host");
+    errf(why, ERR_NOT_FOUND, "--join does not list this host's own address with its client port");
     for (size_t i = 0; i < config->join.count; i++) {
         struct endpoint endpoint;
         struct errbuf reason = {""};

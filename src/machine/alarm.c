@@ -110,7 +110,8 @@ FALLIBLE alarms_open(struct backend *backend, struct alarms **out, struct errbuf
     if (loading.err != ERR_OK) {
         alarms_close(&alarms);
         return errf(why, ERR_CORRUPT,
-                    "bucket alarm: a row is not a valid alarm; restore from a snapshot");
+                    "the database is corrupt: bucket alarm has an invalid record; restore this "
+                    "member from a snapshot or replace it");
     }
     *out = alarms;
     return ERR_OK;

@@ -143,8 +143,8 @@ static bool holds_for_version(struct txn_exec *exec, const Compare *compare,
         budget_spend(budget, RANGE_ROW_UNITS + RANGE_PAGE_UNITS * (exec->compared->pages - pages) +
                                  raw.len / RANGE_UNIT_BYTES);
         if (mvcc_row_parse(raw, &row) != ERR_OK) {
-            fatal("the database holds a row that is not a valid key-value pair; restore it from a "
-                  "snapshot");
+            fatal("the database is corrupt: a record is not a valid key-value pair; restore this "
+                  "member from a snapshot or replace it");
         }
     }
     return holds_for(compare, &row);

@@ -67,7 +67,8 @@ FALLIBLE search_next(struct search *search, struct search_hit *out, struct errbu
         search->work += budget - search->budget;
         if (err == ERR_TOO_LARGE) {
             search->work += search->budget;
-            return errf(why, err, "the pattern backtracks too much; simplify it");
+            return errf(why, err,
+                        "the regular expression needs too much backtracking; simplify it");
         }
         if ((err == ERR_OK) != search->options.is_inverted) {
             *out = hit;

@@ -104,7 +104,7 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
         member_id id = recorded.voters.ids[i];
         if (member_set_find(members, id) == NULL && !member_set_is_removed(members, id)) {
             return errf(why, ERR_CORRUPT,
-                        "the member list lacks member %" PRIx64 ", which the WAL names", id);
+                        "its member list lacks member %" PRIx64 ", which the WAL names", id);
         }
     }
     enum err err =

@@ -127,7 +127,8 @@ FALLIBLE lessor_open(const struct lessor_options *options, struct lessor **out, 
     if (loading.err != ERR_OK) {
         lessor_close(&lessor);
         return errf(why, ERR_CORRUPT,
-                    "bucket lease: a row is not a valid lease; restore from a snapshot");
+                    "the database is corrupt: bucket lease has an invalid record; restore this "
+                    "member from a snapshot or replace it");
     }
     *out = lessor;
     return ERR_OK;

@@ -125,15 +125,19 @@ static FALLIBLE meta_bounds(const struct bolt *db, const struct bolt_meta *meta,
                     db->path, file_pages, meta->hwm);
     }
     if (meta->root < 2 || meta->root >= meta->hwm) {
-        return errf(why, ERR_CORRUPT, "%s: meta page: root page %" PRIu64 " is invalid", db->path,
-                    meta->root);
+        return errf(why, ERR_CORRUPT,
+                    "%s: the database's meta page is corrupt: root page %" PRIu64 " is invalid",
+                    db->path, meta->root);
     }
     if (meta->freelist != BOLT_NO_FREELIST && (meta->freelist < 2 || meta->freelist >= meta->hwm)) {
-        return errf(why, ERR_CORRUPT, "%s: meta page: freelist page %" PRIu64 " is invalid",
+        return errf(why, ERR_CORRUPT,
+                    "%s: the database's meta page is corrupt: freelist page %" PRIu64 " is invalid",
                     db->path, meta->freelist);
     }
     if (meta->txid >= TXID_MAX) {
-        return errf(why, ERR_CORRUPT, "%s: meta page: transaction id %" PRIu64 " is invalid",
+        return errf(why, ERR_CORRUPT,
+                    "%s: the database's meta page is corrupt: transaction id %" PRIu64
+                    " is invalid",
                     db->path, meta->txid);
     }
     return ERR_OK;

@@ -275,7 +275,7 @@ static FALLIBLE remove_key(struct bolt_bucket *bucket, struct slice key)
     TRY(path_find(bucket, key, &path));
     if (!path.is_exact) {
         return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                              "%s: a B+tree of the database has keys out of order",
+                              "%s: the database is corrupt: a B+tree has keys out of order",
                               bucket->tx->db->path);
     }
     struct bolt_node *leaf = path.node[path.depth - 1];
@@ -323,7 +323,7 @@ FALLIBLE bolt__bucket_parse(struct bolt_tx *tx, struct slice value, uint64_t *ro
 {
     if (value.len < BUCKET_HEADER_LEN) {
         return bolt__tx_error(tx, ERR_CORRUPT,
-                              "%s: a database bucket's value is shorter than its header",
+                              "%s: the database is corrupt: a bucket is shorter than its header",
                               tx->db->path);
     }
     uint64_t root = get_le64(value.data);
@@ -336,7 +336,9 @@ FALLIBLE bolt__bucket_parse(struct bolt_tx *tx, struct slice value, uint64_t *ro
                                   problem);
         }
         if (!inline_out->is_leaf) {
-            return bolt__tx_error(tx, ERR_CORRUPT, "%s: a bucket's inline page is a branch",
+            return bolt__tx_error(tx, ERR_CORRUPT,
+                                  "%s: the database is corrupt: a bucket's inline page is a branch "
+                                  "page instead of a leaf",
                                   tx->db->path);
         }
     }
@@ -372,7 +374,7 @@ static FALLIBLE bucket_open(struct bolt_bucket *parent, struct slice name, struc
 
 static FALLIBLE not_a_bucket(struct bolt_tx *tx)
 {
-    return bolt__tx_error(tx, ERR_INVALID, "the key holds a plain value, not a bucket");
+    return bolt__tx_error(tx, ERR_INVALID, "the database key holds a plain value, not a bucket");
 }
 
 FALLIBLE bolt_bucket(struct bolt_bucket *parent, struct slice name, struct bolt_bucket **out)
@@ -396,7 +398,7 @@ FALLIBLE bolt_bucket(struct bolt_bucket *parent, struct slice name, struct bolt_
 static FALLIBLE key_check(struct bolt_tx *tx, struct slice key)
 {
     if (key.len == 0) {
-        return bolt__tx_error(tx, ERR_INVALID, "a key or a bucket's name must not be empty");
+        return bolt__tx_error(tx, ERR_INVALID, "a database key or bucket name must not be empty");
     }
     if (key.len > BOLT_KEY_MAX) {
         return bolt__tx_error(tx, ERR_TOO_LARGE, "a key of %zu bytes is over the limit of %d",
@@ -419,7 +421,8 @@ FALLIBLE bolt_bucket_create(struct bolt_bucket *parent, struct slice name, struc
         return err;
     }
     if (parent->nesting == BOLT_NEST_MAX) {
-        return bolt__tx_error(tx, ERR_TOO_LARGE, "buckets may be nested at most %d levels deep",
+        return bolt__tx_error(tx, ERR_TOO_LARGE,
+                              "database buckets may be nested at most %d levels deep",
                               BOLT_NEST_MAX);
     }
     uint8_t *value = arena_zalloc(&tx->arena, BUCKET_HEADER_LEN + PAGE_HEADER_LEN);
@@ -482,7 +485,7 @@ static FALLIBLE drop_contents(struct bolt_bucket *bucket)
     /* Every child that had a handle has been met by now and has taken itself off the list. */
     if (!list_empty(&bucket->children)) {
         return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                              "%s: a B+tree of the database has keys out of order",
+                              "%s: the database is corrupt: a B+tree has keys out of order",
                               bucket->tx->db->path);
     }
     list_del(&bucket->siblings);
@@ -561,7 +564,8 @@ FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key)
     struct bolt_elem elem = {0};
     TRY(find(bucket, key, &elem));
     if ((elem.flags & ELEM_IS_BUCKET) != 0) {
-        return bolt__tx_error(bucket->tx, ERR_INVALID, "the key holds a bucket, not a plain value");
+        return bolt__tx_error(bucket->tx, ERR_INVALID,
+                              "the database key holds a bucket, not a plain value");
     }
     return remove_key(bucket, elem.key);
 }

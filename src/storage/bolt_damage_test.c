@@ -181,11 +181,13 @@ TEST(bolt_damage, impossible_numbers_in_the_meta_page_are_refused)
         uint64_t value;
         const char *sentence;
     } cases[] = {
-        {16, 1, "db: meta page: root page 1 is invalid"},
-        {16, UINT64_MAX, "db: meta page: root page 18446744073709551615 is invalid"},
-        {32, 0, "db: meta page: freelist page 0 is invalid"},
-        {32, 1 << 20, "db: meta page: freelist page 1048576 is invalid"},
-        {48, UINT64_MAX, "db: meta page: transaction id 18446744073709551615 is invalid"},
+        {16, 1, "db: the database's meta page is corrupt: root page 1 is invalid"},
+        {16, UINT64_MAX,
+         "db: the database's meta page is corrupt: root page 18446744073709551615 is invalid"},
+        {32, 0, "db: the database's meta page is corrupt: freelist page 0 is invalid"},
+        {32, 1 << 20, "db: the database's meta page is corrupt: freelist page 1048576 is invalid"},
+        {48, UINT64_MAX,
+         "db: the database's meta page is corrupt: transaction id 18446744073709551615 is invalid"},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct places p;
@@ -301,7 +303,7 @@ TEST(bolt_damage, a_tree_of_the_wrong_shape_is_named)
 
     d = make_file(true, &p);
     put_le32(at(d, p.root, 16 + 12), 15);
-    assert_damage(&d, "db: a database bucket's value is shorter than its header");
+    assert_damage(&d, "db: the database is corrupt: a bucket is shorter than its header");
 
     d = make_file(true, &p);
     elem = at(d, p.root, 16);

@@ -41,17 +41,17 @@ static FALLIBLE merge(struct bolt_bucket *bucket, struct bolt_node *node, uint32
     TRY(bolt__node_child(tx, node, right, &source));
     TRY(bolt__node_child(tx, node, right - 1, &target));
     if (source->is_leaf != target->is_leaf) {
-        return bolt__tx_error(
-            tx, ERR_CORRUPT,
-            "%s: a branch page of the database has both leaves and branches as children",
-            tx->db->path);
+        return bolt__tx_error(tx, ERR_CORRUPT,
+                              "%s: the database is corrupt: a B+tree branch page has both leaves "
+                              "and branches as children",
+                              tx->db->path);
     }
     if (source->count > 0 && target->count > 0 &&
         slice_cmp(bolt__inode_key(&target->inodes[target->count - 1]),
                   bolt__inode_key(&source->inodes[0])) >= 0) {
-        return bolt__tx_error(tx, ERR_CORRUPT,
-                              "%s: neighbouring pages of the database have keys out of order",
-                              tx->db->path);
+        return bolt__tx_error(
+            tx, ERR_CORRUPT,
+            "%s: the database is corrupt: neighbouring pages have keys out of order", tx->db->path);
     }
     bolt__node_append(tx, target, source->inodes, source->count);
     target->is_unbalanced = true;
@@ -234,9 +234,10 @@ static FALLIBLE entries_check(struct bolt_bucket *bucket, const struct bolt_node
     for (uint32_t i = 1; i < entries->count; i++) {
         if (slice_cmp(bolt__inode_key(&entries->inodes[i - 1]),
                       bolt__inode_key(&entries->inodes[i])) >= 0) {
-            return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                                  "%s: the database has B+tree pages with keys out of order",
-                                  bucket->tx->db->path);
+            return bolt__tx_error(
+                bucket->tx, ERR_CORRUPT,
+                "%s: the database is corrupt: its B+tree pages have keys out of order",
+                bucket->tx->db->path);
         }
     }
     return ERR_OK;

@@ -139,9 +139,10 @@ static FALLIBLE side_pass(struct side *side, struct slice key)
     if (stands_on_row(side)) {
         struct bolt_tx *tx = side->bucket->tx;
         if (side->has_last && slice_cmp(side->last, key) >= 0) {
-            return bolt__tx_error(tx, ERR_CORRUPT,
-                                  "%s: the database has B+tree pages with keys out of order",
-                                  tx->db->path);
+            return bolt__tx_error(
+                tx, ERR_CORRUPT,
+                "%s: the database is corrupt: its B+tree pages have keys out of order",
+                tx->db->path);
         }
         side->last = key;
         side->has_last = true;

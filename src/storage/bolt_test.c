@@ -166,7 +166,7 @@ TEST(bolt, what_makes_no_sense_is_refused_and_does_no_harm)
     struct slice value;
     static uint8_t long_key[BOLT_KEY_MAX + 1];
     assert_int_equal(bolt_put(b, SLICE(""), SLICE("v")), ERR_INVALID);
-    assert_string_equal(bolt_tx_why(tx), "a key or a bucket's name must not be empty");
+    assert_string_equal(bolt_tx_why(tx), "a database key or bucket name must not be empty");
     assert_int_equal(bolt_put(b, slice_of(long_key, sizeof(long_key)), SLICE("v")), ERR_TOO_LARGE);
     assert_int_equal(bolt_put(b, slice_of(long_key, BOLT_KEY_MAX), SLICE("v")), ERR_OK);
     assert_int_equal(bolt_put(b, SLICE("k"), slice_of(long_key, (size_t)BOLT_VALUE_MAX + 1)),

@@ -83,8 +83,9 @@ void ui_scraper_serve(struct ui_scraper *scraper, struct http_request *request)
     struct slice endpoint;
     if (!http_query_get(http_query(request), "endpoint", 0, http_arena(request), &endpoint) ||
         !ui_members_know(ui->members, endpoint)) {
-        gateway_refuse(&ui->gateway, request, GRPC_PERMISSION_DENIED,
-                       "the endpoint is not among the cluster members found by /ui/members");
+        gateway_refuse(
+            &ui->gateway, request, GRPC_PERMISSION_DENIED,
+            "the endpoint does not belong to a member of this cluster; /ui/members lists them");
         return;
     }
     struct scrape *scrape = ARENA_NEW(http_arena(request), struct scrape);

@@ -276,7 +276,7 @@ static FALLIBLE read_preview(struct slot *slot, const struct json *body, struct 
     TRY(read_number(body, "revision", &slot->wanted.revision, why));
     TRY(read_number(body, "time_ms", &slot->time_ms, why));
     if (slot->time_ms != 0 && slot->wanted.revision != 0) {
-        return errf(why, ERR_INVALID, "\"revision\" and \"time_ms\" exclude each other");
+        return errf(why, ERR_INVALID, "\"revision\" and \"time_ms\" are mutually exclusive");
     }
     if (slot->time_ms > env_now_wall(slot->owner->ui->options.env) / (int64_t)NS_PER_MS) {
         return errf(why, ERR_INVALID, "that time is in the future");
@@ -374,7 +374,7 @@ static void serve_apply(struct ui_undo *undo, struct http_request *request, cons
         }
     }
     gateway_refuse(&undo->ui->gateway, request, GRPC_NOT_FOUND,
-                   "this plan has expired or was already applied: preview again");
+                   "this restore preview has expired or was already applied: preview it again");
 }
 
 /* ---- the interface ---------------------------------------------------------------------------- */

@@ -214,7 +214,9 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
     if (applier->pass == PASS_VERIFY) {
         complete_part(undo);
     } else if (++applier->conflicts > CONFLICTS_MAX + applier->count) {
-        undo__fail(undo, "%s or a key written with it keeps being modified concurrently",
+        undo__fail(undo,
+                   "%s is not written: other clients keep modifying it, or another key of the same "
+                   "transaction",
                    undo__show(applier->batch[applier->first].key).text);
     }
 }

@@ -203,7 +203,7 @@ static int export_run(const struct command_call *call)
     int64_t revision = pflag_i64(call->flags, "rev");
     if (pflag_narg(call->flags) > 1 || revision < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "export takes one prefix at most, and no negative --rev");
+                         "export takes at most one prefix, and --rev must not be negative");
     }
     if (export.is_yaml && export.has_json_values) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--values-as-json cannot be combined with --yaml");

@@ -151,7 +151,7 @@ static int open_at(struct ctl *ctl, const struct command_call *call,
         return ctl__open(ctl, call);
     }
     if (range->revision != 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--at and --rev exclude each other");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--at and --rev are mutually exclusive");
     }
     int code = ctl__setup(ctl, call);
     ctl->options.log = NULL; /* it would warn of a server that knows no times, beside the error */

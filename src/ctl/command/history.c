@@ -239,10 +239,10 @@ static int check(struct ctl *ctl, const struct pflag_set *flags)
         return ctl__fail(ctl, CTL_BAD_ARGS, "history needs one key");
     }
     if (pflag_i64(flags, "limit") < 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--limit may not be negative");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--limit must not be negative");
     }
     if (pflag_i64(flags, "unified") < 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--unified may not be negative");
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--unified must not be negative");
     }
     if ((pflag_changed(flags, "unified") || pflag_bool(flags, "show-secrets")) &&
         !pflag_bool(flags, "diff")) {

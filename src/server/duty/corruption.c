@@ -271,7 +271,7 @@ static void log_compacted(const struct checker *checker, size_t count)
 static void disarm(struct checker *checker, member_id id)
 {
     struct server *server = checker->server;
-    LOG_INFO(&server->log, "disarming the CORRUPT alarm because the data was replaced",
+    LOG_INFO(&server->log, "disarming the CORRUPT alarm because this member's data was replaced",
              log_str("alarm", "CORRUPT"), log_hex("from", id));
     propose_corrupt(server, id, ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE);
 }
@@ -317,12 +317,12 @@ static void check_alarmed(struct checker *checker)
             disarm_equals(checker);
         }
     } else if (has_majority && !versions_has_newer_etcd(server, (struct version){0})) {
-        LOG_ERROR(&server->log,
-                  "the hash of this member differs from that of the majority; rejecting client "
-                  "requests until resynchronized from the leader",
-                  log_hex("local-member-id", server->machine->member_id),
-                  log_i64("revision", checker->own.hash_revision),
-                  log_u64("hash", checker->own.hash));
+        LOG_ERROR(
+            &server->log,
+            "the data hash of this member differs from that of the majority; rejecting client "
+            "requests until resynchronized from the leader",
+            log_hex("local-member-id", server->machine->member_id),
+            log_i64("revision", checker->own.hash_revision), log_u64("hash", checker->own.hash));
         checker->is_healed = false;
         digests_fence(server->digests);
     }

@@ -150,10 +150,10 @@ static void ask_witnesses(struct roster *roster, struct absence *absence, member
         return;
     }
     if (witness != RAFT_NONE) {
-        LOG_WARN(&server->log,
-                 "the leader cannot reach a member that another member reaches; it does not count "
-                 "as dead",
-                 log_hex("member-id", absence->id), log_hex("reached-by", witness));
+        LOG_WARN(
+            &server->log,
+            "the leader cannot reach a member, but another member can; not treating it as failed",
+            log_hex("member-id", absence->id), log_hex("reached-by", witness));
         absence->is_logged = true;
     } else if (absence->is_learner) {
         LOG_WARN(

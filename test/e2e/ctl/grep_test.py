@@ -98,7 +98,7 @@ def random_searches_agree_with_gnu_grep():
                               env={"LC_ALL": "C.UTF-8"}, check=False)
         lines = [line for line in want.stdout.splitlines(True) if not ("-c" in flags and line.endswith(":0\n"))]
         code, out, error = grep(server, "--values-only", *flags)
-        if "backtracks too much" in error or "backtracking limit" in want.stderr:  # Nested repetitions are exponential.
+        if "too much backtracking" in error or "backtracking limit" in want.stderr:  # Nested repetitions are exponential.
             abandoned += 1
             continue
         equal((code, out), (want.returncode, "".join(lines)), f"{flags} {error} {sorted(set(lines) ^ set(out.splitlines(True)))[:5]}")
@@ -233,7 +233,7 @@ def a_slow_pattern_is_reported_and_blocks_nothing():
     server = filled([(b"a", b"a" * 60 + b"!"), (b"b", b"a")])
     code, out, error = grep(server, "--values-only", "-E", SLOW_PATTERN)
     equal((code, out), (2, "b:a\n"))
-    contains(error, "cannot search all of a: the pattern backtracks too much")
+    contains(error, "cannot search all of a: the regular expression needs too much backtracking")
     with Ui(server.url) as ui:
         steps = []
         slow = threading.Thread(target=lambda: steps.extend(search(ui, pattern=SLOW_PATTERN, regex=True, keys=False)))

@@ -60,7 +60,7 @@ def get_reads_the_store_as_of_a_time() -> None:
     contains(refused(server, "top", "--interval", "0s"), "must be greater than zero")
     contains(refused(server, "top", "--interval", "-1d"), "must not be negative")
     contains(refused(server, "get", "a", "--at", "2120-01-01"), "is in the future")
-    contains(refused(server, "get", "a", "--at", "1s", "--rev", "2"), "exclude each other")
+    contains(refused(server, "get", "a", "--at", "1s", "--rev", "2"), "are mutually exclusive")
     server.stop()
 
 

@@ -219,7 +219,7 @@ def a_lost_lease_is_announced_and_a_kept_one_is_not():
 @test
 def bad_arguments_name_their_cause():
     server = Server().start()
-    for words, part in (("revert a --prefix", "needs --rev or --at"), ("revert a --rev=2 --at=1s", "exclude each other"),
+    for words, part in (("revert a --prefix", "needs --rev or --at"), ("revert a --rev=2 --at=1s", "are mutually exclusive"),
                         ("undelete a --rev=-1", "negative"), ("undelete a --rev=0", "positive"), ("undelete --prefix", "one key"),
                         ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid Kubernetes namespace name"),
                         ("undelete a --etcd-prefix=/x", "needs --namespace"), ("undelete a --timeline=1", "needs --backup"),

@@ -100,9 +100,8 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     if (result->status == GRPC_OK && status->dbsizeinuse > 0 && !backup->is_stopping &&
         backup->compact_revision > backup->filed_compaction &&
         backup->restore_bytes > 2 * (uint64_t)status->dbsizeinuse + OVERSIZE_SLACK_BYTES) {
-        LOG_INFO(&backup->ctl->log,
-                 "taking a snapshot after a compaction, so that a restore from the uploaded files "
-                 "is not much larger than the cluster's database");
+        LOG_INFO(&backup->ctl->log, "taking a snapshot because the cluster has compacted its "
+                                    "history; this keeps a restored database small");
         backup->is_oversized = true;
         snapshots_plan(backup->snapshots, 0);
     }

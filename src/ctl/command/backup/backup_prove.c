@@ -59,7 +59,7 @@ static void step_after(struct prover *prover, uint64_t ns)
 static void retry(struct prover *prover, const char *cause)
 {
     struct errbuf why;
-    errf(&why, ERR_IO, "cannot verify that the cluster continues the recorded history: %s", cause);
+    errf(&why, ERR_IO, "cannot verify that the cluster's history matches the backup: %s", cause);
     backup__trouble(prover->backup, TROUBLE_PROOF, why.text);
     step_after(prover, prover->backup->poll_ns);
 }
@@ -163,7 +163,8 @@ static void on_hashed(struct job *job)
         backup__diverged(backup, why.text);
     } else {
         if (!backup->is_proxied) { /* Through a proxy, every file has a proof. */
-            LOG_INFO(&backup->ctl->log, "the cluster continues the recorded history",
+            LOG_INFO(&backup->ctl->log,
+                     "verified that the cluster's history matches the backup; continuing",
                      log_i64("revision", prover->revision));
         }
         confirm(prover);

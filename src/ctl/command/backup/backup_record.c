@@ -642,7 +642,8 @@ void recorder_stop(struct recorder *recorder)
     }
     if (recorder_is_holding(recorder)) {
         LOG_WARN(&recorder->backup->ctl->log,
-                 "discarding unverified changes that arrived through the proxy",
+                 "discarding changes received through the gRPC proxy that could not be verified "
+                 "against the cluster",
                  log_i64("after-revision", recorder->released));
         recorder->last = recorder->released;
     }

@@ -311,7 +311,8 @@ static FALLIBLE check_newest_snapshot(struct verification *v, const struct backu
             err = backup_rows_hash(&restored, span->last, span->last, &got, why);
         }
         if (err == ERR_OK && got.upstream != want.upstream) {
-            err = errf(why, ERR_CORRUPT, "%s: the snapshot does not match the changes before it",
+            err = errf(why, ERR_CORRUPT,
+                       "%s: the snapshot does not match the change files recorded before it",
                        restored.database);
         }
         backup_folder_fini(&folder);

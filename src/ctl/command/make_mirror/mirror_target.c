@@ -319,7 +319,8 @@ static int write_all(struct mirror *mirror)
             code = tries < LEASE_TRIES
                        ? renew_leases(mirror)
                        : ctl__fail(mirror->ctl, CTL_ERROR,
-                                   "mirrored leases keep disappearing from the destination");
+                                   "the leases that the mirror creates on the destination cluster "
+                                   "repeatedly expire or are revoked");
             if (code != CTL_OK) {
                 break;
             }
