@@ -49,7 +49,7 @@ static void null_is_refused(void)
     CHECK(strcmp(error.text, "an endpoint is NULL") == 0);
     IS(etcd_open_config(NULL, &client, &error), ETCD_INVALID_ARGUMENT);
     IS(etcd_config_set(config, "password", NULL, &error), ETCD_INVALID_ARGUMENT);
-    CHECK(strcmp(error.text, "password: the value is NULL") == 0);
+    CHECK(strcmp(error.text, "the value of the client setting password must not be NULL") == 0);
     etcd_config_free(&config);
     /* What a program does that has not looked whether it could connect. */
     IS(etcd_put(client, "a", "1", &error), ETCD_INVALID_ARGUMENT);

@@ -117,7 +117,9 @@ static void put_array(const char *name, const struct buf *items, struct buf *out
 static void give_up_keys(struct audit_changes *changes, struct key_cursor *cursor)
 {
     buf_printf(&changes->fields, ",\"unlisted\":%" PRIu64, cursor->left);
-    LOG_WARN(server_log(changes->server), "the audit log cannot list all deleted keys",
+    LOG_WARN(server_log(changes->server),
+             "the audit log cannot list all deleted keys of a request; its record gives only the "
+             "number of the unlisted keys",
              log_u64("revision", (uint64_t)cursor->next.main), log_u64("keys", cursor->left));
     cursor->left = 0;
 }

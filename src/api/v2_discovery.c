@@ -113,7 +113,7 @@ static void on_access(struct v2_access *access, bool is_allowed)
     mem_free(
         v2store_names(server_v2store(call->web->api->server), SLICE(V2_KEYS REGISTRY), &count));
     if (count >= TOKENS_MAX) {
-        refuse(call, "the limit of 1000 tokens is reached; each token expires after 7 days");
+        refuse(call, "the limit of 1000 discovery tokens is reached; each expires after 7 days");
         return;
     }
     call->token = arena_printf(http_arena(call->http), "%016" PRIx64 "%016" PRIx64,

@@ -192,8 +192,8 @@ static bool check_path(const struct keys_call *call, struct slice path, struct r
                   message->previndex == 0 && message->prevvalue.len == 0;
     if (is_set && is_reserved(path)) {
         return refuse(out, V2_RESERVED,
-                      "choose another key name: the v2 API reserves the ending of this one for "
-                      "cluster membership records");
+                      "the v2 API reserves keys that contain /0/members/<ID>/attributes for "
+                      "cluster membership records; choose another key name");
     }
     return true;
 }

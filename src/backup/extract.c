@@ -25,7 +25,9 @@ static FALLIBLE copy_row(struct extract *e, const struct bolt_item *item, int64_
     bool is_tombstone;
     if (revision_decode(item->key, &revision, &is_tombstone) != ERR_OK ||
         kv_row_decode(item->value, &row) != ERR_OK) {
-        return errf(e->why, ERR_CORRUPT, "%s: a row is not a valid key-value pair", e->snapshot);
+        return errf(e->why, ERR_CORRUPT,
+                    "%s: the snapshot is corrupt: a database record is not a valid key-value pair",
+                    e->snapshot);
     }
     return revision.main == newest || backup_range_has(e->replay->range, row.key)
                ? batch_put(&e->batch, BUCKET_KEY, item->key, item->value)

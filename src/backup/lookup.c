@@ -211,7 +211,7 @@ FALLIBLE backup_moment_at(struct backup_folder *folder, int64_t ms, bool in_all_
     if (!is_found(out)) {
         return errf(
             why, ERR_NOT_FOUND,
-            "%s: the requested time or revision is older than the backup, which begins with %s",
+            "%s: the requested time or revision is older than the backup, whose oldest file is %s",
             folder->path, first);
     }
     backup_folder_select(folder, out->timeline);

@@ -62,7 +62,7 @@ static FALLIBLE check_database(struct replay *r)
     }
     TRY(batch_explain(&r->batch, err));
     if (revision_decode(item.key, &last, &is_tombstone) != ERR_OK) {
-        return damaged(r, "the snapshot's last row has an invalid revision");
+        return damaged(r, "the snapshot's last database record has an invalid revision");
     }
     return last.main <= chain->after
                ? ERR_OK

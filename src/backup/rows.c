@@ -23,8 +23,9 @@ static FALLIBLE deliver(struct scan *scan, struct backup_row *row)
 {
     struct kv_row decoded;
     if (kv_row_decode(row->bytes, &decoded) != ERR_OK) {
-        return errf(scan->why, ERR_CORRUPT, "%s: the row of revision %" PRId64 " is corrupt",
-                    scan->path, row->revision.main);
+        return errf(scan->why, ERR_CORRUPT,
+                    "%s: the key-value record of revision %" PRId64 " is corrupt", scan->path,
+                    row->revision.main);
     }
     row->key = decoded.key;
     row->lease = decoded.lease;
@@ -47,7 +48,9 @@ static FALLIBLE scan_bucket(struct scan *scan, struct bolt_tx *tx)
     for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
         struct backup_row row = {.bytes = item.value};
         if (revision_decode(item.key, &row.revision, &row.is_delete) != ERR_OK) {
-            return errf(scan->why, ERR_CORRUPT, "%s: a row has an invalid revision", scan->path);
+            return errf(scan->why, ERR_CORRUPT,
+                        "%s: the database is corrupt: a key-value record has an invalid revision",
+                        scan->path);
         }
         if (row.revision.main > scan->last) {
             return ERR_OK;

@@ -186,7 +186,9 @@ FALLIBLE backup_check_newest(struct backup_folder *folder, int64_t revision,
     int64_t last = backup_folder_last(folder);
     last = revision > last ? revision : last;
     if (newest == NULL) {
-        return errf(why, ERR_NOT_FOUND, "%s: the current timeline has no snapshot", folder->path);
+        return errf(why, ERR_NOT_FOUND,
+                    "%s: the backup's current timeline has no snapshot to restore from",
+                    folder->path);
     }
     if (newest->last < snapshot.revision ||
         (newest->last == snapshot.revision && newest->ms / 1000 < snapshot.ms / 1000)) {

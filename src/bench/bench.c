@@ -100,9 +100,8 @@ static int check_flags(struct bench *bench, const struct pflag_set *flags)
         return code;
     }
     if (pflag_i64(flags, "auto-sync-interval") != 0) {
-        return bench__fail(bench,
-                           "this benchmark uses only its --endpoints: --auto-sync-interval is for "
-                           "watch, watch-latency, watch-get, stm and lease-keepalive");
+        return bench__fail(bench, "this benchmark does not support --auto-sync-interval; only "
+                                  "watch, watch-latency, watch-get, stm and lease-keepalive do");
     }
     if (pflag_i64(flags, "total") < 0) {
         return bench__fail(bench, "--total must not be negative");
@@ -178,7 +177,8 @@ int bench__run(const struct command_call *call, struct bench_work *work)
     bool is_whole = bench_load_run(bench->load, work);
     end_bar(bench);
     return is_whole ? COMMAND_EXIT_OK
-                    : bench__fail(bench, "the connections were lost before all requests were sent");
+                    : bench__fail(bench, "the benchmark failed: the connections to the endpoints "
+                                         "were lost before all requests were sent");
 }
 
 /* ---- the program ---------------------------------------------------------------------------- */

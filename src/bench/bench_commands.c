@@ -260,9 +260,10 @@ static const struct pflag_spec range_flags[] = {
     {"limit", 0, PFLAG_INT64, "0", "maximum number of keys per response (0: no limit)", NULL},
     {"count-only", 0, PFLAG_BOOL, "false", "return only the number of keys", NULL},
     {"keys-only", 0, PFLAG_BOOL, "false", "return only keys, without values", NULL},
-    {"stream", 0, PFLAG_BOOL, "false", "receive each response as a stream of messages (etcd 3.7)",
-     NULL},
-    {"paginate", 0, PFLAG_BOOL, "false", "read in pages of 10000 keys, or --limit", NULL},
+    {"stream", 0, PFLAG_BOOL, "false",
+     "receive each response as a stream of messages (requires etcd 3.7 or later)", NULL},
+    {"paginate", 0, PFLAG_BOOL, "false",
+     "read the range in pages; --limit sets the page size (10000 keys if --limit is 0)", NULL},
     {"prefix", 0, PFLAG_BOOL, "false", "read all keys with the given key as prefix", NULL},
 };
 
@@ -292,13 +293,16 @@ static const struct pflag_spec watch_flags[] = {
     STREAMS_AND_PUTS,
     {"watch-per-stream", 0, PFLAG_INT64, "100", "number of watches per stream", NULL},
     {"watched-key-total", 0, PFLAG_INT64, "1", "number of distinct keys to watch", NULL},
-    {"put-rate", 0, PFLAG_INT64, "0", "maximum number of puts per second (0: one at a time)", NULL},
+    {"put-rate", 0, PFLAG_INT64, "0",
+     "maximum number of puts per second (0: send each put as soon as the previous one completes)",
+     NULL},
 };
 
 static const struct pflag_spec watch_latency_flags[] = {
     STREAMS_AND_PUTS,
     {"watchers-per-stream", 0, PFLAG_INT64, "10", "number of watches per stream", NULL},
-    {"put-rate", 0, PFLAG_INT64, "100", "maximum number of puts per second (0: one at a time)",
+    {"put-rate", 0, PFLAG_INT64, "100",
+     "maximum number of puts per second (0: send each put as soon as the previous one completes)",
      NULL},
     {"val-size", 0, PFLAG_INT64, "32", "value size in bytes", NULL},
     {"prevkv", 0, PFLAG_BOOL, "false", "request the previous key-value pair with each event", NULL},
@@ -321,8 +325,8 @@ static const struct pflag_spec stm_flags[] = {
     {"txn-wr-percent", 0, PFLAG_INT64, "50",
      "percentage of the keys read that each transaction overwrites", NULL},
     {"stm-locker", 0, PFLAG_STRING, "stm",
-     "locking around each transaction: none (stm), client-side lock (lock-client) or Lock service "
-     "(lock-rpc)",
+     "lock held during each transaction: 'stm' (no lock), 'lock-client' (client-side lock) or "
+     "'lock-rpc' (the server's Lock service)",
      bench__lockers},
     {"val-size", 0, PFLAG_INT64, "8", "value size in bytes", NULL},
     {"rate", 0, PFLAG_INT64, "0", "maximum number of transactions per second (0: no limit)", NULL},
@@ -349,7 +353,9 @@ static const struct pflag_spec global_flags[] = {
      "username[:password] for authentication; prompts if the password is omitted", NULL},
     {"dial-timeout", 0, PFLAG_DURATION, "0s", "connection timeout (0: 10s)", NULL},
     {"auto-sync-interval", 0, PFLAG_DURATION, "0s",
-     "endpoint refresh interval (watch benchmarks, stm and lease-keepalive; 0: never)", NULL},
+     "interval for updating the endpoints from the member list (0: never); applies only to the "
+     "watch, stm and lease-keepalive benchmarks",
+     NULL},
     {"report-perfdash", 0, PFLAG_BOOL, "false",
      "also write a perfdash report to the directory $ARTIFACTS (default: _artifacts)", NULL},
 };
@@ -397,7 +403,7 @@ static const struct command commands[] = {
      .run = bench__watch_latency_run},
     {.name = "watch-get",
      .use = "watch-get",
-     .summary = "Measures reads while many watches catch up",
+     .summary = "Measures read latency while many watchers catch up on past events",
      .example = "benchmark watch-get --watchers=1000 --events=8",
      FLAGS(watch_get_flags),
      .run = bench__watch_get_run},

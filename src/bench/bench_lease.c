@@ -120,7 +120,8 @@ int bench__lease_keepalive_run(const struct command_call *call)
             buf_fini(&lines[i].request);
         }
         if (run.done < run.total) {
-            code = bench__fail(bench, "some leases were not renewed");
+            code = bench__fail(
+                bench, "the benchmark failed: some lease keep-alive requests did not complete");
         }
     }
     bench__clients_close(&run.clients);

@@ -128,7 +128,7 @@ TEST(bench, refuses_what_makes_no_sense)
         {"put --val-size=-1", "must be from 0 to"},
         {"put --compact-index-delta=-1", "--compact-index-delta must not be negative"},
         {"put --cert=/x --key=/x", "open /x: no such file or directory"},
-        {"put --auto-sync-interval=1s", "--auto-sync-interval is for watch"},
+        {"put --auto-sync-interval=1s", "does not support --auto-sync-interval; only watch"},
         {"put --user=root", "bad user information: root no terminal"},
         {"put --endpoints=", "no endpoint was specified"},
         {"put --endpoints=127.0.0.1:1 --dial-timeout=1s", "dial error:"},

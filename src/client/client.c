@@ -669,7 +669,8 @@ static FALLIBLE parse_endpoints(struct client *client, const struct client_optio
         return errf(why, ERR_INVALID, "%s", first.text[0] == 0 ? NO_ENDPOINTS : first.text);
     }
     if (first.text[0] != 0) {
-        LOG_WARN(client->log, "ignoring an endpoint", log_str("error", first.text));
+        LOG_WARN(client->log, "ignoring an unusable endpoint; using the remaining endpoints",
+                 log_str("error", first.text));
     }
     return ERR_OK;
 }

@@ -162,14 +162,15 @@ static bool stream_check(struct h2_guard *guard, uint8_t type, uint8_t flags, ui
     if (*state == STREAM_RESET) {
         return type != FRAME_HEADERS ||
                refuse(out, H2_STREAM_CLOSED,
-                      "received a request on a stream that the client has reset");
+                      "received a request on an HTTP/2 stream that the client has already reset");
     }
     if (is_message && *state == STREAM_OVER) {
         return refuse(out, H2_STREAM_CLOSED,
-                      "received a frame on a stream that the client has closed");
+                      "received a frame on an HTTP/2 stream that the client has already closed");
     }
     if (is_message && *state == STREAM_PASSED_OVER) {
-        return refuse(out, H2_PROTOCOL_ERROR, "received a frame on a stream that was never opened");
+        return refuse(out, H2_PROTOCOL_ERROR,
+                      "received a frame on an HTTP/2 stream that the client never opened");
     }
     if (type == FRAME_RST_STREAM) {
         *state = STREAM_RESET;
@@ -233,7 +234,7 @@ static bool head_check(struct h2_guard *guard, const uint8_t *head, size_t head_
     guard->type = type;
     if (len > FRAME_LEN_MAX) {
         return refuse(out, H2_FRAME_SIZE_ERROR,
-                      "received a frame larger than SETTINGS_MAX_FRAME_SIZE");
+                      "received an HTTP/2 frame larger than SETTINGS_MAX_FRAME_SIZE");
     }
     /* Inside of a header block nghttp2 refuses all but its CONTINUATION. */
     if (!guard->in_block) {

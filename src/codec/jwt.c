@@ -321,7 +321,7 @@ static FALLIBLE parse_part(struct slice text, struct arena *arena, struct json *
     } else if (json_parse(arena, buf_slice(&data), out, why) == ERR_OK) {
         err = (*out)->kind == JSON_OBJECT
                   ? ERR_OK
-                  : errf(why, ERR_INVALID, "the token's header or payload is not a JSON object");
+                  : errf(why, ERR_INVALID, "the JWT's header or payload is not a JSON object");
     }
     buf_fini(&data);
     return err;

@@ -153,7 +153,7 @@ TEST(jwt, times_count_and_what_is_no_time_is_refused)
         {"{\"nbf\":1700000000}", NULL},
         {"{\"nbf\":1700000001}", "token is not valid yet"},
         {"{\"nbf\":\"0\"}", "token is not valid yet"},
-        {"[]", "the token's header or payload is not a JSON object"},
+        {"[]", "the JWT's header or payload is not a JSON object"},
     };
     struct jwt_key *key = hmac_key("HS512", SLICE("secret"));
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -116,7 +116,7 @@ static struct frame *top(struct decoder *d)
 static FALLIBLE push(struct decoder *d, void *message, pb_type *type, const uint8_t *end)
 {
     if (d->depth >= d->limits.depth) {
-        return errf(d->why, ERR_TOO_LARGE, "message nested deeper than %zu levels",
+        return errf(d->why, ERR_TOO_LARGE, "the protobuf message is nested deeper than %zu levels",
                     d->limits.depth);
     }
     if (d->depth == d->cap) {
@@ -132,7 +132,7 @@ static FALLIBLE push(struct decoder *d, void *message, pb_type *type, const uint
 static FALLIBLE count_element(struct decoder *d)
 {
     if (d->elements >= d->limits.elements) {
-        return errf(d->why, ERR_TOO_LARGE, "message has more than %zu elements",
+        return errf(d->why, ERR_TOO_LARGE, "the protobuf message exceeds the limit of %zu elements",
                     d->limits.elements);
     }
     d->elements++;

@@ -258,7 +258,7 @@ TEST(pb, a_transaction_of_five_thousand_levels_is_an_error_not_a_crash)
     assert_int_equal(
         pb_decode(&arena, &etcdserverpb__txn_request__descriptor, buf_slice(&bomb), &txn, &why),
         ERR_TOO_LARGE);
-    assert_string_equal(why.text, "message nested deeper than 128 levels");
+    assert_string_equal(why.text, "the protobuf message is nested deeper than 128 levels");
     assert_null(txn);
     assert_true(arena.used < 64 * 1024);
     buf_fini(&bomb);
@@ -308,7 +308,7 @@ TEST(pb, two_megabytes_of_empty_operations_stay_within_forty_megabytes)
     assert_int_equal(
         pb_decode(&arena, &etcdserverpb__txn_request__descriptor, buf_slice(&flood), &txn, &why),
         ERR_TOO_LARGE);
-    assert_string_equal(why.text, "message has more than 262144 elements");
+    assert_string_equal(why.text, "the protobuf message exceeds the limit of 262144 elements");
     assert_true(arena.used < (size_t)40 << 20);
     flood.len = 2 * PB_ELEMENTS_MAX;
     DECODE(txn_request, buf_slice(&flood), txn);

@@ -511,7 +511,8 @@ static void *element_add(struct json_in *in, pb_field *field, void **array, size
 static FALLIBLE element_count(struct json_in *in)
 {
     if (++in->elements > PB_ELEMENTS_MAX) {
-        return errf(in->why, ERR_TOO_LARGE, "message has more than %zu elements", PB_ELEMENTS_MAX);
+        return errf(in->why, ERR_TOO_LARGE, "the JSON message exceeds the limit of %zu elements",
+                    PB_ELEMENTS_MAX);
     }
     return ERR_OK;
 }
@@ -664,7 +665,8 @@ static FALLIBLE message_read(struct json_in *in, pb_type *type, void **out)
         return unexpected(in, bracket);
     }
     if (in->depth == PB_DEPTH_MAX) {
-        return errf(in->why, ERR_TOO_LARGE, "message nested deeper than %zu levels", PB_DEPTH_MAX);
+        return errf(in->why, ERR_TOO_LARGE, "the JSON message is nested deeper than %zu levels",
+                    PB_DEPTH_MAX);
     }
     TRY(element_count(in));
     in->depth++;

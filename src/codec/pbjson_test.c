@@ -215,14 +215,14 @@ TEST(pbjson, nesting_and_elements_have_limits)
     for (size_t i = 0; i < PB_DEPTH_MAX / 2; i++) {
         buf_append_str(&text, "}]}");
     }
-    assert_refused(TXN, buf_cstr(&text), "message nested deeper than 128 levels");
+    assert_refused(TXN, buf_cstr(&text), "the JSON message is nested deeper than 128 levels");
     buf_reset(&text);
     buf_append_str(&text, "{\"compare\":[{}");
     for (size_t i = 0; i < PB_ELEMENTS_MAX; i++) {
         buf_append_str(&text, ",{}");
     }
     buf_append_str(&text, "]}");
-    assert_refused(TXN, buf_cstr(&text), "message has more than 262144 elements");
+    assert_refused(TXN, buf_cstr(&text), "the JSON message exceeds the limit of 262144 elements");
     buf_fini(&text);
 }
 

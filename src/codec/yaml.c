@@ -458,8 +458,9 @@ static int read_list_text(void *ctx, unsigned char *data, size_t len, size_t *co
 {
     struct yaml_list *list = ctx;
     if (list->item_len > list->item_len_max) {
-        list->read_err = errf(&list->read_why, ERR_TOO_LARGE,
-                              "the YAML item is longer than %zu bytes", list->item_len_max);
+        list->read_err =
+            errf(&list->read_why, ERR_TOO_LARGE,
+                 "an item of the YAML list exceeds the limit of %zu bytes", list->item_len_max);
         return 0;
     }
     *count_out = 0;

@@ -110,7 +110,7 @@ const struct config_row config__rows[] = {
      AT(quota_backend_bytes),
      .initial = "0",
      .help = "Database size quota, in bytes. Exceeding it raises the NOSPACE alarm and rejects "
-             "writes. 0 is 2 GiB; a negative value disables the quota."},
+             "writes. 0 means the default of 2 GiB; a negative value disables the quota."},
     {.name = "backend-bbolt-freelist-type",
      .kind = CONFIG_KIND_STRING,
      AT(backend_freelist_type),
@@ -129,12 +129,14 @@ const struct config_row config__rows[] = {
      AT(backend_batch_interval_ns),
      .initial = "0",
      .shown = "",
-     .help = "Maximum time before writes are committed to the database file; 0 is 100ms."},
+     .help = "Maximum time before writes are committed to the database file; 0 means the default "
+             "of 100ms."},
     {.name = "backend-batch-limit",
      .kind = CONFIG_KIND_INT,
      AT(backend_batch_limit),
      .initial = "0",
-     .help = "Maximum number of writes per commit to the database file; 0 is 10000."},
+     .help =
+         "Maximum number of writes per commit to the database file; 0 means the default of 10000."},
     {.name = "max-txn-ops",
      .kind = CONFIG_KIND_UINT,
      AT(max_txn_ops),
@@ -166,8 +168,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_DURATION,
      AT(grpc_keepalive_timeout_ns),
      .initial = "20s",
-     .help = "Time to wait for a keepalive ping response before closing the connection; 0 does not "
-             "wait."},
+     .help = "Time to wait for a keepalive ping response before closing the connection; 0 means "
+             "the default of 20s."},
     {.name = "socket-reuse-port",
      .kind = CONFIG_KIND_BOOL,
      AT(socket_reuse_port),
@@ -317,8 +319,9 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_FALLBACK,
      AT(discovery_fallback),
      .initial = "exit",
-     .help = "Action when the discovered cluster is already full: 'exit', or 'proxy' to run as a "
-             "v2 proxy for it ('proxy' requires --enable-v2 and is then the default).",
+     .help = "Action when v2 discovery finds that the cluster already has all its members: 'exit', "
+             "or 'proxy' to run as a v2 proxy. 'proxy' requires --enable-v2, which also makes it "
+             "the default.",
      .key = ""},
     {.name = "discovery-proxy",
      .kind = CONFIG_KIND_STRING,
@@ -365,7 +368,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_V2,
      AT(v2_deprecation),
      .initial = "write-only",
-     .help = "Has no effect, except that write-only-skip-check skips the startup check for v2 "
+     .help = "Has no effect, except that the value 'write-only-skip-check' skips the startup check "
+             "for v2 "
              "data. Deprecated, to be "
              "removed in v3.8.\n"
              "Values:\n"
@@ -399,7 +403,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(client_tls.client_cert_file),
      .shown = "",
-     .help = "Client certificate file for this member's connections to itself; defaults to "
+     .help = "Client certificate file that the v2 proxy (--proxy) presents to the members' client "
+             "URLs; defaults to "
              "--cert-file.",
      .key = "client-transport-security.client-cert-file"},
     {.name = "client-key-file",
@@ -541,7 +546,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(auth_token),
      .initial = "simple",
-     .help = "Type of authentication token: simple, or jwt followed by its options."},
+     .help = "Type of authentication token: 'simple', or 'jwt' with options, such as "
+             "'jwt,sign-method=ES256,pub-key=FILE,priv-key=FILE'."},
     {.name = "bcrypt-cost",
      .kind = CONFIG_KIND_UINT,
      AT(bcrypt_cost),
@@ -657,7 +663,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_INT,
      AT(distributed_tracing_sampling_rate),
      .initial = "0",
-     .help = "Number of requests to sample per million, among those without a traceparent header."},
+     .help = "Number of requests to trace per million. Requests with a traceparent header follow "
+             "the caller's sampling decision instead."},
     PAST_NAME("distributed-tracing-sampling-rate", INT, distributed_tracing_sampling_rate, "0",
               NULL),
     {.section = "Experimental feature",
@@ -690,22 +697,22 @@ const struct config_row config__rows[] = {
      AT(compaction_batch_limit),
      .initial = "0",
      .shown = "1000",
-     .help = "Maximum number of revisions per compaction batch; 0 is 1000."},
+     .help = "Maximum number of revisions per compaction batch; 0 means the default of 1000."},
     PAST_NAME("compaction-batch-limit", INT, compaction_batch_limit, "0", "1000"),
     {.name = "compaction-sleep-interval",
      .kind = CONFIG_KIND_DURATION,
      AT(compaction_sleep_interval_ns),
      .initial = "0",
      .shown = "10ms",
-     .help = "Pause between compaction batches; 0 is 10ms."},
+     .help = "Pause between compaction batches; 0 means the default of 10ms."},
     PAST_NAME("compaction-sleep-interval", DURATION, compaction_sleep_interval_ns, "0", "10ms"),
     {.name = "watch-progress-notify-interval",
      .kind = CONFIG_KIND_DURATION,
      AT(watch_progress_notify_interval_ns),
      .initial = "0",
      .shown = "10m",
-     .help =
-         "Interval between progress notifications to idle watchers that request them; 0 is 10m."},
+     .help = "Interval between progress notifications to idle watchers that request them; 0 means "
+             "the default of 10m."},
     PAST_NAME("watch-progress-notify-interval", DURATION, watch_progress_notify_interval_ns, "0",
               "10m"),
     {.name = "warning-apply-duration",
@@ -782,12 +789,13 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_UINT,
      AT(proxy_failure_wait_ms),
      .initial = "5000",
-     .help = "Time for which an unresponsive member is skipped, in milliseconds."},
+     .help =
+         "Time that the v2 proxy waits before it retries an unresponsive member, in milliseconds."},
     {.name = "proxy-refresh-interval",
      .kind = CONFIG_KIND_UINT,
      AT(proxy_refresh_interval_ms),
      .initial = "30000",
-     .help = "Member list refresh interval, in milliseconds."},
+     .help = "Member list refresh interval of the v2 proxy, in milliseconds."},
     {.name = "proxy-dial-timeout",
      .kind = CONFIG_KIND_UINT,
      AT(proxy_dial_timeout_ms),
@@ -802,8 +810,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_UINT,
      AT(proxy_read_timeout_ms),
      .initial = "0",
-     .help = "Timeout for reading a member's response, in milliseconds; 0 disables it, as long "
-             "polling requires."},
+     .help = "Timeout of the v2 proxy for reading a member's response, in milliseconds; 0 disables "
+             "it. Use 0 if clients run v2 watches (long polling)."},
     IGNORED("Ignored", "cluster-active-size"),
     IGNORED(NULL, "cluster-remove-delay"),
     IGNORED(NULL, "cluster-sync-interval"),

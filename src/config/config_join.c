@@ -147,7 +147,8 @@ FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf 
         TRY(set_listen(config, &sides[i], host, why));
         TRY(set_advertised(config, &sides[i], host, why));
     }
-    LOG_INFO(&log, "using this host's address for the URLs that were not specified",
+    LOG_INFO(&log,
+             "using this host's address for the listen and advertise URLs that were not specified",
              log_str("host", host),
              log_str("peer-urls",
                      url_list_text(&config->priv->arena, &config->initial_advertise_peer_urls)),

@@ -257,17 +257,18 @@ TEST(config, what_etcd_refuses_is_refused_in_its_words)
          "--join and --discovery-srv are mutually exclusive: a joining member gets the member list "
          "from the cluster"},
         {"--join http://ann:s3cret@a:1",
-         "a URL of --join contains a user name: specify it with --join-user"},
+         "the URLs in --join must not contain a user name; use --join-user instead"},
         {"--dead-member-timeout 1h",
          "--dead-member-timeout needs --cluster-size, the minimum number of voters to keep"},
         {"--leader-priority 1001", "--leader-priority must be between 0 and 1000"},
         {"--move-leader-hold 721h", "--move-leader-hold must be between 0s and 720h"},
         {"--read-replica", "--read-replica requires --join with the client URLs of the cluster"},
         {"--join a:1 --read-replica --leader-priority 2",
-         "--read-replica and --leader-priority are mutually exclusive: a read replica never leads"},
+         "--read-replica and --leader-priority are mutually exclusive: a read replica cannot "
+         "become the leader"},
         {"--join a:1 --read-replica --force-new-cluster",
          "--read-replica and --force-new-cluster are mutually exclusive: the only member of a new "
-         "cluster is a voter"},
+         "cluster must be a voting member"},
         {"--discovery-fallback proxy",
          "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\""},
         {"--proxy maybe", "--proxy must be off, readonly or on (set to \"maybe\")"},

@@ -141,7 +141,7 @@ static enum err check_join(const struct config *config, struct errbuf *why)
     for (size_t i = 0; i < config->join.count; i++) {
         if (redact_find_userinfo(slice_str(config->join.items[i])).len > 0) {
             return errf(why, ERR_INVALID,
-                        "a URL of %s contains a user name: specify it with --join-user",
+                        "the URLs in %s must not contain a user name; use --join-user instead",
                         config__typed(config, config__row("join")));
         }
     }
@@ -178,12 +178,13 @@ static enum err check_placement(const struct config *config, struct errbuf *why)
     }
     if (config->read_replica && config->leader_priority > CONFIG_LEADER_PRIORITY_DEFAULT) {
         return errf(why, ERR_INVALID,
-                    "%s and %s are mutually exclusive: a read replica never leads", replica,
-                    priority);
+                    "%s and %s are mutually exclusive: a read replica cannot become the leader",
+                    replica, priority);
     }
     if (config->read_replica && config->force_new_cluster) {
         return errf(why, ERR_INVALID,
-                    "%s and %s are mutually exclusive: the only member of a new cluster is a voter",
+                    "%s and %s are mutually exclusive: the only member of a new cluster must be a "
+                    "voting member",
                     replica, config__typed(config, config__row("force-new-cluster")));
     }
     return ERR_OK;

@@ -128,7 +128,8 @@ FALLIBLE config__split(struct arena *arena, struct slice text, bool sorted,
         count += text.data[i] == ',';
     }
     if (count > CONFIG_LIST_MAX) {
-        return errf(why, ERR_INVALID, "the value may list at most %d items, but has %zu",
+        return errf(why, ERR_INVALID,
+                    "a comma-separated setting may have at most %d items, but this one has %zu",
                     CONFIG_LIST_MAX, count);
     }
     const char **items = arena_alloc(arena, count * sizeof(*items));
@@ -475,7 +476,7 @@ static enum err set_list_node(struct config *config, struct config_strings *plac
         return config__split(&config->priv->arena, slice_str(text), false, place, why);
     }
     if (node->count > CONFIG_LIST_MAX) {
-        return errf(why, ERR_INVALID, "%s: the value may list at most %d items, but has %zu",
+        return errf(why, ERR_INVALID, "the setting %s may have at most %d items, but has %zu",
                     row->name, CONFIG_LIST_MAX, node->count);
     }
     const char **items = arena_alloc(&config->priv->arena, (node->count + 1) * sizeof(*items));

@@ -523,7 +523,9 @@ static enum err merge_outputs(struct logging *logging, const char **merged, size
                 "can't find journal (/run/systemd/journal/socket); use --log-outputs=stderr");
         }
         if (output[0] == 0) {
-            return errf(why, ERR_INVALID, "--log-outputs names an empty path");
+            return errf(
+                why, ERR_INVALID,
+                "--log-outputs contains an empty entry; specify stderr, stdout or a file path");
         }
         if (strcmp(output, "/dev/null") == 0) {
             *count_out = 0;

@@ -261,7 +261,8 @@ TEST(logging, what_cannot_be_is_refused)
         {"/nonexistent/dir/etcd.log", false, NULL,
          "open sink \"/nonexistent/dir/etcd.log\": open /nonexistent/dir/etcd.log: no such file or "
          "directory"},
-        {"", false, NULL, "--log-outputs names an empty path"},
+        {"", false, NULL,
+         "--log-outputs contains an empty entry; specify stderr, stdout or a file path"},
         {"stdout", true, ROTATION,
          "--log-outputs requires a single file path when --log-rotate-config-json is defined"},
         {"f", true, "{", "improperly formatted log rotation config: "},

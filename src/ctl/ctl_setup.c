@@ -263,7 +263,8 @@ static int ask_password(struct ctl *ctl, const char *prompt, const char **out)
     buf_append_str(&ctl->out, prompt);
     ctl__flush(ctl);
     enum err err = ctl->terminal->read_password == NULL
-                       ? errf(&why, ERR_IO, "no terminal to ask for the password: use --password")
+                       ? errf(&why, ERR_IO,
+                              "cannot prompt for the password without a terminal: use --password")
                        : ctl->terminal->read_password(ctl->terminal->ctx, &password, &why);
     buf_append_byte(&ctl->out, '\n');
     if (err == ERR_OK) {

@@ -16,7 +16,8 @@
      0,                                                                                            \
      PFLAG_TIME,                                                                                   \
      "",                                                                                           \
-     "read the store as of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c, or --backup)",      \
+     "read keys as of this time, such as '10 minutes ago' or 2026-12-23T10:00 (requires an "       \
+     "etcd.c server or --backup)",                                                                 \
      NULL},                                                                                        \
         BACKUP_FLAG,                                                                               \
         {"rev", 0, PFLAG_INT64, "0", "read the store as of this revision (0: the latest)", NULL},  \

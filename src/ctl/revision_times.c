@@ -50,7 +50,9 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
     enum time_point_result result = time_point_find(reply, ms, &at);
     ASSERT(result != TIME_POINT_MALFORMED); /* ask() has checked that. */
     if (result == TIME_POINT_TOO_OLD) {
-        return ctl__fail(ctl, CTL_ERROR, "the oldest time available is '%s'%s",
+        return ctl__fail(ctl, CTL_ERROR,
+                         "the requested time is before the start of the available history: the "
+                         "oldest time available is '%s'%s",
                          print_after(ctl, reply->earliest),
                          ctl->reading == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
     }
@@ -62,11 +64,13 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
                          print_after(ctl, reply->discarded_until));
     }
     if (result == TIME_POINT_GAP) {
-        return ctl__fail(
-            ctl, CTL_ERROR,
-            "the server was down at that time: it recorded revision %lld at '%s', and %lld at '%s'",
-            (long long)reply->revisions[at], print_after(ctl, reply->times[at]),
-            (long long)reply->revisions[at + 1], print_after(ctl, reply->times[at + 1]));
+        return ctl__fail(ctl, CTL_ERROR,
+                         "cannot map the requested time to a revision: the server was down at that "
+                         "time, between revision %lld at '%s' and revision %lld at '%s'. Specify a "
+                         "revision, or use another member's endpoint",
+                         (long long)reply->revisions[at], print_after(ctl, reply->times[at]),
+                         (long long)reply->revisions[at + 1],
+                         print_after(ctl, reply->times[at + 1]));
     }
     *out = reply->revisions[at];
     return CTL_OK;

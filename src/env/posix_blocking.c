@@ -120,8 +120,10 @@ static struct flight *flight_join_or_start(struct posix_env *env, const char *na
     int failed = count < FLIGHTS_MAX ? flight_start_thread(flight) : EAGAIN;
     if (failed != 0) {
         char reason[128];
-        flight->err = errf(&flight->why, ERR_IO, "cannot start a %s thread (%zu are in flight): %s",
-                           name, count, err_errno_text(failed, reason, sizeof(reason)));
+        flight->err = errf(
+            &flight->why, ERR_IO,
+            "cannot start a thread for a %s request (%zu earlier requests have not finished): %s",
+            name, count, err_errno_text(failed, reason, sizeof(reason)));
         atomic_store(&flight->refs, 1);
         flight_finish(flight);
     }

@@ -40,7 +40,9 @@ enum err posix_bell_open(int *out, struct errbuf *why)
 {
     int bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (bell < 0) {
-        return errf(why, ERR_IO, "cannot create an event descriptor: %s", strerror(errno));
+        return errf(why, ERR_IO,
+                    "cannot create the eventfd for dispatching etcd client callbacks: %s",
+                    strerror(errno));
     }
     *out = bell;
     return ERR_OK;

@@ -218,7 +218,9 @@ static enum err profile_start(unsigned rate_hz, struct errbuf *why)
         struct profile none;
         end(&none);
         profile_fini(&none);
-        return errf(why, ERR_UNSUPPORTED, "per-thread timers are not available on this system");
+        return errf(
+            why, ERR_UNSUPPORTED,
+            "cannot record a CPU profile: per-thread timers are not available on this system");
     }
     return ERR_OK;
 }

@@ -233,7 +233,8 @@ int etcd_open(const struct etcd_options *options, struct etcd_client **out,
               struct etcd_error *error)
 {
     if (options == NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT, "the options are NULL");
+        return etcd__error(error, ETCD_INVALID_ARGUMENT,
+                           "the options argument of etcd_open() must not be NULL");
     }
     struct etcd_config config = {
         .endpoints = options->endpoints,

@@ -51,7 +51,8 @@ bool etcd__is_current(const struct etcd_client *client)
 
 int etcd__wrong_thread(struct etcd_error *error)
 {
-    return etcd__error(error, ETCD_WRONG_THREAD, "a blocking function was called from a callback");
+    return etcd__error(error, ETCD_WRONG_THREAD,
+                       "a blocking etcd client function must not be called from a client callback");
 }
 
 bool etcd__is_forked(const struct etcd_client *client)
@@ -61,8 +62,9 @@ bool etcd__is_forked(const struct etcd_client *client)
 
 int etcd__forked(struct etcd_error *error)
 {
-    return etcd__error(error, ETCD_CLOSED,
-                       "the handle was opened before fork(): open another one in the child");
+    return etcd__error(
+        error, ETCD_CLOSED,
+        "an etcd client cannot be used across fork(): open a new client in the child process");
 }
 
 int etcd__may_wait(const struct etcd_client *client, struct etcd_error *error)

@@ -184,7 +184,7 @@ int etcd_config_set(struct etcd_config *config, const char *name, const char *va
 {
     if (value == NULL) {
         struct errbuf why = {{0}};
-        errf(&why, ERR_INVALID, "%s: the value is NULL", name);
+        errf(&why, ERR_INVALID, "the value of the client setting %s must not be NULL", name);
         return etcd__error(error, ETCD_INVALID_ARGUMENT, why.text);
     }
     for (size_t i = 0; i < ARRAY_LEN(settings); i++) {

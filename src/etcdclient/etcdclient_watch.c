@@ -442,7 +442,7 @@ int etcd_watch_next(struct etcd_watch *watch, uint32_t timeout_ms,
     }
     response_free(&watch->last);
     if (!await(watch, etcd__deadline(watch->client, timeout_ms))) {
-        return etcd__error(error, ETCD_DEADLINE_EXCEEDED, "timed out waiting for a change");
+        return etcd__error(error, ETCD_DEADLINE_EXCEEDED, "timed out waiting for a watch event");
     }
     watch->last = take(watch);
     if (watch->last != NULL) {

@@ -461,13 +461,16 @@ static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_se
         } else if (PLANTED(silence_is_empty)) {
             size--;
         } else {
-            return errf(why, ERR_AGAIN, "%s has not confirmed that it has no data: %s",
+            return errf(why, ERR_AGAIN,
+                        "cannot bootstrap the cluster yet: the --join host %s has not confirmed "
+                        "that it has no data: %s",
                         poll->endpoint, poll->error);
         }
     }
     if (member_set_find(members, bootstrap->plan.member_id) == NULL) {
         return errf(why, ERR_AGAIN,
-                    "--join must list this host too, if it is to help create the cluster");
+                    "this host cannot take part in bootstrapping the cluster, because its own "
+                    "--join does not list it");
     }
     if (member_set_count(members) < size) {
         return errf(why, ERR_AGAIN,
@@ -483,7 +486,9 @@ static FALLIBLE check_agreement(const struct bootstrap *bootstrap, struct errbuf
     for (size_t i = 0; i < bootstrap->host_count && !PLANTED(plan_unconfirmed); i++) {
         const struct host_poll *poll = &bootstrap->hosts[i];
         if (poll->response != NULL && poll->response->plan != bootstrap->plan.cluster_id) {
-            return errf(why, ERR_AGAIN, "%s has not agreed to the list of hosts; its --join is %s",
+            return errf(why, ERR_AGAIN,
+                        "cannot bootstrap the cluster yet: %s has not agreed to the list of hosts "
+                        "in --join; its own --join is %s",
                         poll->endpoint, poll->response->endpoints);
         }
     }
@@ -536,8 +541,10 @@ static void wait_for_hosts(struct bootstrap *bootstrap, const struct errbuf *why
     mono_ns now = loop_now(bootstrap->loop);
     if (strcmp(why->text, bootstrap->logged.text) != 0 ||
         now - bootstrap->logged_at >= LOG_REPEAT_NS) {
-        LOG_WARN(&bootstrap->log, "waiting for the cluster to bootstrap or respond",
-                 log_error(why->text));
+        LOG_WARN(
+            &bootstrap->log,
+            "waiting for the --join hosts to bootstrap a new cluster or report an existing one",
+            log_error(why->text));
         bootstrap->logged = *why;
         bootstrap->logged_at = now;
     }

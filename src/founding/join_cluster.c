@@ -189,7 +189,8 @@ static bool is_answered(struct join_cluster *join, const struct client_result *r
     }
     if (is_final(result)) {
         bool is_about_user = result->status != GRPC_UNIMPLEMENTED;
-        errf(&join->refusal, ERR_INVALID, "the cluster refuses to %s: %s%s", what, result->error,
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join the cluster: it rejected the request to %s: %s%s", what, result->error,
              is_about_user ? "; --join-user takes a user with the role root" : "");
         refuse(join);
     } else {
@@ -268,7 +269,8 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
         is_ip ? arena_strndup(&join->arena, (const char *)host.data, host.len) : "127.0.0.1";
     if (join->on_loopback != NULL && !config_is_loopback(text)) {
         errf(&join->refusal, ERR_INVALID,
-             "member %s, which is reachable only from its own host: add a network address to its "
+             "cannot join the cluster: member %s, which is reachable only from its own host: add a "
+             "network address to its "
              "--listen-peer-urls, and advertise it with `etcdctl member update ID --peer-urls=...`",
              join->on_loopback);
         refuse(join);
@@ -423,10 +425,10 @@ static void find_cluster(struct join_cluster *join)
     bool needs_host = join->may_bootstrap && config_needs_host(join->config);
     if (needs_host &&
         own_host_find_listed(join->config, join->env, &join->arena, &join->host, &why) != ERR_OK) {
-        LOG_WARN(
-            &join->log,
-            "this host will not help create a new cluster; looking for an existing cluster to join",
-            log_error(why.text));
+        LOG_WARN(&join->log,
+                 "cannot identify this host in --join, so it will not bootstrap a new cluster; "
+                 "looking for an existing cluster to join",
+                 log_error(why.text));
         look(join);
     } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
         refuse(join);

@@ -50,7 +50,9 @@ FALLIBLE join_record_load(const struct config *config, struct disk *disk, struct
         err = disk_read_file(disk, path, RECORD_LEN_MAX, &text, why);
         if (err == ERR_OK && parse_record(buf_slice(&text), &record) != ERR_OK) {
             member_set_free(&record.members);
-            err = errf(why, ERR_CORRUPT, "%s is corrupt; delete it and start again", path);
+            err = errf(why, ERR_CORRUPT,
+                       "the --join state file %s is corrupt; delete it and restart this member",
+                       path);
         }
     }
     if (err == ERR_OK) {

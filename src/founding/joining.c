@@ -290,7 +290,9 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     if (tls_to_peers(env, loop, config, &joining->log, &joining->tls, &why) == ERR_OK) {
         http_client_use_tls(joining->client, joining->tls);
     } else {
-        LOG_WARN(&joining->log, "contacting other members without TLS", log_error(why.text));
+        LOG_WARN(&joining->log,
+                 "cannot load the peer TLS configuration; contacting other members without TLS",
+                 log_error(why.text));
     }
     joining->done = done;
     joining->ctx = ctx;

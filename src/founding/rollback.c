@@ -141,6 +141,6 @@ FALLIBLE rollback_set_aside(const struct config *config, struct env *env, struct
     mem_free(path);
     return err == ERR_OK ? ERR_OK
                          : err_wrap(why, err,
-                                    "the data directory is an outdated copy, and cannot be renamed "
-                                    "to make room for a new one");
+                                    "cannot rejoin as a new member: the data directory is an "
+                                    "outdated copy, and moving its contents aside failed");
 }

@@ -71,7 +71,8 @@ static void block_write(struct index_writer *writer)
         return;
     }
     if (content.len > UINT32_MAX) { /* a key of gigabytes */
-        writer->err = errf(writer->why, ERR_TOO_LARGE, "a key is too long");
+        writer->err = errf(writer->why, ERR_TOO_LARGE,
+                           "a key is too long for the key index file (4 GiB limit)");
         return;
     }
     put_le32(writer->block.data, (uint32_t)content.len);
@@ -201,7 +202,7 @@ static FALLIBLE block_read(struct index_reader *reader, struct slice *out, struc
     uint32_t len = get_le32(head);
     reader->at += sizeof(head);
     if (len == 0 || len > reader->size - reader->at) {
-        return errf(why, ERR_CORRUPT, "it is truncated");
+        return errf(why, ERR_CORRUPT, "the saved key index is truncated");
     }
     buf_reset(&reader->block);
     TRY(file_pread_all(reader->file, buf_extend(&reader->block, len), len, reader->at, why));

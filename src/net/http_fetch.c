@@ -109,7 +109,7 @@ static void on_body(struct http_call *call, struct slice bytes, void *ctx)
     struct http_fetch *fetch = ctx;
     UNUSED(call);
     if (bytes.len > fetch->options.answer_max - fetch->body.len) {
-        refuse(fetch, ERR_TOO_LARGE, "the response is too large");
+        refuse(fetch, ERR_TOO_LARGE, "the HTTP response body exceeds the size limit");
     } else {
         buf_append_slice(&fetch->body, bytes);
     }

@@ -196,7 +196,7 @@ TEST(http_fetch, an_answer_has_limits_for_its_length_and_for_its_time)
     http_reply_write(w.held, slice_of(large, sizeof(large)));
     run_for(&w, 10 * NS_PER_MS);
     assert_int_equal(result.err, ERR_TOO_LARGE);
-    assert_string_equal(result.why, "the response is too large");
+    assert_string_equal(result.why, "the HTTP response body exceeds the size limit");
     fini(&result);
 
     start(&w, &result, "/slow"); /* its head comes in time */

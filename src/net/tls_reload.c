@@ -62,7 +62,8 @@ FALLIBLE tls__read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT]
 static void report_and_resume(struct tls *tls)
 {
     if (tls->why_not.text[0] != 0 && strcmp(tls->why_not.text, tls->told.text) != 0) {
-        LOG_WARN(tls->options.log, "keeping the last usable certificates",
+        LOG_WARN(tls->options.log,
+                 "cannot reload the TLS files; keeping the last usable certificates",
                  log_error(tls->why_not.text));
     }
     tls->told = tls->why_not;

@@ -519,8 +519,9 @@ static struct tls_sock *sock_new(struct tls *tls, struct sock *inner, const char
     task_init(&sock->again, on_again);
     tls->refs++;
     if (tls->unfinished_count == UNFINISHED_MAX) {
-        handshake_failed(CONTAINER_OF(tls->unfinished.next, struct tls_sock, link),
-                         "too many unfinished handshakes");
+        handshake_failed(
+            CONTAINER_OF(tls->unfinished.next, struct tls_sock, link),
+            "too many TLS handshakes are in progress; closing the oldest connection among them");
     }
     list_add_tail(&tls->unfinished, &sock->link);
     tls->unfinished_count++;

@@ -210,7 +210,8 @@ static FALLIBLE read_rows(struct migration *m, struct slice text)
         struct kv_row row = {0};
         struct slice bytes = reader_bytes(&reader, reader_le64(&reader));
         if (reader.err != ERR_OK || kv_row_decode(bytes, &row) != ERR_OK || row.mod_revision <= 0) {
-            return errf(m->why, ERR_CORRUPT, "the transformer's output is malformed after %zu keys",
+            return errf(m->why, ERR_CORRUPT,
+                        "the output of the --transformer program is malformed after %zu keys",
                         m->count);
         }
         add_row(m, &row);

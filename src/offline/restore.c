@@ -383,8 +383,9 @@ static FALLIBLE change_database(struct restore *r)
             err = bolt_commit(&tx, r->why);
         } else if (r->why->text[0] == '\0') {
             errf(r->why, err, "%s: %s", r->options->snapshot_path,
-                 bolt_tx_why(tx)[0] == '\0' ? "the snapshot's last row has an invalid revision"
-                                            : bolt_tx_why(tx));
+                 bolt_tx_why(tx)[0] == '\0'
+                     ? "the snapshot's last database record has an invalid revision"
+                     : bolt_tx_why(tx));
         }
         bolt_rollback(&tx);
     }

@@ -133,7 +133,8 @@ static void ask_next(struct peer_call *call)
 static void on_timer(struct timer *timer)
 {
     struct peer_call *call = CONTAINER_OF(timer, struct peer_call, timer);
-    tell(call, call->is_too_large ? "the response is too large" : "no such peer");
+    tell(call,
+         call->is_too_large ? "the peer's HTTP response exceeds the size limit" : "no such peer");
 }
 
 static struct peer_call *ask(struct peers *peers, const char *const *urls, size_t url_count,

@@ -113,7 +113,8 @@ void peer_encode_bare(const struct raft_message *message, struct buf *out)
 
 static FALLIBLE too_large(struct errbuf *why, uint64_t len)
 {
-    return errf(why, ERR_TOO_LARGE, "a message of %llu bytes is too large",
+    return errf(why, ERR_TOO_LARGE,
+                "a Raft message of %llu bytes from the peer exceeds the size limit",
                 (unsigned long long)len);
 }
 
@@ -142,7 +143,8 @@ static FALLIBLE entries_end(struct peer_decoder *decoder, struct slice in, size_
         decoder->left = get_be64(in.data + 1);
         decoder->scanned = 1 + 8;
         if (decoder->left > PEER_ENTRIES_MAX) {
-            return errf(why, ERR_TOO_LARGE, "a message of %llu entries is too large",
+            return errf(why, ERR_TOO_LARGE,
+                        "a Raft message of %llu entries from the peer exceeds the entry limit",
                         (unsigned long long)decoder->left);
         }
     }
@@ -181,7 +183,8 @@ static FALLIBLE frame_end(struct peer_decoder *decoder, struct slice in, size_t 
     case FRAME_MESSAGE:
         return plain_end(in, 1, end_out, why);
     default:
-        return errf(why, ERR_CORRUPT, "unknown frame type %u", in.data[0]);
+        return errf(why, ERR_CORRUPT, "unknown frame type %u in the Raft stream from the peer",
+                    in.data[0]);
     }
 }
 
@@ -212,7 +215,7 @@ static FALLIBLE decode_message(struct arena *arena, struct slice in, struct raft
     struct raftpb_message pb;
     *is_known = false;
     if (!has_few_entries(in) || raftpb_message_decode(arena, in, &pb) != ERR_OK) {
-        return errf(why, ERR_CORRUPT, "not a Raft message");
+        return errf(why, ERR_CORRUPT, "cannot decode the data from the peer as a Raft message");
     }
     enum err err = raftconv_message_from(arena, &pb, out);
     if (err == ERR_UNSUPPORTED) {
@@ -243,7 +246,7 @@ static FALLIBLE decode_entries(struct peer_decoder *decoder, struct slice frame,
         if (raftpb_entry_decode(bytes, &entry) != ERR_OK ||
             raftconv_entry_from(&entry, &message.entries[message.entry_count]) != ERR_OK) {
             raftconv_message_release(&message);
-            return errf(why, ERR_CORRUPT, "not a Raft entry");
+            return errf(why, ERR_CORRUPT, "cannot decode a Raft log entry from the peer");
         }
         at = bytes.data + bytes.len;
     }

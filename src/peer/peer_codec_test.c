@@ -213,18 +213,20 @@ TEST(peer_codec, what_makes_no_sense_ends_the_stream)
         enum err err;
         const char *why;
     } rows[] = {
-        {PEER_STREAM_MSGAPP, "03", ERR_CORRUPT, "unknown frame type 3"},
+        {PEER_STREAM_MSGAPP, "03", ERR_CORRUPT,
+         "unknown frame type 3 in the Raft stream from the peer"},
         {PEER_STREAM_MSGAPP, "020000000020000001", ERR_TOO_LARGE,
-         "a message of 536870913 bytes is too large"},
+         "a Raft message of 536870913 bytes from the peer exceeds the size limit"},
         {PEER_STREAM_MSGAPP, "01ffffffffffffffff", ERR_TOO_LARGE,
-         "a message of 18446744073709551615 entries is too large"},
+         "a Raft message of 18446744073709551615 entries from the peer exceeds the entry limit"},
         {PEER_STREAM_MSGAPP, "010000000000000001ffffffffffffffff", ERR_TOO_LARGE,
-         "a message of 18446744073709551615 bytes is too large"},
+         "a Raft message of 18446744073709551615 bytes from the peer exceeds the size limit"},
         {PEER_STREAM_MSGAPP, "0100000000000000010000000000000001ff0000000000000000", ERR_CORRUPT,
-         "not a Raft entry"},
+         "cannot decode a Raft log entry from the peer"},
         {PEER_STREAM_MESSAGE, "ffffffffffffffff", ERR_TOO_LARGE,
-         "a message of 18446744073709551615 bytes is too large"},
-        {PEER_STREAM_MESSAGE, "0000000000000001ff", ERR_CORRUPT, "not a Raft message"},
+         "a Raft message of 18446744073709551615 bytes from the peer exceeds the size limit"},
+        {PEER_STREAM_MESSAGE, "0000000000000001ff", ERR_CORRUPT,
+         "cannot decode the data from the peer as a Raft message"},
         /* An entry of type 9. */
         {PEER_STREAM_MESSAGE, "000000000000000608033a020809", ERR_CORRUPT,
          "malformed Raft message"},

@@ -57,7 +57,8 @@ static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
     if (err == ERR_OK &&
         (go_parse_time(json_string_or(json_get(json, "Now"), SLICE_EMPTY), &theirs) != ERR_OK ||
          theirs < 0)) {
-        err = errf(why, ERR_INVALID, "the peer reports an invalid time");
+        err = errf(why, ERR_INVALID,
+                   "the peer's response to a health probe has an invalid timestamp");
     }
     arena_fini(&arena);
     if (err == ERR_OK) {

@@ -307,7 +307,7 @@ TEST(peer_serve, a_question_is_answered_by_the_first_url_that_serves)
     assert_string_equal(heard[0].body, "/version");
     assert_int_equal(heard[0].cluster_id, 0);
     assert_string_equal(heard[1].why, "no such peer");
-    assert_string_equal(heard[2].why, "the response is too large");
+    assert_string_equal(heard[2].why, "the peer's HTTP response exceeds the size limit");
     assert_string_equal(heard[3].why, "dial tcp 10.9.9.9:2380: connect: connection refused");
     for (unsigned i = 0; i < 4; i++) {
         assert_int_equal(heard[i].count, 1);

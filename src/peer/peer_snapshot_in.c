@@ -355,7 +355,7 @@ static void on_body(struct http_request *request, struct slice bytes, bool is_la
 static void on_kept(struct timer *timer)
 {
     refuse(CONTAINER_OF(timer, struct peer_arrival, keep_timer), 0,
-           "the sender did not resume the transfer");
+           "timed out waiting for the sending member to resume the interrupted snapshot transfer");
 }
 
 /* The connection is gone; the sender may come back with another. */

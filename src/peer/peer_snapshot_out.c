@@ -288,7 +288,8 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
     if (err != ERR_OK) {
         errf(&trouble, err, "%s", why);
     } else if (snapshot->status != 204) {
-        errf(&trouble, ERR_INVALID, "the peer responded with %s: %.*s",
+        errf(&trouble, ERR_INVALID,
+             "the peer rejected the database snapshot with HTTP status %s: %.*s",
              http1_status_text(snapshot->status), (int)snapshot->answer.len,
              snapshot->answer.len == 0 ? "" : (const char *)snapshot->answer.data);
     }

@@ -599,7 +599,9 @@ static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *
                     hard->commit, last);
     }
     if (hard->term >= RAFT_QUANTITY_MAX || last >= RAFT_QUANTITY_MAX) {
-        return errf(errbuf, ERR_CORRUPT, "raft: the term or the last index is impossibly large");
+        return errf(errbuf, ERR_CORRUPT,
+                    "raft: the stored state is corrupt: the term or the last log index is "
+                    "impossibly large");
     }
     /* A commit index reaches the disk lazily, and a snapshot proves more. */
     raft_index committed = hard->commit > base ? hard->commit : base;

@@ -89,7 +89,8 @@ static FALLIBLE add_pattern(struct matcher *matcher, const struct matcher_option
                             struct slice text, struct errbuf *why)
 {
     if (text.len > MATCHER_PATTERN_LEN_MAX) {
-        return errf(why, ERR_INVALID, "it is longer than %d bytes", MATCHER_PATTERN_LEN_MAX);
+        return errf(why, ERR_INVALID, "the search expression is longer than %d bytes",
+                    MATCHER_PATTERN_LEN_MAX);
     }
     if (matcher->count == MATCHER_PATTERNS_MAX) {
         return errf(why, ERR_INVALID, "there are more than %d patterns", MATCHER_PATTERNS_MAX);

@@ -86,7 +86,8 @@ static void add_anchor(struct translation *t, const char *text)
 static FALLIBLE add_quantifier(struct translation *t, const char *text)
 {
     if (t->atom == NO_ATOM) {
-        return errf(t->why, ERR_INVALID, "%s has nothing to repeat", text);
+        return errf(t->why, ERR_INVALID, "the regular expression operator %s has nothing to repeat",
+                    text);
     }
     if (t->is_repeated) {
         size_t len = t->out->len - t->atom;
@@ -117,7 +118,8 @@ static FALLIBLE add_interval(struct translation *t)
         return ERR_OK;
     }
     if (!is_closed || len == 0 || len > 12 || commas > 1) {
-        return errf(t->why, ERR_INVALID, "invalid repetition count in braces");
+        return errf(t->why, ERR_INVALID,
+                    "the regular expression has an invalid repetition count in braces");
     }
     struct errbuf text;
     errf(&text, ERR_OK, "{%s%.*s}", start.data[0] == ',' ? "0" : "", (int)len,
@@ -133,7 +135,9 @@ static FALLIBLE add_named_class(struct translation *t)
         buf_append_byte(t->out, next_byte(t));
     }
     buf_append_str(t->out, ":]");
-    return accept(t, ":]") ? ERR_OK : errf(t->why, ERR_INVALID, "invalid character class name");
+    return accept(t, ":]") ? ERR_OK
+                           : errf(t->why, ERR_INVALID,
+                                  "the regular expression has an invalid character class name");
 }
 
 /* Translates what follows the opening bracket. A backslash is an ordinary character there. */
@@ -146,7 +150,9 @@ static FALLIBLE add_brackets(struct translation *t)
             return errf(t->why, ERR_INVALID, "unmatched [");
         }
         if (accept(t, "[.") || accept(t, "[=")) {
-            return errf(t->why, ERR_INVALID, "[. .] and [= =] are not supported");
+            return errf(
+                t->why, ERR_INVALID,
+                "POSIX collating symbols [. .] and equivalence classes [= =] are not supported");
         }
         if (accept(t, "[:")) {
             TRY(add_named_class(t));
@@ -165,7 +171,8 @@ static FALLIBLE add_brackets(struct translation *t)
 static FALLIBLE add_operator(struct translation *t, uint8_t byte)
 {
     if (byte == '(' && t->depth == GROUPS_DEPTH_MAX) {
-        return errf(t->why, ERR_INVALID, "more than %d nested groups", GROUPS_DEPTH_MAX);
+        return errf(t->why, ERR_INVALID, "the regular expression has more than %d nested groups",
+                    GROUPS_DEPTH_MAX);
     }
     if (byte == '(' || byte == '|') {
         if (byte == '(') {

@@ -24,7 +24,7 @@ static FALLIBLE read_index_file(struct disk *disk, const char *path, raft_index 
         *out = 0;
         err = ERR_OK;
     } else if (err == ERR_OK || err == ERR_TOO_LARGE) {
-        err = errf(why, ERR_CORRUPT, "%s has the wrong length or checksum", path);
+        err = errf(why, ERR_CORRUPT, "the file %s has the wrong length or checksum", path);
     }
     buf_fini(&bytes);
     return err;

@@ -55,7 +55,8 @@ static bool scan_removed_member(void *ctx, struct slice key, struct slice value)
     if (slice_hex_to_u64(key, &member.id) != ERR_OK ||
         member_set_add(scan->members, &member) != ERR_OK ||
         member_set_remove(scan->members, member.id) != ERR_OK) {
-        scan->err = errf(scan->why, ERR_CORRUPT, "the ID of a removed member is invalid");
+        scan->err = errf(scan->why, ERR_CORRUPT,
+                         "the database's list of removed members has an invalid member ID");
     }
     return scan->err == ERR_OK;
 }
@@ -73,8 +74,9 @@ static FALLIBLE read_membership(struct backend *backend, struct member_set *memb
     TRY(scan.err);
     backend_scan(backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, scan_member, &scan);
     TRY(scan.err);
-    return member_set_count(members) > 0 ? ERR_OK
-                                         : errf(why, ERR_CORRUPT, "the member list is empty");
+    return member_set_count(members) > 0
+               ? ERR_OK
+               : errf(why, ERR_CORRUPT, "the database's member list is empty");
 }
 
 static bool is_named_by_change(const struct wal_contents *contents, member_id id)
@@ -104,7 +106,9 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
         member_id id = recorded.voters.ids[i];
         if (member_set_find(members, id) == NULL && !member_set_is_removed(members, id)) {
             return errf(why, ERR_CORRUPT,
-                        "its member list lacks member %" PRIx64 ", which the WAL names", id);
+                        "the stored member list lacks member %" PRIx64
+                        ", which the WAL records as a voter",
+                        id);
         }
     }
     enum err err =
@@ -113,7 +117,10 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
         member_id id = member_set_at(members, i)->id;
         if (!raft_id_set_has(&recorded.voters, id) && !raft_id_set_has(&recorded.learners, id) &&
             !is_named_by_change(&contents, id)) {
-            err = errf(why, ERR_CORRUPT, "the database's member %" PRIx64 " is not in the WAL", id);
+            err = errf(why, ERR_CORRUPT,
+                       "the stored member list has member %" PRIx64
+                       ", of which the WAL has no record",
+                       id);
         }
     }
     wal_contents_fini(&contents);

@@ -151,7 +151,9 @@ static void on_read_done(struct job *job)
         use_key(tokens, &tokens->next);
         LOG_INFO(&tokens->log, "reloaded the JWT key");
     } else if (why[0] != '\0' && strcmp(why, tokens->told.text) != 0) {
-        LOG_WARN(&tokens->log, "keeping the last usable JWT key", log_error(why));
+        LOG_WARN(&tokens->log,
+                 "failed to reload the key file of --auth-token; keeping the last usable JWT key",
+                 log_error(why));
     }
     tokens->told = tokens->next.why;
     if (!tokens->is_stopped) {
@@ -271,7 +273,7 @@ FALLIBLE signed_tokens_check(const struct signed_tokens *tokens, struct slice to
     TRY(jwt_verify(tokens->key, token, now_ns / (int64_t)NS_PER_SEC, arena, &claims, why));
     *user_out = json_string_or(json_get(claims, "username"), SLICE_EMPTY);
     if (user_out->len == 0 || json_to_u64(json_get(claims, "revision"), revision_out) != ERR_OK) {
-        return errf(why, ERR_INVALID, "the token lacks a user name or a revision");
+        return errf(why, ERR_INVALID, "the JWT lacks a valid \"username\" or \"revision\" claim");
     }
     return ERR_OK;
 }

@@ -90,7 +90,7 @@ static FALLIBLE fill(struct spool_reader *reader, uint64_t len, struct errbuf *w
     uint64_t left = reader->end - reader->offset;
     uint64_t missing = len - window->len;
     if (missing > left) {
-        return errf(why, ERR_CORRUPT, "the temporary file is corrupt");
+        return errf(why, ERR_CORRUPT, "data that was spilled to a temporary file is corrupt");
     }
     size_t count = (size_t)(missing + READ_LEN < left ? missing + READ_LEN : left);
     uint64_t in_file = reader->offset < spool->file_len ? spool->file_len - reader->offset : 0;
@@ -100,7 +100,7 @@ static FALLIBLE fill(struct spool_reader *reader, uint64_t len, struct errbuf *w
         TRY(file_pread(spool->file, buf_extend(window, from_file), from_file, reader->offset, &got,
                        why));
         if (got < from_file) {
-            return errf(why, ERR_CORRUPT, "the temporary file is truncated");
+            return errf(why, ERR_CORRUPT, "data that was spilled to a temporary file is truncated");
         }
     }
     if (count > from_file) {

@@ -134,7 +134,8 @@ FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *wh
         backend_scan(backend, buckets[kind], SLICE_EMPTY, SLICE_EMPTY, load_row, &loading);
         if (loading.err != ERR_OK) {
             auth_close(&auth);
-            return err_wrap(why, ERR_CORRUPT, "bucket %s of the database has an invalid row",
+            return err_wrap(why, ERR_CORRUPT,
+                            "the database is corrupt: bucket %s has an invalid record",
                             backend_bucket_name(buckets[kind]));
         }
     }

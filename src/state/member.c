@@ -366,7 +366,8 @@ FALLIBLE member_decode_row(struct slice text, struct member *out, struct errbuf 
     enum err err = json_parse(&arena, text, &json, why);
     if (err == ERR_OK && (json_to_u64(json_get(json, "id"), &member.id) != ERR_OK ||
                           fields_decode(json, &member) != ERR_OK)) {
-        err = errf(why, ERR_CORRUPT, "member: missing ID, or invalid name or URLs: %.*s",
+        err = errf(why, ERR_CORRUPT,
+                   "a cluster member's record has no ID, or an invalid name or URLs: %.*s",
                    (int)(text.len < 200 ? text.len : 200), (const char *)text.data);
     }
     arena_fini(&arena);
@@ -419,7 +420,8 @@ FALLIBLE member_decode_attributes(struct slice text, struct member *out, struct 
     arena_init(&arena);
     enum err err = json_parse(&arena, text, &json, why);
     if (err == ERR_OK && (json->kind != JSON_OBJECT || fields_decode(json, &member) != ERR_OK)) {
-        err = errf(why, ERR_CORRUPT, "member attributes: invalid name or URLs: %.*s",
+        err = errf(why, ERR_CORRUPT,
+                   "a cluster member's attributes have an invalid name or URLs: %.*s",
                    (int)(text.len < 200 ? text.len : 200), (const char *)text.data);
     }
     arena_fini(&arena);

@@ -32,8 +32,8 @@ FALLIBLE mvcc_row_parse(struct slice raw, struct mvcc_row *out)
 
 void mvcc__damaged(const struct mvcc *store, struct revision rev, const char *what)
 {
-    backend_damaged(store->backend, "the row of revision %lld.%u %s", (long long)rev.main, rev.sub,
-                    what);
+    backend_damaged(store->backend, "the database record of revision %lld.%u %s",
+                    (long long)rev.main, rev.sub, what);
 }
 
 void mvcc__parse(const struct mvcc *store, struct revision rev, struct slice raw,
@@ -75,10 +75,10 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
         return false;
     }
     if (revision_decode(key, &rev, &is_tombstone) != ERR_OK) {
-        restore->err =
-            errf(restore->why, ERR_CORRUPT,
-                 "bucket \"key\" of the database has a row with an invalid revision of %zu bytes",
-                 key.len);
+        restore->err = errf(restore->why, ERR_CORRUPT,
+                            "the database is corrupt: bucket \"key\" has a record with an invalid "
+                            "revision of %zu bytes",
+                            key.len);
         return false;
     }
     if (rev.main > REVISION_MAIN_MAX || rev.sub == UINT32_MAX) {
@@ -92,9 +92,10 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     }
     bool is_row = mvcc_row_parse(value, &row) == ERR_OK && row.key.len > 0;
     if (!is_row || value.len > UINT32_MAX) {
-        restore->err = errf(restore->why, ERR_CORRUPT,
-                            "the row of revision %lld.%u is not a valid key-value pair",
-                            (long long)rev.main, rev.sub);
+        restore->err = errf(
+            restore->why, ERR_CORRUPT,
+            "the database is corrupt: the record of revision %lld.%u is not a valid key-value pair",
+            (long long)rev.main, rev.sub);
         return false;
     }
     /* Pages of others carry no checksum: what a row repeats of its key must agree with it. */
@@ -103,7 +104,8 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
                                       row.create <= row.mod && row.version > 0);
     if (!is_in_order || !is_of_row) {
         restore->err = errf(restore->why, ERR_CORRUPT,
-                            "the row of revision %lld.%u is out of order, or its contents belong "
+                            "the database is corrupt: the record of revision %lld.%u is out of "
+                            "order, or its contents belong "
                             "to another revision",
                             (long long)rev.main, rev.sub);
         return false;
@@ -132,8 +134,10 @@ static FALLIBLE read_marker(struct mvcc *store, struct slice key, int64_t *out, 
     }
     if (value.len != REVISION_LEN || revision_decode(value, &rev, &is_tombstone) != ERR_OK ||
         rev.main > REVISION_MAIN_MAX) {
-        return errf(why, ERR_CORRUPT, "row %.*s of bucket meta is not a valid revision",
-                    (int)key.len, (const char *)key.data);
+        return errf(
+            why, ERR_CORRUPT,
+            "the database is corrupt: record %.*s of bucket \"meta\" is not a valid revision",
+            (int)key.len, (const char *)key.data);
     }
     *out = rev.main;
     return ERR_OK;

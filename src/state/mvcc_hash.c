@@ -115,9 +115,9 @@ static bool row_open(struct mvcc_hash *hash, struct slice key, struct slice valu
     }
     if (revision_decode(key, rev_out, tombstone_out) != ERR_OK ||
         mvcc_row_parse(value, out) != ERR_OK || out->key.len == 0 || out->key.len > UINT32_MAX) {
-        hash->err =
-            errf(&hash->why, ERR_CORRUPT,
-                 "bucket \"key\" of the database has a row that is not a valid key-value pair");
+        hash->err = errf(
+            &hash->why, ERR_CORRUPT,
+            "the database is corrupt: a record of bucket \"key\" is not a valid key-value pair");
         return false;
     }
     return true;

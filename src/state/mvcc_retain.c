@@ -76,7 +76,8 @@ static struct retained_row *row_copy(struct mvcc *store, const struct key_versio
     struct mvcc_row parsed;
     /* As a long read: the pages of old rows are not to stay resident. */
     if (!backend_get_row_near(store->backend, put->mod, true, &raw) || raw.len != put->row_len) {
-        backend_damaged(store->backend, "the row of revision %lld.%u is missing or has changed",
+        backend_damaged(store->backend,
+                        "the database record of revision %lld.%u is missing or has changed",
                         (long long)put->mod.main, put->mod.sub);
     }
     struct retained_row *row = mem_alloc(sizeof(*row) + raw.len);
@@ -84,10 +85,10 @@ static struct retained_row *row_copy(struct mvcc *store, const struct key_versio
     memcpy(row->bytes, raw.data, raw.len);
     mvcc__parse(store, put->mod, slice_of(row->bytes, row->len), &parsed);
     if (!slice_eq(parsed.key, put->key)) {
-        backend_damaged(
-            store->backend,
-            "the row of revision %lld.%u has a different key than the key index expects",
-            (long long)put->mod.main, put->mod.sub);
+        backend_damaged(store->backend,
+                        "the database record of revision %lld.%u has a different key than the key "
+                        "index expects",
+                        (long long)put->mod.main, put->mod.sub);
     }
     row->key = parsed.key;
     linmap_insert(&store->retention.rows, &row->node);

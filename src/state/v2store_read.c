@@ -39,7 +39,8 @@ static FALLIBLE read_field(struct tree_reader *reader, struct v2_node *node, str
         node->modified = json_reader_u64(json);
     } else if (slice_eq_str(name, "ExpireTime")) {
         if (read_time(json_reader_string(json), &node->expires_at) != ERR_OK) {
-            return errf(reader->why, ERR_CORRUPT, "v2 store: an ExpireTime is not a valid time");
+            return errf(reader->why, ERR_CORRUPT,
+                        "v2 store: corrupt snapshot: a key's ExpireTime is not a valid time");
         }
     } else if (slice_eq_str(name, "Value") && !node->is_dir) {
         v2_node__set_value(node, json_reader_string(json));
@@ -55,8 +56,9 @@ static FALLIBLE add_child(struct tree_reader *reader, struct v2_node *parent, st
                           struct v2_node **out)
 {
     if (name.len == 0 || memchr(name.data, '/', name.len) != NULL) {
-        return errf(reader->why, ERR_CORRUPT,
-                    "v2 store: a node's name is empty or contains a slash");
+        return errf(
+            reader->why, ERR_CORRUPT,
+            "v2 store: corrupt snapshot: a key or directory name is empty or contains a slash");
     }
     struct v2_node *old = v2_node__child(reader->store, parent, name);
     if (old != NULL) {
@@ -151,8 +153,9 @@ static FALLIBLE read_view(struct json_reader *json, struct kept_view *out, struc
             out->view.is_dir = json_reader_bool(json);
         } else if (slice_eq_str(name, "expiration")) {
             if (read_time(json_reader_string(json), &out->view.expires_at) != ERR_OK) {
-                return errf(why, ERR_CORRUPT,
-                            "v2 store: an event's expiration is not a valid time");
+                return errf(
+                    why, ERR_CORRUPT,
+                    "v2 store: corrupt snapshot: a watch event's expiration is not a valid time");
             }
         } else if (slice_eq_str(name, "ttl")) {
             out->view.ttl = json_reader_i64(json);
@@ -210,7 +213,8 @@ static FALLIBLE read_event(struct json_reader *json, struct v2_event **out, stru
     }
     if (err == ERR_OK && json->what == NULL &&
         (action == V2_ACTION_COUNT || node.key.len == 0 || node.key.data[0] != '/')) {
-        err = errf(why, ERR_CORRUPT, "v2 store: an event has no action or no key");
+        err = errf(why, ERR_CORRUPT,
+                   "v2 store: corrupt snapshot: a watch event has no action or no key");
     }
     if (err == ERR_OK && json->what == NULL) {
         *out =
@@ -262,12 +266,14 @@ static FALLIBLE turn_ring(struct v2_history *history, const struct ring *ring, s
 {
     if (ring->size > ring->count || (ring->size > 0 && ring->front >= ring->count)) {
         return errf(why, ERR_CORRUPT,
-                    "v2 store: the history has fewer events than its recorded size");
+                    "v2 store: corrupt snapshot: the watch history has fewer events than its "
+                    "recorded size");
     }
     for (uint64_t i = 0; i < ring->size; i++) {
         struct v2_event *event = ring->events[(ring->front + i) % ring->count];
         if (event == NULL) {
-            return errf(why, ERR_CORRUPT, "v2 store: an event is missing in the history");
+            return errf(why, ERR_CORRUPT,
+                        "v2 store: corrupt snapshot: an event is missing from the watch history");
         }
         v2_history__add(history, event);
     }

@@ -247,8 +247,8 @@ static struct mvcc_row row_parse(struct revision rev, struct slice row)
 {
     struct mvcc_row parsed = {.key = SLICE_EMPTY};
     if (mvcc_row_parse(row, &parsed) != ERR_OK) {
-        fatal("the row of revision %lld.%u is not a valid key-value pair; the database is corrupt: "
-              "replace this member, or restore it from a snapshot",
+        fatal("the database is corrupt: the record of revision %lld.%u is not a valid key-value "
+              "pair; replace this member, or restore it from a snapshot",
               (long long)rev.main, rev.sub);
     }
     return parsed;

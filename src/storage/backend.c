@@ -249,10 +249,10 @@ static FALLIBLE load_last_row(struct backend *backend, struct errbuf *why)
         return errf(why, err, "%s", bolt_tx_why(backend->tree));
     }
     if (revision_decode(item.key, &backend->last_row, &is_tombstone) != ERR_OK) {
-        return errf(
-            why, ERR_CORRUPT,
-            "%s: the database is corrupt: the last row of bucket \"key\" has an invalid revision",
-            backend->options.path);
+        return errf(why, ERR_CORRUPT,
+                    "%s: the database is corrupt: the last record of bucket \"key\" has an invalid "
+                    "revision",
+                    backend->options.path);
     }
     return ERR_OK;
 }

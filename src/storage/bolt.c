@@ -121,7 +121,8 @@ static FALLIBLE meta_bounds(const struct bolt *db, const struct bolt_meta *meta,
     uint64_t file_pages = db->file_size / meta->page_size;
     if (meta->hwm > file_pages) {
         return errf(why, ERR_CORRUPT,
-                    "%s: the file is %" PRIu64 " pages long, but its meta page specifies %" PRIu64,
+                    "%s: the database is truncated or corrupt: the file is %" PRIu64
+                    " pages long, but its meta page specifies %" PRIu64,
                     db->path, file_pages, meta->hwm);
     }
     if (meta->root < 2 || meta->root >= meta->hwm) {

@@ -116,7 +116,7 @@ FALLIBLE bolt__level_search(struct bolt_bucket *bucket, struct bolt_level *level
 static FALLIBLE too_deep(struct bolt_bucket *bucket)
 {
     return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                          "%s: a B+tree of the database is deeper than %d pages",
+                          "%s: invalid database structure: a B+tree is deeper than %d pages",
                           bucket->tx->db->path, BOLT_DEPTH_MAX);
 }
 
@@ -332,8 +332,9 @@ FALLIBLE bolt__bucket_parse(struct bolt_tx *tx, struct slice value, uint64_t *ro
         const char *problem = "is shorter than a page header";
         if (rest.len < PAGE_HEADER_LEN ||
             !bolt__page_parse(rest.data, rest.len, inline_out, &problem)) {
-            return bolt__tx_error(tx, ERR_CORRUPT, "%s: a bucket's inline page %s", tx->db->path,
-                                  problem);
+            return bolt__tx_error(tx, ERR_CORRUPT,
+                                  "%s: invalid database page: a bucket's inline page %s",
+                                  tx->db->path, problem);
         }
         if (!inline_out->is_leaf) {
             return bolt__tx_error(tx, ERR_CORRUPT,
@@ -352,8 +353,10 @@ static FALLIBLE bucket_open(struct bolt_bucket *parent, struct slice name, struc
 {
     struct bolt_tx *tx = parent->tx;
     if (parent->nesting == BOLT_NEST_MAX) {
-        return bolt__tx_error(tx, ERR_CORRUPT, "%s: buckets are nested deeper than %d",
-                              tx->db->path, BOLT_NEST_MAX);
+        return bolt__tx_error(
+            tx, ERR_CORRUPT,
+            "%s: invalid database structure: buckets are nested deeper than %d levels",
+            tx->db->path, BOLT_NEST_MAX);
     }
     uint64_t root = 0;
     uint64_t sequence = 0;
@@ -401,7 +404,8 @@ static FALLIBLE key_check(struct bolt_tx *tx, struct slice key)
         return bolt__tx_error(tx, ERR_INVALID, "a database key or bucket name must not be empty");
     }
     if (key.len > BOLT_KEY_MAX) {
-        return bolt__tx_error(tx, ERR_TOO_LARGE, "a key of %zu bytes is over the limit of %d",
+        return bolt__tx_error(tx, ERR_TOO_LARGE,
+                              "a key of %zu bytes exceeds the database's limit of %d bytes",
                               key.len, BOLT_KEY_MAX);
     }
     return ERR_OK;
@@ -546,7 +550,8 @@ FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice val
                               "the top level of the database can contain only buckets");
     }
     if (value.len > BOLT_VALUE_MAX) {
-        return bolt__tx_error(tx, ERR_TOO_LARGE, "a value of %zu bytes is over the limit of %llu",
+        return bolt__tx_error(tx, ERR_TOO_LARGE,
+                              "a value of %zu bytes exceeds the database's limit of %llu bytes",
                               value.len, BOLT_VALUE_MAX);
     }
     uint8_t *copy = arena_alloc(&tx->arena, key.len + value.len);

@@ -173,8 +173,10 @@ static FALLIBLE walk_bucket(struct walk *walk, struct slice value, unsigned nest
     uint64_t sequence = 0;
     struct bolt_page page;
     if (nesting > BOLT_NEST_MAX) {
-        return bolt__tx_error(walk->tx, ERR_CORRUPT, "%s: buckets are nested deeper than %d",
-                              walk->tx->db->path, BOLT_NEST_MAX);
+        return bolt__tx_error(
+            walk->tx, ERR_CORRUPT,
+            "%s: invalid database structure: buckets are nested deeper than %d levels",
+            walk->tx->db->path, BOLT_NEST_MAX);
     }
     TRY(bolt__bucket_parse(walk->tx, value, &root, &sequence, &page));
     if (root != 0) {

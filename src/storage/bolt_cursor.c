@@ -21,7 +21,7 @@ static FALLIBLE push_child(struct bolt_cursor *c)
 {
     if (c->depth == BOLT_DEPTH_MAX) {
         return bolt__tx_error(c->bucket->tx, ERR_CORRUPT,
-                              "%s: a B+tree of the database is deeper than %d pages",
+                              "%s: invalid database structure: a B+tree is deeper than %d pages",
                               c->bucket->tx->db->path, BOLT_DEPTH_MAX);
     }
     TRY(bolt__level_child(c->bucket, top(c), &c->level[c->depth]));

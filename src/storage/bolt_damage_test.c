@@ -167,9 +167,10 @@ TEST(bolt_damage, a_file_cut_short_is_not_taken_for_an_older_one)
     struct bolt_double *d = make_file(false, &p);
     uint64_t hwm = get_le64(at(d, p.meta, PAGE_HEADER_LEN + 40));
     d->live.len = (hwm - 1) * PAGE + 100;
-    char sentence[100];
+    char sentence[160];
     snprintf(sentence, sizeof(sentence),
-             "db: the file is %llu pages long, but its meta page specifies %llu",
+             "db: the database is truncated or corrupt: the file is %llu pages long, but its meta "
+             "page specifies %llu",
              (unsigned long long)hwm - 1, (unsigned long long)hwm);
     assert_damage(&d, sentence);
 }
@@ -203,7 +204,7 @@ TEST(bolt_damage, damaged_pages_are_named)
     struct places p;
     struct bolt_double *d = make_file(true, &p);
     put_le64(at(d, p.leaf, 0), 77);
-    assert_damage(&d, text("db: page # has the header of page 77", p.leaf));
+    assert_damage(&d, text("db: invalid database page: page # has the header of page 77", p.leaf));
 
     d = make_file(true, &p);
     put_le16(at(d, p.leaf, 8), 0x40);
@@ -272,7 +273,9 @@ TEST(bolt_damage, a_tree_of_the_wrong_shape_is_named)
     struct bolt_double *d = make_file(true, &p);
     put_le64(at(d, p.branch, 16 + 16 + 8), UINT64_MAX);
     uint64_t hwm = get_le64(at(d, p.meta, PAGE_HEADER_LEN + 40));
-    assert_damage(&d, text("db: reference to page 18446744073709551615, outside of 2..#", hwm - 1));
+    assert_damage(&d, text("db: invalid database structure: reference to page "
+                           "18446744073709551615, outside of 2..#",
+                           hwm - 1));
 
     d = make_file(true, &p);
     put_le64(at(d, p.branch, 16 + 16 + 8), p.branch);
@@ -308,7 +311,8 @@ TEST(bolt_damage, a_tree_of_the_wrong_shape_is_named)
     d = make_file(true, &p);
     elem = at(d, p.root, 16);
     put_le64(elem + get_le32(elem + 4) + get_le32(elem + 8), 0);
-    assert_damage(&d, "db: a bucket's inline page is shorter than a page header");
+    assert_damage(
+        &d, "db: invalid database page: a bucket's inline page is shorter than a page header");
 }
 
 TEST(bolt_damage, a_damaged_freelist_is_named)
@@ -367,11 +371,14 @@ TEST(bolt_damage, a_write_transaction_that_meets_damage_cannot_commit)
     struct slice key;
     assert_true(bolt__page_key(&page, 1, &key));
     assert_int_equal(bolt_put(b, key, SLICE("v")), ERR_CORRUPT);
-    assert_string_equal(bolt_tx_why(tx), text("db: page # has the header of page 77", p.leaf));
+    assert_string_equal(
+        bolt_tx_why(tx),
+        text("db: invalid database page: page # has the header of page 77", p.leaf));
     assert_int_equal(bolt_put(b, SLICE(""), SLICE("v")), ERR_INVALID);
     assert_int_equal(bolt_commit(&tx, &why), ERR_CORRUPT);
     assert_null(tx);
-    assert_string_equal(why.text, text("db: page # has the header of page 77", p.leaf));
+    assert_string_equal(
+        why.text, text("db: invalid database page: page # has the header of page 77", p.leaf));
     assert_int_equal(bolt_write_begin(db, &tx, &why), ERR_OK);
     assert_int_equal(bolt_bucket_ensure(bolt_root(tx), SLICE("other"), &b), ERR_OK);
     commit(&tx);

@@ -43,8 +43,9 @@ static FALLIBLE page_length(struct bolt_tx *tx, uint64_t pgno, const uint8_t *he
     uint64_t overflow = get_le32(header + 12);
     if (id != pgno) {
         return bolt__tx_error(tx, ERR_CORRUPT,
-                              "%s: page %" PRIu64 " has the header of page %" PRIu64, tx->db->path,
-                              pgno, id);
+                              "%s: invalid database page: page %" PRIu64
+                              " has the header of page %" PRIu64,
+                              tx->db->path, pgno, id);
     }
     if (overflow >= tx->view->meta.hwm - pgno) {
         return bolt__tx_page_error(tx, pgno, "extends beyond the high-water mark");
@@ -184,7 +185,8 @@ static FALLIBLE check_bounds(struct bolt_tx *tx, uint64_t pgno)
     uint64_t hwm = tx->view->meta.hwm;
     if (pgno < 2 || pgno >= hwm) {
         return bolt__tx_error(tx, ERR_CORRUPT,
-                              "%s: reference to page %" PRIu64 ", outside of 2..%" PRIu64,
+                              "%s: invalid database structure: reference to page %" PRIu64
+                              ", outside of 2..%" PRIu64,
                               tx->db->path, pgno, hwm - 1);
     }
     return ERR_OK;

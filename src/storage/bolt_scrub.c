@@ -88,7 +88,7 @@ static FALLIBLE descend(struct bolt_scrub *scrub, struct frame *frame)
     struct bolt_level *above = &frame->level[frame->depth - 1];
     if (frame->depth == BOLT_DEPTH_MAX) {
         return bolt__tx_error(scrub->tx, ERR_CORRUPT,
-                              "%s: a B+tree of the database is deeper than %d pages",
+                              "%s: invalid database structure: a B+tree is deeper than %d pages",
                               scrub->tx->db->path, BOLT_DEPTH_MAX);
     }
     TRY(bolt__level_child(frame->bucket, above, above + 1));

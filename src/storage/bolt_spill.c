@@ -93,7 +93,7 @@ static FALLIBLE rebalance_node(struct bolt_bucket *bucket, struct bolt_node *nod
     }
     if (depth == BOLT_DEPTH_MAX) {
         return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                              "%s: a B+tree of the database is deeper than %d pages",
+                              "%s: invalid database structure: a B+tree is deeper than %d pages",
                               bucket->tx->db->path, BOLT_DEPTH_MAX);
     }
     for (uint32_t i = 0; i < node->count; i++) {
@@ -112,9 +112,10 @@ FALLIBLE bolt__rebalance(struct bolt_bucket *bucket)
     unsigned depth = 0;
     while (!bucket->node->is_leaf && bucket->node->count == 1) {
         if (++depth > BOLT_DEPTH_MAX) {
-            return bolt__tx_error(bucket->tx, ERR_CORRUPT,
-                                  "%s: a B+tree of the database is deeper than %d pages",
-                                  bucket->tx->db->path, BOLT_DEPTH_MAX);
+            return bolt__tx_error(
+                bucket->tx, ERR_CORRUPT,
+                "%s: invalid database structure: a B+tree is deeper than %d pages",
+                bucket->tx->db->path, BOLT_DEPTH_MAX);
         }
         struct bolt_node *child = NULL;
         TRY(bolt__node_child(bucket->tx, bucket->node, 0, &child));

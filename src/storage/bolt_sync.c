@@ -70,7 +70,8 @@ static unsigned subtree_height(const struct side *side)
 static FALLIBLE too_deep(struct side *side)
 {
     struct bolt_tx *tx = side->bucket->tx;
-    return bolt__tx_error(tx, ERR_CORRUPT, "%s: a B+tree of the database is deeper than %d pages",
+    return bolt__tx_error(tx, ERR_CORRUPT,
+                          "%s: invalid database structure: a B+tree is deeper than %d pages",
                           tx->db->path, BOLT_DEPTH_MAX);
 }
 
@@ -356,7 +357,7 @@ static FALLIBLE explain(const struct bolt_sync *sync, enum err err, struct errbu
         }
     }
     return errf(why, ERR_CORRUPT,
-                "%s: the database is inconsistent: a row that is being updated cannot be found",
+                "%s: the database is inconsistent: a record that is being updated cannot be found",
                 sync->to->db->path);
 }
 

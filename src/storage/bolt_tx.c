@@ -185,8 +185,8 @@ FALLIBLE bolt_write_begin(struct bolt *db, struct bolt_tx **out, struct errbuf *
         return errf(why, ERR_PERM, "%s: the database is open read-only", db->path);
     }
     if (db->is_broken) {
-        return errf(why, ERR_CLOSED, "%s: an earlier commit failed; further writes are rejected",
-                    db->path);
+        return errf(why, ERR_CLOSED,
+                    "%s: an earlier database commit failed; further writes are rejected", db->path);
     }
     bolt__views_reclaim(db);
     bolt__free_begin(&db->free);

@@ -207,8 +207,8 @@ static FALLIBLE push(struct bolt_walk *walk, uint64_t pgno, bool is_long)
     struct bolt_tx *tx = walk->bucket->tx;
     if (walk->depth == BOLT_DEPTH_MAX) {
         return bolt__tx_error(tx, ERR_CORRUPT,
-                              "%s: a B+tree of the database is deeper than %d pages", tx->db->path,
-                              BOLT_DEPTH_MAX);
+                              "%s: invalid database structure: a B+tree is deeper than %d pages",
+                              tx->db->path, BOLT_DEPTH_MAX);
     }
     struct walk_level *level = &walk->level[walk->depth];
     level->slot = NULL;

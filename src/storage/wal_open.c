@@ -184,7 +184,9 @@ static FALLIBLE read_repairing(struct wal *wal, const struct wal__segments *segm
     TRY(wal__read_all(wal->env->disk, wal->dir, segments, start_at, contents, read, why));
     if (read->last_index < least_index) {
         wal_contents_fini(contents);
-        return errf(why, ERR_EOF, "%s: the WAL ends at entry %" PRIu64 ", before entry %" PRIu64,
+        return errf(why, ERR_EOF,
+                    "%s: the WAL ends at entry %" PRIu64 ", before entry %" PRIu64
+                    ", which the database has already applied",
                     wal->dir, read->last_index, least_index);
     }
     if (!read->is_torn) {

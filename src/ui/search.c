@@ -356,7 +356,9 @@ static FALLIBLE read_position(struct step *step, const struct json *json, struct
     at->key = reader_rest(&reader);
     if (reader_finish(&reader) != ERR_OK || at->revision < 1 || at->limit < 1 ||
         at->limit > PAGING_KEYS_MAX || at->key.len == 0 || !slice_starts(at->key, prefix)) {
-        return errf(why, ERR_INVALID, "\"cursor\" does not belong to this search");
+        return errf(
+            why, ERR_INVALID,
+            "the pagination \"cursor\" does not belong to this search; start the search again");
     }
     return ERR_OK;
 }
@@ -381,11 +383,14 @@ static FALLIBLE read_request(struct step *step, struct errbuf *why)
         .show_secrets = json_bool_or(json_get(json, "show_secrets"), false),
     };
     if (!options.in_keys && !options.in_values) {
-        return errf(why, ERR_INVALID, "\"keys\" and \"values\" must not both be false");
+        return errf(
+            why, ERR_INVALID,
+            "nothing to search: the request fields \"keys\" and \"values\" must not both be false");
     }
     /* The pattern is compiled on the loop, and this keeps that to a few milliseconds. */
     if (options.matcher.patterns->len > MATCHER_PATTERN_LEN_MAX) {
-        return errf(why, ERR_INVALID, "invalid pattern: it is longer than %d bytes",
+        return errf(why, ERR_INVALID,
+                    "invalid pattern: the search expression is longer than %d bytes",
                     MATCHER_PATTERN_LEN_MAX);
     }
     return search_init(&step->search, &options, why);

@@ -279,7 +279,7 @@ static FALLIBLE read_preview(struct slot *slot, const struct json *body, struct 
         return errf(why, ERR_INVALID, "\"revision\" and \"time_ms\" are mutually exclusive");
     }
     if (slot->time_ms > env_now_wall(slot->owner->ui->options.env) / (int64_t)NS_PER_MS) {
-        return errf(why, ERR_INVALID, "that time is in the future");
+        return errf(why, ERR_INVALID, "the time to restore (\"time_ms\") is in the future");
     }
     return ERR_OK;
 }
@@ -431,8 +431,8 @@ void ui_undo_serve(struct ui_undo *undo, struct http_request *request)
         gateway_refuse(gateway, request, GRPC_UNAVAILABLE, "the web UI is shutting down");
     } else if (undo->ui->options.fixed.revision != 0) {
         gateway_refuse(gateway, request, GRPC_FAILED_PRECONDITION,
-                       "the web UI shows a past state: use `etcdctl undelete` or `etcdctl revert` "
-                       "to restore it");
+                       "the web UI cannot restore keys while it shows a past state: use `etcdctl "
+                       "undelete` or `etcdctl revert`");
     } else if (http_body(request).len > BODY_MAX) {
         gateway_refuse(gateway, request, GRPC_INVALID_ARGUMENT, "the request is too large");
     } else if (json_parse(http_arena(request), http_body(request), &body, &why) != ERR_OK) {

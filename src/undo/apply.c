@@ -165,7 +165,7 @@ static bool resolve_conflict(struct undo *undo, struct undo_change *change,
         change->current_revision = current->mod_revision; /* Its status changes all the time. */
         return true;
     }
-    return undo__fail(undo, "%s was modified concurrently: not written",
+    return undo__fail(undo, "%s was modified concurrently by another client and was not restored",
                       undo__show(change->key).text);
 }
 
@@ -194,7 +194,8 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
         struct undo_change *change = &applier->batch[applier->first + i];
         if (i >= reply->n_responses || reply->responses[i]->response_case !=
                                            ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE) {
-            undo__fail(undo, "the server's response lacks a requested key");
+            undo__fail(undo, "invalid transaction response from the server: the result of a key "
+                             "read is missing");
             return;
         }
         const Etcdserverpb__RangeResponse *range = reply->responses[i]->response_range;
@@ -215,7 +216,7 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
         complete_part(undo);
     } else if (++applier->conflicts > CONFLICTS_MAX + applier->count) {
         undo__fail(undo,
-                   "%s is not written: other clients keep modifying it, or another key of the same "
+                   "cannot restore %s: other clients keep modifying it or another key in the same "
                    "transaction",
                    undo__show(applier->batch[applier->first].key).text);
     }
@@ -234,7 +235,7 @@ static void handle_error(struct undo *undo, const struct client_result *result)
     }
     if (is_too_large) {
         undo__fail(undo,
-                   "cannot write %s: %s. See the server's --max-request-bytes and etcdctl's own",
+                   "cannot write %s: %s. Check --max-request-bytes on both the server and etcdctl",
                    undo__show(applier->batch[applier->first].key).text, result->error);
         return;
     }

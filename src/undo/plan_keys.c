@@ -343,8 +343,10 @@ static bool keys_on_change(void *ctx, const Mvccpb__Event *event)
         /* The feed starts after the compaction, so only a newer one can have taken the value.
          * A backup lacks it only after a gap, of which the user has been warned. */
         return undo__reads_backup(undo) ||
-               undo__fail(undo, "the last value of %s was compacted while the history was read%s",
-                          undo__show(pb_bytes(event->kv->key)).text, undo__backup_hint(undo));
+               undo__fail(
+                   undo,
+                   "cannot restore %s: its last value was compacted while the history was read%s",
+                   undo__show(pb_bytes(event->kv->key)).text, undo__backup_hint(undo));
     }
     return add_deletion(undo, cursor_row_of(event->prev_kv), event->kv->mod_revision);
 }

@@ -159,10 +159,11 @@ bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why)
                           "`etcdctl revert`, which have no such limit",
                           undo->options.spool.memory_max >> 20);
     }
-    return undo__fail(undo,
-                      "cannot use a temporary file for the plan: %s. Set TMPDIR to a directory "
-                      "with free space",
-                      why->text);
+    return undo__fail(
+        undo,
+        "cannot use a temporary file for the planned restore: %s. Set TMPDIR to a directory "
+        "with free space",
+        why->text);
 }
 
 bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **out)

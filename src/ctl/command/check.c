@@ -22,14 +22,16 @@ static const struct pflag_spec perf_flags[] = {
     {"auto-compact", 0, PFLAG_BOOL, "false", "compact the history after the check", NULL},
     {"auto-defrag", 0, PFLAG_BOOL, "false", "defragment the database after the check", NULL},
     {"load", 0, PFLAG_STRING, "s", "workload size: s, m, l or xl", check_loads},
-    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-perf/", "prefix of every key", NULL},
+    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-perf/",
+     "prefix of the test keys that the check writes", NULL},
 };
 
 static const struct pflag_spec datascale_flags[] = {
     {"auto-compact", 0, PFLAG_BOOL, "false", "compact the history after the check", NULL},
     {"auto-defrag", 0, PFLAG_BOOL, "false", "defragment the database after the check", NULL},
     {"load", 0, PFLAG_STRING, "s", "workload size: s, m, l or xl", check_loads},
-    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-datascale/", "prefix of every key", NULL},
+    {"prefix", 0, PFLAG_STRING, "/etcdctl-check-datascale/",
+     "prefix of the test keys that the check writes", NULL},
 };
 
 #define PERF_SECONDS 60
@@ -413,7 +415,7 @@ static void fetch_readable(struct sock *sock, void *ctx)
     if (err == ERR_OK) {
         fetch->answer.len += got;
         if (fetch->answer.len > METRICS_MAX) {
-            fetch_over(fetch, "the response is too large");
+            fetch_over(fetch, "the /metrics response exceeds the size limit");
         }
     } else if (err != ERR_AGAIN) {
         fetch_over(fetch, err == ERR_EOF ? "" : "the connection was reset");

@@ -18,7 +18,7 @@
 static const struct pflag_spec du_flags[] = {
     READ_SOURCE_FLAGS,
     {"depth", 0, PFLAG_INT64, "1",
-     "number of /-separated key segments below the prefix to group by", NULL},
+     "group keys by this many path levels (separated by /) below the given prefix", NULL},
     {"limit", 0, PFLAG_INT64, "100",
      "maximum number of rows, largest first; the rest are summed in one row", NULL},
 };

@@ -16,8 +16,8 @@
 static const struct pflag_spec export_flags[] = {
     READ_SOURCE_FLAGS,
     {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
-    {"values-as-json", 0, PFLAG_BOOL, "false", "print values that are JSON as JSON, not as strings",
-     NULL},
+    {"values-as-json", 0, PFLAG_BOOL, "false",
+     "embed JSON values directly in the output instead of quoting them as strings", NULL},
     {"yaml", 0, PFLAG_BOOL, "false", "print YAML, which keeps multi-line values readable", NULL},
 };
 

@@ -15,8 +15,8 @@
 
 static const struct pflag_spec history_flags[] = {
     {"audit-log", 0, PFLAG_STRINGS, "",
-     "show who made each change, using these `etcd --audit-log` files; more files may follow the "
-     "key",
+     "show who made each change, using these `etcd --audit-log` files; arguments after the key are "
+     "read as additional audit log files",
      NULL},
     READ_SOURCE_FLAGS,
     {"diff", 0, PFLAG_BOOL, "false", "show a diff of each decoded value against the previous one",
@@ -25,7 +25,9 @@ static const struct pflag_spec history_flags[] = {
     {"prefix", 0, PFLAG_BOOL, "false", "show the changes of all keys with the given prefix", NULL},
     KV_SHOW_SECRETS_FLAG,
     {"since", 0, PFLAG_TIME, "",
-     "only changes from this revision on, or after a time, as in `get --at` (etcd.c)", NULL},
+     "show only changes since this revision or time, such as '2 hours ago' (a time requires an "
+     "etcd.c server or --backup)",
+     NULL},
     {"unified", 'U', PFLAG_INT64, "2", "with --diff: number of unchanged lines around each change",
      NULL},
 };
@@ -236,7 +238,8 @@ static int check(struct ctl *ctl, const struct pflag_set *flags)
     bool has_files = pflag_changed(flags, "audit-log");
     if (pflag_narg(flags) < 1 || (pflag_narg(flags) > 1 && !has_files) ||
         (pflag_arg(flags, 0)[0] == 0 && !is_prefix)) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "history needs one key");
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "history requires one argument: a key, or a prefix with --prefix");
     }
     if (pflag_i64(flags, "limit") < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--limit must not be negative");
@@ -315,8 +318,10 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
     }
     int code = changes_read(ctl, &changes);
     if (code == CTL_OK && history->is_too_large) {
-        code = ctl__fail(ctl, CTL_ERROR, "the requested changes exceed %zu MiB: lower --limit",
-                         KEPT_BYTES_MAX >> 20);
+        code = ctl__fail(
+            ctl, CTL_ERROR,
+            "the requested history exceeds the memory limit of %zu MiB; use a lower --limit",
+            KEPT_BYTES_MAX >> 20);
     }
     while (history->kept.count > 0) {
         struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);

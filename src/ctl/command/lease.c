@@ -281,7 +281,7 @@ static const struct command lease_commands[] = {
      .run = lease_grant_run},
     {.name = "keep-alive",
      .use = "keep-alive [options] <leaseID>",
-     .summary = "Renews a lease until it is interrupted",
+     .summary = "Renews a lease repeatedly until the command is interrupted",
      .example = "etcdctl lease keep-alive 32695410dcc0ca06",
      FLAGS(keep_alive_flags),
      .run = lease_keep_alive_run},

@@ -147,7 +147,9 @@ static int holder_close(struct holder *holder, int code)
     client_keeper_free(&holder->keeper);
     bool is_gone = lease == 0 || holder->is_lost || revoke(ctl, lease);
     if (code == CTL_OK && holder->is_hurried && !is_gone) {
-        return ctl__fail(ctl, CTL_ERROR, "interrupted: the key remains until its lease expires");
+        return ctl__fail(ctl, CTL_ERROR,
+                         "interrupted before the lock or election key was deleted: it remains "
+                         "until its lease expires");
     }
     return code;
 }

@@ -16,23 +16,26 @@
      0,                                                                                            \
      PFLAG_TIME,                                                                                   \
      "",                                                                                           \
-     "restore the state of a time: '10 minutes ago', 2026-12-23T10:00 (etcd.c, or --backup)",      \
+     "restore keys as they were at this time, such as '10 minutes ago' or 2026-12-23T10:00 "       \
+     "(requires an etcd.c server or --backup)",                                                    \
      NULL},                                                                                        \
         {"backup",                                                                                 \
          0,                                                                                        \
          PFLAG_NONEMPTY,                                                                           \
          "",                                                                                       \
-         "read old values from this continuous backup directory instead of the history",           \
+         "read old values from this continuous backup directory instead of the cluster",           \
          NULL},                                                                                    \
         {"dry-run", 0, PFLAG_BOOL, "false", "print the changes without applying them", NULL},      \
         {"other-cluster",                                                                          \
          0,                                                                                        \
          PFLAG_BOOL,                                                                               \
          "false",                                                                                  \
-         "let a --backup with another cluster ID overwrite and delete keys",                       \
+         "allow overwriting and deleting keys even if --backup was taken from a cluster with a "   \
+         "different ID",                                                                           \
          NULL},                                                                                    \
         {"prefix", 0, PFLAG_BOOL, "false", "restore all keys with the given prefix", NULL},        \
-        {"rev", 0, PFLAG_INT64, "0", "restore the state of this revision", NULL}, KV_TIMELINE_FLAG
+        {"rev", 0, PFLAG_INT64, "0", "restore keys as they were at this revision", NULL},          \
+        KV_TIMELINE_FLAG
 
 static const struct pflag_spec revert_flags[] = {RESTORE_FLAGS};
 
@@ -75,7 +78,8 @@ static int read_request(struct restore *restore, const char *command)
     request->is_prefix = pflag_bool(flags, "prefix");
     if (!is_undelete && pflag_i64(flags, "rev") <= 0 && !pflag_changed(flags, "at")) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "revert needs --rev or --at: the state to restore (see etcdctl history)");
+                         "revert needs --rev or --at to select the revision or time to restore; "
+                         "`etcdctl history` lists the changes");
     }
     if (is_undelete && pflag_changed(flags, "namespace")) {
         struct errbuf why;
@@ -92,7 +96,9 @@ static int read_request(struct restore *restore, const char *command)
     } else if (is_undelete && pflag_changed(flags, "etcd-prefix")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--etcd-prefix needs --namespace");
     } else if (pflag_narg(flags) != 1 || (pflag_arg(flags, 0)[0] == 0 && !request->is_prefix)) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "%s needs one key", command);
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "%s needs exactly one key (or one prefix, with --prefix) as its argument",
+                         command);
     } else {
         request->key = slice_str(pflag_arg(flags, 0));
     }
@@ -216,7 +222,7 @@ static int check_backup(struct restore *restore)
     if (code == CTL_OK && restore->origin.is_past_end &&
         summary->target_revision != summary->revision) {
         return ctl__fail(restore->ctl, CTL_ERROR,
-                         "that time is after the end of the backup at revision %" PRId64
+                         "the --at time is after the end of the backup at revision %" PRId64
                          ", and the cluster is at revision %" PRId64 ". For the last state in the "
                          "backup, use --rev=%" PRId64 " --timeline=%s instead of --at",
                          summary->revision, summary->target_revision, summary->revision,
@@ -303,9 +309,11 @@ static int print_summary(struct restore *restore, const struct undo_counts *coun
     }
     buf_printf(&ctl->out, "%s\n", note);
     if (summary->lost > 0) {
-        return ctl__fail(ctl, CTL_ERROR,
-                         "%" PRIu64 " of the keys cannot be restored: see the warnings",
-                         summary->lost);
+        return ctl__fail(
+            ctl, CTL_ERROR,
+            "%" PRIu64
+            " of the selected keys cannot be restored; the preceding warnings give the reasons",
+            summary->lost);
     }
     return CTL_OK;
 }

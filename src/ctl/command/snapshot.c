@@ -88,8 +88,8 @@ static void on_connection(void *ctx, const char *endpoint, bool is_connected, co
 {
     struct ctl *ctl = ctx;
     if (!is_connected) {
-        LOG_WARN(&ctl->log, "not connected; retrying", log_str("endpoint", endpoint),
-                 log_error(why));
+        LOG_WARN(&ctl->log, "cannot connect to the etcd endpoint to download a snapshot; retrying",
+                 log_str("endpoint", endpoint), log_error(why));
     }
 }
 
@@ -142,7 +142,8 @@ static int snapshot_restore_run(const struct command_call *call)
 static const struct command snapshot_commands[] = {
     {.name = "restore",
      .use = "restore <filename> [options]",
-     .summary = "Restores a snapshot to a new data directory (use etcdutl)",
+     .summary =
+         "Restores a snapshot to a new data directory (deprecated: use etcdutl snapshot restore)",
      .example = "etcdctl snapshot restore backup.db --data-dir new.etcd",
      .long_text = utl__restore_long,
      .flags = utl__restore_flags,
@@ -155,7 +156,7 @@ static const struct command snapshot_commands[] = {
      .run = snapshot_save_run},
     {.name = "status",
      .use = "status <filename>",
-     .summary = "Prints the status of a snapshot file (use etcdutl)",
+     .summary = "Prints the status of a snapshot file (deprecated: use etcdutl snapshot status)",
      .example = "etcdctl snapshot status backup.db -w table",
      .long_text = "The simple format prints these comma-separated fields: hash, revision, total "
                   "keys, total size.",

@@ -50,7 +50,9 @@ static int ask_once(struct ctl *ctl, const char *prompt, char **out)
     buf_append_str(&ctl->out, prompt);
     ctl__flush(ctl);
     enum err err = ctl->terminal->read_password == NULL
-                       ? errf(&why, ERR_IO, "no terminal to ask for the password")
+                       ? errf(&why, ERR_IO,
+                              "cannot prompt for the password without a terminal: use "
+                              "--interactive=false to read it from standard input")
                        : ctl->terminal->read_password(ctl->terminal->ctx, &password, &why);
     buf_append_byte(&ctl->out, '\n');
     *out = arena_strndup(&ctl->arena, buf_cstr(&password), password.len);

@@ -20,7 +20,7 @@
 
 static const struct pflag_spec watch_flags[] = {
     {"interactive", 'i', PFLAG_BOOL, "false", "read commands from standard input", NULL},
-    {"prefix", 0, PFLAG_BOOL, "false", "watch all keys that start with the key", NULL},
+    {"prefix", 0, PFLAG_BOOL, "false", "watch all keys with the given prefix", NULL},
     {"prev-kv", 0, PFLAG_BOOL, "false", "also print the previous values", NULL},
     {"progress-notify", 0, PFLAG_BOOL, "false",
      "request periodic progress notifications while no keys change", NULL},

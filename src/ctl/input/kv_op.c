@@ -17,12 +17,14 @@ const struct pflag_spec kv_put_flags[KV_PUT_FLAGS] = {
 
 const struct pflag_spec kv_get_flags[KV_GET_FLAGS] = {
     {"at", 0, PFLAG_TIME, "",
-     "read the store as of a time: '10 minutes ago', 'yesterday 10:00', 2026-12-23T10:00 (etcd.c)",
+     "read keys as of this time, such as '10 minutes ago', 'yesterday 10:00' or 2026-12-23T10:00 "
+     "(requires an etcd.c server or --backup)",
      NULL},
     {"backup", 0, PFLAG_NONEMPTY, "",
      "read from this continuous backup directory instead of the cluster", NULL},
     {"decode", 0, PFLAG_BOOL, "false",
-     "print Kubernetes objects as YAML, JSON indented, and binary values as a hex dump", NULL},
+     "decode values: print Kubernetes objects as YAML, pretty-print JSON, and hex-dump binary data",
+     NULL},
     KV_SHOW_SECRETS_FLAG,
     KV_TIMELINE_FLAG,
     {"consistency", 0, PFLAG_STRING, "l",
@@ -45,9 +47,11 @@ const struct pflag_spec kv_get_flags[KV_GET_FLAGS] = {
     {"rev", 0, PFLAG_INT64, "0", "read the store as of this revision (0: the latest)", NULL},
     {"sort-by", 0, PFLAG_STRING, "", "sort by CREATE, KEY, MODIFY, VALUE or VERSION", targets},
     {"stream", 0, PFLAG_BOOL, "false",
-     "receive a large response as a stream of messages (etcd 3.7)", NULL},
+     "receive a large response as a stream of messages (requires etcd 3.7 or later)", NULL},
     {"text", 0, PFLAG_BOOL, "false",
-     "print textual keys and values as text instead of base64 (with -w json)", NULL},
+     "with -w json: print keys and values as plain strings instead of base64, unless they are "
+     "binary",
+     NULL},
 };
 
 const struct pflag_spec kv_del_flags[KV_DEL_FLAGS] = {
@@ -56,7 +60,9 @@ const struct pflag_spec kv_del_flags[KV_DEL_FLAGS] = {
     {"prefix", 0, PFLAG_BOOL, "false", "select all keys with the given prefix", NULL},
     {"prev-kv", 0, PFLAG_BOOL, "false", "also print the deleted key-value pairs", NULL},
     {"range", 0, PFLAG_BOOL, "false",
-     "delete the range [key, range_end) immediately, without the warning and 2 s delay", NULL},
+     "confirm deleting the range [key, range_end); without this flag, del warns and waits 2 "
+     "seconds first",
+     NULL},
 };
 
 static int refuse(struct buf *why, int code, const char *sentence)

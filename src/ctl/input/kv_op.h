@@ -35,7 +35,9 @@ struct kv_input {
 #define KV_TIMELINE_FLAG                                                                           \
     {                                                                                              \
         "timeline", 0, PFLAG_NONEMPTY, "",                                                         \
-            "with --backup: the timeline to read (default: the newest that matches)", NULL         \
+            "with --backup: ID of the cluster history to read, from etcdctl backup list "          \
+            "(default: the newest one that covers the requested time or revision)",                \
+            NULL                                                                                   \
     }
 
 #define KV_SHOW_SECRETS_FLAG                                                                       \

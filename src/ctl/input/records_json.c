@@ -170,9 +170,11 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
         records->at++;
         records->format = RECORDS_OVER;
         TRY(peek(records, &next, why));
-        return next == 0 ? ERR_EOF
-                         : records__fail(records, records->line, why,
-                                         "unexpected text after the end of the array");
+        return next == 0
+                   ? ERR_EOF
+                   : records__fail(
+                         records, records->line, why,
+                         "invalid JSON: unexpected text after the end of the array of records");
     }
     if (records->count == 0) {
         return ERR_OK;

@@ -119,7 +119,8 @@ FALLIBLE records__yaml_next(struct records *records, struct record *out, struct 
     if (err == ERR_EOF && !yaml_list_was_found(records->yaml)) {
         /* An export that fails before its first write leaves nothing else to detect. */
         return records__fail(records, 1, why,
-                             "the input is empty; an export without keys contains \"[]\"");
+                             "the input is empty, so the export may have failed: even an export of "
+                             "zero keys contains \"[]\"");
     }
     if (err != ERR_OK) {
         if (records->error_line == 0) {

@@ -81,7 +81,9 @@ static FALLIBLE bucket_add(struct walk *walk, struct bolt_tx *tx, struct slice n
     enum err err = bolt_cursor_first(&cursor, &item);
     for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
         if (row_add(walk, &item, is_key) != ERR_OK) {
-            return errf(why, ERR_CORRUPT, "a row of bucket \"key\" is not a valid key-value pair");
+            return errf(
+                why, ERR_CORRUPT,
+                "a database record in bucket \"key\" is corrupt: it is not a valid key-value pair");
         }
     }
     if (slice_eq_str(name, "meta") &&

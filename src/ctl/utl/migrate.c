@@ -16,7 +16,8 @@ static const struct pflag_spec migrate_flags[] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},
     {"force", 0, PFLAG_BOOL, "false", "set the storage version even if the migration check fails",
      NULL},
-    {"target-version", 0, PFLAG_STRING, "", "3.5, 3.6 or 3.7 (required)", NULL},
+    {"target-version", 0, PFLAG_STRING, "",
+     "etcd version to migrate the data directory to: 3.5, 3.6 or 3.7 (required)", NULL},
 };
 
 static const char migrate_long[] =

@@ -25,11 +25,11 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory to create (default: <name>.etcd)", NULL},
     {"wal-dir", 0, PFLAG_STRING, "", "separate directory for the WAL", NULL},
     {"initial-cluster", 0, PFLAG_STRING, "default=http://localhost:2380",
-     "members of the restored cluster, as for the server flag", NULL},
+     "members of the restored cluster: name=peer-url,name=peer-url", NULL},
     {"initial-cluster-token", 0, PFLAG_STRING, "etcd-cluster",
-     "token of the restored cluster, as for the server flag", NULL},
+     "token that makes the IDs of the restored cluster and its members unique", NULL},
     {"initial-advertise-peer-urls", 0, PFLAG_STRING, "http://localhost:2380",
-     "peer URLs of this member, as for the server flag", NULL},
+     "comma-separated peer URLs of the restored member", NULL},
     {"name", 0, PFLAG_STRING, "default", "the name of this member", NULL},
     {"skip-hash-check", 0, PFLAG_BOOL, "false",
      "skip the integrity check; required for a file copied from a data directory", NULL},
@@ -40,17 +40,19 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"mark-compacted", 0, PFLAG_BOOL, "false",
      "mark the bumped revision as compacted (required with --bump-revision)", NULL},
     {"from", 0, PFLAG_NONEMPTY, "",
-     "restore from this continuous backup directory instead of a snapshot file (-: read its "
-     "concatenated files from standard input)",
+     "restore from this continuous backup directory instead of a snapshot file; '-' reads the "
+     "concatenated backup files from standard input",
      NULL},
     {"timeline", 0, PFLAG_NONEMPTY, "",
-     "with --from: ID of the history to restore, from etcdctl backup list (default: the newest one "
+     "with --from: ID of the cluster history to restore, from etcdctl backup list (default: the "
+     "newest one "
      "that covers the requested time or revision)",
      NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},
     {"to-time", 0, PFLAG_TIME, "",
-     "with --from: the point in time to restore, such as '2026-12-23 10:41' or 2h", NULL},
+     "with --from: the point in time to restore, such as '2026-12-23 10:41' or '2 hours ago'",
+     NULL},
 };
 
 void utl__show_progress(void *ctx, uint64_t done, uint64_t total)
@@ -248,7 +250,8 @@ static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
         return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --from");
     }
     if ((has_revision && has_time) || pflag_i64(flags, "to-revision") < 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "specify either one revision or one time");
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "specify either a positive --to-revision or a --to-time, not both");
     }
     if ((pflag_u64(flags, "bump-revision") > 0) != pflag_bool(flags, "mark-compacted")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");

@@ -292,7 +292,9 @@ static void compare_rows(struct verification *v)
     for (; err == ERR_OK && v->sure > 0; err = bolt_cursor_prev(&cursor, &item)) {
         struct mvcc_row row;
         if (mvcc_row_parse(item.value, &row) != ERR_OK) {
-            found(v, "a row of bucket \"key\" is not a valid key-value pair");
+            found(
+                v,
+                "a database record in bucket \"key\" is corrupt: it is not a valid key-value pair");
             return;
         }
         struct wanted *wanted = wanted_find(v, row.key);

@@ -56,8 +56,10 @@ static void on_step(struct job *job)
         return;
     }
     if (preload->err != ERR_OK) {
-        LOG_WARN(&preload->server->log, "failed to preload the database",
-                 log_error(preload->why.text));
+        LOG_WARN(
+            &preload->server->log,
+            "failed to preload the database into the page cache; the first reads may be slower",
+            log_error(preload->why.text));
     }
     if (preload->err != ERR_OK || preload->offset >= preload->size) {
         end_preload(preload->server);
@@ -80,7 +82,10 @@ void server__preload(struct server *server)
     }
     if (disk_open(env->disk, config_backend_path(server->options.config), FILE_READ, &file, &why) !=
         ERR_OK) {
-        LOG_WARN(&server->log, "failed to preload the database", log_error(why.text));
+        LOG_WARN(
+            &server->log,
+            "failed to preload the database into the page cache; the first reads may be slower",
+            log_error(why.text));
         return;
     }
     struct preload *preload = NEW(struct preload);

@@ -72,8 +72,10 @@ static void note_obstacle(struct roster *roster, member_id id, const char *reaso
     obstacle->last_at = now;
     bool is_new = strcmp(obstacle->logged.text, reason) != 0;
     if (now - obstacle->logged_at >= (is_new ? QUIET_NS : LOG_REPEAT_NS)) {
-        LOG_WARN(&roster->server->log, "not promoting a learner", log_hex("member-id", id),
-                 log_str("reason", reason));
+        LOG_WARN(&roster->server->log,
+                 "not promoting a learner to voter yet: a precondition for automatic promotion is "
+                 "not met",
+                 log_hex("member-id", id), log_str("reason", reason));
         errf(&obstacle->logged, ERR_OK, "%s", reason);
         obstacle->logged_at = now;
     }

@@ -225,7 +225,8 @@ static void purge_done(struct job *job)
     struct snapshotter *s = CONTAINER_OF(job, struct snapshotter, purge_job);
     s->is_purging = false;
     if (s->purge_err != ERR_OK) {
-        LOG_WARN(&s->server->log, "failed to purge files", log_error(s->purge_why.text));
+        LOG_WARN(&s->server->log, "failed to purge old WAL or snapshot files",
+                 log_error(s->purge_why.text));
     }
     if (s->purged > 0 && !s->server->is_stopping) {
         server_space_retry_wal(s->server); /* before others take the space */

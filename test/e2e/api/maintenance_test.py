@@ -466,7 +466,7 @@ def a_save_that_fails_leaves_no_file():
     status, _, err = tool(ETCDCTL, "--endpoints", "127.0.0.1:1", "--command-timeout=300ms", "snapshot", "save", path,
                           check=False)
     equal(status, 5)
-    contains(err, '"not connected; retrying"')
+    contains(err, '"cannot connect to the etcd endpoint to download a snapshot; retrying"')
     contains(err, "dial tcp 127.0.0.1:1: connect: connection refused")
     equal(os.listdir(os.path.dirname(path)), [])
 

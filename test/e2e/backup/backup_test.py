@@ -298,7 +298,7 @@ def a_directory_belongs_to_one_service_and_another_cluster_starts_a_timeline():
         first = backup.wait_current()["timeline"]
         other = Backup(address(server), folder=backup.folder).start()
         equal(other.process.wait(WAIT_SECONDS), 1)
-        contains(other.said(), "another `etcdctl backup run` writes to")
+        contains(other.said(), "another `etcdctl backup run` process is already writing to")
     with Backup(address(stranger), folder=backup.folder) as other:
         second = other.wait_current()["timeline"]
         contains(other.said(), "the cluster ID has changed")

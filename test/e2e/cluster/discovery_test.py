@@ -204,7 +204,7 @@ def the_service_refuses_what_makes_no_cluster():
     for _ in range(1000):
         equal(service.get("/new?size=1")[0], 200)
     equal(service.get("/new?size=1")[::2],
-          (400, "Unable to generate token: the limit of 1000 tokens is reached; each token expires after 7 days\n"))
+          (400, "Unable to generate token: the limit of 1000 discovery tokens is reached; each expires after 7 days\n"))
     service.flags = ["--enable-v2"]
     equal(service.restart().get("/new")[0], 404)
 

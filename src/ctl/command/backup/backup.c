@@ -5,16 +5,23 @@
 
 static const struct pflag_spec backup_run_flags[] = {
     {"delete-sent", 0, PFLAG_BOOL, "false",
-     "delete uploaded files, except the newest snapshot and the newest change file", NULL},
+     "delete local backup files after --exec has uploaded them, except the newest snapshot and the "
+     "newest change file",
+     NULL},
     {"exec", 0, PFLAG_NONEMPTY, "",
-     "shell command that uploads each complete file: {} is its path, {name} its name", NULL},
+     "shell command to upload each finished backup file; {} is replaced by the file's path, {name} "
+     "by its name",
+     NULL},
     {"exec-timeout", 0, PFLAG_INTERVAL, "5m",
-     "kill and retry the --exec command after this time, plus 4 s per MB of the file", NULL},
+     "timeout after which the --exec command is killed and retried; 4 seconds are added per MB of "
+     "the uploaded file",
+     NULL},
     {"flush-interval", 0, PFLAG_STRING, "1s",
-     "maximum time until a change is written to a complete file", NULL},
-    {"keep", 0, PFLAG_STRING, "24h", "how long every revision stays restorable (0: forever)", NULL},
-    {"keep-daily", 0, PFLAG_STRING, "90d", "how long one snapshot per day is kept", NULL},
-    {"keep-hourly", 0, PFLAG_STRING, "7d", "how long one snapshot per hour is kept", NULL},
+     "maximum time that changes are buffered before they are saved to a backup file", NULL},
+    {"keep", 0, PFLAG_STRING, "24h",
+     "retention period for point-in-time recovery to any revision (0: forever)", NULL},
+    {"keep-daily", 0, PFLAG_STRING, "90d", "retention period of daily snapshots", NULL},
+    {"keep-hourly", 0, PFLAG_STRING, "7d", "retention period of hourly snapshots", NULL},
     {"listen-metrics", 0, PFLAG_STRING, "",
      "listen address for Prometheus metrics, such as 127.0.0.1:2390", NULL},
     {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "interval between snapshots", NULL},
@@ -39,7 +46,9 @@ static const struct pflag_spec backup_status_flags[] = {
 };
 static const struct pflag_spec backup_verify_flags[] = {
     {"cluster", 0, PFLAG_BOOL, "false",
-     "also compare the newest state with the cluster at --endpoints", NULL},
+     "also compare the backup's latest revision with the same revision in the cluster at "
+     "--endpoints",
+     NULL},
 };
 static const char backup_verify_long[] = "Reads all files, restores them to a temporary directory "
                                          "($TMPDIR or /var/tmp), and compares the result\n"
@@ -66,7 +75,7 @@ static const struct command backup_commands[] = {
      .run = ctl__backup_run_run},
     {.name = "status",
      .use = "status <directory> [options]",
-     .summary = "Prints the age of a backup and any errors that delay it",
+     .summary = "Prints how up to date a continuous backup is, and its current errors",
      .example = "etcdctl backup status /var/backups/etcd --older-than=1m",
      FLAGS(backup_status_flags),
      .run = ctl__backup_status_run},

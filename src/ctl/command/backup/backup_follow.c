@@ -110,7 +110,9 @@ void backup__gap(struct backup *backup, int64_t revision)
 {
     struct backup_resume *resume = &backup->follower->resume;
     int64_t snapshot = backup->status.snapshot.revision;
-    LOG_ERROR(&backup->ctl->log, "the cluster has compacted changes that are not in the backup yet",
+    LOG_ERROR(&backup->ctl->log,
+              "the backup has a gap: the cluster compacted revisions before they were backed up; "
+              "resuming from a newer snapshot",
               log_i64("first-missing-revision", revision + 1));
     resume->from = backup->needed == 0 && snapshot > revision ? snapshot : 0;
     if (resume->from == 0) {
@@ -143,7 +145,9 @@ static void start_timeline(struct follower *follower, uint64_t cluster_id)
         LOG_INFO(&ctl->log, "starting a timeline", log_str("timeline", id),
                  log_hex("cluster-id", cluster_id));
     } else {
-        LOG_WARN(&ctl->log, "starting a new timeline; the older ones stay restorable",
+        LOG_WARN(&ctl->log,
+                 "starting a new backup timeline from a new snapshot; older timelines can still be "
+                 "restored with --timeline",
                  log_str("timeline", id), log_hex("cluster-id", cluster_id),
                  log_str("reason", follower->resume.why_branch));
         backup->timelines_started++;
@@ -185,7 +189,8 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
     const Etcdserverpb__MemberListResponse *list = reply;
     follower->member_list = NULL;
     if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED) {
-        LOG_INFO(&backup->ctl->log, "cannot check for a gRPC proxy; retrying",
+        LOG_INFO(&backup->ctl->log,
+                 "cannot check whether the backup's endpoint is a gRPC proxy; retrying",
                  log_error(result->error));
         return;
     }
@@ -253,7 +258,10 @@ static void check_header(struct follower *follower, const Etcdserverpb__Response
     struct errbuf why;
     bool is_after_gap = follower->resume.from == 0;
     if (known != 0 && known != header->cluster_id) {
-        errf(&why, ERR_INVALID, "the cluster ID has changed from %" PRIx64, known);
+        errf(&why, ERR_INVALID,
+             "the cluster ID has changed: the backup so far is of cluster %" PRIx64
+             ", but the endpoints now serve cluster %" PRIx64,
+             known, header->cluster_id);
         backup__diverged(backup, why.text);
     } else if (header->revision < follower->had ||
                (is_after_gap && header->revision == follower->had)) {

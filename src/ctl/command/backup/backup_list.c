@@ -234,8 +234,8 @@ static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t 
         return errf(why, ERR_AGAIN, "%s is not complete yet", what);
     }
     if (now_ms - ms > limit_ms) {
-        return errf(why, ERR_TIMEOUT, "%s is %" PRId64 " seconds old", what,
-                    (now_ms - ms) / MS_PER_SEC);
+        return errf(why, ERR_TIMEOUT, "%s is %" PRId64 " seconds old, which exceeds --older-than",
+                    what, (now_ms - ms) / MS_PER_SEC);
     }
     if (ms - now_ms > limit_ms + MS_PER_SEC) {
         return errf(why, ERR_TIMEOUT,
@@ -251,7 +251,9 @@ static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, str
     struct backup_folder *folder = &found->folder;
     TRY(check_age("the backup", status->covered.ms, now_ms, limit_ms, why));
     if (folder->timeline > status->timeline) {
-        return errf(why, ERR_AGAIN, "the newest timeline is not complete yet");
+        return errf(
+            why, ERR_AGAIN,
+            "the backup has started a new timeline, which is not complete yet; check again later");
     }
     backup_folder_select(folder, status->timeline);
     TRY(backup_check_newest(folder, status->covered.revision, status->snapshot,

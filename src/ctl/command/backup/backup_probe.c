@@ -191,8 +191,10 @@ static void on_v2(struct http_fetch *fetch, const struct http_fetch_answer *answ
     UNUSED(fetch);
     probes->fetch = NULL;
     if (answer->err != ERR_OK && answer->err != ERR_TOO_LARGE) {
-        LOG_INFO(&backup->ctl->log, "cannot check for v2 keys, which a backup does not include",
-                 log_error(answer->why));
+        LOG_INFO(
+            &backup->ctl->log,
+            "cannot check whether the cluster has v2 API keys, which the backup would not include",
+            log_error(answer->why));
         return;
     }
     bool has_keys = answer->err == ERR_TOO_LARGE || answer->status == 401 ||

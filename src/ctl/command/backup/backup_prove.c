@@ -158,7 +158,7 @@ static void on_hashed(struct job *job)
     } else if (!prover->is_equal) {
         errf(&why, ERR_INVALID,
              "the cluster was restored or rebuilt: the content of its revision %" PRId64
-             " differs from the recorded one",
+             " differs from the backup",
              prover->revision);
         backup__diverged(backup, why.text);
     } else {

@@ -457,8 +457,10 @@ static void note_arrival(struct recorder *recorder, const Etcdserverpb__Response
 static void on_skipped(struct recorder *recorder, int64_t revision)
 {
     struct ctl *ctl = recorder->backup->ctl;
-    LOG_WARN(&ctl->log, "the server's watch skipped revisions", log_i64("after", recorder->last),
-             log_i64("before", revision));
+    LOG_WARN(
+        &ctl->log,
+        "the backup's watch on the cluster skipped revisions, so their changes were not received",
+        log_i64("after", recorder->last), log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
         backup__lost(recorder->backup); /* it does not have them */
         return;

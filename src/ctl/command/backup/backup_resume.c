@@ -121,7 +121,9 @@ static void plan(struct backup *backup, struct backup_folder *folder, struct bac
         out->why_branch = arena_printf(&backup->ctl->arena, "%s", why.text);
     }
     if (out->why_branch == NULL && status->covered.revision > backup_folder_last(folder)) {
-        LOG_ERROR(&backup->ctl->log, "the newest change files are missing; recording them again",
+        LOG_ERROR(&backup->ctl->log,
+                  "the newest change files are missing from the backup directory; fetching their "
+                  "revisions from the cluster again",
                   log_i64("after-revision", out->from));
     }
 }
@@ -134,8 +136,10 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
     enum err err =
         backup_status_read(ctl->env->disk, backup->path, &ctl->arena, &backup->status, why);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        LOG_WARN(&ctl->log, "ignoring the status file; all files count as not uploaded",
-                 log_error(why->text));
+        LOG_WARN(
+            &ctl->log,
+            "cannot read the backup status file; treating all backup files as not yet uploaded",
+            log_error(why->text));
     }
     TRY(disk_stat(ctl->env->disk, backup->path, &info, why));
     TRY(backup_folder_open_with_sent(ctl->env->disk, backup->path, &folder, why));

@@ -64,7 +64,8 @@ static FALLIBLE open_folder(struct run *run, struct backup_resume *out, struct e
     TRY(disk_open(disk, lock, FILE_READ | FILE_WRITE | FILE_CREATE, &run->lock, why));
     enum err err = file_lock(run->lock, FILE_LOCK_FLOCK_EXCLUSIVE, why);
     if (err == ERR_LOCKED) {
-        return errf(why, err, "another `etcdctl backup run` writes to %s", backup->path);
+        return errf(why, err, "another `etcdctl backup run` process is already writing to %s",
+                    backup->path);
     }
     TRY(err);
     TRY(backup_delete_parts(disk, backup->path, why));
@@ -130,8 +131,10 @@ static void finish_uploads(struct run *run)
         loop_turn(backup->ctl->loop, true);
     }
     if (backup->status.unsent > 0) {
-        LOG_WARN(&backup->ctl->log, "stopping with files that are not uploaded yet",
-                 log_u64("files", backup->status.unsent));
+        LOG_WARN(
+            &backup->ctl->log,
+            "stopping the backup service before the --exec command has uploaded all backup files",
+            log_u64("files", backup->status.unsent));
     }
 }
 

@@ -154,8 +154,8 @@ static void on_stored(struct job *job)
     struct backup *backup = snapshots->backup;
     if (snapshots->err == ERR_AGAIN) {
         LOG_INFO(&backup->ctl->log,
-                 "discarding a downloaded snapshot: its member lags behind, or the connection "
-                 "changed during the download",
+                 "discarding a downloaded snapshot and retrying: the member that sent it is "
+                 "lagging, or the connection changed during the download",
                  log_i64("revision", snapshots->file.last));
         discard(snapshots);
         plan(snapshots, backup->poll_ns);

@@ -111,7 +111,10 @@ static int confirm_prune(struct import *import, int64_t max_deletes)
     const char *text = buf_cstr(&answer);
     bool is_declined = is_asked && strcasecmp(text, "y") != 0 && strcasecmp(text, "yes") != 0;
     buf_fini(&answer);
-    return is_declined ? ctl__fail(ctl, CTL_ERROR, "the deletion was not confirmed") : CTL_OK;
+    return is_declined
+               ? ctl__fail(ctl, CTL_ERROR,
+                           "import canceled: the deletion of keys by --prune was not confirmed")
+               : CTL_OK;
 }
 
 /* Runs the phases that change nothing. */

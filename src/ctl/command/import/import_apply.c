@@ -49,7 +49,7 @@ int import__probe(struct import *import)
                              import->name, import->largest_put_line,
                              import__show_key(import, put.key), rpc.error,
                              import__is_too_large(&rpc)
-                                 ? ". See the server's --max-request-bytes and etcdctl's own"
+                                 ? ". Check --max-request-bytes on both the server and etcdctl"
                                  : "");
         }
     }
@@ -83,7 +83,8 @@ static int resolve_conflict(struct applier *applier, size_t first, size_t count)
                                check_conflict, applier);
     if (code == CTL_OK && applier->obsolete_count == obsolete_before) {
         return ctl__fail(applier->import->ctl, CTL_ERROR,
-                         "a key was created and deleted concurrently during the import");
+                         "the import stopped because another client concurrently created and "
+                         "deleted one of its keys; run it again");
     }
     return code;
 }

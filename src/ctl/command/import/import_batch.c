@@ -75,7 +75,9 @@ static int visit_ranges(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply,
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
         if (i >= reply->n_responses || reply->responses[i]->response_case !=
                                            ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE) {
-            return ctl__fail(ctl, CTL_ERROR, "the server's response lacks a requested key");
+            return ctl__fail(ctl, CTL_ERROR,
+                             "invalid transaction response from the server: the result of a key "
+                             "read is missing");
         }
         const Etcdserverpb__RangeResponse *range = reply->responses[i]->response_range;
         code = visit(ctx, &entries[i], range->n_kvs == 0 ? NULL : range->kvs[0]);
@@ -120,7 +122,7 @@ const char *import__show_key(struct import *import, struct slice key)
 int import__spool_failed(struct import *import, const struct errbuf *why)
 {
     return ctl__fail(import->ctl, CTL_IO,
-                     "cannot use a temporary file for the large input: %s. Set TMPDIR to a "
+                     "cannot buffer the import data in a temporary file: %s. Set TMPDIR to a "
                      "directory with free space",
                      why->text);
 }

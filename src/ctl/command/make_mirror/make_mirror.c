@@ -476,7 +476,8 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
         must_copy = mirror->done.after.len > 0;
     } else if (has_checkpoint) {
         LOG_WARN(&ctl->log,
-                 "the changes since the checkpoint were compacted: copying all keys again",
+                 "the source cluster has compacted the revisions after the mirror's checkpoint; "
+                 "copying all keys again",
                  log_i64("checkpoint-revision", mirror->done.revision),
                  log_i64("source-revision", now.revision), log_bool("prune", mirror->prunes));
         mirror->done = now;

@@ -232,11 +232,12 @@ static int was_moved(struct mirror *mirror, struct arena *arena,
             return code == CTL_OK ? MIRROR_RELOAD : code;
         }
     }
-    return ctl__fail(mirror->ctl, CTL_ERROR, "the checkpoint \"%.*s\" was %s while this mirror ran",
-                     (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-                     there != NULL && there->n_kvs == 1
-                         ? "overwritten by a mirror of another cluster"
-                         : "deleted");
+    return ctl__fail(
+        mirror->ctl, CTL_ERROR,
+        "mirroring stopped: the checkpoint key \"%.*s\" on the destination cluster was %s",
+        (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
+        there != NULL && there->n_kvs == 1 ? "overwritten by a mirror of another cluster"
+                                           : "deleted");
 }
 
 /* CTL_OK: it is done. *no_lease_out: the destination lacks one of its leases. */

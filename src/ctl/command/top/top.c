@@ -17,11 +17,13 @@
 
 static const struct pflag_spec top_flags[] = {
     {"depth", 0, PFLAG_INT64, "1",
-     "number of /-separated key segments below the prefix to group by", NULL},
-    {"interval", 0, PFLAG_INTERVAL, "1s", "minimum sampling interval", NULL},
+     "group keys by this many path levels (separated by /) below the given prefix", NULL},
+    {"interval", 0, PFLAG_INTERVAL, "1s", "time between updates; slow members can lengthen it",
+     NULL},
     {"limit", 0, PFLAG_INT64, "20", "maximum number of prefixes and clients to show, busiest first",
      NULL},
-    {"once", 0, PFLAG_BOOL, "false", "print one interval and exit, even on a terminal", NULL},
+    {"once", 0, PFLAG_BOOL, "false",
+     "print statistics for one --interval and exit, instead of refreshing the display", NULL},
     {"sort", 0, PFLAG_STRING, "changes", "sort prefixes by changes, bytes or name", NULL},
 };
 
