@@ -42,6 +42,7 @@ units += [
   ['loop', files('loop_test.c'), env_dep],
   ['posix_disk', files('posix_disk_test.c'), env_dep],
   ['posix', files('posix_test.c'), env_dep],
+  ['posix_blocking', files('posix_blocking_test.c'), env_dep],
   ['posix_executor', files('posix_executor_test.c'), env_dep],
   ['posix_net', files('posix_net_test.c'), env_dep],
   ['posix_offload', files('posix_offload_test.c'), env_dep],

@@ -1,6 +1,9 @@
 /* A flight is one execution of a function; calls are the callers that wait for it. The loop and the
  * flight's thread each hold a reference, and the last one frees the flight. The loop drops its
- * reference early only when the environment is freed. */
+ * reference early only when the environment is freed.
+ *
+ * One finished flight is kept as the spare, and its thread runs the next flight: every TLS handshake
+ * reads the certificate files, and a new thread for each would add about 5 % to its cost. */
 #include "env/posix_blocking.h"
 
 #include "base/mem.h"
@@ -22,6 +25,9 @@ struct flight {
     const char *name;
     blocking_fn *fn;
     struct buf request;
+    pthread_t
+        thread; /* the loop's, as is has_thread; it is joinable until the flight is released */
+    bool has_thread;
     /* The thread owns `response`, `why` and `err` until is_done. */
     struct buf response;
     struct errbuf why;
@@ -30,6 +36,9 @@ struct flight {
     pthread_mutex_t lock;
     struct posix_env *env; /* under the lock; NULL: the environment is gone */
     bool is_done;          /* under the lock */
+    pthread_cond_t released;
+    bool is_released;    /* under the lock: the thread goes on to `next`, or exits */
+    struct flight *next; /* under the lock */
     atomic_uint refs;
 };
 
@@ -43,6 +52,7 @@ static void flight_unref(struct flight *flight)
 {
     if (atomic_fetch_sub(&flight->refs, 1) == 1) {
         pthread_mutex_destroy(&flight->lock);
+        pthread_cond_destroy(&flight->released);
         buf_fini(&flight->request);
         buf_fini(&flight->response);
         mem_free(flight);
@@ -67,30 +77,70 @@ static bool flight_is_done(struct flight *flight)
     return is_done;
 }
 
+static struct flight *flight_await_release(struct flight *flight)
+{
+    pthread_mutex_lock(&flight->lock);
+    while (!flight->is_released) {
+        pthread_cond_wait(&flight->released, &flight->lock);
+    }
+    struct flight *next = flight->next;
+    pthread_mutex_unlock(&flight->lock);
+    return next;
+}
+
 static void *flight_main(void *ctx)
 {
     struct flight *flight = ctx;
-    pthread_setname_np(pthread_self(), flight->name);
-    flight->err = flight->fn(buf_slice(&flight->request), &flight->response, &flight->why);
-    flight_finish(flight);
-    flight_unref(flight);
+    while (flight != NULL) {
+        pthread_setname_np(pthread_self(), flight->name);
+        flight->err = flight->fn(buf_slice(&flight->request), &flight->response, &flight->why);
+        flight_finish(flight);
+        struct flight *next = flight_await_release(flight);
+        flight_unref(flight);
+        flight = next;
+    }
     return NULL;
+}
+
+/* Drops the loop's reference. The flight's thread goes on to `next`, or exits if that is NULL. */
+static void flight_release(struct flight *flight, struct flight *next)
+{
+    pthread_mutex_lock(&flight->lock);
+    flight->env = NULL;
+    flight->is_released = true;
+    flight->next = next;
+    pthread_mutex_unlock(&flight->lock);
+    pthread_cond_signal(&flight->released);
+    flight_unref(flight);
+}
+
+static void flight_detach(struct flight *flight)
+{
+    if (flight->has_thread) {
+        pthread_detach(flight->thread);
+    }
+    flight_release(flight, NULL);
 }
 
 /* Returns 0 or an errno value. */
 static int flight_start_thread(struct flight *flight)
 {
-    pthread_t thread;
+    struct flight *spare = flight->env->spare_flight;
+    if (spare != NULL) {
+        flight->env->spare_flight = NULL;
+        flight->thread = spare->thread;
+        flight_release(spare, flight);
+        return 0;
+    }
     pthread_attr_t attributes;
     sigset_t all;
     sigset_t before;
     pthread_attr_init(&attributes);
-    pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
     pthread_attr_setstacksize(&attributes, STACK_BYTES);
     sigfillset(&all);
     sigdelset(&all, SIGPROF); /* posix_profile.c */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&thread, &attributes, flight_main, flight);
+    int failed = pthread_create(&flight->thread, &attributes, flight_main, flight);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     pthread_attr_destroy(&attributes);
     return failed;
@@ -116,8 +166,10 @@ static struct flight *flight_join_or_start(struct posix_env *env, const char *na
     (void)buf_cstr(&flight->request);
     list_init(&flight->calls);
     pthread_mutex_init(&flight->lock, NULL);
+    pthread_cond_init(&flight->released, NULL);
     list_add_tail(&env->flights, &flight->link);
     int failed = count < FLIGHTS_MAX ? flight_start_thread(flight) : EAGAIN;
+    flight->has_thread = failed == 0;
     if (failed != 0) {
         char reason[128];
         flight->err = errf(
@@ -176,7 +228,12 @@ void posix__blocking_reap(struct posix_env *env)
             call->done(flight->err, buf_slice(&flight->response), flight->why.text, call->ctx);
             mem_free(call);
         }
-        flight_unref(flight);
+        if (flight->has_thread && env->spare_flight == NULL) {
+            buf_fini(&flight->response);
+            env->spare_flight = flight;
+        } else {
+            flight_detach(flight);
+        }
     }
 }
 
@@ -185,9 +242,12 @@ void posix__blocking_fini(struct posix_env *env)
     while (!list_empty(&env->flights)) {
         struct flight *flight = CONTAINER_OF(list_pop(&env->flights), struct flight, link);
         ASSERT(list_empty(&flight->calls));
-        pthread_mutex_lock(&flight->lock);
-        flight->env = NULL;
-        pthread_mutex_unlock(&flight->lock);
-        flight_unref(flight);
+        flight_detach(flight);
+    }
+    /* The spare's thread is idle, so this is quick, and the client library can be unloaded afterwards. */
+    if (env->spare_flight != NULL) {
+        pthread_t thread = env->spare_flight->thread;
+        flight_release(env->spare_flight, NULL);
+        pthread_join(thread, NULL);
     }
 }

@@ -1,7 +1,7 @@
 /* Calls that may block without limit and cannot be interrupted: DNS look-ups, and reads from a file
  * system that may hang.
  *
- * Each call has a detached thread of its own, so it delays no other work, and nobody joins it, so it
+ * Each running call has a thread of its own, so it delays no other work, and nobody waits for it, so it
  * delays no exit. Calls with the same function and equal requests share one thread and one response.
  * A canceled call keeps running, and a later equal call joins it.
  *

@@ -39,6 +39,7 @@ struct posix_env {
     uv_async_t async;    /* wake() and job completions */
     struct list executors;
     struct list flights;         /* posix_blocking.c */
+    struct flight *spare_flight; /* finished; its thread waits for the next one */
     struct posix_executor *held; /* its only job waits for the next poll, to run on this thread */
     struct posix_stand_in *stand_in; /* NULL: not needed so far, or */
     bool has_no_stand_in;            /* there is none to be had */
