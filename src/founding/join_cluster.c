@@ -575,9 +575,9 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
         if (err != ERR_OK) {
             errf(&join->refusal, ERR_INVALID,
                  "member %" PRIx64
-                 " (%s) of the cluster has the peer URL %s, which is not known to refer to this "
-                 "host: give this member its own URL (--initial-advertise-peer-urls), or remove "
-                 "the other with `etcdctl member remove %" PRIx64 "`",
+                 " (%s) already has the peer URL %s that this host advertises, and the URL is not "
+                 "known to refer to this host: change --initial-advertise-peer-urls, or, if that "
+                 "member is permanently gone, remove it with `etcdctl member remove %" PRIx64 "`",
                  former->id, former->name, urls->items[i].text, former->id);
             refuse(join);
             return;
@@ -725,7 +725,7 @@ void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *don
     if (join->config->initial_cluster[0] != 0) {
         LOG_INFO(&join->log,
                  "--initial-cluster does not create a cluster when --join is set; to create one, "
-                 "set --cluster-size and list at least that many hosts without data in --join");
+                 "set --cluster-size=N and give --join the client URLs of at least N new hosts");
     }
     begin(join, find_cluster, done, ctx);
 }

@@ -509,7 +509,8 @@ static FALLIBLE config_normalise(struct raft_config *config, struct errbuf *errb
         return errf(errbuf, ERR_INVALID, "raft: election tick must be greater than heartbeat tick");
     }
     if (config->election_ticks > UINT32_MAX / 4) {
-        return errf(errbuf, ERR_INVALID, "raft: election tick is too large");
+        return errf(errbuf, ERR_INVALID,
+                    "raft: --election-timeout is too many times longer than --heartbeat-interval");
     }
     if (config->inflight_max == 0) {
         return errf(errbuf, ERR_INVALID, "raft: max inflight messages must be greater than 0");

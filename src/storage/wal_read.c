@@ -391,7 +391,8 @@ FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index 
     TRY(wal_dump(disk, dir, find_conf_state, &search, why));
     if (!search.is_found) {
         return errf(why, ERR_NOT_FOUND,
-                    "the WAL's snapshot record has no member list, because etcd 3.4 wrote it");
+                    "cannot recover the member list from the WAL: its snapshot record was written "
+                    "by etcd 3.4, which stores none there");
     }
     *out = search.conf_state;
     return ERR_OK;

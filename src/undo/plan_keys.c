@@ -166,7 +166,8 @@ static bool load_old(struct undo *undo)
     while (keys->has_ahead && (!keys->has_old || slice_eq(keys->ahead.key, keys->old.key))) {
         struct kv_row deleted;
         if (kv_row_decode(keys->ahead.value, &deleted) != ERR_OK) {
-            return undo__fail(undo, "the temporary file that holds the planned changes is corrupt");
+            return undo__fail(undo, "the temporary file that lists the keys to restore is corrupt; "
+                                    "run the command again");
         }
         deleted.key = keys->ahead.key;
         set_old(keys, &deleted);

@@ -223,7 +223,8 @@ static int check_backup(struct restore *restore)
         summary->target_revision != summary->revision) {
         return ctl__fail(restore->ctl, CTL_ERROR,
                          "the --at time is after the end of the backup at revision %" PRId64
-                         ", and the cluster is at revision %" PRId64 ". For the last state in the "
+                         ", which lacks the cluster's changes up to revision %" PRId64
+                         ". For the last state in the "
                          "backup, use --rev=%" PRId64 " --timeline=%s instead of --at",
                          summary->revision, summary->target_revision, summary->revision,
                          backup_timeline_text(restore->origin.timeline, id));

@@ -108,12 +108,13 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
                          (const char *)mirror->checkpoint_key.data);
     }
     if (!slice_eq(prefix, mirror->prefix) || !slice_eq(target_prefix, mirror->target_prefix)) {
-        return ctl__fail(mirror->ctl, CTL_ERROR,
-                         "the checkpoint \"%.*s\" belongs to a mirror with other prefixes "
-                         "(\"%.*s\" to \"%.*s\"): choose another key",
-                         (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-                         (int)prefix.len, (const char *)prefix.data, (int)target_prefix.len,
-                         (const char *)target_prefix.data);
+        return ctl__fail(
+            mirror->ctl, CTL_ERROR,
+            "the checkpoint key \"%.*s\" belongs to a mirror with other prefixes (source \"%.*s\", "
+            "destination \"%.*s\"): give this mirror a checkpoint key of its own",
+            (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
+            (int)prefix.len, (const char *)prefix.data, (int)target_prefix.len,
+            (const char *)target_prefix.data);
     }
     done->revision = (int64_t)revision;
     return CTL_OK;
