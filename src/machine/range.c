@@ -461,11 +461,15 @@ static struct slice row_body(struct range *range, struct range_deferred *deferre
     if (deferred == NULL) {
         return row_read(range, range->row, range->row_len, budget);
     }
-    bool is_for_readers = deferred->takes_large && range->row_len >= DEFER_BYTES_MIN;
-    if (!is_for_readers && !mvcc_read_try_row(&range->read, range->row, range->row_len, &body)) {
-        deferred->list.is_cold = true;
-        body = (struct slice){.len = range->row_len};
+    if (deferred->takes_large && range->row_len >= DEFER_BYTES_MIN) {
+        return body;
     }
+    uint64_t pages = range->read.pages;
+    if (!mvcc_read_try_row(&range->read, range->row, range->row_len, &body)) {
+        deferred->list.is_cold = true;
+        return (struct slice){.len = range->row_len};
+    }
+    budget_spend(budget, RANGE_ROW_UNITS + RANGE_PAGE_UNITS * (range->read.pages - pages));
     return body;
 }
 
