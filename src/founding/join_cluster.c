@@ -575,8 +575,8 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
         if (err != ERR_OK) {
             errf(&join->refusal, ERR_INVALID,
                  "member %" PRIx64
-                 " (%s) already has the peer URL %s that this host advertises, and the URL is not "
-                 "known to refer to this host: change --initial-advertise-peer-urls, or, if that "
+                 " (%s) already has the peer URL %s that this host advertises, but this host does "
+                 "not listen at that URL: change --initial-advertise-peer-urls, or, if that "
                  "member is permanently gone, remove it with `etcdctl member remove %" PRIx64 "`",
                  former->id, former->name, urls->items[i].text, former->id);
             refuse(join);

@@ -266,7 +266,8 @@ static void judge_object(struct undo *undo, struct object_node *node,
     if (object->is_terminating) {
         node->is_skipped = true;
         undo__warn(undo, TOPIC_TERMINATING,
-                   "%s is skipped: its own deletion began before the namespace's.",
+                   "%s is skipped: it was already being deleted before the namespace was, so it is "
+                   "not restored.",
                    undo__show(node->key).text);
     } else if (current != NULL && !node->is_present) {
         node->is_skipped = true;

@@ -91,7 +91,7 @@ TEST(records, rejects_invalid_input_with_its_line)
         {"[\n{\"key\":\"a\",\"value\":\"1\"},\n]", "f:2: remove the comma"},
         {"[{\"key\":\"a\",\"value\":\"1\"}\n{}]", "f:2: expected \",\""},
         {"// keys\n[]", "f:1: invalid JSON: comments"},
-        {"- key: a\n  value: 'x'\n\tversion: 1\n", "f:3: invalid YAML: a tab"},
+        {"- key: a\n  value: 'x'\n\tversion: 1\n", "f:3: invalid YAML: found a tab"},
         {"[\n1]", "f:2: expected an object"},
         {"{\"key\":\"\",\"value\":\"1\"}", "f:1: the key is empty"},
         {"{\"key\":\"a\",\"flags\":0,\"value\":\"hi\"}", "f:1: invalid base64 in \"value\": a rec"},

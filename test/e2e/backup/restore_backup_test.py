@@ -298,8 +298,10 @@ def a_wrong_command_line_is_refused():
     for args, said in (((), "snapshot restore requires exactly one argument"),
                        (("a.db", "--from", "b"), "give either a file or --from, not both"),
                        (("a.db", "--to-revision", "5"), "--to-revision and --to-time need --from"),
-                       (("--from", "b", "--to-revision", "5", "--to-time", "1h"), "either a positive --to-revision or a --to-time, not both"),
-                       (("--from", "b", "--to-revision", "-5"), "either a positive --to-revision or a --to-time, not both")):
+                       (("--from", "b", "--to-revision", "5", "--to-time", "1h"),
+                        "specify either a positive --to-revision or a --to-time, not both"),
+                       (("--from", "b", "--to-revision", "-5"),
+                        "specify either a positive --to-revision or a --to-time, not both")):
         done = subprocess.run([ETCDUTL, "snapshot", "restore", *args], capture_output=True, text=True, check=False)
         equal((done.returncode, done.stderr), (128, f"Error: {said}\n"))
 

@@ -180,7 +180,7 @@ def members_on_one_machine_join_over_loopback() -> None:
     taken.peer_url = first.peer_url
     ends(taken, "address already in use")
     other = Local("m4", first, ("--initial-advertise-peer-urls", first.peer_url))
-    ends(other, "is not known to refer to this host", "etcdctl member remove")
+    ends(other, "does not listen at that URL", "etcdctl member remove")
     equal(sorted(members(first)), ["m1", "m2", "m3"])
     stop(first, *joiners)
 

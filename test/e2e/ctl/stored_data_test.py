@@ -130,7 +130,7 @@ def history_shows_differences_and_no_control_characters(server: Server) -> None:
         shown = out(server, "history", "bad", "--prefix", *flags)
         equal([c for c in shown if c != "\n" and (c < " " or "\x7f" <= c < "\xa0")], [], str(flags))
     contains(refused(server, "history", "a", "-w", "table"), "not supported")
-    contains(refused(server, "history"), "one key")
+    contains(refused(server, "history"), "requires one argument")
 
 
 # ---- revert and undelete ---------------------------------------------------------------------------------------------

@@ -448,7 +448,7 @@ def the_web_ui_applies_only_what_it_has_previewed():
     with Ui(server.url, "--write") as ui:
         for change, part in (({"prefx": True}, "unknown"), ({"revision": "x"}, "positive"), ({"revision": None}, "positive"),
                              ({"key": "%"}, "base64"), ({"namespace": "a"}, "namespace"), ({"operation": "x"}, "operation"),
-                             ({"time_ms": 5}, "exclude"), ({"revision": None, "time_ms": 5}, "--backup")):
+                             ({"time_ms": 5}, "mutually exclusive"), ({"revision": None, "time_ms": 5}, "--backup")):
             contains(ui.ask("/ui/undo/preview", revert | change)[1]["message"], part, change)
         now = ui.ask("/ui/undo/preview", revert | {"revision": None, "time_ms": int(time.time() * 1000)})
         equal(now[0] == 200 or "--backup" in now[1]["message"], True, now)
