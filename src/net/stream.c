@@ -95,13 +95,16 @@ static void update_reading(struct stream *stream)
 
 static void read_failed(struct stream *stream, enum err err)
 {
-    if (stream->is_shut || (err == ERR_EOF && stream->is_finishing)) {
+    if (stream->is_shut) {
         stream_kill(stream);
         return;
     }
     if (err == ERR_EOF) {
         stream->at_eof = true;
         update_reading(stream);
+        if (stream->is_finishing) {
+            return; /* A peer that has only stopped sending still gets the queued output. */
+        }
     }
     stream->handler->lost(stream, err);
     ASSERT(err == ERR_EOF || stream->is_dead);

@@ -311,3 +311,22 @@ TEST(stream, a_reset_ends_a_blocked_sender)
         world_fini(&w);
     }
 }
+
+TEST(stream, a_finishing_stream_sends_everything_to_a_peer_that_has_stopped_sending)
+{
+    for (int is_forced = 0; is_forced < 2; is_forced++) {
+        struct world w;
+        world_init(&w, false, is_forced);
+        stream_pause(&w.client.stream, true);
+        send_more(&w.server, SIZE_MAX);
+        TURN_UNTIL(&w, w.server.stream.is_blocked);
+        w.server.to_send = w.server.sent + MUCH;
+        stream_finish(&w.server.stream);
+        sock_shutdown(w.client.stream.sock);
+        stream_pause(&w.client.stream, false);
+        TURN_UNTIL(&w, w.client.lost != ERR_OK && !w.server.is_open);
+        assert_int_equal(w.client.lost, ERR_EOF);
+        assert_int_equal(w.client.received, w.server.to_send);
+        world_fini(&w);
+    }
+}
