@@ -37,7 +37,7 @@ struct flight {
     struct posix_env *env; /* under the lock; NULL: the environment is gone */
     bool is_done;          /* under the lock */
     pthread_cond_t released;
-    bool is_released;    /* under the lock: the thread goes on to `next`, or exits */
+    bool is_released;    /* under the lock: the thread runs `next`, or exits */
     struct flight *next; /* under the lock */
     atomic_uint refs;
 };
@@ -102,7 +102,7 @@ static void *flight_main(void *ctx)
     return NULL;
 }
 
-/* Drops the loop's reference. The flight's thread goes on to `next`, or exits if that is NULL. */
+/* Drops the loop's reference. The flight's thread runs `next`, or exits if that is NULL. */
 static void flight_release(struct flight *flight, struct flight *next)
 {
     pthread_mutex_lock(&flight->lock);

@@ -18,8 +18,9 @@
  * behind a proxy, with a new watch. That watch can itself join another client's and get nothing, so
  * silence after a full response is never taken for the end.
  *
- * That proxy also sends all watches with the credentials of its first watching client, and drops the
- * server's rejections. Silence of the watch of all keys therefore proves nothing, and leads to way 4. */
+ * Upstream's gRPC proxy also sends all watches with the credentials of its first watching client, and
+ * drops the server's rejections. Silence of the watch of all keys therefore proves nothing, and leads
+ * to way 4. */
 #include "undo/change_feed.h"
 
 #include "client/watcher.h"
