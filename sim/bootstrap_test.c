@@ -553,7 +553,7 @@ TEST(bootstrap, a_host_that_ran_alone_does_not_serve_next_to_the_cluster)
     assert_true(sim_is_up(host_at(&run, 0))); /* Silence proves nothing. */
     assert_true(sim_member_boot(&run.cluster.members[1]));
     cluster_run(&run.cluster, 20 * NS_PER_SEC);
-    run_until_fatal(&run, sim_is_up(host_at(&run, 0)) ? 1 : 0, "in --join serves cluster");
+    run_until_fatal(&run, sim_is_up(host_at(&run, 0)) ? 1 : 0, "have formed two separate clusters");
     run_close(&run);
 }
 

@@ -172,7 +172,7 @@ TEST(roster, a_joiner_with_a_voters_name_is_promoted_only_to_replace_it)
     unsigned namesake = scene.cluster.followers[0];
     sim_member_flag(&scene.cluster.members[3], "--name=m%u", namesake + 1);
     cluster_boot(&scene.cluster, 3);
-    wait_for_log(&scene, 3, "has the same name as voter");
+    wait_for_log(&scene, 3, "its name duplicates that of voter");
     cluster_run(&scene.cluster, 2 * TIMEOUT_NS);
     assert_int_equal(voter_count(&scene), VOTERS);
     kill_member(&scene, namesake);
@@ -186,7 +186,7 @@ TEST(roster, a_joiner_with_a_voters_client_url_stays_a_learner)
     scene_open(&scene, false);
     sim_member_flag(&scene.cluster.members[3], "--advertise-client-urls=http://10.0.0.2:2379");
     cluster_boot(&scene.cluster, 3);
-    wait_for_log(&scene, scene.cluster.leader, "has the same client URL as voter");
+    wait_for_log(&scene, scene.cluster.leader, "its client URL duplicates that of voter");
     assert_int_equal(voter_count(&scene), VOTERS);
     scene_close(&scene);
 }
@@ -206,7 +206,7 @@ TEST(roster, the_log_names_a_dead_learner_that_blocks_a_join)
     char text[64];
     scene_open(&scene, false);
     kill_while_joining(&scene);
-    snprintf(text, sizeof(text), "while the cluster has learner %llx",
+    snprintf(text, sizeof(text), "(the cluster has learner %llx",
              (unsigned long long)leader_of(&scene)->machine->conf_state.learners.ids[0]);
     wait_for_log(&scene, 4, text);
     assert_int_equal(learner_count(&scene), 1);

@@ -506,7 +506,7 @@ def rapid_reset_ends_in_goaway(client):
              for stream in (number.to_bytes(4, "big") for number in range(1, 60000, 2))]
     client.raw(b"".join(pairs))
     client.wait_closed()
-    equal(client.goaway, (h2.errors.ErrorCodes.ENHANCE_YOUR_CALM, b"too_many_resets"))
+    equal(client.goaway, (h2.errors.ErrorCodes.ENHANCE_YOUR_CALM, b"too many HTTP/2 streams were reset"))
 
 
 @case(also_etcd=False, ours=True)

@@ -118,8 +118,8 @@ static void give_up_keys(struct audit_changes *changes, struct key_cursor *curso
 {
     buf_printf(&changes->fields, ",\"unlisted\":%" PRIu64, cursor->left);
     LOG_WARN(server_log(changes->server),
-             "the audit log cannot list all deleted keys of a request; its record gives only the "
-             "number of the unlisted keys",
+             "the audit record of a delete request is incomplete: some deleted keys are counted "
+             "but not named",
              log_u64("revision", (uint64_t)cursor->next.main), log_u64("keys", cursor->left));
     cursor->left = 0;
 }

@@ -344,7 +344,7 @@ void web__pprof(const struct web *web, struct http_request *request, struct slic
                 web, request, 501,
                 arena_printf(
                     http_arena(request),
-                    "the %s profile is not available in etcd.c: its threads share no locks",
+                    "the %s profile is not available: this server does not measure lock contention",
                     absent[i]));
             return;
         }

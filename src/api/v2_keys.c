@@ -185,7 +185,7 @@ static bool check_path(const struct keys_call *call, struct slice path, struct r
         parts += path.data[i] == '/';
     }
     if (parts > PARTS_MAX) {
-        return refuse(out, V2_INVALID_FORM, "the key has too many path segments");
+        return refuse(out, V2_INVALID_FORM, "the v2 key is nested in too many directories");
     }
     const Etcdserverpb__Request *message = &call->message;
     bool is_set = slice_eq_str(http_method(call->http), "PUT") && !message->has_prevexist &&

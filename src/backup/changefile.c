@@ -338,7 +338,9 @@ static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Be
                             struct changefile_record *out, struct errbuf *why)
 {
     if (begin->format != FORMAT) {
-        return errf(why, ERR_CORRUPT, "%s: format %" PRIu32 " is not supported by this version",
+        return errf(why, ERR_CORRUPT,
+                    "%s: this release cannot read backup file format %" PRIu32
+                    "; use a newer release",
                     reader->source.name, begin->format);
     }
     if (reader->is_inside || begin->revision < 0 || begin->revision > REVISION_MAIN_MAX) {

@@ -323,7 +323,7 @@ static const struct pflag_spec stm_flags[] = {
     {"total", 0, PFLAG_INT64, "10000", "total number of transactions", NULL},
     {"keys-per-txn", 0, PFLAG_INT64, "1", "number of keys read per transaction", NULL},
     {"txn-wr-percent", 0, PFLAG_INT64, "50",
-     "percentage of the keys read that each transaction overwrites", NULL},
+     "percentage of each transaction's keys that it also writes", NULL},
     {"stm-locker", 0, PFLAG_STRING, "stm",
      "lock held during each transaction: 'stm' (no lock), 'lock-client' (client-side lock) or "
      "'lock-rpc' (the server's Lock service)",

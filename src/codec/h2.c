@@ -225,7 +225,7 @@ static void on_reset_recv(struct h2 *h2, int32_t id)
         return;
     }
     if (!h2_guard_reset_take(&h2->guard, h2->now_ns)) {
-        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too_many_resets");
+        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too many HTTP/2 streams were reset");
     }
 }
 
@@ -351,7 +351,7 @@ static void on_reset_send(struct h2 *h2, uint32_t code)
         h2_terminate(h2, H2_FLOW_CONTROL_ERROR,
                      "the initial window size makes a stream's window exceed 2^31 - 1");
     } else if (code != NGHTTP2_NO_ERROR && !h2_guard_reset_take(&h2->guard, h2->now_ns)) {
-        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too_many_resets");
+        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too many HTTP/2 streams were reset");
     }
 }
 
@@ -620,7 +620,7 @@ static void feed_session(struct h2 *h2, struct slice in)
         if (taken < 0) {
             /* A bad preface, or more to acknowledge than nghttp2 keeps: no more is understood. */
             if (taken == NGHTTP2_ERR_FLOODED) {
-                h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too_many_control_frames");
+                h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 control frames");
             }
             h2->is_over = true;
             break;
@@ -707,7 +707,8 @@ static void recv_frames(struct h2 *h2, struct slice in, struct h2_verdict *out)
         /* Resets are counted when they leave: the input of one turn may have provoked ten times as
          * many. */
         if (h2->resets_due > H2_RESETS_BURST) {
-            *out = (struct h2_verdict){H2_ENHANCE_YOUR_CALM, "too_many_resets", 0};
+            *out =
+                (struct h2_verdict){H2_ENHANCE_YOUR_CALM, "too many HTTP/2 streams were reset", 0};
         }
     }
 }

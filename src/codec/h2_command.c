@@ -116,7 +116,7 @@ void h2_pong(struct h2 *h2)
     int rv = nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_ACK, h2->ping);
     ASSERT(rv == 0 || rv == NGHTTP2_ERR_FLOODED);
     if (rv == NGHTTP2_ERR_FLOODED) { /* the peer does not read its answers */
-        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too_many_control_frames");
+        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 control frames");
     }
 }
 

@@ -97,19 +97,19 @@ static bool pay(struct h2_guard *guard, uint8_t type, uint8_t flags, uint32_t le
         return true;
     case FRAME_DATA:
         return len > 0 || data_pay(guard, flags, now) ||
-               refuse(out, H2_ENHANCE_YOUR_CALM, "too_many_empty_frames");
+               refuse(out, H2_ENHANCE_YOUR_CALM, "received too many empty HTTP/2 DATA frames");
     case FRAME_RST_STREAM:
         return earned_take(&guard->resets_left, &guard->resets, now) ||
-               refuse(out, H2_ENHANCE_YOUR_CALM, "too_many_resets");
+               refuse(out, H2_ENHANCE_YOUR_CALM, "too many HTTP/2 streams were reset");
     case FRAME_WINDOW_UPDATE:
         return earned_take(&guard->updates_left, &guard->controls, now) ||
-               refuse(out, H2_ENHANCE_YOUR_CALM, "too_many_window_updates");
+               refuse(out, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 WINDOW_UPDATE frames");
     case FRAME_PING:
         return earned_take(&guard->pings_left, &guard->controls, now) ||
-               refuse(out, H2_ENHANCE_YOUR_CALM, "too_many_control_frames");
+               refuse(out, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 control frames");
     default:
         return budget_take(&guard->controls, now) ||
-               refuse(out, H2_ENHANCE_YOUR_CALM, "too_many_control_frames");
+               refuse(out, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 control frames");
     }
 }
 
@@ -276,7 +276,7 @@ static bool head_pass(struct h2_guard *guard, struct slice in, uint64_t now, siz
     }
     if (is_idle_reset(guard, in.data, len)) {
         if (!budget_take(&guard->resets, now)) {
-            return refuse(out, H2_ENHANCE_YOUR_CALM, "too_many_resets");
+            return refuse(out, H2_ENHANCE_YOUR_CALM, "too many HTTP/2 streams were reset");
         }
         out->drop = len;
         return false;

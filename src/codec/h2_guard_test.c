@@ -218,7 +218,7 @@ TEST(h2_guard, updates_for_what_was_sent_cost_nothing)
     begin(&f);
     unsigned plain = updates_taken(&f);
     assert_in_range(plain, 2 * H2_CONTROL_BURST - 10, 2 * H2_CONTROL_BURST);
-    assert_string_equal(f.verdict.why, "too_many_window_updates");
+    assert_string_equal(f.verdict.why, "received too many HTTP/2 WINDOW_UPDATE frames");
     begin(&f);
     for (unsigned i = 0; i < 1000; i++) {
         h2_guard_data_sent(&f.guard);
@@ -249,7 +249,7 @@ TEST(h2_guard, pings_and_resets_that_streams_explain_cost_nothing)
         count++;
     }
     assert_in_range(count, H2_RESETS_BURST - 10, H2_RESETS_BURST);
-    assert_string_equal(f.verdict.why, "too_many_resets");
+    assert_string_equal(f.verdict.why, "too many HTTP/2 streams were reset");
 }
 
 /* C-core's clients send such a reset for a call that ends before its HEADERS are sent. */
@@ -286,7 +286,7 @@ TEST(h2_guard, a_stream_may_end_with_an_empty_frame)
         count++;
     }
     assert_in_range(count, H2_CONTROL_BURST - 10, H2_CONTROL_BURST);
-    assert_string_equal(f.verdict.why, "too_many_empty_frames");
+    assert_string_equal(f.verdict.why, "received too many empty HTTP/2 DATA frames");
     begin(&f);
     /* The ring does not know these streams any more. */
     assert_int_equal(say(&f, HEADERS, END_HEADERS, 0x10001, 3), H2_NO_ERROR);

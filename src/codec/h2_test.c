@@ -563,7 +563,7 @@ TEST(h2, control_frame_floods_end_in_enhance_your_calm)
     struct slice settings = SLICE("\0\0\0\4\0\0\0\0\0");
     struct slice ping = SLICE("\0\0\x8\6\0\0\0\0\0abcdefgh");
     struct slice priority = SLICE("\0\0\5\2\0\0\0\0\1\0\0\0\0\x10");
-    const char *calm = "too_many_control_frames";
+    const char *calm = "received too many HTTP/2 control frames";
     assert_in_range(flood(settings, 100000, 1000, calm), H2_CONTROL_BURST - 10, 4200);
     assert_in_range(flood(ping, 100000, 1000, calm), H2_CONTROL_BURST - 10, 4200);
     assert_in_range(flood(priority, 100000, 1000, calm), H2_CONTROL_BURST - 10, 4200);

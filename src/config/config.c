@@ -471,7 +471,7 @@ static enum config_verdict run(struct config *config, int *status)
         return CONFIG_EXIT;
     }
     if (config__derive(config, &why) != ERR_OK) {
-        LOG_FATAL(&log, "a setting is not valid", log_error(why.text));
+        LOG_FATAL(&log, "cannot start: invalid configuration", log_error(why.text));
         return CONFIG_EXIT;
     }
     if (config->is_check && priv->unknown_keys > 0) {

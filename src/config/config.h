@@ -131,7 +131,7 @@ struct config {
     uint64_t max_concurrent_streams; /* <= 2^32 - 1 */
     int64_t grpc_keepalive_min_time_ns;
     int64_t grpc_keepalive_interval_ns; /* 0 = no server pings */
-    int64_t grpc_keepalive_timeout_ns;  /* 0 = no wait */
+    int64_t grpc_keepalive_timeout_ns;  /* 0 = 20 s */
     bool socket_reuse_port;
     bool socket_reuse_address;
     bool enable_grpc_gateway;

@@ -191,7 +191,7 @@ TEST(config_every, a_lone_member_takes_the_rest)
         print_message("# %s\n", lines[i]);
         run_line(&run, lines[i]);
         assert_int_equal(run.verdict, CONFIG_RUN);
-        expect_not_in(&run.err, "setting has no effect");
+        expect_not_in(&run.err, "ignoring an unsupported configuration setting");
         run_fini(&run);
     }
 }
@@ -231,7 +231,7 @@ TEST(config_every, settings_without_effect_are_taken_and_said)
     run_go(&run);
     assert_int_equal(run.verdict, CONFIG_RUN);
     expect_in(&run.err,
-              "\"msg\":\"setting has no effect\",\"setting\":"
+              "\"msg\":\"ignoring an unsupported configuration setting\",\"setting\":"
               "\"--log-package-levels\",\"reason\":\"per-package log levels are not supported");
     run_fini(&run);
     run_line(&run, "--enable-distributed-tracing --distributed-tracing-sampling-rate=1000001");

@@ -114,8 +114,8 @@ static enum err set_row(struct config *config, const struct config_row *row,
     }
     enum err err = config__set_node(config, row, node, why);
     if (err != ERR_OK && is_removed(row)) {
-        LOG_WARN(&priv->early, "setting has no effect", log_str("setting", key),
-                 log_str("reason", why->text));
+        LOG_WARN(&priv->early, "ignoring an unsupported configuration setting",
+                 log_str("setting", key), log_str("reason", why->text));
         return ERR_OK;
     }
     TRY(err);

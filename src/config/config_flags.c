@@ -320,8 +320,8 @@ const struct config_row config__rows[] = {
      AT(discovery_fallback),
      .initial = "exit",
      .help = "Action when v2 discovery finds that the cluster already has all its members: 'exit', "
-             "or 'proxy' to run as a v2 proxy. 'proxy' requires --enable-v2, which also makes it "
-             "the default.",
+             "or 'proxy' to run as a v2 proxy. 'proxy' requires --enable-v2. With --enable-v2, the "
+             "default is 'proxy'.",
      .key = ""},
     {.name = "discovery-proxy",
      .kind = CONFIG_KIND_STRING,

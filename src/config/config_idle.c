@@ -22,7 +22,8 @@ void config__warn_of_idle(const struct config *config)
     for (size_t i = 0; i < ARRAY_LEN(idle); i++) {
         const struct config_row *row = config__row(idle[i].flag);
         if (differs(config, row)) {
-            LOG_WARN(&log, "setting has no effect", log_str("setting", config__typed(config, row)),
+            LOG_WARN(&log, "ignoring an unsupported configuration setting",
+                     log_str("setting", config__typed(config, row)),
                      log_str("reason", idle[i].sentence));
         }
     }

@@ -65,7 +65,9 @@ static FALLIBLE set_listen(struct config *config, const struct side *side, const
             return ERR_OK;
         }
     }
-    return errf(why, ERR_INVALID, "other hosts cannot reach %s %s: omit the flag, or specify %s",
+    return errf(why, ERR_INVALID,
+                "%s %s is a local-only address, which other hosts cannot reach: omit the flag, or "
+                "specify %s",
                 config__typed(config, config__row(side->listen_flag)),
                 url_list_text(arena, side->listen), text);
 }
@@ -106,9 +108,11 @@ static FALLIBLE set_advertised(struct config *config, const struct side *side, c
         if (!is_replaced && !is_unix(url) && config_is_loopback(url->hostname) &&
             !config_is_loopback(host)) {
             buf_fini(&text);
-            return errf(
-                why, ERR_INVALID, "other hosts cannot reach %s %s: omit the flag, or specify %s",
-                config__typed(config, config__row(side->advertise_flag)), url->text, better);
+            return errf(why, ERR_INVALID,
+                        "%s %s is a local-only address, which other hosts cannot reach: omit the "
+                        "flag, or specify %s",
+                        config__typed(config, config__row(side->advertise_flag)), url->text,
+                        better);
         }
         buf_printf(&text, "%s%s", i == 0 ? "" : ",", is_replaced ? better : url->text);
     }

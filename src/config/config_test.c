@@ -311,9 +311,10 @@ TEST(config, one_address_for_two_kinds_of_listener_is_fatal_as_in_etcd)
     assert_int_equal(run.verdict, CONFIG_EXIT);
     assert_int_equal(run.status, 1);
     expect_in(&run.err, "{\"level\":\"fatal\"");
-    expect_in(&run.err, "\"msg\":\"a setting is not valid\",\"error\":\"cannot bind both "
-                        "--listen-client-urls and --listen-client-http-urls on the same url "
-                        "http://127.0.0.1:2\"}");
+    expect_in(&run.err,
+              "\"msg\":\"cannot start: invalid configuration\",\"error\":\"cannot bind both "
+              "--listen-client-urls and --listen-client-http-urls on the same url "
+              "http://127.0.0.1:2\"}");
     run_fini(&run);
     run_line(&run, "--listen-client-http-urls http://127.0.0.1:2");
     assert_int_equal(run.verdict, CONFIG_RUN);
@@ -337,7 +338,7 @@ TEST(config, a_retention_of_nothing_is_taken_and_an_unreadable_one_is_fatal)
     }
     run_line(&run, "--auto-compaction-retention x");
     assert_int_equal(run.status, 1);
-    expect_in(&run.err, "\"msg\":\"a setting is not valid\",\"error\":\"error parsing "
+    expect_in(&run.err, "\"msg\":\"cannot start: invalid configuration\",\"error\":\"error parsing "
                         "CompactionRetention: time: invalid duration \\\"x\\\"\"}");
     run_fini(&run);
 }
@@ -616,7 +617,7 @@ TEST(config, settings_of_a_file_may_be_typed_in_other_ordinary_forms)
     assert_string_equal(config->proxy, "off");
     assert_int_equal(config->watch_progress_notify_interval_ns, 5000000000);
     assert_int_equal(config->corrupt_check_time_ns, 0);
-    expect_in(&run.err, "\"msg\":\"setting has no effect\",\"setting\":"
+    expect_in(&run.err, "\"msg\":\"ignoring an unsupported configuration setting\",\"setting\":"
                         "\"experimental-corrupt-check-time\"");
     assert_int_equal(config->listen_client_urls.count, 2);
     assert_int_equal(config->host_whitelist.count, 2);

@@ -645,7 +645,8 @@ FALLIBLE logging_open(const struct logging_options *options, struct logging **ou
     }
     if (logging->stranger != NULL) {
         struct log log = log_handle(logging->core, NULL);
-        LOG_WARN(&log, "setting has no effect", log_str("setting", logging->stranger),
+        LOG_WARN(&log, "ignoring an unsupported configuration setting",
+                 log_str("setting", logging->stranger),
                  log_str("reason", "log-rotation-config-json supports only maxsize, maxage, "
                                    "maxbackups, localtime and compress"));
     }

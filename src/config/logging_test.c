@@ -399,7 +399,9 @@ TEST(logging, names_of_the_rotation_may_be_in_any_case_and_unknown_ones_are_told
     logging = open_ok(&options);
     logging_close(&logging);
     read_file(output, &text);
-    assert_non_null(strstr(buf_cstr(&text), "\"setting has no effect\",\"setting\":\"max-age\""));
+    assert_non_null(
+        strstr(buf_cstr(&text),
+               "\"ignoring an unsupported configuration setting\",\"setting\":\"max-age\""));
     buf_fini(&text);
     world_fini(&world);
 }

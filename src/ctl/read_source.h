@@ -16,8 +16,8 @@
      0,                                                                                            \
      PFLAG_TIME,                                                                                   \
      "",                                                                                           \
-     "read keys as of this time, such as '10 minutes ago' or 2026-12-23T10:00 (requires an "       \
-     "etcd.c server or --backup)",                                                                 \
+     "read keys as of this time, such as '10 minutes ago' or 2026-12-23T10:00 (with upstream "     \
+     "etcd, this requires --backup)",                                                              \
      NULL},                                                                                        \
         BACKUP_FLAG,                                                                               \
         {"rev", 0, PFLAG_INT64, "0", "read the store as of this revision (0: the latest)", NULL},  \

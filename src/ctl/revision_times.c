@@ -23,7 +23,7 @@ static int ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
         const Etcdcpb__PointsResponse *reply = rpc.reply;
         if (reply->n_times == 0 || reply->n_times != reply->n_revisions) {
             return ctl__fail(ctl, CTL_ERROR,
-                             "the server's response about revision times is malformed");
+                             "the server returned a malformed list of revision timestamps");
         }
         *out = reply;
     } else if (rpc.status != GRPC_UNIMPLEMENTED) {
@@ -87,10 +87,10 @@ int revision_times_find(struct ctl *ctl, const char *text, const char *instead, 
     const Etcdcpb__PointsRequest request = time_point_request(ms);
     int code = ask(ctl, &request, &reply);
     if (code == CTL_OK && reply == NULL) {
-        return ctl__fail(
-            ctl, CTL_BAD_FEATURE,
-            "this server does not record revision times (only etcd.c does): use %s, or --backup",
-            instead);
+        return ctl__fail(ctl, CTL_BAD_FEATURE,
+                         "cannot look up a time, because this server records no timestamps for "
+                         "revisions: use %s, or --backup",
+                         instead);
     }
     return code == CTL_OK ? choose(ctl, reply, ms, out) : code;
 }

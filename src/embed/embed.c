@@ -298,8 +298,9 @@ static void wait_for_database(struct embed *member)
         member->options.sleep_ms(LOCK_RETRY_MS);
     }
     if (is_told) {
-        LOG_INFO(&log, "the database lock was released", log_str("path", path),
-                 log_duration("took", (int64_t)(env_now_mono(env) - began)));
+        LOG_INFO(&log,
+                 "another process has released its lock on the database file; continuing startup",
+                 log_str("path", path), log_duration("took", (int64_t)(env_now_mono(env) - began)));
     }
 }
 

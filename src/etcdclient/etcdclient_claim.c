@@ -308,8 +308,9 @@ int etcd_proclaim_with(struct etcd_claim *claim, struct etcd_slice value,
                        const struct etcd_limits *limits, struct etcd_error *error)
 {
     if (claim == NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT,
-                           "the claim argument is NULL: acquire a lock or win an election first");
+        return etcd__error(
+            error, ETCD_INVALID_ARGUMENT,
+            "the handle of the lock or election is NULL: acquire a lock or win an election first");
     }
     proclaim_init(claim, value, limits);
     return etcd__call_wait(&claim->call, error);

@@ -14,7 +14,7 @@ static FALLIBLE duration(const char *value, uint64_t *out_ns, struct errbuf *why
     int64_t ns = 0;
     TRY(go_parse_duration(slice_str(value), &ns, why));
     if (ns < 0) {
-        return errf(why, ERR_INVALID, "the value must not be negative");
+        return errf(why, ERR_INVALID, "the duration must not be negative");
     }
     *out_ns = (uint64_t)ns;
     return ERR_OK;
@@ -96,7 +96,7 @@ static FALLIBLE set_callbacks(struct etcd_config *config, const char *value, str
     config->is_dispatched = strcmp(value, "dispatch") == 0;
     return config->is_dispatched || strcmp(value, "thread") == 0
                ? ERR_OK
-               : errf(why, ERR_INVALID, "the value must be \"thread\" or \"dispatch\"");
+               : errf(why, ERR_INVALID, "the callback mode must be \"thread\" or \"dispatch\"");
 }
 
 static FALLIBLE set_max_requests(struct etcd_config *config, const char *value, struct errbuf *why)

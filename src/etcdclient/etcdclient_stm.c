@@ -322,7 +322,9 @@ static bool run_once(struct etcd_stm *stm, etcd_stm_fn *apply, void *ctx, int *c
         return true;
     }
     if (*code_out != ETCD_OK) {
-        etcd__error(error, *code_out, "the transaction was aborted by its callback");
+        etcd__error(error, *code_out,
+                    "the STM transaction was aborted, because the application's callback returned "
+                    "an error");
         return true;
     }
     struct etcd_txn *txn = make_txn(stm);
@@ -492,7 +494,9 @@ static void run_step(struct run *run)
     if (!list_empty(&run->stm.missing)) {
         run_fetch(run);
     } else if (code != ETCD_OK) {
-        run_fail(run, code, "the transaction was aborted by its callback");
+        run_fail(run, code,
+                 "the STM transaction was aborted, because the application's callback returned an "
+                 "error");
     } else {
         run_ask(run, make_txn(&run->stm), run_committed);
     }

@@ -438,7 +438,8 @@ int etcd_watch_next(struct etcd_watch *watch, uint32_t timeout_ms,
     }
     if (watch->fn != NULL) {
         return etcd__error(error, ETCD_INVALID_ARGUMENT,
-                           "cannot wait for events of a watch that delivers them to a callback");
+                           "cannot poll this watch for events: it was created with a callback, "
+                           "which receives them");
     }
     response_free(&watch->last);
     if (!await(watch, etcd__deadline(watch->client, timeout_ms))) {

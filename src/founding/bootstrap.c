@@ -487,8 +487,8 @@ static FALLIBLE check_agreement(const struct bootstrap *bootstrap, struct errbuf
         const struct host_poll *poll = &bootstrap->hosts[i];
         if (poll->response != NULL && poll->response->plan != bootstrap->plan.cluster_id) {
             return errf(why, ERR_AGAIN,
-                        "cannot bootstrap the cluster yet: %s has not agreed to the list of hosts "
-                        "in --join; its own --join is %s",
+                        "cannot bootstrap the cluster yet: waiting for %s to confirm the same "
+                        "member list; check that its --join (%s) matches this host's",
                         poll->endpoint, poll->response->endpoints);
         }
     }

@@ -269,9 +269,9 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
         is_ip ? arena_strndup(&join->arena, (const char *)host.data, host.len) : "127.0.0.1";
     if (join->on_loopback != NULL && !config_is_loopback(text)) {
         errf(&join->refusal, ERR_INVALID,
-             "cannot join the cluster: member %s, which is reachable only from its own host: add a "
-             "network address to its "
-             "--listen-peer-urls, and advertise it with `etcdctl member update ID --peer-urls=...`",
+             "cannot join the cluster, because an existing member has a loopback peer URL (%s): "
+             "add a network address to its --listen-peer-urls, and advertise it with `etcdctl "
+             "member update ID --peer-urls=...`",
              join->on_loopback);
         refuse(join);
         return;
@@ -316,7 +316,7 @@ static void add_peer(struct join_cluster *join, const Etcdserverpb__Member *memb
     add_target(join, url.hostname, url.port);
     if (config_is_loopback(url.hostname)) {
         join->on_loopback =
-            arena_printf(&join->arena, "%" PRIx64 " has the peer URL %s", member->id, url.text);
+            arena_printf(&join->arena, "member %" PRIx64 ", %s", member->id, url.text);
     }
     const struct config_tls *tls = &join->config->peer_tls;
     if (strcmp(url.scheme, "https") == 0 && tls->cert_file[0] == 0 && !tls->auto_tls) {
@@ -426,8 +426,8 @@ static void find_cluster(struct join_cluster *join)
     if (needs_host &&
         own_host_find_listed(join->config, join->env, &join->arena, &join->host, &why) != ERR_OK) {
         LOG_WARN(&join->log,
-                 "cannot identify this host in --join, so it will not bootstrap a new cluster; "
-                 "looking for an existing cluster to join",
+                 "cannot tell which --join URL belongs to this host, so it will join an existing "
+                 "cluster but not bootstrap a new one",
                  log_error(why.text));
         look(join);
     } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
@@ -491,9 +491,9 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
     if (strstr(result->error, "too many learner") != NULL && join->learners.text[0] != 0) {
         struct errbuf text;
         errf(&text, ERR_AGAIN,
-             "%s: this member cannot join while the cluster has %s; if that persists, see the "
-             "learner's log, remove it with `etcdctl "
-             "member remove`, or set --dead-member-timeout",
+             "%s: this member cannot join until an existing learner is promoted or removed (the "
+             "cluster has %s); if that persists, check that learner's log, run `etcdctl member "
+             "remove`, or set --dead-member-timeout",
              result->error, join->learners.text);
         wait_for(join, "add this member", text.text);
         return;
@@ -575,17 +575,18 @@ static void replace(struct join_cluster *join, const Etcdserverpb__Member *forme
         if (err != ERR_OK) {
             errf(&join->refusal, ERR_INVALID,
                  "member %" PRIx64
-                 " (%s) already has the peer URL %s that this host advertises, but this host does "
-                 "not listen at that URL: change --initial-advertise-peer-urls, or, if that "
-                 "member is permanently gone, remove it with `etcdctl member remove %" PRIx64 "`",
+                 " (%s) already uses the peer URL %s. It appears to be another host, because this "
+                 "host does not listen at that URL: change this host's "
+                 "--initial-advertise-peer-urls, or, if that member is permanently gone, remove it "
+                 "with `etcdctl member remove %" PRIx64 "`",
                  former->id, former->name, urls->items[i].text, former->id);
             refuse(join);
             return;
         }
     }
     LOG_WARN(&join->log,
-             "removing the previous member at this address, whose data is lost; rejoining as a new "
-             "member",
+             "this host has lost its data; removing its old member ID from the cluster and "
+             "rejoining as a new member",
              log_hex("removed-member-id", former->id), log_str("name", former->name));
     remove.id = former->id;
     client_rpc_start(join->client, METHOD_MEMBER_REMOVE, &remove, loop_now(join->loop) + ANSWER_NS,
@@ -723,9 +724,10 @@ void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *don
              log_strs("endpoints", join->config->join.items, join->config->join.count),
              log_bool("may-bootstrap", join->may_bootstrap));
     if (join->config->initial_cluster[0] != 0) {
-        LOG_INFO(&join->log,
-                 "--initial-cluster does not create a cluster when --join is set; to create one, "
-                 "set --cluster-size=N and give --join the client URLs of at least N new hosts");
+        LOG_INFO(
+            &join->log,
+            "--join takes precedence over --initial-cluster. To bootstrap a new cluster with "
+            "--join, list the client URLs of all its hosts and set --cluster-size to their number");
     }
     begin(join, find_cluster, done, ctx);
 }

@@ -40,11 +40,12 @@ FALLIBLE rollback_mark_diverged(const struct config *config, struct disk *disk,
 enum err rollback_explain_diverged(const struct config *config, const char *evidence,
                                    struct errbuf *why)
 {
-    return errf(why, ERR_CORRUPT,
-                "this member has diverged from the cluster because a disk was rolled back (%s); %s "
-                "may hold the only copy of acknowledged writes: keep a copy, then replace this "
-                "member, or rebuild the cluster from it with --force-new-cluster",
-                evidence, config->data_dir);
+    return errf(
+        why, ERR_CORRUPT,
+        "this member's data has diverged from the cluster because a member's disk was rolled back "
+        "(%s). Back up %s, which may hold the only copy of acknowledged writes. Then replace this "
+        "member, or restart it with --force-new-cluster to rebuild the cluster",
+        evidence, config->data_dir);
 }
 
 static FALLIBLE check_mark(const struct config *config, struct disk *disk, const char *name,
@@ -58,8 +59,8 @@ static FALLIBLE check_mark(const struct config *config, struct disk *disk, const
     if (disk_exists(disk, path) && config->force_new_cluster) {
         struct log log = config_log(config);
         LOG_WARN(&log,
-                 "forcing a new cluster from an outdated copy of the data directory, which lacks "
-                 "acknowledged writes",
+                 "continuing with --force-new-cluster, although the data directory is an outdated "
+                 "copy that lacks acknowledged writes",
                  log_str("data-dir", config->data_dir), log_str("mark", name));
         err = disk_unlink(disk, path, why);
         err = err == ERR_OK ? disk_sync_dir(disk, config_member_dir(config), why) : err;

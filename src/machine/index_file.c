@@ -72,7 +72,7 @@ static void block_write(struct index_writer *writer)
     }
     if (content.len > UINT32_MAX) { /* a key of gigabytes */
         writer->err = errf(writer->why, ERR_TOO_LARGE,
-                           "a key is too long for the key index file (4 GiB limit)");
+                           "cannot save the key index: a key is longer than 4 GiB");
         return;
     }
     put_le32(writer->block.data, (uint32_t)content.len);

@@ -222,8 +222,8 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     }
     if (status == STATUS_TOO_MANY_LEARNERS && writes) {
         LOG_ERROR(&machine->options.log,
-                  "rejected a learner because of this member's --max-learners; if other members "
-                  "have a higher limit, their member lists now differ from this member's",
+                  "this member rejected a new learner because of its --max-learners limit; members "
+                  "with a higher limit accept it, which leaves the member lists inconsistent",
                   log_hex("member-id", change.member.id),
                   log_i64("max-learners", machine->options.config->max_learners),
                   log_str("remedy", "give all members and read replicas the same --max-learners; "

@@ -570,7 +570,7 @@ static void held_update(struct grpc_call *call)
         call->conn == NULL ? held > CONN_HELD_FREE : grpc_call__holds_too_much(call->conn);
     if (is_too_much && takes_input(call)) {
         refuse(call, 0, GRPC_RESOURCE_EXHAUSTED,
-               "grpc: too many unfinished messages on this connection");
+               "grpc: too many partly received messages on this connection");
         grpc_call__hold(call, 0);
         grpc_deframer_reset(&call->deframer, 0);
     }

@@ -21,10 +21,10 @@ static void warn_of_caveat(const struct tls *tls, X509 *cert, const char *path, 
     char subject[256];
     if (caveat != NULL && tls->options.log != NULL) {
         X509_NAME_oneline(X509_get_subject_name(cert), subject, sizeof(subject));
-        LOG_WARN(
-            tls->options.log,
-            "TLS handshakes that use this certificate may fail, although upstream etcd accepts it",
-            log_str("path", path), log_str("subject", subject), log_str("reason", caveat));
+        LOG_WARN(tls->options.log,
+                 "this certificate has a property that is not fully supported, so TLS handshakes "
+                 "may fail",
+                 log_str("path", path), log_str("subject", subject), log_str("reason", caveat));
     }
 }
 

@@ -89,8 +89,8 @@ static void empty_entries(struct backup *b)
             count++;
         }
     }
-    LOG_INFO(b->options->log, "copying the WAL", log_u64("entries", b->log.entry_count),
-             log_u64("emptied-entries", count));
+    LOG_INFO(b->options->log, "copying the WAL to the backup directory",
+             log_u64("entries", b->log.entry_count), log_u64("emptied-entries", count));
 }
 
 struct waiting_write {
@@ -156,7 +156,9 @@ static FALLIBLE copy_database(struct backup *b, const char *target)
     enum err err = bolt_open(b->disk, source, &options, &db, b->why);
     if (err == ERR_LOCKED) {
         return errf(b->why, err,
-                    "%s is in use; stop the server, or omit the database from the backup", source);
+                    "the database %s is in use by a running server; stop it, or use "
+                    "--with-v3=false to back up only the v2 data",
+                    source);
     }
     TRY(err);
     struct bolt_tx *tx = bolt_read_begin(db);

@@ -211,7 +211,8 @@ static FALLIBLE read_rows(struct migration *m, struct slice text)
         struct slice bytes = reader_bytes(&reader, reader_le64(&reader));
         if (reader.err != ERR_OK || kv_row_decode(bytes, &row) != ERR_OK || row.mod_revision <= 0) {
             return errf(m->why, ERR_CORRUPT,
-                        "the output of the --transformer program is malformed after %zu keys",
+                        "cannot parse the output of the key conversion program (--transformer) "
+                        "after %zu keys",
                         m->count);
         }
         add_row(m, &row);
@@ -271,9 +272,9 @@ static FALLIBLE check_revisions(struct migration *m, struct bolt_bucket *keys)
     return last.main < m->rows[0].mod_revision
                ? ERR_OK
                : errf(m->why, ERR_EXISTS,
-                      "cannot migrate the v2 keys, because they would be older than existing v3 "
-                      "keys: the v3 store is at revision %" PRId64
-                      ", and the v2 keys begin at index %" PRId64
+                      "cannot migrate the v2 keys: their indexes become v3 revisions, but the v3 "
+                      "store has already reached revision %" PRId64
+                      ", and the lowest v2 index is %" PRId64
                       "; copy the v2 keys with a client instead",
                       last.main, m->rows[0].mod_revision);
 }
@@ -292,8 +293,8 @@ static FALLIBLE check_log(struct migration *m, uint64_t consistent)
         while (pbwire_next(&it, &field)) {
             if (field.number == FIELD_HEADER) {
                 return errf(m->why, ERR_INVALID,
-                            "the WAL has v3 requests that the database lacks: start the member "
-                            "again, and stop it cleanly");
+                            "cannot migrate: the WAL has v3 writes that are not yet applied to the "
+                            "database; start the member, stop it cleanly, and retry");
             }
         }
     }

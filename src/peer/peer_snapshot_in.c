@@ -157,8 +157,8 @@ static FALLIBLE look_through(struct disk *disk, const char *path, raft_index ind
         /* The sender has restarted (server/server_deliver.c), which may happen to a Go member, too.
          * It tries again. A busy etcd.c leader may be ahead at every try, so its database is taken. */
         err = errf(why, ERR_INVALID,
-                   "rejected the received database, because it is newer than the Raft snapshot "
-                   "that accompanies it");
+                   "rejected the leader's snapshot: its database does not match its Raft index; "
+                   "the leader will send another");
     }
     bolt_read_end(&tx);
     bolt_close(&db);

@@ -132,7 +132,8 @@ static int find_servers(struct gateway *gateway)
         bool has_http = discover(gateway, "http", "etcd-client", takes_http, &errors);
         if (has_http && !takes_http) {
             LOG_WARN(&gateway->proxy->log,
-                     "ignored endpoints without TLS; use --insecure-discovery to accept them",
+                     "ignored non-TLS endpoints in the DNS SRV records; use --insecure-discovery "
+                     "to accept them",
                      log_str("domain", domain));
         }
         if (!has_https && !has_http) {

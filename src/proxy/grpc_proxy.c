@@ -162,7 +162,8 @@ static FALLIBLE find_endpoints(struct grpc_proxy *proxy, struct errbuf *why)
                                      &proxy->endpoint_count, &ignored, why);
         if (ignored.len > 0) {
             LOG_WARN(proxy->log,
-                     "ignored endpoints without TLS; use --insecure-discovery to accept them",
+                     "ignored non-TLS endpoints in the DNS SRV records; use --insecure-discovery "
+                     "to accept them",
                      log_str("endpoints", buf_cstr(&ignored)));
         }
         buf_fini(&ignored);

@@ -198,7 +198,8 @@ void leasing__reset(struct leasing *leasing, const char *why)
     uint64_t pause_ns = leasing->is_failing ? REFUSED_NS : RETRY_NS;
     if (!leasing->is_failing) {
         LOG_WARN(proxy->log,
-                 "the proxy's leasing cache is inactive; forwarding all reads to the cluster",
+                 "the proxy's read cache (--experimental-leasing-prefix) has failed; forwarding "
+                 "all reads to the cluster until it recovers",
                  log_error(why));
     }
     leasing->is_failing = true;

@@ -124,7 +124,8 @@ static FALLIBLE rebuild_snapshot(struct boot *boot)
         return say_remedy(boot->why, err, "restore this member from a snapshot or replace it");
     }
     LOG_WARN(&boot->server->log,
-             "recovered membership from the database; keys of the v2 API, if any, are discarded",
+             "no usable .snap file was found: the member list was recovered from the database, but "
+             "any v2 API keys are lost",
              log_u64("snapshot-index", boot->snap.index));
     return ERR_OK;
 }
@@ -289,8 +290,9 @@ static FALLIBLE open_backend(struct boot *boot)
         /* The message begins with upstream's, which operators and scripts search for. */
         return errf(boot->why, ERR_CORRUPT,
                     "failed to find database snapshot file (snap: snapshot file doesn't exist): "
-                    "the database %s ends at entry %" PRIu64 ", before the snapshot at %" PRIu64
-                    "; it is older than its WAL: put the right file back or replace the member",
+                    "the database %s is older than its WAL (it ends at entry %" PRIu64
+                    ", and the last snapshot is at entry %" PRIu64
+                    "): put the current database file back, or replace the member",
                     path, consistent, boot->snap.index);
     }
     return ERR_OK;
@@ -302,10 +304,9 @@ static FALLIBLE find_received(struct boot *boot)
     enum err err =
         received_index_load(boot->disk, config_member_dir(boot->config), &received, boot->why);
     if (err == ERR_CORRUPT) {
-        LOG_WARN(
-            &boot->server->log,
-            "ignoring the corrupt file that records the Raft index of the last snapshot received",
-            log_error(boot->why->text));
+        LOG_WARN(&boot->server->log,
+                 "a metadata file about the last received snapshot is corrupt; starting without it",
+                 log_error(boot->why->text));
         return ERR_OK;
     }
     boot->is_received =
@@ -407,9 +408,10 @@ static FALLIBLE identity_again(struct boot *boot)
     TRY(identity_from_flags(boot));
     if (server->machine->member_id != own_id || server->machine->cluster_id != cluster_id) {
         return errf(boot->why, ERR_INVALID,
-                    "the WAL in %s was created with different --initial-* flags, by member %" PRIx64
-                    " of cluster %" PRIx64
-                    ", and holds no entry; start with those flags, or remove the data directory",
+                    "the WAL in %s is left over from an interrupted first start with different "
+                    "--initial-* flags (member %" PRIx64 ", cluster %" PRIx64
+                    "); it contains no data, so remove the data directory, or start with the "
+                    "original flags",
                     config_wal_dir(boot->config), own_id, cluster_id);
     }
     return ERR_OK;

@@ -32,8 +32,8 @@ static FALLIBLE check_version(struct server *server, enum backend_bucket bucket,
         return ERR_OK;
     }
     return errf(why, ERR_UNSUPPORTED,
-                "the database %s was last used by a newer etcd: its %s is %.*s, and this version "
-                "supports %s; start that version on it, or downgrade the cluster there first",
+                "the database %s was last used by a newer etcd: its %s is %.*s, and this server "
+                "supports %s; run the newer etcd again, or use it to downgrade the cluster first",
                 config_backend_path(server->config), key,
                 (int)(version.len < 32 ? version.len : 32), (const char *)version.data,
                 CONFIG_ETCD_VERSION);
@@ -121,9 +121,9 @@ static FALLIBLE check_peer_address(struct server *server, struct errbuf *why)
                  note_member_row, &recorded);
     if (recorded.member_count > 1 && urls->count > 0 && is_network_url(urls->urls[0])) {
         err = errf(why, ERR_INVALID,
-                   "the other members expect this one at %s, but it would listen on localhost "
-                   "only; specify --listen-peer-urls, --listen-client-urls and "
-                   "--advertise-client-urls, or --join and the member's --name",
+                   "this member's peer URL is %s, but it would listen on localhost only. Specify "
+                   "--listen-peer-urls, --listen-client-urls and --advertise-client-urls. "
+                   "Alternatively, specify --join and --name",
                    urls->urls[0]);
     }
     member_fini(&recorded.self);

@@ -106,8 +106,8 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
         member_id id = recorded.voters.ids[i];
         if (member_set_find(members, id) == NULL && !member_set_is_removed(members, id)) {
             return errf(why, ERR_CORRUPT,
-                        "the stored member list lacks member %" PRIx64
-                        ", which the WAL records as a voter",
+                        "the database and the WAL are inconsistent: the WAL lists member %" PRIx64
+                        " as a voter, but the database does not have it",
                         id);
         }
     }
@@ -117,10 +117,11 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
         member_id id = member_set_at(members, i)->id;
         if (!raft_id_set_has(&recorded.voters, id) && !raft_id_set_has(&recorded.learners, id) &&
             !is_named_by_change(&contents, id)) {
-            err = errf(why, ERR_CORRUPT,
-                       "the stored member list has member %" PRIx64
-                       ", of which the WAL has no record",
-                       id);
+            err =
+                errf(why, ERR_CORRUPT,
+                     "the database and the WAL are inconsistent: the database lists member %" PRIx64
+                     ", but the WAL has no record of it",
+                     id);
         }
     }
     wal_contents_fini(&contents);

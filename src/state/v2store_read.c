@@ -80,11 +80,10 @@ static FALLIBLE check_tree(const struct v2store *store, struct errbuf *why)
     const struct v2_node *cluster = v2_node__child(store, store->root, SLICE("0"));
     const struct v2_node *keys = v2_node__child(store, store->root, SLICE("1"));
     bool is_good = cluster != NULL && cluster->is_dir && keys != NULL && keys->is_dir;
-    return is_good
-               ? ERR_OK
-               : errf(
-                     why, ERR_CORRUPT,
-                     "v2 store: the snapshot's directory of cluster members or of keys is invalid");
+    return is_good ? ERR_OK
+                   : errf(why, ERR_CORRUPT,
+                          "v2 store: corrupt snapshot: the member list or the root of the key "
+                          "space is missing");
 }
 
 /* Reads the tree without recursion: `node` is the one whose members are read, or, while

@@ -377,7 +377,9 @@ static FALLIBLE bucket_open(struct bolt_bucket *parent, struct slice name, struc
 
 static FALLIBLE not_a_bucket(struct bolt_tx *tx)
 {
-    return bolt__tx_error(tx, ERR_INVALID, "the database key holds a plain value, not a bucket");
+    return bolt__tx_error(
+        tx, ERR_INVALID,
+        "unexpected database structure: found a plain value where a bucket was expected");
 }
 
 FALLIBLE bolt_bucket(struct bolt_bucket *parent, struct slice name, struct bolt_bucket **out)
@@ -546,8 +548,7 @@ FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice val
     ASSERT(!bucket->is_dropped);
     TRY(key_check(tx, key));
     if (bucket->parent == NULL) {
-        return bolt__tx_error(tx, ERR_INVALID,
-                              "the top level of the database can contain only buckets");
+        return bolt__tx_error(tx, ERR_INVALID, "cannot store a database key outside of a bucket");
     }
     if (value.len > BOLT_VALUE_MAX) {
         return bolt__tx_error(tx, ERR_TOO_LARGE,
@@ -569,8 +570,9 @@ FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key)
     struct bolt_elem elem = {0};
     TRY(find(bucket, key, &elem));
     if ((elem.flags & ELEM_IS_BUCKET) != 0) {
-        return bolt__tx_error(bucket->tx, ERR_INVALID,
-                              "the database key holds a bucket, not a plain value");
+        return bolt__tx_error(
+            bucket->tx, ERR_INVALID,
+            "unexpected database structure: found a bucket where a plain value was expected");
     }
     return remove_key(bucket, elem.key);
 }

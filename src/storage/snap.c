@@ -123,7 +123,8 @@ static void encode(const struct snap *snap, struct buf *out)
 FALLIBLE snap_save(struct disk *disk, const char *dir, const struct snap *snap, struct errbuf *why)
 {
     if (snap->index == 0) {
-        return errf(why, ERR_INVALID, "%s: a snapshot with Raft index 0 cannot be saved", dir);
+        return errf(why, ERR_INVALID,
+                    "%s: cannot save a Raft snapshot before any entry has been applied", dir);
     }
     struct arena arena;
     struct buf bytes = {0};

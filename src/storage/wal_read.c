@@ -95,7 +95,8 @@ static FALLIBLE replay_entry(struct replay *replay, struct slice data, struct er
     uint64_t slot = message.index - replay->start.index - 1;
     if (slot > replay->contents.entry_count) {
         return errf(why, ERR_CORRUPT,
-                    "%s: wal: slice bounds out of range: entry %llu follows entry %llu",
+                    "%s: wal: slice bounds out of range: entry %llu follows entry %llu, so entries "
+                    "are missing from the WAL",
                     replay->reader.file->path, (unsigned long long)message.index,
                     (unsigned long long)(replay->start.index + replay->contents.entry_count));
     }
@@ -391,8 +392,8 @@ FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index 
     TRY(wal_dump(disk, dir, find_conf_state, &search, why));
     if (!search.is_found) {
         return errf(why, ERR_NOT_FOUND,
-                    "cannot recover the member list from the WAL: its snapshot record was written "
-                    "by etcd 3.4, which stores none there");
+                    "cannot recover the member list from the WAL: etcd 3.4 wrote the WAL's "
+                    "snapshot record, and that version does not include the member list");
     }
     *out = search.conf_state;
     return ERR_OK;

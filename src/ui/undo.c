@@ -179,7 +179,7 @@ static void ui_undo_on_points(void *ctx, const struct client_result *result, voi
         start_plan(slot);
         return;
     case TIME_POINT_MALFORMED:
-        reject(slot, GRPC_INTERNAL, "the server's response about revision times is malformed");
+        reject(slot, GRPC_INTERNAL, "the server returned a malformed list of revision timestamps");
         return;
     case TIME_POINT_TOO_OLD:
         reject(slot, GRPC_OUT_OF_RANGE,

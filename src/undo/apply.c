@@ -155,8 +155,10 @@ static bool resolve_conflict(struct undo *undo, struct undo_change *change,
         bool was_create = change->action == UNDO_CREATE;
         undo__decide_object(undo, change, current);
         if (was_create && change->action == UNDO_KEEP) {
-            undo__warn(undo, TOPIC_RECREATED, "%s was created concurrently and is kept.",
-                       undo__show(change->key).text);
+            undo__warn(
+                undo, TOPIC_RECREATED,
+                "%s was recreated by another client during the restore, so it is left unchanged.",
+                undo__show(change->key).text);
         }
         return true;
     }
@@ -183,7 +185,8 @@ static void verify_object(struct undo *undo, const struct undo_change *change,
     kube_object_read(&arena, change->value, &object);
     undo->applier->deleted_again += object.owners.count == 0;
     arena_fini(&arena);
-    undo__warn(undo, TOPIC_DELETED_AGAIN, "%s was deleted again after it was restored.",
+    undo__warn(undo, TOPIC_DELETED_AGAIN,
+               "%s was restored, but another client has already deleted it again.",
                undo__show(change->key).text);
 }
 
@@ -216,8 +219,7 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
         complete_part(undo);
     } else if (++applier->conflicts > CONFLICTS_MAX + applier->count) {
         undo__fail(undo,
-                   "cannot restore %s: other clients keep modifying it or another key in the same "
-                   "transaction",
+                   "cannot restore %s: the write repeatedly conflicts with writes of other clients",
                    undo__show(applier->batch[applier->first].key).text);
     }
 }

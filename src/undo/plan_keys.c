@@ -76,9 +76,8 @@ static bool end_search(struct undo *undo)
     if (keys->has_intact_version) {
         bool is_namespace = strstr(key.text, "/namespaces/") != NULL;
         undo__warn(undo, TOPIC_TERMINATING,
-                   "%s has a deletionTimestamp in its last value, so Kubernetes would delete it "
-                   "again. The version of revision %" PRId64 ", before the deletion began, is "
-                   "restored instead.%s",
+                   "%s was last stored with a deletionTimestamp, so Kubernetes would delete it "
+                   "again. Its earlier value from revision %" PRId64 " is restored instead.%s",
                    key.text, keys->old.mod_revision,
                    is_namespace ? " To restore its objects too, use `undelete --namespace`." : "");
         return add_create(undo);
@@ -218,14 +217,15 @@ static bool conclude(struct undo *undo)
     if (keys->first_deletion != keys->last_deletion) {
         undo__warn(undo, TOPIC_GENERAL,
                    "These keys were deleted at different revisions, from %" PRId64 " to %" PRId64
-                   ". To restore only those that existed at one time, add --at or --rev: "
-                   "--rev=%" PRId64 " undoes the last deletion.",
+                   ". To restore the keys of a single point in time, add --at or --rev. For "
+                   "example, --rev=%" PRId64 " undoes only the last deletion.",
                    keys->first_deletion, keys->last_deletion, keys->last_deletion - 1);
     }
     if (keys->unrecorded > 0) {
         undo__warn(undo, TOPIC_GENERAL,
-                   "The backup ends at revision %" PRId64 ", before the deletion of %" PRIu64
-                   " of these keys, so their values may be outdated.",
+                   "The backup ends at revision %" PRId64 ", and %" PRIu64
+                   " of these keys were deleted later. Changes made to them after the backup ended "
+                   "are not restored.",
                    change_feed_newest(undo->feed), keys->unrecorded);
     } else {
         undo__warn_if_stale(undo);
@@ -265,8 +265,9 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
     keys->has_old = false;
     if (current != NULL && current->lease != 0 && keys->old.lease == 0) {
         undo__warn(undo, TOPIC_NEW_LEASE,
-                   "%s had no lease at this revision, but keeps its current lease %016" PRIx64
-                   " and will expire with it. To make it permanent, put it again without --lease.",
+                   "%s is reverted to a value that had no lease, but stays attached to its current "
+                   "lease %016" PRIx64
+                   ". To keep the key from expiring, put it again without --lease.",
                    undo__show(change.key).text, (uint64_t)current->lease);
     }
     /* A single key is written even if it has the value, as a put would do. */

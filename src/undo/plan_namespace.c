@@ -176,7 +176,8 @@ static bool volume_step(struct undo *undo)
         return false;
     }
     const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
-    undo__warn(undo, TOPIC_VOLUME, "%s refers to the PersistentVolume %s, which %s.",
+    undo__warn(undo, TOPIC_VOLUME,
+               "Check the storage of %s: it refers to the PersistentVolume %s, which %s.",
                undo__show(node->key).text, undo__show(node->volume).text,
                row == NULL || kube_object_is_terminating(row->value)
                    ? "has been deleted: recover the volume and its contents separately"
@@ -230,7 +231,8 @@ static bool service_step(struct undo *undo)
             node->is_skipped = true;
             undo->summary.lost++;
             undo__warn(undo, TOPIC_LOST,
-                       "%s cannot be restored: its %s now belongs to %s. Create the Service again.",
+                       "The Service %s cannot be restored: its %s is now used by the Service %s. "
+                       "Create the Service again.",
                        undo__show(node->key).text, undo__show(wanted.text).text,
                        undo__show(row->key).text);
         }
@@ -266,14 +268,16 @@ static void judge_object(struct undo *undo, struct object_node *node,
     if (object->is_terminating) {
         node->is_skipped = true;
         undo__warn(undo, TOPIC_TERMINATING,
-                   "%s is skipped: it was already being deleted before the namespace was, so it is "
-                   "not restored.",
+                   "%s is not restored: it was already terminating when the deletion of the "
+                   "namespace began.",
                    undo__show(node->key).text);
     } else if (current != NULL && !node->is_present) {
         node->is_skipped = true;
         undo->summary.lost += now.is_terminating;
         undo__warn(undo, now.is_terminating ? TOPIC_LOST : TOPIC_RECREATED,
-                   "%s was recreated with another UID and is %s.", undo__show(node->key).text,
+                   "%s is not restored, because a new object with the same name and another UID "
+                   "exists. The new object is %s.",
+                   undo__show(node->key).text,
                    now.is_terminating ? "being deleted: run the command again when it is gone"
                                       : "kept");
     }
@@ -451,10 +455,11 @@ static bool old_namespace_step(struct undo *undo)
                           undo->summary.revision);
     }
     if (planner->is_terminating) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "Namespace %s is still terminating. To stop the deletion, the Namespace object "
-                   "is removed first and restored last.",
-                   name_of(undo).text);
+        undo__warn(
+            undo, TOPIC_GENERAL,
+            "Namespace %s is still terminating. To keep Kubernetes from deleting the restored "
+            "objects, this command temporarily removes the Namespace object and restores it last.",
+            name_of(undo).text);
     } else if (planner->exists) {
         undo__warn(undo, TOPIC_GENERAL,
                    "Namespace %s exists. Its current objects are kept, and only missing ones are "
@@ -526,18 +531,18 @@ static bool trail_step(struct undo *undo)
         (undo->is_namespace_down ||
          planner->now.create_revision > change_feed_newest(undo->feed))) {
         undo->summary.revision = change_feed_newest(undo->feed);
-        undo__warn(undo, TOPIC_GENERAL,
-                   "The backup ends at revision %" PRId64
-                   " and lacks the deletion of namespace %s, "
-                   "so the last changes before it may be missing.",
-                   undo->summary.revision, name_of(undo).text);
+        undo__warn(
+            undo, TOPIC_GENERAL,
+            "The backup ends at revision %" PRId64
+            ", before namespace %s was deleted. Later changes to the namespace are not restored.",
+            undo->summary.revision, name_of(undo).text);
         return start_objects(undo);
     }
     if (trail->deletion == 0) {
         return fail_without_deletion(undo);
     }
     if (!trail->has_beginning) {
-        return undo__fail(undo, "the state of namespace %s before its deletion %s%s",
+        return undo__fail(undo, "cannot restore namespace %s: its state before the deletion %s%s",
                           name_of(undo).text,
                           undo__reads_backup(undo) ? "is not in the backup" : "has been compacted",
                           undo__backup_hint(undo));

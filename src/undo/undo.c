@@ -84,12 +84,11 @@ void undo__warn_if_stale(struct undo *undo)
 {
     if (undo->feed != NULL && undo__reads_backup(undo) &&
         change_feed_newest(undo->feed) < undo->summary.target_revision) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "The backup ends at revision %" PRId64
-                   ", and the cluster is at revision %" PRId64
-                   ". Anything that was recreated and deleted again in between is restored with an "
-                   "older value, or not at all.",
-                   change_feed_newest(undo->feed), undo->summary.target_revision);
+        undo__warn(
+            undo, TOPIC_GENERAL,
+            "The backup ends at revision %" PRId64 ", and the cluster is at revision %" PRId64
+            ". Keys or values written after the end of the backup cannot be restored from it.",
+            change_feed_newest(undo->feed), undo->summary.target_revision);
     }
 }
 

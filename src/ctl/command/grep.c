@@ -41,9 +41,7 @@ static const struct pflag_spec grep_flags[] = {
      NULL},
     {"values-only", 0, PFLAG_BOOL, "false", "search only values", NULL},
     {"word-regexp", 'W', PFLAG_BOOL, "false",
-     "match only whole words; -w does the same unless it is followed by an output format, as in -w "
-     "json",
-     NULL},
+     "match only whole words (also -w, if no output format follows it)", NULL},
 };
 
 static const char grep_long[] =
@@ -445,8 +443,8 @@ static int grep_run(const struct command_call *call)
     grep.is_json = ctl->printer.format == PRINT_JSON;
     if (code == CTL_OK && !grep.is_json && ctl->printer.format != PRINT_SIMPLE) {
         code = ctl__fail(ctl, GREP_ERROR,
-                         "grep supports only the output formats simple and json; to search for "
-                         "whole words, use -W");
+                         "grep supports only the output formats simple and json (-w selects the "
+                         "output format; -W matches whole words)");
     }
     /* etcdctl's usual status after an error is 1, which here means that nothing matched. */
     code = code == CTL_OK ? search_all(&grep, revision) : GREP_ERROR;

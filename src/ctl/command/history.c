@@ -25,8 +25,8 @@ static const struct pflag_spec history_flags[] = {
     {"prefix", 0, PFLAG_BOOL, "false", "show the changes of all keys with the given prefix", NULL},
     KV_SHOW_SECRETS_FLAG,
     {"since", 0, PFLAG_TIME, "",
-     "show only changes since this revision or time, such as '2 hours ago' (a time requires an "
-     "etcd.c server or --backup)",
+     "show only changes since this revision or time, such as '2 hours ago' (with upstream etcd, a "
+     "time requires --backup)",
      NULL},
     {"unified", 'U', PFLAG_INT64, "2", "with --diff: number of unchanged lines around each change",
      NULL},

@@ -17,7 +17,7 @@
      PFLAG_TIME,                                                                                   \
      "",                                                                                           \
      "restore keys as they were at this time, such as '10 minutes ago' or 2026-12-23T10:00 "       \
-     "(requires an etcd.c server or --backup)",                                                    \
+     "(with upstream etcd, this requires --backup)",                                               \
      NULL},                                                                                        \
         {"backup",                                                                                 \
          0,                                                                                        \
@@ -30,8 +30,7 @@
          0,                                                                                        \
          PFLAG_BOOL,                                                                               \
          "false",                                                                                  \
-         "allow overwriting and deleting keys even if --backup was taken from a cluster with a "   \
-         "different ID",                                                                           \
+         "allow a backup of another cluster to overwrite and delete keys in this cluster",         \
          NULL},                                                                                    \
         {"prefix", 0, PFLAG_BOOL, "false", "restore all keys with the given prefix", NULL},        \
         {"rev", 0, PFLAG_INT64, "0", "restore keys as they were at this revision", NULL},          \
@@ -94,7 +93,9 @@ static int read_request(struct restore *restore, const char *command)
             return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
         }
     } else if (is_undelete && pflag_changed(flags, "etcd-prefix")) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--etcd-prefix needs --namespace");
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "--etcd-prefix applies only when restoring a Kubernetes namespace with --namespace");
     } else if (pflag_narg(flags) != 1 || (pflag_arg(flags, 0)[0] == 0 && !request->is_prefix)) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "%s needs exactly one key (or one prefix, with --prefix) as its argument",
@@ -221,13 +222,14 @@ static int check_backup(struct restore *restore)
     int code = check_cluster(restore);
     if (code == CTL_OK && restore->origin.is_past_end &&
         summary->target_revision != summary->revision) {
-        return ctl__fail(restore->ctl, CTL_ERROR,
-                         "the --at time is after the end of the backup at revision %" PRId64
-                         ", which lacks the cluster's changes up to revision %" PRId64
-                         ". For the last state in the "
-                         "backup, use --rev=%" PRId64 " --timeline=%s instead of --at",
-                         summary->revision, summary->target_revision, summary->revision,
-                         backup_timeline_text(restore->origin.timeline, id));
+        return ctl__fail(
+            restore->ctl, CTL_ERROR,
+            "the --at time is after the end of the backup: the backup ends at revision %" PRId64
+            ", and the cluster is at revision %" PRId64
+            ". To restore the last state in the backup, use --rev=%" PRId64
+            " --timeline=%s instead of --at",
+            summary->revision, summary->target_revision, summary->revision,
+            backup_timeline_text(restore->origin.timeline, id));
     }
     ctl__flush(restore->ctl);
     return code;

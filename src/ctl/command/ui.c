@@ -114,8 +114,8 @@ static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_
     }
     if (pflag_bool(flags, "write")) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "--write cannot be combined with --at, --rev or --backup: a past state is "
-                         "read-only");
+                         "the web UI cannot edit a past state: --write cannot be combined with "
+                         "--at, --rev or --backup");
     }
     code = ctl__connect(ctl);
     code = code == CTL_OK ? read_source_revision(ctl, flags, &fixed->revision) : code;

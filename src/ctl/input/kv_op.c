@@ -18,7 +18,7 @@ const struct pflag_spec kv_put_flags[KV_PUT_FLAGS] = {
 const struct pflag_spec kv_get_flags[KV_GET_FLAGS] = {
     {"at", 0, PFLAG_TIME, "",
      "read keys as of this time, such as '10 minutes ago', 'yesterday 10:00' or 2026-12-23T10:00 "
-     "(requires an etcd.c server or --backup)",
+     "(with upstream etcd, this requires --backup)",
      NULL},
     {"backup", 0, PFLAG_NONEMPTY, "",
      "read from this continuous backup directory instead of the cluster", NULL},

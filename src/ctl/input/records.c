@@ -59,7 +59,8 @@ FALLIBLE records__read_more(struct records *records, struct errbuf *why)
     records->at = 0;
     if (records->text.len > RECORD_LEN_MAX) {
         records->error_line = records->line;
-        return errf(why, ERR_TOO_LARGE, "the record is longer than %zu MiB", RECORD_LEN_MAX >> 20);
+        return errf(why, ERR_TOO_LARGE, "an entry of the import file is larger than %zu MiB",
+                    RECORD_LEN_MAX >> 20);
     }
     enum err err = text_input_next(&records->input, &records->text, why);
     if (err != ERR_OK) {
@@ -83,7 +84,8 @@ static FALLIBLE remember_field(struct records *records, struct slice name, uint6
         }
     }
     if (records->field_count == RECORD_FIELDS_MAX) {
-        return records__fail(records, line, why, "the record has more than %d fields",
+        return records__fail(records, line, why,
+                             "an entry of the import file has more than %d fields",
                              RECORD_FIELDS_MAX);
     }
     records->fields[records->field_count++] =

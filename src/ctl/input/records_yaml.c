@@ -88,8 +88,9 @@ static FALLIBLE read_part(struct records *records, const struct yaml_node *node,
                           struct records_part *part, struct errbuf *why)
 {
     if (strcmp(part->field, "value_json") == 0) {
-        return records__fail(records, part->line, why,
-                             "\"value_json\" is only valid in JSON: use \"value\" with a string");
+        return records__fail(
+            records, part->line, why,
+            "\"value_json\" is not supported in YAML input: use \"value\" with a string");
     }
     if (node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP) {
         return records__fail(records, part->line, why, "\"%s\" must be a string: quote it",
@@ -98,9 +99,9 @@ static FALLIBLE read_part(struct records *records, const struct yaml_node *node,
     /* A tag such as !include or !vault means that the text is not the value. */
     if (node->tag != NULL && strcmp(node->tag, "!") != 0 &&
         !slice_starts(slice_str(node->tag), SLICE(STANDARD_TAG_PREFIX))) {
-        return records__fail(records, part->line, why,
-                             "unsupported tag in \"%s\": quote a string that starts with \"!\"",
-                             part->field);
+        return records__fail(
+            records, part->line, why,
+            "unsupported YAML tag in \"%s\": quote a string that starts with \"!\"", part->field);
     }
     if (node->tag != NULL && strcmp(node->tag, STANDARD_TAG_PREFIX "binary") == 0) {
         part->is_base64 = true;
@@ -130,9 +131,10 @@ FALLIBLE records__yaml_next(struct records *records, struct record *out, struct 
     }
     out->line = map->line;
     if (map->kind != YAML_KIND_MAP) {
-        return records__fail(records, out->line, why,
-                             "expected a map with the fields \"key\" and \"value\", each followed "
-                             "by a colon and an ASCII space");
+        return records__fail(
+            records, out->line, why,
+            "expected a YAML map with the fields \"key\" and \"value\", each followed "
+            "by a colon and an ASCII space");
     }
     for (size_t i = 0; i < map->count; i++) {
         const struct yaml_pair *pair = &map->pairs[i];

@@ -358,9 +358,10 @@ static FALLIBLE resolve(const struct civil *civil, int64_t *seconds_out, struct 
     } else if (find_unique_zone(civil->zone_name, &east_s)) {
         *seconds_out = wall - east_s;
     } else {
-        return errf(why, ERR_INVALID,
-                    "has an unknown or ambiguous zone, %s: use UTC or an offset such as -06:00",
-                    civil->zone_name);
+        return errf(
+            why, ERR_INVALID,
+            "has the unknown or ambiguous time zone %s: use UTC or an offset such as -06:00",
+            civil->zone_name);
     }
     return ERR_OK;
 }
@@ -410,7 +411,7 @@ static FALLIBLE parse(struct slice text, int64_t now_ms, int64_t *out, struct er
         !read_date_output(copy, &civil) && !read_file_name(name, &civil)) {
         return errf(why, ERR_INVALID,
                     "is not a valid time: use '10 minutes ago', 1.5h, 10:30, 'yesterday 10:30', "
-                    "2026-12-23T10:30Z, @1798021800 or the output of date");
+                    "2026-12-23T10:30Z, @1798021800 or the output of the `date` command");
     }
     TRY(resolve(&civil, &seconds, why));
     *out = seconds * 1000 + civil.ms;

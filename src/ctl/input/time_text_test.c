@@ -174,7 +174,7 @@ TEST(time_text, accepts_an_abbreviation_with_several_meanings_only_for_the_local
     set_zone("CST-8");
     assert_string_equal(meaning("2026-12-23 10:00 CST", &out, &why), "2026-12-23T02:00:00.000Z");
     assert_string_equal(meaning("2026-12-23 10:00 IST", &out, &why), "?");
-    assert_non_null(strstr(why.text, "ambiguous zone, IST"));
+    assert_non_null(strstr(why.text, "ambiguous time zone IST"));
     buf_fini(&out);
 }
 

@@ -10,7 +10,8 @@ static const struct pflag_spec backup_flags[] = {
     {"wal-dir", 0, PFLAG_STRING, "", "WAL directory, if it is separate from the data directory",
      NULL},
     {"backup-dir", 0, PFLAG_STRING, "", "backup directory to create (required)", NULL},
-    {"backup-wal-dir", 0, PFLAG_STRING, "", "separate directory for the copy of the WAL", NULL},
+    {"backup-wal-dir", 0, PFLAG_STRING, "",
+     "directory for the backup of the WAL, if it should be outside --backup-dir", NULL},
     {"with-v3", 0, PFLAG_BOOL, "true", "also copy the v3 keys", NULL},
 };
 

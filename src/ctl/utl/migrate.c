@@ -139,10 +139,10 @@ static FALLIBLE current_version(const struct migration *migration, struct versio
     *out = version_first;
     return bolt_get(migration->meta, SLICE("term"), &row) == ERR_OK
                ? ERR_OK
-               : errf(why, ERR_INVALID,
-                      "cannot detect storage schema version: missing term information; the data is "
-                      "from etcd 3.4 or older, or has had no snapshot since then: start etcd 3.5 "
-                      "on it first");
+               : errf(
+                     why, ERR_INVALID,
+                     "cannot detect storage schema version: missing term information; the database "
+                     "still has the format of etcd 3.4 or older: run etcd 3.5 on it first");
 }
 
 /* Is there a way from one to the other? `why` has etcd's reason. */

@@ -507,8 +507,8 @@ static void place(struct digests *digests)
               takeover->why.text);
     }
     if (!is_same) {
-        fatal("resynchronized the database from the leader, but the membership changed meanwhile; "
-              "restart this member");
+        fatal("the database was resynchronized from the leader and contains a different member "
+              "list; restart this member to load it");
     }
     end_fence(digests);
 }

@@ -86,7 +86,9 @@ void server__on_rollback(struct server *server, const char *evidence)
     digests_fence(server->digests);
     enum err err = rollback_mark(server->config, server->options.env->disk, evidence, &why);
     if (err != ERR_OK) {
-        LOG_ERROR(&server->log, "cannot mark the data directory as rolled back; do not reuse it",
+        LOG_ERROR(&server->log,
+                  "the data directory is an outdated copy, and the marker file that prevents its "
+                  "reuse cannot be written; do not restart with this data directory",
                   log_error(why.text));
     }
     if (err != ERR_OK || server->config->join.count == 0 ||
@@ -116,8 +118,8 @@ static void stop_diverged(struct server *server, const struct raft_message *mess
     if (rollback_mark_diverged(server->config, server->options.env->disk, evidence.text, &why) !=
         ERR_OK) {
         LOG_ERROR(&server->log,
-                  "cannot record in the data directory that it has diverged from the cluster; do "
-                  "not restart this member with it",
+                  "this member's data has diverged from the cluster, and the marker file that "
+                  "prevents a restart cannot be written; do not restart with this data directory",
                   log_error(why.text));
     }
     /* An etcd.c leader drops this acknowledgement and logs the cause. An upstream leader would count it. */
@@ -146,8 +148,8 @@ static void stop_outgrown(struct server *server, member_id other)
 {
     struct errbuf evidence;
     errf(&evidence, ERR_OK,
-         "this member's data lists it as the only voter, but the same cluster is also running on "
-         "member %" PRIx64,
+         "this member's data is outdated: it describes a single-member cluster, but the cluster "
+         "now includes member %" PRIx64,
          other);
     server__on_rollback(server, evidence.text);
 }
@@ -192,8 +194,9 @@ void server__on_invalid_message(struct server *server, const struct raft_message
         struct errbuf evidence;
         raft_status(node_raft(server->node), &raft);
         errf(&evidence, ERR_OK,
-             "member %" PRIx64 " has acknowledged entry %" PRIu64 " in term %" PRIu64
-             ", but its WAL, which ends at entry %" PRIu64 ", no longer has it",
+             "this member (%" PRIx64
+             ") has lost acknowledged writes: it acknowledged entry %" PRIu64 " in term %" PRIu64
+             ", but its WAL now ends at entry %" PRIu64,
              server->machine->member_id, message->commit, message->term, raft.last_index);
         server__on_rollback(server, evidence.text);
     }
@@ -227,11 +230,11 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
                          server->leader == RAFT_NONE &&
                          guard->foreign_members.count >= wanted_quorum(server);
     if ((is_undersized(server) || is_superseded) && !server->config->force_new_cluster) {
-        fatal(
-            "%s in --join serves cluster %" PRIx64 ", but %s belongs to cluster %" PRIx64
-            ", which has too few available voters for --cluster-size; decide which cluster's data "
-            "to keep, and empty the data directories of the other hosts so that they join it",
-            endpoint, cluster_id, server->config->data_dir, server->machine->cluster_id);
+        fatal("the hosts in --join have formed two separate clusters: %s serves cluster %" PRIx64
+              ", and the local data directory %s belongs to cluster %" PRIx64
+              ", which has too few available voters for --cluster-size. Choose the cluster to "
+              "keep, and empty the data directories of the other cluster's members",
+              endpoint, cluster_id, server->config->data_dir, server->machine->cluster_id);
     }
     if (may_log_error(server)) {
         LOG_ERROR(&server->log,

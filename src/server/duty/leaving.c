@@ -80,7 +80,9 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
     } else if (is_list) {
         announce_removal(server);
     } else {
-        LOG_WARN(&server->log, "cannot check with another member whether this member was replaced",
+        LOG_WARN(&server->log,
+                 "failed to get the member list from a peer, which is needed to check whether a "
+                 "new member has replaced this one",
                  log_u64("status-code", answer->status), log_error(answer->why));
         ask_next_member(server);
     }

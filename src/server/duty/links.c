@@ -327,7 +327,7 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
     }
     if (tolerance_with(server, id) < tolerance_with(server, 0)) {
         return errf(why, ERR_AGAIN,
-                    "with the currently failed members or connections, promoting the learner would "
+                    "some members or peer connections are down, so promoting the learner now would "
                     "reduce the cluster's failure tolerance");
     }
     return ERR_OK;

@@ -171,11 +171,14 @@ static void survey_voters(struct server *server)
     }
     unsupported_by = differ ? unsupported_by : 0;
     if (unsupported_by != 0 && state->unsupported_by == 0) {
-        LOG_WARN(&server->log, "ignoring --leader-priority: a voter does not support it",
+        LOG_WARN(&server->log,
+                 "ignoring --leader-priority, because a voting member runs a version that does not "
+                 "support it",
                  log_hex("member-id", unsupported_by),
                  log_str("remedy", "upgrade that member, or remove the flag from all members"));
     } else if (unsupported_by == 0 && state->unsupported_by != 0 && differ) {
-        LOG_INFO(&server->log, "all voters support --leader-priority now");
+        LOG_INFO(&server->log, "--leader-priority is now in effect: every voting member runs a "
+                               "version that supports it");
     }
     state->unsupported_by = unsupported_by;
     state->is_active = differ && unsupported_by == 0;
@@ -472,7 +475,8 @@ static void explain_wait(struct server *server, const struct voter *voter)
         return;
     }
     state->explain_at = now + EXPLAIN_NS;
-    LOG_INFO(&server->log, "not transferring leadership to a member with a higher priority",
+    LOG_INFO(&server->log,
+             "postponing the leadership transfer to a member with a higher --leader-priority",
              log_hex("member-id", voter->id),
              log_str("reason", is_held(server) ? "leadership was moved manually"
                                                : fitness_reasons[voter->fitness]),

@@ -228,8 +228,8 @@ static void warn(struct server *server, const struct member *unsupported)
     if (unsupported != NULL) {
         replicas->warn_at = now + WARN_NS;
         LOG_ERROR(&server->log,
-                  "a member does not support read replicas; while that member is the leader, the "
-                  "replicas cannot serve requests",
+                  "a member runs a version without support for read replicas; they cannot serve "
+                  "requests whenever it is the leader",
                   log_hex("member-id", unsupported->id), log_str("name", unsupported->name),
                   log_str("remedy", "upgrade that member, or remove the read replicas"));
     } else if (server__runs_as_replica(server) && now - replicas->leader_seen_at >= WARN_NS) {

@@ -73,8 +73,7 @@ static void note_obstacle(struct roster *roster, member_id id, const char *reaso
     bool is_new = strcmp(obstacle->logged.text, reason) != 0;
     if (now - obstacle->logged_at >= (is_new ? QUIET_NS : LOG_REPEAT_NS)) {
         LOG_WARN(&roster->server->log,
-                 "not promoting a learner to voter yet: a precondition for automatic promotion is "
-                 "not met",
+                 "postponing the automatic promotion of a learner to a voting member",
                  log_hex("member-id", id), log_str("reason", reason));
         errf(&obstacle->logged, ERR_OK, "%s", reason);
         obstacle->logged_at = now;
@@ -262,11 +261,12 @@ static FALLIBLE check_identity(const struct roster *roster, const struct member 
                 roster->absences[k].id == voter->id && is_dead(roster, &roster->absences[k]);
         }
         if (shared != NULL && shared[0] != 0 && !is_exempt) {
-            return errf(why, ERR_AGAIN,
-                        "the learner has the same %s as voter %" PRIx64
-                        " (%.200s): change it, or remove one of the two members with `etcdctl "
-                        "member remove`",
-                        shared == learner->name ? "name" : "client URL", voter->id, shared);
+            return errf(
+                why, ERR_AGAIN,
+                "the learner cannot be promoted while its %s duplicates that of voter %" PRIx64
+                " (%.200s): change it, or remove one of the two members with `etcdctl "
+                "member remove`",
+                shared == learner->name ? "name" : "client URL", voter->id, shared);
         }
     }
     return ERR_OK;
@@ -297,8 +297,8 @@ static FALLIBLE check_for_leader(const struct roster *roster, const struct membe
     for (size_t i = 0; i < voters->count; i++) {
         struct peer_streams streams = peers_streams(server->peers, voters->ids[i]);
         if (!streams.is_dialed || !streams.is_accepted) {
-            return errf(why, ERR_AGAIN, "the learner has no connection %s voter %" PRIx64,
-                        streams.is_dialed ? "from" : "to", voters->ids[i]);
+            return errf(why, ERR_AGAIN, "the learner has no %s peer connection with voter %" PRIx64,
+                        streams.is_dialed ? "incoming" : "outgoing", voters->ids[i]);
         }
     }
     return check_identity(roster, self, why);
@@ -352,8 +352,8 @@ static void warn_if_alone(const struct server *server)
         url_map_parse(&arena, slice_str(server->config->initial_cluster), &map, NULL) == ERR_OK &&
         map.count > 1) {
         LOG_ERROR(&server->log,
-                  "this member is a single-member cluster, and shares no data with the other "
-                  "members in --initial-cluster: the flag applies only at the first start",
+                  "this member was first started as a single-member cluster and has not joined the "
+                  "other members in --initial-cluster: that flag is ignored after the first start",
                   log_hex("cluster-id", server->machine->cluster_id),
                   log_str("initial-cluster", server->config->initial_cluster),
                   log_str("remedy", "start the others with an empty data directory and --join, or "

@@ -124,12 +124,11 @@ static void tick(struct server *server)
     if ((hangs_ns > 0) != server->transfers->was_hanging) {
         server->transfers->was_hanging = hangs_ns > 0;
         if (hangs_ns > 0) {
-            LOG_WARN(
-                &server->log,
-                "a WAL write has stalled for an election timeout; until it completes, this member "
-                "does not campaign, and transfers leadership if other members can write",
-                log_duration("took", (int64_t)hangs_ns),
-                log_str("path", config_wal_dir(server->config)));
+            LOG_WARN(&server->log,
+                     "the disk is stalled: a WAL write has taken longer than the election timeout; "
+                     "this member avoids leadership until the write completes",
+                     log_duration("took", (int64_t)hangs_ns),
+                     log_str("path", config_wal_dir(server->config)));
         } else {
             LOG_INFO(&server->log, "WAL writes have resumed",
                      log_str("path", config_wal_dir(server->config)));

@@ -170,7 +170,8 @@ static void give_up(struct server_source *job)
 
 static void give_up_slow(struct server_source *job, const char *why)
 {
-    LOG_WARN(&job->server->log, "aborted a range response that was blocking compaction",
+    LOG_WARN(&job->server->log,
+             "aborted a range response to a slow client, so that compaction can continue",
              log_str("why", why), log_u64("size", reply_stream_len(job->stream)),
              log_i64("revision", reply_stream_revision(job->stream)));
     give_up(job);

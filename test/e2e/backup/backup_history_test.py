@@ -78,7 +78,7 @@ def a_proxy_costs_no_revision_and_no_timeline():
     client = Client(server)
     with Backup(proxy.url, "--snapshot-interval=100ms") as backup:
         timeline = backup.wait_current()["timeline"]
-        contains(backup.said(), "an endpoint is a gRPC proxy")
+        contains(backup.said(), "backing up through a gRPC proxy")
         for _ in range(3):
             snapshots = len(backup.snapshots())
             client.put_all((f"key{number}".encode(), b"v") for number in range(100))

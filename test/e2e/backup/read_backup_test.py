@@ -97,7 +97,7 @@ def a_write_refuses_a_time_that_the_backup_does_not_cover():
     in_gap = ("k", f"--at=@{now - 58}", "--backup", folder)
     contains(etcdctl("get", *in_gap)[2], "does not record the exact revision")
     for args, parts in ((in_gap, ("in a gap", "revision 2 at", "revision 4 at")),
-                        (("k", "--at=10s", "--backup", folder), ("after the end of the backup at revision 4", "revision 5"))):
+                        (("k", "--at=10s", "--backup", folder), ("after the end of the backup: the backup ends at revision 4", "revision 5"))):
         status, _, said = etcdctl("revert", *args, server=server)
         equal(status, 1, said)
         for part in parts:

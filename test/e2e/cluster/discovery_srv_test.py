@@ -125,7 +125,7 @@ def proxies_say_why_they_leave_out_endpoints_without_tls():
         with subprocess.Popen([ETCD, command, "start", "--discovery-srv", DOMAIN, f"--listen-addr=127.0.0.1:{free_port()}"],
                               stderr=subprocess.PIPE, text=True) as proxy:
             try:
-                while "ignored endpoints without TLS; use --insecure-discovery to accept them" not in proxy.stderr.readline():
+                while "ignored non-TLS endpoints in the DNS SRV records; use --insecure-discovery to accept them" not in proxy.stderr.readline():
                     equal(proxy.poll(), None)
             finally:
                 proxy.terminate()

@@ -150,7 +150,7 @@ def members_keep_their_address_without_join_and_after_a_restore() -> None:
         subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", backup, "--name", member.name, "--data-dir", member.data_dir,
                         "--initial-cluster", f"m1={first.peer_url},m2={second.peer_url}", "--initial-advertise-peer-urls",
                         member.peer_url], check=True, capture_output=True)
-    ends(second, f"the other members expect this one at {second.peer_url}, but it would listen on localhost only")
+    ends(second, f"this member's peer URL is {second.peer_url}, but it would listen on localhost only")
     second.words = joining
     first.flags = [f"--join={second.url}"]  # in addition to --initial-cluster
     for member in (first, second):
@@ -165,7 +165,7 @@ def members_keep_their_address_without_join_and_after_a_restore() -> None:
     shutil.rmtree(first.data_dir)
     logged = len(first.logged())
     first.start(wait=False)
-    wait_until(lambda: "--initial-cluster does not create a cluster" in first.logged()[logged:], first.logged)
+    wait_until(lambda: "--join takes precedence over --initial-cluster" in first.logged()[logged:], first.logged)
     equal(os.path.exists(os.path.join(first.data_dir, "member/wal")), False)
     first.stop()
 
@@ -298,7 +298,7 @@ def a_member_that_only_its_own_host_reaches_is_named() -> None:
     first = founder()
     first.peer_url = "http://127.0.0.1:2380"
     first.start()
-    ends(Joiner(1, first), "which is reachable only from its own host", "http://127.0.0.1:2380", "etcdctl member update")
+    ends(Joiner(1, first), "an existing member has a loopback peer URL", "http://127.0.0.1:2380", "etcdctl member update")
     first.stop()
 
 
@@ -313,10 +313,10 @@ def clusters_of_one_that_were_meant_as_one_are_noticed() -> None:
     servers[0].flags = ["--initial-cluster", ",".join(f"{server.name}={server.peer_url}" for server in servers)]
     servers[0].restart()
     end = time.monotonic() + 60
-    while "this member is a single-member cluster" not in servers[0].logged():
+    while "was first started as a single-member cluster" not in servers[0].logged():
         assert time.monotonic() < end, servers[0].logged()
         time.sleep(0.05)
-    equal("is a single-member cluster" in servers[1].logged(), False)
+    equal("was first started as a single-member cluster" in servers[1].logged(), False)
     stop(*servers)
 
 

@@ -94,7 +94,7 @@ def an_upstream_voter_disables_priorities_and_replicas():
         ours.flags.append("--leader-priority=7")
         cluster.start()
         for member in (ours, other):
-            wait_for_log(member, "ignoring --leader-priority: a voter does not support it")
+            wait_for_log(member, "ignoring --leader-priority, because a voting member runs a version that does not support it")
             wait_until(lambda: member.metric("etcdc_server_leader_priority_disabled") == 1, "the metric")
         contains(ctl(ours, "member", "list", "--status")[1],
                  f"leader priorities are disabled: member {hex_id(upstream)} does not support them")

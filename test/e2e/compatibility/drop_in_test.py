@@ -129,7 +129,7 @@ def a_directory_without_snap_files_and_first_wal_segment_starts():
     database = f"{server.data_dir}/member/snap/db"
     os.rename(database, f"{server.dir}/db")
     os.rename(f"{other.data_dir}/member/snap/db", database)
-    contains(refusal(server), "cannot be recovered from the database instead: the stored member list lacks member")
+    contains(refusal(server), "cannot be recovered from the database instead: the database and the WAL are inconsistent: the WAL lists member")
     os.replace(f"{server.dir}/db", database)
 
     for binary in [ETCD] + SERVERS:

@@ -111,7 +111,7 @@ def recover_namespaces(binary, prefix, *flags):
         new = inventory(cluster, "again")
         status, _, warnings = undelete("again", "--backup", backup.folder, check=False)
         equal(status, 1, warnings)
-        contains(warnings, f"cluster IP {taken} now belongs to {prefix}/services/specs/default/thief")
+        contains(warnings, f"cluster IP {taken} is now used by the Service {prefix}/services/specs/default/thief")
         found = inventory(cluster, "again")
         equal({name: found.get(name) for name in new}, new)
         equal([(kind, name) in found for kind, name in (("Deployment", "web"), ("Secret", "password"), ("Service", "web"))],

@@ -164,7 +164,7 @@ def gos_etcd_needs_revisions() -> None:
         server = Server(binary=binary).start()
         ctl(server, "put", "a", "one")
         equal(refused(server, "get", "a", "--at", "1m"),
-              "Error: this server does not record revision times (only etcd.c does): use --rev, or --backup\n")
+              "Error: cannot look up a time, because this server records no timestamps for revisions: use --rev, or --backup\n")
         contains(refused(server, "history", "a", "--since", "1m"), "use --since with a revision")
         contains(ctl(server, "history", "a")[1], "REVISION  CHANGE  VERSION")
         server.stop()

@@ -212,7 +212,7 @@ def a_lost_lease_is_announced_and_a_kept_one_is_not():
     permanent, lease = revision(server), call(server, "lease/grant", TTL="600")["ID"]
     put(server, "app/leader", "a", lease=lease)
     for words in (("app/", "--prefix", "--dry-run"), ("app/", "--prefix"), ("app/leader",)):
-        contains(ctl(server, "revert", *words, f"--rev={permanent}")[2], f"keeps its current lease {int(lease):016x} and will expire")
+        contains(ctl(server, "revert", *words, f"--rev={permanent}")[2], f"stays attached to its current lease {int(lease):016x}.")
     server.stop()
 
 
@@ -222,7 +222,7 @@ def bad_arguments_name_their_cause():
     for words, part in (("revert a --prefix", "needs --rev or --at"), ("revert a --rev=2 --at=1s", "are mutually exclusive"),
                         ("undelete a --rev=-1", "negative"), ("undelete a --rev=0", "positive"), ("undelete --prefix", "one key"),
                         ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid Kubernetes namespace name"),
-                        ("undelete a --etcd-prefix=/x", "needs --namespace"), ("undelete a --timeline=1", "needs --backup"),
+                        ("undelete a --etcd-prefix=/x", "with --namespace"), ("undelete a --timeline=1", "requires --backup"),
                         ("undelete --namespace=a", "--etcd-prefix"), ("revert a --rev=9", "future revision"),
                         ("ui --rev=1 --write", "read-only"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):
         contains(refused(server, *words.split()), part, words)
@@ -258,7 +258,7 @@ def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
         equal([member["clientURLs"] for member in ui.ask("/v3/cluster/member/list", {})[1]["members"]], [ui.ask("/ui/info")[1]["endpoints"]],
               "the temporary member advertises no other server's address")
         equal([kv["value"] for kv in ui.ask("/v3/kv/range", span(""))[1]["kvs"]], [b64("1"), b64("22")])
-    contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder)[2], "before the deletion of 1 of these keys")
+    contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder)[2], "and 1 of these keys were deleted later")
     equal(state(server, "app/"), {"app/a": "changed", "app/b": "22"})
     ctl(server, "revert", "", "--prefix", f"--rev={then}", "--backup", folder)
     equal(state(server), {"app/a": "1", "app/b": "22"})
@@ -402,7 +402,7 @@ def the_plan_of_a_recreated_namespace_keeps_new_objects_and_reports_what_is_lost
     equal((status, output), (1, "+ /k/persistentvolumeclaims/shop/data  (revision 2)\n+ /k/secrets/shop/s  (revision 2)\n"
                                 "Namespace shop as of revision 2: 2 created, 0 updated, 0 deleted, 0 unchanged, 6 skipped "
                                 "(dry run: nothing is written)\n"), warnings)
-    for part in ("parent was recreated", "grandchild is skipped", "cluster IP 10.0.0.7 now belongs to /k/services/specs/other/db",
+    for part in ("parent is not restored, because a new object", "grandchild is skipped", "cluster IP 10.0.0.7 is now used by the Service /k/services/specs/other/db",
                  "pv-1, which has been deleted"):
         contains(warnings, part)
     put(server, "/k/namespaces/opaque", "k8s:enc:aescbc:v1:key1:ciphertext")

@@ -219,7 +219,7 @@ def messages_that_never_end_have_a_limit():
         peer.end = time.monotonic() + 20  # sending all that may have taken its while
         refused = peer.until(lambda f: f[0] == 1 and f[1] & 1)
         equal(peer.fields(refused[2]).get("grpc-status"), "8")
-        equal(peer.fields(refused[2]).get("grpc-message"), "grpc: too many unfinished messages on this connection")
+        equal(peer.fields(refused[2]).get("grpc-message"), "grpc: too many partly received messages on this connection")
     finally:
         peer.close()
 

@@ -116,7 +116,7 @@ def the_sample_file_of_etcd_serves():
     contains(server.get("/debug/pprof/")[2], "/debug/pprof/")
     contains(server.get("/debug/pprof/cmdline")[2], "--config-file\0" + path)
     equal(server.get("/debug/pprof/heap?debug=1")[0], 200)
-    equal(lines_of(server, "setting has no effect"), [])
+    equal(lines_of(server, "ignoring an unsupported configuration setting"), [])
     server.stop()
 
 
@@ -137,7 +137,7 @@ def what_kubeadm_sets_starts_and_is_done():
     wait_for(server, "initial corruption checking passed; no corruption")
     wait_for(server, "finished peer corruption check")
     wait_for(server, "finished compaction hash check")
-    equal(lines_of(server, "setting has no effect"), [])
+    equal(lines_of(server, "ignoring an unsupported configuration setting"), [])
     equal(ctl(server, "get", "a", "--print-value-only")[1], "b\n")
     equal(ctl(server, "alarm", "list")[1], "")
     locked = [line for line in open(f"/proc/{server.process.pid}/status", encoding="ascii")
@@ -153,7 +153,7 @@ def a_command_line_of_debians_etcd_3_4_starts():
                            "--experimental-backend-bbolt-freelist-type=array"]).start()
     for name in "debug", "experimental-backend-bbolt-freelist-type":
         contains(server.logged(), f'"msg":"--{name} is removed in v3.5. Use ')
-    equal(lines_of(server, "setting has no effect")[0]["setting"], "--log-package-levels")
+    equal(lines_of(server, "ignoring an unsupported configuration setting")[0]["setting"], "--log-package-levels")
     equal(server.get("/debug/pprof/")[0], 200, "as with --log-level=debug")
     ctl(server, "put", "a", "b")
     equal(lines_of(server, "request stats")[0]["response type"], "Put")
@@ -221,7 +221,7 @@ def a_configuration_is_judged_without_a_start():
     checked("--log-outputs=etcd.log", "--auto-tls", "--listen-client-urls=https://127.0.0.1:1",
             "--advertise-client-urls=https://127.0.0.1:1")
     contains(checked("--name=m1", "--initial-cluster=m2=http://localhost:2380", status=1), "cannot bootstrap the cluster")
-    contains(checked("--auto-compaction-retention=1d", status=1), '"msg":"a setting is not valid"')
+    contains(checked("--auto-compaction-retention=1d", status=1), '"msg":"cannot start: invalid configuration"')
     contains(checked("--cert-file=/none", "--key-file=/none", "--listen-client-urls=https://127.0.0.1:1",
                      "--advertise-client-urls=https://127.0.0.1:1", status=1), '"msg":"cannot load the TLS certificates"')
     contains(checked("--auth-token=jwt,pub-key=/none,sign-method=RS256", status=1), "cannot load the JWT key")
@@ -259,7 +259,7 @@ def what_ends_a_start_has_a_title_of_its_own():
     secure = taken.url.replace("http:", "https:")
     equal(title("--listen-client-urls", secure, "--advertise-client-urls", secure, "--cert-file=/none", "--key-file=/none", *peers),
           "cannot load the TLS certificates")
-    equal(title("--auto-compaction-retention=1d", *peers), "a setting is not valid")
+    equal(title("--auto-compaction-retention=1d", *peers), "cannot start: invalid configuration")
     taken.stop()
 
 

@@ -131,7 +131,7 @@ def what_would_lose_keys_is_refused():
     source.stop()
     code, _, errors = migrate(ETCDCTL, source.data_dir)
     equal(code, 1)
-    contains(errors, "the v3 store is at revision 11, and the v2 keys begin at index")
+    contains(errors, "the v3 store has already reached revision 11, and the lowest v2 index is")
     source.start()
     equal(ctl(source, "get", "new")[1], "new\n9\n")
     source.stop()

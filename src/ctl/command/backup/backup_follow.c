@@ -197,9 +197,8 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
     if (result->status == GRPC_OK && list->n_members > 0 && list->members[0]->id == 0 &&
         !backup->is_proxied) {
         LOG_WARN(&backup->ctl->log,
-                 "an endpoint is a gRPC proxy, through which a restore of the cluster could go "
-                 "unnoticed; each backup file will be verified with a HashKV request, which loads "
-                 "the cluster; prefer the members' own endpoints");
+                 "backing up through a gRPC proxy adds load to the cluster, because each backup "
+                 "file must be verified with a HashKV request; prefer the members' own endpoints");
         backup->is_proxied = true;
     }
     if (follower->unchecked > 0 && --follower->unchecked > 0) {

@@ -234,7 +234,9 @@ static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t 
         return errf(why, ERR_AGAIN, "%s is not complete yet", what);
     }
     if (now_ms - ms > limit_ms) {
-        return errf(why, ERR_TIMEOUT, "%s is %" PRId64 " seconds old, which exceeds --older-than",
+        return errf(why, ERR_TIMEOUT,
+                    "%s is out of date: it was last updated %" PRId64
+                    " seconds ago, which exceeds --older-than",
                     what, (now_ms - ms) / MS_PER_SEC);
     }
     if (ms - now_ms > limit_ms + MS_PER_SEC) {
@@ -251,9 +253,9 @@ static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, str
     struct backup_folder *folder = &found->folder;
     TRY(check_age("the backup", status->covered.ms, now_ms, limit_ms, why));
     if (folder->timeline > status->timeline) {
-        return errf(
-            why, ERR_AGAIN,
-            "the backup has started a new timeline, which is not complete yet; check again later");
+        return errf(why, ERR_AGAIN,
+                    "the backup is starting over from a new snapshot (a new timeline), which is "
+                    "not complete yet; check again later");
     }
     backup_folder_select(folder, status->timeline);
     TRY(backup_check_newest(folder, status->covered.revision, status->snapshot,

@@ -100,8 +100,8 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     if (result->status == GRPC_OK && status->dbsizeinuse > 0 && !backup->is_stopping &&
         backup->compact_revision > backup->filed_compaction &&
         backup->restore_bytes > 2 * (uint64_t)status->dbsizeinuse + OVERSIZE_SLACK_BYTES) {
-        LOG_INFO(&backup->ctl->log, "taking a snapshot because the cluster has compacted its "
-                                    "history; this keeps a restored database small");
+        LOG_INFO(&backup->ctl->log, "taking a new backup snapshot after a compaction, so that a "
+                                    "restore does not bring back the compacted history");
         backup->is_oversized = true;
         snapshots_plan(backup->snapshots, 0);
     }
@@ -157,7 +157,8 @@ static void on_auth(struct client_call *call, const struct client_result *result
     } else {
         backup__trouble(backup, TROUBLE_AUTH, NULL);
         if (!is_same_auth(&backup->auth, status) && !backup->is_stopping && backup->needed == 0) {
-            LOG_INFO(&backup->ctl->log, "users or roles have changed; taking a snapshot");
+            LOG_INFO(&backup->ctl->log,
+                     "taking a new backup snapshot to capture changed users or roles");
             backup->is_auth_stale = true;
             snapshots_plan(backup->snapshots, 0);
         }

@@ -228,7 +228,9 @@ int backup_read_begin(struct ctl *ctl)
     struct backup_reading *reading = ctl->reading;
     struct errbuf why = {{0}};
     if (!pflag_changed(reading->wanted.flags, "backup")) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --backup");
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "--timeline selects one of the histories in a backup, so it requires --backup");
     }
     if (ctl->terminal->serve == NULL) {
         return ctl__fail(ctl, CTL_BAD_FEATURE, "--backup is not available in this build");

@@ -644,8 +644,8 @@ void recorder_stop(struct recorder *recorder)
     }
     if (recorder_is_holding(recorder)) {
         LOG_WARN(&recorder->backup->ctl->log,
-                 "discarding changes received through the gRPC proxy that could not be verified "
-                 "against the cluster",
+                 "not adding the newest changes to the backup: they came through a gRPC proxy and "
+                 "could not be verified against the cluster",
                  log_i64("after-revision", recorder->released));
         recorder->last = recorder->released;
     }

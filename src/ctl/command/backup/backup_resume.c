@@ -122,7 +122,8 @@ static void plan(struct backup *backup, struct backup_folder *folder, struct bac
     }
     if (out->why_branch == NULL && status->covered.revision > backup_folder_last(folder)) {
         LOG_ERROR(&backup->ctl->log,
-                  "the newest change files are missing from the backup directory; fetching their "
+                  "the newest incremental backup files are missing from the backup directory; "
+                  "fetching their "
                   "revisions from the cluster again",
                   log_i64("after-revision", out->from));
     }

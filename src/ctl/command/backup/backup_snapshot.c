@@ -48,7 +48,9 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     struct backup *backup = snapshots->backup;
     const Etcdserverpb__HashKVResponse *hash = reply;
     if (result->status != GRPC_OK) {
-        LOG_WARN(&backup->ctl->log, "cannot record a hash for later verification of the backup",
+        LOG_WARN(&backup->ctl->log,
+                 "the HashKV request failed; the backup snapshot is usable, but has no hash to "
+                 "verify it against",
                  log_error(result->error));
         return;
     }
@@ -154,8 +156,8 @@ static void on_stored(struct job *job)
     struct backup *backup = snapshots->backup;
     if (snapshots->err == ERR_AGAIN) {
         LOG_INFO(&backup->ctl->log,
-                 "discarding a downloaded snapshot and retrying: the member that sent it is "
-                 "lagging, or the connection changed during the download",
+                 "downloading the backup snapshot again, because it may be outdated: the member "
+                 "that sent it is lagging, or the client reconnected during the download",
                  log_i64("revision", snapshots->file.last));
         discard(snapshots);
         plan(snapshots, backup->poll_ns);

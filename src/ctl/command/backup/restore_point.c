@@ -161,7 +161,8 @@ static FALLIBLE refuse_gap(const struct backup_moment *found, struct errbuf *why
     time_text_print(found->next_ms, &sides);
     enum err err =
         errf(why, ERR_INVALID,
-             "the requested time is in a gap of the backup, between %s. For the state before "
+             "the backup has no data for the requested time, which is in a gap (between %s). For "
+             "the state before "
              "the gap, use --rev=%" PRId64 " --timeline=%s instead of --at",
              buf_cstr(&sides), found->point.revision, backup_timeline_text(found->timeline, id));
     buf_fini(&sides);

@@ -126,8 +126,8 @@ static int prepare(struct import *import, struct source *source, int64_t max_del
     records_free(&records);
     if (code == CTL_OK && import->prunes && import->input_count == 0 && max_deletes == NO_LIMIT) {
         code = ctl__fail(import->ctl, CTL_INVALID_INPUT,
-                         "%s has no keys, so --prune would delete every key with the prefix; pass "
-                         "--max-deletes to allow that",
+                         "the input %s has no keys, so --prune would delete every key with the "
+                         "prefix; to allow that, set --max-deletes=N",
                          import->name);
     }
     code = code == CTL_OK ? import__plan(import) : code;

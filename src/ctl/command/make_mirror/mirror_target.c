@@ -103,7 +103,8 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
         !base64_get(json, "dest_prefix", arena, &target_prefix) ||
         !base64_get(json, "copied_to", arena, &done->after)) {
         return ctl__fail(mirror->ctl, CTL_ERROR,
-                         "the destination's key \"%.*s\" does not contain a mirror checkpoint",
+                         "cannot resume mirroring: the checkpoint key \"%.*s\" on the destination "
+                         "cluster has an invalid value",
                          (int)mirror->checkpoint_key.len,
                          (const char *)mirror->checkpoint_key.data);
     }
@@ -233,12 +234,13 @@ static int was_moved(struct mirror *mirror, struct arena *arena,
             return code == CTL_OK ? MIRROR_RELOAD : code;
         }
     }
-    return ctl__fail(
-        mirror->ctl, CTL_ERROR,
-        "mirroring stopped: the checkpoint key \"%.*s\" on the destination cluster was %s",
-        (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-        there != NULL && there->n_kvs == 1 ? "overwritten by a mirror of another cluster"
-                                           : "deleted");
+    return ctl__fail(mirror->ctl, CTL_ERROR,
+                     "mirroring stopped: another client changed the key \"%.*s\", which records "
+                     "the mirror's progress on the destination cluster (it was %s)",
+                     (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
+                     there != NULL && there->n_kvs == 1
+                         ? "overwritten by a mirror of another cluster"
+                         : "deleted");
 }
 
 /* CTL_OK: it is done. *no_lease_out: the destination lacks one of its leases. */
@@ -321,8 +323,8 @@ static int write_all(struct mirror *mirror)
             code = tries < LEASE_TRIES
                        ? renew_leases(mirror)
                        : ctl__fail(mirror->ctl, CTL_ERROR,
-                                   "the leases that the mirror creates on the destination cluster "
-                                   "repeatedly expire or are revoked");
+                                   "mirroring stopped: leases on the destination cluster keep "
+                                   "expiring or being revoked before their keys are written");
             if (code != CTL_OK) {
                 break;
             }
