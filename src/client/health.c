@@ -148,6 +148,7 @@ static struct health_member *add_row(struct evidence *evidence, const Etcdserver
                                                                : HEALTH_MEMBER_NO_LEADER,
                                   .probe = probe,
                                   .status = is_running ? probe->status : NULL};
+    row->is_foreign = probe != NULL && is_foreign(evidence, probe);
     row->error = row->status != NULL ? "" : error_of(evidence, probe);
     return row;
 }

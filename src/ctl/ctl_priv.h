@@ -128,8 +128,6 @@ int ctl__shown(struct ctl *ctl, enum err err);
 /* ctl__setup(), then what --endpoints says, or with --cluster what the members advertise. */
 int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char *const **out,
                    size_t *count_out);
-/* Appends the line "failure tolerance: N", followed by `reason` unless that is empty. */
-void ctl__print_tolerance(uint32_t failures, const char *reason, struct buf *out);
 /* Asks one endpoint alone, within --command-timeout. rpc->reply stays NULL when it did not answer;
  * an exit code other than CTL_OK ends the command. */
 int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);

@@ -2,14 +2,9 @@
 #include "ctl/command/commands.h"
 
 #include "base/gotext.h"
-#include "base/replica_id.h"
 #include "base/url.h"
+#include "ctl/command/member_status.h"
 #include "ctl/input/goscan.h"
-#include "ctl/output/readable.h"
-
-#include "etcdc.pb-c.h"
-
-#include <stdlib.h>
 
 static const char *const consistencies[] = {"l", "s", NULL};
 
@@ -30,8 +25,6 @@ static const struct pflag_spec member_update_flags[] = {
     {"peer-urls", 0, PFLAG_STRING, "", "comma-separated peer URLs of the member", NULL},
 };
 
-#define REASON_COLUMNS 200
-
 bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializable,
                       struct ctl_rpc *rpc)
 {
@@ -44,188 +37,6 @@ bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializab
     return is_ok;
 }
 
-/* Asks the member at its client URLs, one after the other. If `*out` stays NULL, `*unknown_out` may get a more
- * precise reason than silence. */
-static int ask_member(struct ctl *ctl, const Etcdserverpb__Member *member, uint64_t cluster_id,
-                      const Etcdserverpb__StatusResponse **out, const char **unknown_out)
-{
-    int code = CTL_OK;
-    *out = NULL;
-    for (size_t i = 0; i < member->n_clienturls && *out == NULL && code == CTL_OK; i++) {
-        struct ctl_rpc rpc;
-        code = ctl__ask_status(ctl, member->clienturls[i], &rpc);
-        const Etcdserverpb__StatusResponse *status = rpc.reply;
-        const Etcdserverpb__ResponseHeader *header = status == NULL ? NULL : status->header;
-        /* The member list of a gRPC proxy has no cluster ID. */
-        if (header != NULL && cluster_id != 0 && header->cluster_id != cluster_id) {
-            *unknown_out = "another cluster responds";
-        } else if (header != NULL && cluster_id != 0 && header->member_id != member->id) {
-            *unknown_out = "another member responds";
-        } else if (status != NULL) {
-            *out = status;
-            *unknown_out = NULL;
-        } else if (rpc.error != NULL && strstr(rpc.error, "not supported for learner") != NULL) {
-            *unknown_out = "learner, status unknown"; /* A learner cannot authenticate a user. */
-        }
-    }
-    return code;
-}
-
-static const char *role_of(const Etcdserverpb__Member *member,
-                           const Etcdserverpb__StatusResponse *status)
-{
-    return status == NULL                 ? member->name[0] == '\0' ? "not started" : "no answer"
-           : status->leader == member->id ? "leader"
-           : member->islearner            ? replica_id_matches(member->id) ? "replica" : "learner"
-                                          : "follower";
-}
-
-struct standing {
-    const Etcdserverpb__Member *member;
-    const Etcdserverpb__StatusResponse *status; /* NULL: it has not answered */
-    const char *unknown;                        /* This replaces the role if it is not NULL. */
-    const Etcdcpb__Leadership *leadership; /* NULL unless it is a voter that supports priorities */
-    const Etcdcpb__FailureTolerance *tolerance; /* NULL unless it leads and reports this */
-};
-
-static int ask_leadership(struct ctl *ctl, struct standing *row)
-{
-    const Etcdserverpb__Member *member = row->member;
-    bool is_due = row->status != NULL && !member->islearner;
-    int code = CTL_OK;
-    for (size_t i = 0; is_due && code == CTL_OK && i < member->n_clienturls; i++) {
-        Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
-        struct ctl_rpc rpc = {.method = METHOD_REPORT, .request = &request};
-        request.omits_activity = true;
-        code = ctl__ask(ctl, member->clienturls[i], &rpc);
-        const Etcdcpb__ReportResponse *report = rpc.reply;
-        row->leadership = report == NULL ? NULL : report->leadership;
-        row->tolerance = report == NULL ? NULL : report->failure_tolerance;
-        is_due = report == NULL && rpc.status != GRPC_UNIMPLEMENTED;
-    }
-    return code;
-}
-
-/* Priorities are shown once a voter has another one than this default of --leader-priority. */
-#define DEFAULT_PRIORITY 1
-
-static bool uses_priorities(const struct standing *rows, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (rows[i].leadership != NULL && rows[i].leadership->priority != DEFAULT_PRIORITY) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Prints why priorities have no effect, if that is so. */
-static void print_priority_state(struct ctl *ctl, const struct standing *rows, size_t count)
-{
-    uint64_t unsupported_by = 0;
-    uint64_t hold_s = 0;
-    for (size_t i = 0; i < count; i++) {
-        const Etcdcpb__Leadership *state = rows[i].leadership;
-        if (state != NULL) {
-            unsupported_by = state->unsupported_by != 0 ? state->unsupported_by : unsupported_by;
-            hold_s = state->hold_seconds > hold_s ? state->hold_seconds : hold_s;
-        }
-    }
-    if (unsupported_by != 0) {
-        buf_printf(&ctl->out, "leader priorities are disabled: member %llx does not support them\n",
-                   (unsigned long long)unsupported_by);
-    } else if (hold_s > 0) {
-        buf_printf(&ctl->out, "leader priorities are suspended for %llu s after move-leader\n",
-                   (unsigned long long)hold_s);
-    }
-}
-
-static int by_name(const void *a, const void *b)
-{
-    const Etcdserverpb__Member *left = ((const struct standing *)a)->member;
-    const Etcdserverpb__Member *right = ((const struct standing *)b)->member;
-    int order = strcmp(left->name, right->name);
-    return order != 0 ? order : (left->id > right->id) - (left->id < right->id);
-}
-
-static void print_standing(struct ctl *ctl, const struct standing *standing, uint64_t newest,
-                           bool shows_priority)
-{
-    const Etcdserverpb__Member *member = standing->member;
-    buf_printf(&ctl->out, "%llx, %s, ", (unsigned long long)member->id, member->name);
-    for (size_t i = 0; i < member->n_clienturls; i++) {
-        buf_printf(&ctl->out, "%s%s", i == 0 ? "" : ",", member->clienturls[i]);
-    }
-    buf_printf(&ctl->out, ", %s",
-               standing->unknown != NULL ? standing->unknown : role_of(member, standing->status));
-    if (standing->status != NULL) {
-        uint64_t applied = standing->status->raftappliedindex;
-        buf_printf(&ctl->out, ", %llu behind",
-                   (unsigned long long)(applied < newest ? newest - applied : 0));
-    }
-    if (shows_priority && standing->leadership != NULL) {
-        buf_printf(&ctl->out, ", priority %llu",
-                   (unsigned long long)standing->leadership->priority);
-    }
-    buf_append_byte(&ctl->out, '\n');
-}
-
-void ctl__print_tolerance(uint32_t failures, const char *reason, struct buf *out)
-{
-    buf_printf(out, "failure tolerance: %u%s", failures, reason[0] == 0 ? "" : "; ");
-    readable_line(slice_str(reason), REASON_COLUMNS, out);
-    buf_append_byte(out, '\n');
-}
-
-/* Only the leader knows the links and the progress of all members. A deposed one may still claim to lead. */
-static void print_tolerance(struct ctl *ctl, const struct standing *rows, size_t count)
-{
-    const struct standing *leader = NULL;
-    for (size_t i = 0; i < count; i++) {
-        const Etcdserverpb__StatusResponse *status = rows[i].status;
-        if (status != NULL && status->leader == rows[i].member->id &&
-            (leader == NULL || status->raftterm > leader->status->raftterm)) {
-            leader = &rows[i];
-        }
-    }
-    if (leader == NULL || leader->tolerance == NULL) {
-        buf_printf(&ctl->out, "failure tolerance: unknown (%s)\n",
-                   leader == NULL ? "no leader has responded" : "the leader does not report it");
-    } else {
-        ctl__print_tolerance(leader->tolerance->failures, leader->tolerance->reason, &ctl->out);
-    }
-}
-
-/* member list --status. A member is behind by the entries that others have committed and it has not applied. */
-static int show_status(struct ctl *ctl, const Etcdserverpb__MemberListResponse *list)
-{
-    struct standing *rows = arena_zalloc(&ctl->arena, (list->n_members + 1) * sizeof(*rows));
-    uint64_t newest = 0;
-    if (ctl->printer.format != PRINT_SIMPLE) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--status supports only the simple output format");
-    }
-    for (size_t i = 0; i < list->n_members; i++) {
-        rows[i].member = list->members[i];
-        int code =
-            ask_member(ctl, rows[i].member, list->header == NULL ? 0 : list->header->cluster_id,
-                       &rows[i].status, &rows[i].unknown);
-        code = code == CTL_OK ? ask_leadership(ctl, &rows[i]) : code;
-        if (code != CTL_OK) {
-            return code;
-        }
-        if (rows[i].status != NULL && rows[i].status->raftindex > newest) {
-            newest = rows[i].status->raftindex;
-        }
-    }
-    qsort(rows, list->n_members, sizeof(*rows), by_name);
-    for (size_t i = 0; i < list->n_members; i++) {
-        print_standing(ctl, &rows[i], newest, uses_priorities(rows, list->n_members));
-    }
-    print_priority_state(ctl, rows, list->n_members);
-    print_tolerance(ctl, rows, list->n_members);
-    return CTL_OK;
-}
-
 static int member_list_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
@@ -235,18 +46,19 @@ static int member_list_run(const struct command_call *call)
     if (code != CTL_OK) {
         ctl__fail_text(ctl, code, buf_slice(&why));
     } else {
-        code = ctl__open(ctl, call);
+        code = ctl__setup(ctl, call);
     }
     buf_fini(&why);
+    if (code == CTL_OK && pflag_bool(call->flags, "status")) {
+        return member_status_show(ctl, is_serializable);
+    }
     struct ctl_rpc rpc;
+    code = code == CTL_OK ? ctl__connect(ctl) : code;
     if (code != CTL_OK) {
         return code;
     }
     if (!ctl__member_list(ctl, ctl->client, is_serializable, &rpc)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
-    }
-    if (pflag_bool(call->flags, "status")) {
-        return show_status(ctl, rpc.reply);
     }
     return ctl__shown(ctl, print_members(&ctl->printer, rpc.reply));
 }

@@ -1,4 +1,4 @@
-"""`etcdctl top` and GET /ui/members distinguish down, no leader and not reachable from here."""
+"""`etcdctl top`, `member list --status` and GET /ui/members distinguish down, no leader and not reachable from here."""
 import json
 import os
 import signal
@@ -41,6 +41,16 @@ def expect(server, ui, state, members, *flags):
     return seen["top"], seen["ui"]
 
 
+def listed(server, *flags):
+    """The lines of `member list --status` without IDs, names and URLs, sorted."""
+    return sorted(line.split(", ", 3)[-1] for line in ctl(server, "member", "list", "--status", *flags)[1].splitlines())
+
+
+def expect_listed_healthy(server, *flags):
+    wanted = ["failure tolerance: 1", "follower, 0 behind", "follower, 0 behind", "leader, 0 behind"]
+    wait_until(lambda: listed(server, *flags) == wanted, lambda: listed(server, *flags))
+
+
 class Hidden(Server):
     """A member whose advertised client URL leads elsewhere, as it does behind a forwarded port."""
 
@@ -62,6 +72,7 @@ def hidden_members_are_down_only_when_others_confirm_it():
         with Ui(first.url) as ui:
             _, page = expect(first, ui, "healthy", ["ok", "unreachable", "unreachable"])
             contains(next(m["error"] for m in page["members"] if m["name"] == "m3"), "another cluster responds")
+            equal({"another cluster responds", "no answer"} - set(listed(first)), set())
             text = ctl(first, "top", "--once", "--interval=100ms")[1]
             contains(text, "\ncluster: healthy\n")
             equal((text.count("not reachable from here"), "down" in text), (2, False), text)
@@ -86,6 +97,8 @@ def a_healthy_cluster_behind_a_proxy_is_healthy():
                 _, page = expect(proxy, ui, "healthy", ["ok"] * 3)
                 equal((page["viaProxy"], page["isComplete"]), (True, binary == proxy_binary == ETCD))
                 assert page["leader"] in [m["id"] for m in page["members"]], page
+            if binary == proxy_binary == ETCD:
+                expect_listed_healthy(proxy)
             proxy.stop()
             proxy = Proxy([follower], binary=proxy_binary).start()
             report = top(proxy, "--command-timeout=30s")
@@ -121,6 +134,8 @@ def the_survivor_is_recognized_although_no_login_succeeds():
         for words in (("user", "add", "root:r"), ("user", "grant-role", "root", "root"), ("user", "add", "app:a"),
                       ("auth", "enable")):
             ctl(first, *words)
+        if binary == ETCD:
+            expect_listed_healthy(first, "--user=root:r")  # Its own login must not show as lag.
         with Ui(first.url, "--user=app:a") as ui:
             expect(first, ui, "healthy", ["ok"] * 3, "--user=app:a")
             contains(top(first, "--user=app:wrong", "--dial-timeout=30s")["state"], "authentication failed")

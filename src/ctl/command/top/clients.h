@@ -5,7 +5,7 @@
 #ifndef CTL_COMMAND_TOP_CLIENTS_H
 #define CTL_COMMAND_TOP_CLIENTS_H
 
-#include "ctl/command/top/members.h"
+#include "ctl/members.h"
 
 /* A table with a row for each member. */
 void clients_show_answers(const struct members *members, struct buf *out);

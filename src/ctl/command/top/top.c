@@ -7,7 +7,7 @@
 #include "client/watcher.h"
 #include "codec/pb.h"
 #include "ctl/command/top/clients.h"
-#include "ctl/command/top/members.h"
+#include "ctl/members.h"
 #include "ctl/output/live.h"
 #include "ctl/output/readable.h"
 #include "ctl/output/width.h"
@@ -231,7 +231,7 @@ static void show_cluster(const struct top *top, struct buf *out)
                health->is_quorum_lost ? "; a majority cannot be formed until members restart" : "",
                health->note[0] == 0 ? "" : "; ", health->note);
     if (health->tolerance != NULL) {
-        ctl__print_tolerance(health->tolerance->failures, health->tolerance->reason, out);
+        members_print_tolerance(health->tolerance, out);
     }
 }
 

@@ -1,6 +1,10 @@
-#include "ctl/command/top/members.h"
+#include "ctl/members.h"
+
+#include "ctl/output/readable.h"
 
 #include <stdlib.h>
+
+#define REASON_COLUMNS 200
 
 static const char *name_of(const struct health_member *row)
 {
@@ -121,4 +125,12 @@ uint64_t members_lag(const struct member *leader, const struct member *member)
     uint64_t newest = leader->health->status->raftappliedindex;
     uint64_t applied = member->health->status->raftappliedindex;
     return newest > applied ? newest - applied : 0;
+}
+
+void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct buf *out)
+{
+    buf_printf(out, "failure tolerance: %u%s", tolerance->failures,
+               tolerance->reason[0] == 0 ? "" : "; ");
+    readable_line(slice_str(tolerance->reason), REASON_COLUMNS, out);
+    buf_append_byte(out, '\n');
 }

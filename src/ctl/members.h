@@ -1,9 +1,9 @@
-/* The rows of `etcdctl top`: the members of the most recent survey (client/survey.h), sorted by name,
- * with their rates since the survey before.
+/* The rows of `etcdctl top` and `member list --status`: the members of the most recent survey
+ * (client/survey.h), sorted by name, with their rates since the survey before.
  *
  * Threads: the loop's. */
-#ifndef CTL_COMMAND_TOP_MEMBERS_H
-#define CTL_COMMAND_TOP_MEMBERS_H
+#ifndef CTL_MEMBERS_H
+#define CTL_MEMBERS_H
 
 #include "client/survey.h"
 #include "ctl/ctl_priv.h"
@@ -44,5 +44,8 @@ const struct member *members_leader(const struct members *members);
 /* Returns the number of entries that the leader has applied and this member has not. The two respond at
  * slightly different times, so a busy member may seem to lag a little. */
 uint64_t members_lag(const struct member *leader, const struct member *member);
+
+/* Appends the line "failure tolerance: N", with the leader's reason if there is one. */
+void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct buf *out);
 
 #endif
