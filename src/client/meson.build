@@ -9,6 +9,7 @@ client_lib = static_library('client', files(
   'error.c',
   'health.c',
   'keeper.c',
+  'namespace_probe.c',
   'observer.c',
   'paging.c',
   'poller.c',

@@ -14,10 +14,11 @@ static ProtobufCBinaryData joined(struct arena *arena, struct slice prefix, Prot
     return (ProtobufCBinaryData){.len = prefix.len + key.len, .data = bytes};
 }
 
-void rewrite_range(struct arena *arena, struct slice prefix, ProtobufCBinaryData *key,
-                   ProtobufCBinaryData *range_end)
+/* As in upstream's proxy, the empty key in a transaction means the prefix itself. client/namespace_probe.h relies on that. */
+static void prefix_range(struct arena *arena, struct slice prefix, ProtobufCBinaryData *key,
+                         ProtobufCBinaryData *range_end)
 {
-    if (key->len == 0 || prefix.len == 0) {
+    if (prefix.len == 0) {
         return;
     }
     *key = joined(arena, prefix, *key);
@@ -25,6 +26,14 @@ void rewrite_range(struct arena *arena, struct slice prefix, ProtobufCBinaryData
         *range_end = pb_binary(client_prefix_end(arena, prefix)); /* up to the last of ours */
     } else if (range_end->len > 0) {
         *range_end = joined(arena, prefix, *range_end);
+    }
+}
+
+void rewrite_range(struct arena *arena, struct slice prefix, ProtobufCBinaryData *key,
+                   ProtobufCBinaryData *range_end)
+{
+    if (key->len > 0) {
+        prefix_range(arena, prefix, key, range_end);
     }
 }
 
@@ -38,17 +47,8 @@ void rewrite_strip(struct slice prefix, ProtobufCBinaryData *key)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void put_request(struct arena *arena, const struct rewriting *how,
-                        Etcdserverpb__PutRequest *put)
+static void order_range(const struct rewriting *how, Etcdserverpb__RangeRequest *range)
 {
-    ProtobufCBinaryData none = {0};
-    rewrite_range(arena, how->prefix, &put->key, &none);
-}
-
-static void range_request(struct arena *arena, const struct rewriting *how,
-                          Etcdserverpb__RangeRequest *range)
-{
-    rewrite_range(arena, how->prefix, &range->key, &range->range_end);
     range->serializable = range->serializable && !how->is_ordered;
 }
 
@@ -57,16 +57,18 @@ static void txn_request(struct arena *arena, const struct rewriting *how,
 
 static void operation(struct arena *arena, const struct rewriting *how, Etcdserverpb__RequestOp *op)
 {
+    ProtobufCBinaryData none = {0};
     switch (op->request_case) {
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE:
-        range_request(arena, how, op->request_range);
+        prefix_range(arena, how->prefix, &op->request_range->key, &op->request_range->range_end);
+        order_range(how, op->request_range);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
-        put_request(arena, how, op->request_put);
+        prefix_range(arena, how->prefix, &op->request_put->key, &none);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
-        rewrite_range(arena, how->prefix, &op->request_delete_range->key,
-                      &op->request_delete_range->range_end);
+        prefix_range(arena, how->prefix, &op->request_delete_range->key,
+                     &op->request_delete_range->range_end);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
         txn_request(arena, how, op->request_txn);
@@ -81,7 +83,7 @@ static void txn_request(struct arena *arena, const struct rewriting *how,
                         Etcdserverpb__TxnRequest *txn)
 {
     for (size_t i = 0; i < txn->n_compare; i++) {
-        rewrite_range(arena, how->prefix, &txn->compare[i]->key, &txn->compare[i]->range_end);
+        prefix_range(arena, how->prefix, &txn->compare[i]->key, &txn->compare[i]->range_end);
     }
     for (size_t i = 0; i < txn->n_success; i++) {
         operation(arena, how, txn->success[i]);
@@ -108,9 +110,13 @@ FALLIBLE rewrite_request(struct arena *arena, const struct rewriting *how, enum 
     }
     TRY(pb_decode(arena, types[kind], in, &message, why));
     if (kind == REWRITE_RANGE) {
-        range_request(arena, how, message);
+        Etcdserverpb__RangeRequest *range = message;
+        rewrite_range(arena, how->prefix, &range->key, &range->range_end);
+        order_range(how, range);
     } else if (kind == REWRITE_PUT) {
-        put_request(arena, how, message);
+        Etcdserverpb__PutRequest *put = message;
+        ProtobufCBinaryData none = {0};
+        rewrite_range(arena, how->prefix, &put->key, &none);
     } else if (kind == REWRITE_DELETE) {
         Etcdserverpb__DeleteRangeRequest *range = message;
         rewrite_range(arena, how->prefix, &range->key, &range->range_end);

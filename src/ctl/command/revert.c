@@ -1,5 +1,6 @@
 /* The commands `etcdctl revert` and `etcdctl undelete`, which print and apply the plans of
  * undo/undo.h. With --backup, ctl->client reads the backup and a second client writes the cluster. */
+#include "client/namespace_probe.h"
 #include "ctl/changes.h"
 #include "ctl/command/backup/backup_read.h"
 #include "ctl/output/progress.h"
@@ -235,6 +236,24 @@ static int check_backup(struct restore *restore)
     return code;
 }
 
+/* A backup has full key names. Behind a namespace, they would overwrite and delete unrelated keys. */
+static int check_no_namespace(struct ctl *ctl)
+{
+    struct ctl_rpc rpc = {.method = METHOD_TXN,
+                          .request = namespace_probe_request(&ctl->arena),
+                          .is_idempotent = true,
+                          .deadline = ctl__deadline(ctl)};
+    ctl__call(ctl, ctl->client, &rpc);
+    if (namespace_probe_found(rpc.status)) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "cannot restore from a backup through a gRPC proxy with --namespace: "
+                         "connect to a member, and use the full key names");
+    }
+    return rpc.status == GRPC_INVALID_ARGUMENT
+               ? CTL_OK
+               : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+}
+
 static int make_plan(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
@@ -243,6 +262,10 @@ static int make_plan(struct restore *restore)
     int code = CTL_OK;
     if (pflag_changed(restore->flags, "backup") || pflag_changed(restore->flags, "timeline")) {
         bool is_namespace = request->operation == UNDO_NAMESPACE;
+        code = check_no_namespace(ctl);
+        if (code != CTL_OK) {
+            return code;
+        }
         restore->cluster = ctl->client;
         ctl->client = NULL;
         if (is_namespace && request->revision == 0 && !has_time) {

@@ -92,6 +92,39 @@ def a_proxy_costs_no_revision_and_no_timeline():
     server.stop()
 
 
+@test
+def a_backup_is_neither_taken_nor_restored_through_a_namespace():
+    """The proxy would pass on a snapshot with full key names, and apply its prefix to watches and writes."""
+    server = Server(flags=["--bcrypt-cost=4"]).start()
+    put(server, "cfg/db", "app/cfg/db", "app/cfg/keep")
+    with Backup(server.url) as backup:
+        backup.wait_current()
+        equal(backup.stop(), 0)
+    ctl(server, "del", "cfg/db")
+    before = keys_of(server)
+    restores = (("revert", "cfg/", "--prefix", "--rev=4", "--backup", backup.folder), ("undelete", "cfg/db", "--backup", backup.folder))
+    for binary in [ETCD] + if_official("3.7"):
+        proxy = serving(Proxy([server], "--namespace=app/", binary=binary).start(wait=False))
+        folder = scratch("refused")
+        for words in (*restores, ("backup", "run", "--to", folder)):
+            status, _, error = ctl(proxy, *words, "--command-timeout=50s", check=False)
+            equal(status, 1, error)
+            contains(error, "through a gRPC proxy with --namespace")
+        equal(keys_of(server), before)
+        equal([name for name in os.listdir(folder) if name.endswith((".db", ".gz"))], [])
+        proxy.stop()
+
+    hiding, plain = Proxy([server], "--namespace=app/").start(), Proxy([server]).start()
+    # This user may not read the key that the probe compares, with or without a namespace.
+    for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app", "user grant-role app app",
+                  "role grant-permission app readwrite cfg/ --prefix", "role grant-permission app readwrite app/cfg/ --prefix", "auth enable"):
+        ctl(server, *words.split())
+    contains(ctl(hiding, "--user=app:a", "--dial-timeout=50s", *restores[0], check=False)[2], "through a gRPC proxy with --namespace")
+    equal(ctl(plain, "--user=app:a", *restores[1])[1], "OK\n")
+    for process in (hiding, plain, server):
+        process.stop()
+
+
 # ---- directories without timelines -------------------------------------------------------------
 
 def old_directory(server):

@@ -2,6 +2,7 @@
 #include "ctl/command/backup/backup_priv.h"
 
 #include "client/client_rpc.h"
+#include "client/namespace_probe.h"
 #include "codec/pb.h"
 
 #include <inttypes.h>
@@ -12,8 +13,8 @@
 struct follower {
     struct backup *backup;
     struct timer poll;
-    struct client_rpc *call; /* NULL: no poll is in flight */
-    struct client_rpc *member_list;
+    struct client_rpc *call;        /* NULL: no poll is in flight */
+    struct client_rpc *proxy_check; /* the MemberList request, or the namespace probe after it */
     size_t unchecked; /* This many endpoints must still show whether they are proxies. */
     uint64_t polls;
     struct backup_resume resume;
@@ -24,6 +25,7 @@ struct follower {
     mono_ns sent;                    /* when the last poll was sent */
     size_t unconfirmed;              /* further responses must have that ID before it is believed */
     struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
+    bool has_checked_namespace;      /* of the proxy that was found */
     bool has_changed_id;             /* the cluster ID has changed at least once */
     bool has_connected;              /* the cluster has responded at least once */
     bool has_covered;                /* since recording began, and status.json reports it */
@@ -181,17 +183,64 @@ static void start_recording(struct follower *follower, int64_t revision)
 
 static void check_for_proxy(struct follower *follower);
 
+/* Returns true if the check has to be repeated. */
+static bool is_unanswered(struct follower *follower, const struct client_result *result)
+{
+    follower->proxy_check = NULL;
+    if (result->status != GRPC_UNAVAILABLE && result->status != GRPC_DEADLINE_EXCEEDED) {
+        return false;
+    }
+    LOG_INFO(&follower->backup->ctl->log,
+             "cannot check whether the backup's endpoint is a gRPC proxy; retrying",
+             log_error(result->error));
+    return true;
+}
+
+static void check_next_endpoint(struct follower *follower)
+{
+    if (follower->unchecked > 0 && --follower->unchecked > 0) {
+        check_for_proxy(follower);
+    } else if (!recorder_is_running(follower->backup->recorder)) {
+        poll_now(follower);
+    }
+}
+
+/* Behind a namespace, snapshots contain all keys, but the watch reports only some, under other names. */
+static void on_namespace_probe(void *ctx, const struct client_result *result, void *reply)
+{
+    struct follower *follower = ctx;
+    UNUSED(reply);
+    if (is_unanswered(follower, result)) {
+        return;
+    }
+    if (namespace_probe_found(result->status)) {
+        backup__refuse(follower->backup,
+                       "cannot back up through a gRPC proxy with --namespace, which hides changes: "
+                       "use the members' own endpoints");
+        return;
+    }
+    follower->has_checked_namespace = true;
+    check_next_endpoint(follower);
+}
+
+static void check_for_namespace(struct follower *follower)
+{
+    struct ctl *ctl = follower->backup->ctl;
+    struct arena arena;
+    arena_init(&arena);
+    follower->proxy_check = client_rpc_start_idempotent_txn(
+        ctl->client, namespace_probe_request(&arena), loop_now(ctl->loop) + BACKUP_RESPONSE_NS,
+        on_namespace_probe, follower);
+    arena_fini(&arena);
+}
+
 /* A gRPC proxy responds to MemberList itself, with members that have no ID. */
 static void on_member_list(void *ctx, const struct client_result *result, void *reply)
 {
     struct follower *follower = ctx;
     struct backup *backup = follower->backup;
     const Etcdserverpb__MemberListResponse *list = reply;
-    follower->member_list = NULL;
-    if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED) {
-        LOG_INFO(&backup->ctl->log,
-                 "cannot check whether the backup's endpoint is a gRPC proxy; retrying",
-                 log_error(result->error));
+    if (is_unanswered(follower, result)) {
         return;
     }
     if (result->status == GRPC_OK && list->n_members > 0 && list->members[0]->id == 0 &&
@@ -201,10 +250,10 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
                  "file must be verified with a HashKV request; prefer the members' own endpoints");
         backup->is_proxied = true;
     }
-    if (follower->unchecked > 0 && --follower->unchecked > 0) {
-        check_for_proxy(follower);
-    } else if (!recorder_is_running(backup->recorder)) {
-        poll_now(follower);
+    if (backup->is_proxied && !follower->has_checked_namespace) {
+        check_for_namespace(follower);
+    } else {
+        check_next_endpoint(follower);
     }
 }
 
@@ -212,8 +261,8 @@ static void check_for_proxy(struct follower *follower)
 {
     struct ctl *ctl = follower->backup->ctl;
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    if (follower->member_list == NULL) {
-        follower->member_list =
+    if (follower->proxy_check == NULL) {
+        follower->proxy_check =
             client_rpc_start(ctl->client, METHOD_MEMBER_LIST, &request,
                              loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_member_list, follower);
     }
@@ -317,7 +366,7 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     backup__trouble(backup, TROUBLE_CLUSTER, NULL);
     /* The check is repeated, because an endpoint may have been down at the start. */
     if (follower->unchecked > 0 ||
-        (!backup->is_proxied && ++follower->polls % BACKUP_SLOW_POLLS == 0)) {
+        (!follower->has_checked_namespace && ++follower->polls % BACKUP_SLOW_POLLS == 0)) {
         check_for_proxy(follower);
     }
     if (follower->unchecked > 0) {
@@ -393,7 +442,7 @@ void follower_free(struct follower **follower)
     if (*follower != NULL) {
         timer_stop((*follower)->backup->ctl->loop, &(*follower)->poll);
         client_rpc_forget(&(*follower)->call);
-        client_rpc_forget(&(*follower)->member_list);
+        client_rpc_forget(&(*follower)->proxy_check);
         mem_free(*follower);
         *follower = NULL;
     }
