@@ -95,7 +95,7 @@ sim-build: deps-test
 	$(call configure,sim)
 	@$(NINJA) -C build/sim sim/sim test/week_test test/bootstrap_test
 
-sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for so many; BUG=name: a planted one
+sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for a thousand; BUG=name plants a bug
 	@tools/sim --seed $(or $(SEED),1) --count $(or $(N),$(if $(SEED),1,300)) $(if $(BUG),--bug $(BUG))
 
 install: deps ## etcd, etcdctl, etcdutl and libetcdclient, below PREFIX (/usr/local), all below DESTDIR
@@ -107,7 +107,7 @@ deb: release ## Debian packages of the server, the tools and the library in buil
 	@tools/setup deb
 	@tools/make-deb
 
-dist: deps ## an archive of programs that need nothing of the system they run on, in build/dist; ARCH=arm64 too
+dist: deps ## an archive of statically linked programs, in build/dist; ARCH=arm64 too
 	$(call configure,static)
 	@$(NINJA) -C build/static programs
 	@tools/make-dist
@@ -119,7 +119,7 @@ ifneq ($(ARCH),)
 	@tools/make-dist $(ARCH)
 endif
 
-image: dist ## a container image of it, without a container engine: build/image (OCI layout), build/image.tar
+image: dist ## a container image, without a container engine: build/image (OCI layout), build/image.tar
 	@tools/make-image $$(ls -t build/dist/*.tar.gz | head -n 1) build/image
 
 run: release ## build, then serve one member on 127.0.0.1:2379 with its data in ./default.etcd; flags in ARGS=
@@ -128,7 +128,7 @@ run: release ## build, then serve one member on 127.0.0.1:2379 with its data in 
 cluster: release ## build, then serve the three members of ./Procfile; M=etcd1 for one of them
 	@exec tools/cluster $(M)
 
-test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transcripts, stock clients; ends with a sum
+test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transcripts, stock clients; ends with a summary
 	@$(MAKE) --no-print-directory asan lint-new release failpoints sim-build
 	@tools/run-tests
 
@@ -177,7 +177,7 @@ bench: deps ## all micro-benchmarks; B=bolt for one; B=list names them
 	@$(NINJA) -C build/bench
 	@bench/bench-micro $(B)
 
-bench-compare: deps-test release ## measure beside Go etcd into bench/results; ROUNDS=5 KEYS=1000000
+bench-compare: deps-test release ## compare with upstream etcd, into bench/results; ROUNDS=5 KEYS=1000000
 	@bench/bench-compare
 	@bench/bench-cluster
 	@bench/bench-clientv3
@@ -196,7 +196,7 @@ bench-instructions: deps ## instructions of one operation each, under callgrind
 	@$(NINJA) -C build/instructions
 	@bench/bench-instructions
 
-bench-growth: deps-test release ## how cost grows, beside Go etcd; C=values for one chart
+bench-growth: deps-test release ## how cost grows, compared with upstream etcd; C=values for one chart
 	@bench/bench-growth $(C)
 
 cover: deps-test ## line coverage of the unit tests in build/cover/index.html
@@ -213,10 +213,10 @@ fmt: deps-test ## clang-format over the tree
 fmt-check:
 	@git ls-files '*.c' '*.h' | xargs clang-format --dry-run -Werror
 
-layers: ## floors and doors
+layers: ## check the include rules between layers
 	@tools/layers
 
-docs-check: ## links, files, functions and flags that the docs name are there
+docs-check: ## check the links, files, functions and flags that the docs name
 	@tools/check-docs
 
 lint-new: asan ## clang's warnings of all sources, and linters on new files

@@ -20,5 +20,5 @@ done
 echo "In line, the holder first: $(etcdctl get --prefix $name/ --keys-only --sort-by=CREATE | grep -c .) contenders."
 : >"$turns.go"
 wait
-echo "They had their turn in this order:"
+echo "The clients acquired the lock in this order:"
 cat "$turns"

@@ -368,16 +368,9 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_V2,
      AT(v2_deprecation),
      .initial = "write-only",
-     .help = "Has no effect, except that the value 'write-only-skip-check' skips the startup check "
-             "for v2 "
-             "data. Deprecated, to be "
-             "removed in v3.8.\n"
-             "Values:\n"
-             "  'write-only'             refuse to start if there is v2 content\n"
-             "  'write-only-skip-check'  do not check for v2 content. Read the 3.5 to 3.6 upgrade "
-             "guide first.\n"
-             "  'write-only-drop-data'   v2 content would be deleted\n"
-             "  'gone'                   there would be no v2 store",
+     .help = "Has no effect; --enable-v2 controls the v2 API. Accepts 'write-only', "
+             "'write-only-skip-check', 'write-only-drop-data' and 'gone'. Deprecated, to be "
+             "removed in v3.8.",
      .warning = "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default "
                 "value is enforced, ignoring user input."},
     {.section = "Security",

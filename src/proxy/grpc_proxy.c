@@ -34,7 +34,9 @@ const struct pflag_spec proxy__grpc_flags[GRPC_PROXY_FLAGS] = {
      NULL},
     {"debug", 0, PFLAG_BOOL, "false", "log at debug level", NULL},
     {"dial-keepalive-time", 0, PFLAG_DURATION, "0s",
-     "idle time before a keepalive ping to the cluster (0: never)", NULL},
+     "idle time before a keepalive ping to the cluster (0: never); with several endpoints, the "
+     "default is 10s",
+     NULL},
     {"dial-keepalive-timeout", 0, PFLAG_DURATION, "20s",
      "timeout of a keepalive ping to the cluster", NULL},
     {"discovery-srv", 0, PFLAG_STRING, "", "DNS domain whose SRV records list the endpoints", NULL},

@@ -21,7 +21,7 @@ static const struct pflag_spec history_flags[] = {
     READ_SOURCE_FLAGS,
     {"diff", 0, PFLAG_BOOL, "false", "show a diff of each decoded value against the previous one",
      NULL},
-    {"limit", 0, PFLAG_INT64, "0", "maximum number of changes, newest first (0: all)", NULL},
+    {"limit", 0, PFLAG_INT64, "0", "show only this many of the newest changes (0: all)", NULL},
     {"prefix", 0, PFLAG_BOOL, "false", "show the changes of all keys with the given prefix", NULL},
     KV_SHOW_SECRETS_FLAG,
     {"since", 0, PFLAG_TIME, "",

@@ -36,7 +36,7 @@ const ADVICE = [
   [/space exceeded/i, 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/disk-space.md for the steps.'],
   [/compacted/i, 'That revision has been compacted. Choose a later revision, or open a backup with etcdctl ui --backup.'],
   [/no leader/i, 'An election is in progress, or the member cannot reach a majority. The Cluster view shows which.'],
-  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MB by default. See docs/limits.md for all limits.'],
+  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MiB by default. See docs/limits.md for all limits.'],
   [/corrupt/i, 'Data inconsistency detected between members. See docs/reliability.md for recovery.'],
   [16, 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
   [7, 'The current user lacks the required permission. See docs/users.md to grant roles.'],

@@ -49,7 +49,7 @@ export function confirmDelete(entry, onDone) {
     'Delete', async () => {
       const result = await change(entry.key, null, entry);
       if (!result.isDone && result.current) {
-        throw new Error(`Somebody else has changed this key, at revision ${result.current.mod}. It was not deleted: review the change first.`);
+        throw new Error(`Another client has changed this key, at revision ${result.current.mod}. It was not deleted: review the change first.`);
       }
       onDone();
     });

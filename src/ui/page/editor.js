@@ -139,8 +139,8 @@ export class Editor {
 
   /** @param {Bytes} key @param {Entry | null} current @param {Bytes} mine */
   showConflict(key, current, mine) {
-    const title = !current ? 'Somebody else has deleted this key.' : !this.options.base ? 'This key exists already.'
-      : `Somebody else has changed this key, at revision ${current.mod}.`;
+    const title = !current ? 'Another client has deleted this key.' : !this.options.base ? 'This key already exists.'
+      : `Another client has changed this key, at revision ${current.mod}.`;
     replace(this.review);
     replace(this.outcome, h('div', { class: 'conflict', role: 'alert' }, h('strong', {}, title),
       h('p', {}, 'Your change has not been saved.', current && ' Current value (−) and your value (+):'),

@@ -85,7 +85,7 @@ export class KeyPanel {
     this.drawFacts(ttl);
     if (this.edited) {
       patch(this.notice, !isSameRevision(this.edited, entry) && h('p', { class: 'notice' },
-        `Somebody has ${entry ? 'changed' : 'deleted'} this key while you edit it${entry ? ` (revision ${entry.mod})` : ''}. Saving will show both.`));
+        `Another client has ${entry ? 'changed' : 'deleted'} this key since you began editing${entry ? ` (revision ${entry.mod})` : ''}. Saving will show both.`));
     } else if (!this.isLoaded || (old === null) !== (entry === null)) {
       this.drawActions();
     }

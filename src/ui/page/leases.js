@@ -100,7 +100,7 @@ export class LeasesView {
     }
     patch(this.locks, isPartial && h('p', { class: 'notice' }, `Only the first ${SHOWN_MAX} leases were searched for locks and elections.`),
       rows.length > 0 ? table(['Name', 'Kind', 'Held by', 'Waiting'], rows)
-        : !isPartial && h('p', { class: 'quiet' }, 'Nobody holds a lock or leads an election.'));
+        : !isPartial && h('p', { class: 'quiet' }, 'No client holds a lock or leads an election.'));
   }
 
   /** @param {Lease[]} leases @param {number} all */

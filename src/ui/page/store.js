@@ -161,7 +161,7 @@ export async function rename(entry, target) {
   });
   if (!answer.succeeded) {
     throw new Error(Number(answer.responses?.[0]?.response_range?.count ?? 0) > 0 ? 'A key with that name exists. Nothing was changed.'
-      : 'Somebody else has changed this key meanwhile. Nothing was changed: review the change first.');
+      : 'Another client has changed this key. Nothing was changed: review the change first.');
   }
 }
 

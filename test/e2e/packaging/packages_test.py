@@ -127,7 +127,7 @@ def a_first_installation_keeps_its_data_through_a_purge(machine=None):
     equal(os.path.exists(machine.path("var/lib/etcd")), False)
     machine.install(*ours("etcd.c-server", "etcd.c-client"))
     machine.visit("a")
-    contains(machine.run("dpkg", "--purge", "etcd.c-server"), "The data stay in /var/lib/etcd")
+    contains(machine.run("dpkg", "--purge", "etcd.c-server"), "The data in /var/lib/etcd and the user etcd were not removed")
     equal(os.path.exists(machine.path("etc/default/etcd")), False)
     machine.install(*ours("etcd.c-server"))
     machine.visit("b", "a")

@@ -560,7 +560,8 @@ int ctl__backup_verify_run(const struct command_call *call)
     code = verify(&v, pflag_bool(call->flags, "cluster"));
     if (code == CTL_OK && v.hash_checked == 0) {
         buf_printf(&ctl->out,
-                   "%zu files are intact. There is no hash of the cluster to compare with.\n",
+                   "%zu files are intact. The backup has no recorded cluster hash to verify them "
+                   "against.\n",
                    v.file_count);
     } else if (code == CTL_OK) {
         buf_printf(&ctl->out, "intact files: %zu; hashes equal to the cluster's: %zu\n",

@@ -205,7 +205,7 @@ static void show_members(const struct top *top, struct buf *out)
     size_t columns = name_columns(&top->members);
     show_cell(SLICE("MEMBER"), columns, out);
     buf_printf(out, "  %-16s  %-11s  %6s  %9s  %6s  %6s  %6s  %s\n", "ID", "ROLE", "LAG",
-               "APPLIED/S", "ANSWER", "SIZE", "IN USE", "VERSION");
+               "APPLIED/S", "RTT", "SIZE", "IN USE", "VERSION");
     for (size_t i = 0; i < top->members.count; i++) {
         const struct member *member = &top->members.list[i];
         show_cell(slice_str(member->name), columns, out);
