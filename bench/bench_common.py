@@ -15,13 +15,18 @@ import harness  # noqa: E402  pylint: disable=wrong-import-position
 
 OTHER = shutil.which(os.environ.get("OTHER", "etcd"), path="/usr/bin:" + os.environ.get("PATH", ""))
 BENCHMARK = os.path.join(harness.BUILD, "benchmark")
-SERVERS = {"etcd (Go)": OTHER, "etcd.c": harness.ETCD}
+SERVERS = {"upstream": OTHER, "etcd.c": harness.ETCD}
 GO, OURS = SERVERS
 TICKS = os.sysconf("SC_CLK_TCK")
 
 
 def say(text):
     print(text, file=sys.stderr, flush=True)
+
+
+def runs_text(count):
+    """Describes how many runs a reported figure is based on."""
+    return "single run" if count == 1 else f"medians of {count} runs"
 
 
 # ---- gRPC frames for h2load --------------------------------------------------------------------
@@ -87,7 +92,7 @@ def run_h2load(server, method, message, conns, streams, count, bytes_min=0, serv
     good = int(re.search(r"(\d+) succeeded", done.stdout).group(1))
     data = int(re.search(r"\((\d+)\) data", done.stdout).group(1))
     if good != count or data < count * bytes_min:
-        raise RuntimeError(f"not every request was answered:\n{done.stdout}")
+        raise RuntimeError(f"some requests failed or returned a short response:\n{done.stdout}")
     with open(log, encoding="utf-8") as lines:
         times = [int(line.split("\t")[2]) for line in lines]
     shutil.rmtree(folder)
@@ -146,5 +151,5 @@ def missing():
     """What cannot be done without, or None."""
     for what in (OTHER, shutil.which("h2load"), BENCHMARK if os.path.exists(BENCHMARK) else None):
         if not what:
-            return "h2load (Debian: nghttp2-client), another etcd (etcd-server) and `make release` are needed"
+            return "requires h2load (Debian: nghttp2-client), upstream etcd (etcd-server) and `make release`"
     return None
