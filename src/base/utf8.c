@@ -69,3 +69,12 @@ bool utf8_valid(struct slice text)
     }
     return true;
 }
+
+size_t utf8_printable_len(struct slice text)
+{
+    size_t len = 0;
+    while (len < text.len && text.data[len] >= 0x20 && text.data[len] < 0x7f) {
+        len++;
+    }
+    return len;
+}

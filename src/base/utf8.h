@@ -16,6 +16,8 @@ size_t utf8_decode(struct slice text, uint32_t *rune_out);
 /* Writes a character's bytes and returns how many: 1 to 4. */
 size_t utf8_encode(uint32_t rune, uint8_t *out);
 
+/* Returns the number of printable ASCII characters, 0x20 to 0x7e, at the front of `text`. */
+size_t utf8_printable_len(struct slice text);
 /* Whether all of it is UTF-8. */
 bool utf8_valid(struct slice text);
 

@@ -42,12 +42,24 @@ static bool is_zero(pb_field *field, const void *value)
     UNREACHABLE(); /* no message of etcd's has other types */
 }
 
+/* Appends the leading ASCII characters that need no escape, and returns the rest. */
+static struct slice append_plain(struct buf *out, struct slice text)
+{
+    size_t len = 0;
+    while (len < text.len && text.data[len] >= 0x20 && text.data[len] < 0x80 &&
+           text.data[len] != '"' && text.data[len] != '\\') {
+        len++;
+    }
+    buf_append(out, text.data, len);
+    return slice_skip(text, len);
+}
+
 /* protojson escapes what JSON demands and nothing else; what is no UTF-8 it would refuse to write,
  * and here becomes U+FFFD. */
 void pbjson_append_string(struct buf *out, struct slice text)
 {
     buf_append_byte(out, '"');
-    while (text.len > 0) {
+    while ((text = append_plain(out, text)).len > 0) {
         size_t len = utf8_len(text);
         uint8_t c = text.data[0];
         const char *escape = c == 0 ? NULL : strchr("\"\\\b\f\n\r\t", c);

@@ -15,7 +15,7 @@ static bool is_control(uint32_t rune)
 
 bool readable_is_text(struct slice bytes)
 {
-    while (bytes.len > 0) {
+    while ((bytes = slice_skip(bytes, utf8_printable_len(bytes))).len > 0) {
         uint32_t rune = 0;
         size_t len = utf8_decode(bytes, &rune);
         if (len == 0 || (is_control(rune) && rune != '\t' && rune != '\n' && rune != '\r')) {
@@ -53,8 +53,10 @@ static void append_escaped(struct slice text, bool is_json, struct buf *out)
 {
     while (text.len > 0) {
         uint32_t rune = 0;
-        size_t len = utf8_decode(text, &rune);
-        if (len > 0 && (rune == '\n' || rune == '\t' || !decode_is_control(rune))) {
+        size_t printable = utf8_printable_len(text);
+        size_t len = printable > 0 ? printable : utf8_decode(text, &rune);
+        if (printable > 0 ||
+            (len > 0 && (rune == '\n' || rune == '\t' || !decode_is_control(rune)))) {
             buf_append(out, text.data, len);
         } else if (is_json || rune >= 0x80) {
             buf_printf(out, "\\u%04x", rune);
