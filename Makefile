@@ -25,11 +25,12 @@ LIBDIR_OPTION = $(addprefix --libdir=lib/,$(shell cc -print-multiarch 2>/dev/nul
 OPTIONS_debug := --buildtype=debug --werror
 OPTIONS_release = --buildtype=release -Dwerror=$(WERROR) --prefix=/usr/local $(LIBDIR_OPTION) \
     -Db_lto=true -Dtests=disabled -Dbenches=false
-OPTIONS_asan := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=address,undefined \
+# -g1 is enough for stack traces, and compiles and links faster than -g.
+OPTIONS_asan := -Ddebug=false -Dc_args=-g1 -Doptimization=1 --werror -Db_sanitize=address,undefined \
     -Db_lundef=false -Dbenches=false
 OPTIONS_tsan := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=thread -Db_lundef=false \
     -Dbenches=false
-OPTIONS_failpoints := -Ddebug=true -Doptimization=1 --werror -Dfailpoints=true -Dtests=disabled \
+OPTIONS_failpoints := -Ddebug=false -Dc_args=-g1 -Doptimization=1 --werror -Dfailpoints=true -Dtests=disabled \
     -Dbenches=false
 OPTIONS_sim := -Ddebug=true -Doptimization=2 --werror -Dplanted=true -Dbenches=false
 OPTIONS_fuzz := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=address,undefined \
@@ -132,16 +133,16 @@ test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transc
 	@$(MAKE) --no-print-directory asan lint-new release failpoints sim-build
 	@tools/run-tests
 
-# End-to-end programs that have a long form, and those that put a cluster under load for TSan.
+# Unit tests and end-to-end programs that have a long form, and the programs that put a cluster under load for TSan.
+LONG_UNITS := bolt_crash bolt_txn raft_sim server_crash
 LONG_E2E := certificate_forms image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease ui_stale \
-    client_check client_programs kubernetes kubernetes_decode undo undelete_namespace patroni chaos five_members backup_storm backup_model cluster_settings same_line placement sim
+    client_check client_programs kubernetes kubernetes_decode undo undelete_namespace patroni chaos five_members backup_storm backup_model cluster_settings same_line placement runbook sim
 TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm bench_kubernetes
 
 test-long: test ## `make test`, end-to-end tests under sanitizers, long forms, every fuzz target for TIME seconds
 	@tools/setup long
 	@$(MAKE) --no-print-directory e2e-asan e2e-tsan
-	@ETCDC_LONG=1 build/asan/test/server_crash_test
-	@ETCDC_LONG=1 build/asan/test/raft_sim_test
+	@for name in $(LONG_UNITS); do ETCDC_LONG=1 build/asan/test/$${name}_test || exit; done
 	@for name in $(LONG_E2E); do ETCDC_LONG=1 tools/run-tests e2e $$name || exit; done
 	@tools/fuzz-all $(TIME)
 

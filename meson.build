@@ -31,6 +31,11 @@ if get_option('b_sanitize') != 'none'
   add_project_arguments(cc.get_supported_arguments('-Wno-format-truncation'), language: 'c')
 endif
 
+# Tests stop at the first report anyway, and checks that cannot continue compile a quarter faster.
+if get_option('b_sanitize').contains('undefined')
+  add_project_arguments('-fno-sanitize-recover=all', language: 'c')
+endif
+
 if get_option('failpoints')
   add_project_arguments('-DFAILPOINTS', language: 'c')
 endif

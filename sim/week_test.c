@@ -216,8 +216,7 @@ static void live_a_day(struct week *week, unsigned day)
 
 TEST(week, needs_no_hand)
 {
-    const char *text = getenv("ETCDC_LONG");
-    unsigned days = text != NULL && strcmp(text, "0") != 0 && text[0] != '\0' ? 7 : 1;
+    unsigned days = test_is_long() ? 7 : 1;
     struct week week = {.sim = sim_new(1), .pause_ns = USUAL_PAUSE_NS};
     boot_all(&week);
     week.host = sim_host_new(week.sim, "client");

@@ -28,8 +28,7 @@ def build_oracle(root, scratch):
         return None, "go is not installed"
     if not os.path.isdir(os.path.join(GOPATH, "src", PACKAGE)):
         return None, "the package golang-github-coreos-bbolt-dev is not installed"
-    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="",
-               GOCACHE=os.path.join(scratch, "cache"), HOME=scratch)
+    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="-trimpath", CGO_ENABLED="0")
     target = os.path.join(scratch, "bboltcheck")
     source = os.path.join(root, "test/go/bboltcheck/main.go")
     subprocess.run([go, "build", "-o", target, source], env=env, check=True)

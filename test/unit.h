@@ -39,5 +39,7 @@ const char *test_dir(void);
 
 /* Environment variable REWRITE=1: transcript tests write what they got. */
 bool test_rewrite(void);
+/* Environment variable ETCDC_LONG=1 (make test-long): random tests use more seeds. */
+bool test_is_long(void);
 
 #endif

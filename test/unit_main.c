@@ -45,6 +45,12 @@ bool test_rewrite(void)
     return value != NULL && strcmp(value, "1") == 0;
 }
 
+bool test_is_long(void)
+{
+    const char *value = getenv("ETCDC_LONG");
+    return value != NULL && value[0] != '\0' && strcmp(value, "0") != 0;
+}
+
 static int remove_entry(const char *path, const struct stat *info, int kind, struct FTW *walk)
 {
     (void)info;

@@ -54,17 +54,12 @@ static uint64_t number_from(const char *variable, uint64_t otherwise)
     return text == NULL ? otherwise : strtoull(text, NULL, 10);
 }
 
-static bool is_long(void)
-{
-    return number_from("ETCDC_LONG", 0) != 0;
-}
-
 TEST(raft_sim, whatever_goes_wrong_members_never_disagree)
 {
     struct sim_totals totals = {0};
     enum raft_bug bug = (enum raft_bug)number_from("BUG", RAFT_BUG_NONE);
     uint64_t one = number_from("SEED", 0);
-    uint64_t count = one != 0 ? 1 : number_from("SEEDS", is_long() ? SEEDS_LONG : SEEDS);
+    uint64_t count = one != 0 ? 1 : number_from("SEEDS", test_is_long() ? SEEDS_LONG : SEEDS);
     for (uint64_t i = 0; i < count; i++) {
         sim_live(one != 0 ? one : i + 1, bug, STEPS, &totals);
     }

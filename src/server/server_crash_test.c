@@ -36,12 +36,6 @@ struct crash {
     unsigned half_txns;  /* of a Txn's */
 };
 
-static bool wants_all(void)
-{
-    const char *asked = getenv("ETCDC_LONG");
-    return asked != NULL && asked[0] != '\0' && asked[0] != '0';
-}
-
 static const char *key_name(unsigned k)
 {
     static char name[8];
@@ -360,7 +354,7 @@ static void run(uint64_t seed, uint64_t apply_units)
     c.config->max_wals = 1;
     c.config->max_snapshots = 1;
     c.compact_acknowledged = -1;
-    c.is_long = wants_all();
+    c.is_long = test_is_long();
     sim_rng_init(&c.rng, seed);
     world_open_small(&c.world, c.config, sim_disk_new(), SEGMENT_BYTES);
     if (apply_units > 0) {
@@ -400,8 +394,7 @@ TEST(server_crash, every_acknowledged_write_is_there_after_a_power_cut_or_a_kill
 TEST(server_crash, with_other_seeds_too)
 {
     run(2, 0);
-    run(3, 0);
-    for (uint64_t seed = 4; wants_all() && seed <= 10; seed++) {
+    for (uint64_t seed = 3; test_is_long() && seed <= 10; seed++) {
         run(seed, 0);
     }
 }
@@ -409,7 +402,9 @@ TEST(server_crash, with_other_seeds_too)
 TEST(server_crash, in_the_middle_of_an_entry_that_spans_turns_too)
 {
     run(4, 1);
-    run(5, 1);
+    if (test_is_long()) {
+        run(5, 1);
+    }
 }
 
 /* The first start: before there is anything to acknowledge. */

@@ -300,7 +300,7 @@ static const struct bolt_options small_pages = {.no_freelist_sync = true, .page_
 
 TEST(bolt_crash, at_every_call_leaves_the_old_or_the_new_state)
 {
-    for (uint64_t seed = 1; seed <= 3; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 3 : 1); seed++) {
         crash_everywhere((struct bolt_options){0}, seed);
         crash_everywhere(small_pages, seed);
     }
@@ -311,7 +311,7 @@ TEST(bolt_crash, while_the_file_shrinks_leaves_the_old_or_the_new_state)
 {
     struct bolt_options options = small_pages;
     options.growth_bytes = options.page_size;
-    for (uint64_t seed = 7; seed <= 8; seed++) {
+    for (uint64_t seed = 7; seed <= (test_is_long() ? 8 : 7); seed++) {
         crash_everywhere(options, seed);
     }
     options.no_freelist_sync = false;
@@ -321,7 +321,7 @@ TEST(bolt_crash, while_the_file_shrinks_leaves_the_old_or_the_new_state)
 
 TEST(bolt_crash, a_failed_call_stops_writing_and_keeps_the_file_whole)
 {
-    for (uint64_t seed = 4; seed <= 5; seed++) {
+    for (uint64_t seed = 4; seed <= (test_is_long() ? 5 : 4); seed++) {
         fail_everywhere((struct bolt_options){0}, seed);
         fail_everywhere(small_pages, seed);
     }

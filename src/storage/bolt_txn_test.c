@@ -123,14 +123,14 @@ static void run(uint64_t seed, const char *kind, struct bolt_options options, un
 
 TEST(bolt_txn, random_changes_agree_with_the_model)
 {
-    for (uint64_t seed = 1; seed <= 6; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 6 : 2); seed++) {
         run(seed, "even", (struct bolt_options){.no_sync = true}, 40, 200);
     }
 }
 
 TEST(bolt_txn, random_changes_on_small_pages)
 {
-    for (uint64_t seed = 11; seed <= 14; seed++) {
+    for (uint64_t seed = 11; seed <= (test_is_long() ? 14 : 11); seed++) {
         run(seed, "growing", (struct bolt_options){.no_sync = true, .page_size = 1024}, 30, 1000);
         run(seed, "shrinking", (struct bolt_options){.no_sync = true, .page_size = 1024}, 60, 300);
     }
@@ -138,14 +138,14 @@ TEST(bolt_txn, random_changes_on_small_pages)
 
 TEST(bolt_txn, random_nested_buckets)
 {
-    for (uint64_t seed = 21; seed <= 28; seed++) {
+    for (uint64_t seed = 21; seed <= (test_is_long() ? 28 : 23); seed++) {
         run(seed, "nested", (struct bolt_options){.no_sync = true}, 60, 60);
     }
 }
 
 TEST(bolt_txn, random_changes_without_a_map)
 {
-    for (uint64_t seed = 31; seed <= 33; seed++) {
+    for (uint64_t seed = 31; seed <= (test_is_long() ? 33 : 31); seed++) {
         run(seed, "even", (struct bolt_options){.no_sync = true, .no_map = true}, 40, 200);
         run(seed, "nested", (struct bolt_options){.no_sync = true, .no_map = true}, 40, 60);
     }
@@ -153,7 +153,7 @@ TEST(bolt_txn, random_changes_without_a_map)
 
 TEST(bolt_txn, random_changes_with_etcds_options)
 {
-    for (uint64_t seed = 41; seed <= 43; seed++) {
+    for (uint64_t seed = 41; seed <= (test_is_long() ? 43 : 41); seed++) {
         run(seed, "growing",
             (struct bolt_options){
                 .no_sync = true, .no_freelist_sync = true, .initial_map_size = 1ull << 33},

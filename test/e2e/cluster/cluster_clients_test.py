@@ -18,8 +18,7 @@ def go_program():
     if not os.path.isdir(os.path.join(GOPATH, "src/go.etcd.io/etcd/clientv3/concurrency")):
         raise Skip("golang-etcd-server-dev is not installed")
     program = os.path.join(scratch("go"), "failover")
-    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="", CGO_ENABLED="0",
-               GOCACHE=os.environ.get("GOCACHE", "/var/tmp/etcdc-go-cache"))
+    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="-trimpath", CGO_ENABLED="0")
     subprocess.run(["go", "build", "-o", program, os.path.join(ROOT, "test/go/failover/main.go")], env=env, check=True)
     return program
 

@@ -54,7 +54,7 @@ def seeds_with_priorities_and_a_replica_go_well() -> None:
 
 @test
 def a_seed_does_the_same_twice() -> None:
-    status, text = simulate("--twice", "20")
+    status, text = simulate("--twice", "20" if long_form() else "8")
     equal(status, 0, text)
 
 

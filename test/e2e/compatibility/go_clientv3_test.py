@@ -24,8 +24,7 @@ def main():
     if not os.path.isdir(os.path.join(GOPATH, "src/go.etcd.io/etcd/clientv3/concurrency")):
         skip("golang-etcd-server-dev is not installed")
     program = os.path.join(scratch("go"), "clientv3")
-    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="", CGO_ENABLED="0",
-               GOCACHE=os.environ.get("GOCACHE", "/var/tmp/etcdc-go-cache"))
+    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="-trimpath", CGO_ENABLED="0")
     built = subprocess.run(["go", "build", "-o", program, os.path.join(ROOT, "test/go/clientv3/main.go")],
                            env=env, text=True, capture_output=True, check=False)
     if built.returncode != 0:

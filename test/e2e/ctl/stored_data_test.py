@@ -9,16 +9,16 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from harness import ETCDCTL, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test
+from harness import ETCD, ETCDCTL, IS_SANITIZED, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from faster import Faster
 
 
 def on_all(function: Callable[[Server], None]) -> Callable[[], None]:
-    """The test runs with one server after the other, each empty."""
+    """The test runs with one server after the other, each empty. A sanitizer build runs it with ours only."""
     def with_each() -> None:
-        for binary in binaries():
+        for binary in [ETCD] if IS_SANITIZED else binaries():
             server = Server(binary=binary).start()
             try:
                 function(server)

@@ -7,9 +7,10 @@ import signal
 import time
 import urllib.request
 
-from harness import BUILD, ROOT, Skip, alarm_comes, contains, ctl, equal, official, run, scratch, test
+from harness import BUILD, LONG_ONLY, ROOT, Skip, alarm_comes, contains, ctl, equal, official, run, scratch, test
 from alone import be_alone, need_to_be_alone
 from cluster import Load, same_state
+from datadir import long_form
 from docs_session import Shell, sessions
 from mounts import fill, mounted
 
@@ -174,6 +175,8 @@ class Machines:
 
 def go_programs(version: str) -> str:
     """The folder of Go's etcd and etcdctl. 3.4: Debian's."""
+    if version in ("3.5", "3.6") and not long_form():
+        raise Skip(LONG_ONLY)  # membership_test.py migrates from these two as well
     if version != "3.4":
         return official(version)
     folder = scratch("go")
@@ -246,6 +249,11 @@ def a_lost_majority_of_3_5() -> None:
 @test
 def a_lost_majority_of_3_6() -> None:
     a_lost_majority(go_programs("3.6"))
+
+
+@test
+def a_lost_majority_of_3_7() -> None:
+    a_lost_majority(go_programs("3.7"))
 
 
 @test

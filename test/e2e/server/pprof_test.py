@@ -34,7 +34,8 @@ def profiled(server, seconds):
 
 
 def top(url):
-    environment = dict(os.environ, PPROF_TMPDIR=scratch("pprof"), PPROF_BINARY_PATH="/nowhere")
+    environment = dict(os.environ, PPROF_TMPDIR=scratch("pprof"), PPROF_BINARY_PATH="/nowhere",
+                       GOFLAGS="-trimpath", CGO_ENABLED="0")
     done = subprocess.run([which("go"), "tool", "pprof", "-top", "-nodecount=1000", url], capture_output=True, text=True,
                           env=environment, timeout=240, check=False)
     equal(done.returncode, 0, done.stderr)

@@ -52,8 +52,7 @@ def build_oracle(tmp):
     if shutil.which("go") is None or not os.path.isdir(f"{GOPATH}/src/go.etcd.io/etcd/wal"):
         return None, "no Go toolchain or no golang-etcd-server-dev"
     out = os.path.join(tmp, "waldump")
-    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="")
-    env.setdefault("GOCACHE", "/var/tmp/etcdc-go-cache")
+    env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="-trimpath", CGO_ENABLED="0")
     done = run("go", "build", "-o", out, "main.go", cwd=os.path.join(ROOT, "test/go/waldump"), env=env)
     assert done.returncode == 0, "test/go/waldump does not build: " + done.stderr
     return out, ""

@@ -37,8 +37,7 @@ def bboltcheck():
         _bbolt.append(None)
         if shutil.which("go") and os.path.isdir(f"{GOPATH}/src/go.etcd.io/bbolt"):
             out = os.path.join(scratch("go"), "bboltcheck")
-            env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="")
-            env.setdefault("GOCACHE", "/var/tmp/etcdc-go-cache")
+            env = dict(os.environ, GO111MODULE="off", GOPATH=GOPATH, GOFLAGS="-trimpath", CGO_ENABLED="0")
             done = subprocess.run(["go", "build", "-o", out, "main.go"], env=env, text=True, capture_output=True,
                                   cwd=os.path.join(ROOT, "test/go/bboltcheck"), check=False)
             equal(done.returncode, 0, f"test/go/bboltcheck does not build: {done.stderr}")
