@@ -120,7 +120,7 @@ static void on_changed(struct server_request *request)
     } else if (request->status == STATUS_MEMBER_EXISTS) {
         v2__reply_message(call->web, call->http, 409, false, "membership: ID exists");
     } else {
-        LOG_WARN(server_log(call->web->api->server), "v2 membership change failed",
+        LOG_WARN(server_log(call->web->api->server), "a request to the /v2/members API failed",
                  log_str("request", request_kind_name(request->kind)),
                  log_str("remote", http_peer(call->http)),
                  log_error(status_row(request->status)->text));

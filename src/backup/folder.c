@@ -255,8 +255,9 @@ static FALLIBLE no_snapshot(const struct backup_folder *folder, struct errbuf *w
                     folder->path);
     }
     return errf(why, ERR_NOT_FOUND,
-                "%s: timeline %s has no snapshot; choose another with --timeline", folder->path,
-                backup_timeline_text(folder->timeline, id));
+                "%s: the selected part of the backup (timeline %s) has no snapshot; see `etcdctl "
+                "backup list`, and choose another with --timeline",
+                folder->path, backup_timeline_text(folder->timeline, id));
 }
 
 /* The oldest snapshot behind a revision; NULL: there is none. */

@@ -182,7 +182,8 @@ static FALLIBLE ambiguous(const struct lookup *l)
             l->folder->path, l->reliable.point.revision, l->rival.point.revision);
     }
     return errf(l->why, ERR_INVALID,
-                "%s: the time is ambiguous: timelines %s and %s both cover it; specify --timeline",
+                "%s: the time is ambiguous: the cluster was restored, and the backup has two "
+                "histories for that time (timelines %s and %s); choose one with --timeline",
                 l->folder->path, backup_timeline_text(l->reliable.timeline, first),
                 backup_timeline_text(l->rival.timeline, second));
 }

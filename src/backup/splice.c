@@ -41,11 +41,11 @@ static FALLIBLE check_listed(struct backup_folder *folder, struct period *period
     rows.database = backup_folder_path(folder, period->next);
     rows.folder = NULL;
     TRY(backup_rows_sum_live(&rows, period->last, &taken, why));
-    return replayed == taken
-               ? ERR_OK
-               : errf(why, ERR_CORRUPT,
-                      "%s: the snapshot does not match the change files recorded before it",
-                      rows.database);
+    return replayed == taken ? ERR_OK
+                             : errf(why, ERR_CORRUPT,
+                                    "%s: the backup is inconsistent: this snapshot does not match "
+                                    "the incremental files before it",
+                                    rows.database);
 }
 
 /* A running service merges files more often than a large backup can be read, so each period gets its own listing. */

@@ -543,8 +543,9 @@ FALLIBLE url_map_parse(struct arena *arena, struct slice text, struct url_map *o
 {
     size_t most = count_parts(text);
     if (most > URL_COUNT_MAX) {
-        return errf(why, ERR_INVALID, "a cluster may have at most %d URLs, this one has %zu",
-                    URL_COUNT_MAX, most);
+        return errf(why, ERR_INVALID,
+                    "the initial cluster may list at most %d peer URLs, but has %zu", URL_COUNT_MAX,
+                    most);
     }
     if (text.len > 0 && memchr(text.data, 0, text.len) != NULL) {
         return errf(why, ERR_INVALID, "a member name must not contain a NUL byte");

@@ -11,16 +11,15 @@
     {                                                                                              \
         .name = "experimental-" flag, .kind = CONFIG_KIND_##type, AT(member),                      \
         .initial = default_value, .shown = default_shown,                                          \
-        .help = "Deprecated alias of --" flag ". Removed in v3.7.", .successor = flag,             \
-        .warning = PAST(flag),                                                                     \
+        .help = "Deprecated alias of --" flag ".", .successor = flag, .warning = PAST(flag),       \
     }
 
 /* The row of a flag that is a feature gate today. Of some etcd says that they are past. */
-#define PAST_GATE(flag, id, feature, default_value, text)                                          \
+#define PAST_GATE(flag, id, feature, default_value, effect, text)                                  \
     {                                                                                              \
         .name = "experimental-" flag, .kind = CONFIG_KIND_GATE, AT(gates[CONFIG_GATE_##id]),       \
         .initial = default_value,                                                                  \
-        .help = "Deprecated form of --feature-gates=" feature "=true. Removed in v3.7.",           \
+        .help = effect " Deprecated: use --feature-gates=" feature "=true.",                       \
         .successor = "feature-gates", .gate = CONFIG_GATE_##id, .warning = text,                   \
     }
 #define GATE_WARNING(flag, feature)                                                                \
@@ -120,7 +119,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_STRING,
      AT(backend_freelist_type),
      .shown = "map",
-     .help = "Deprecated alias of --backend-bbolt-freelist-type. Removed in v3.5.",
+     .help = "Deprecated alias of --backend-bbolt-freelist-type.",
      .successor = "backend-bbolt-freelist-type",
      .warning = "--experimental-backend-bbolt-freelist-type is removed in v3.5. Use "
                 "'--backend-bbolt-freelist-type' instead."},
@@ -495,7 +494,7 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_BOOL,
      AT(peer_tls.skip_client_san_verify),
      .initial = "false",
-     .help = "Deprecated alias of --peer-skip-client-san-verification. Removed in v3.7.",
+     .help = "Deprecated alias of --peer-skip-client-san-verification.",
      .successor = "peer-skip-client-san-verification"},
     {.name = "self-signed-cert-validity",
      .kind = CONFIG_KIND_UINT,
@@ -588,13 +587,13 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_BOOL,
      AT(debug),
      .initial = "false",
-     .help = "Deprecated form of --log-level=debug. Removed in v3.5.",
+     .help = "Log at debug level. Deprecated: use --log-level=debug.",
      .warning = "--debug is removed in v3.5. Use '--log-level=debug' instead."},
     {.name = "log-package-levels",
      .kind = CONFIG_KIND_STRING,
      AT(log_package_levels),
      .shown = "",
-     .help = "Has no effect: per-package log levels are not supported. Removed in v3.5."},
+     .help = "Has no effect: per-package log levels are not supported."},
     {.name = "log-format",
      .kind = CONFIG_KIND_STRING,
      AT(log_format),
@@ -623,7 +622,7 @@ const struct config_row config__rows[] = {
      AT(warning_unary_request_duration_ns),
      .initial = "0",
      .shown = "300ms",
-     .help = "Deprecated alias of --warning-unary-request-duration. Removed in v3.7.",
+     .help = "Deprecated alias of --warning-unary-request-duration.",
      .successor = "warning-unary-request-duration"},
     {.section = "Experimental distributed tracing",
      .name = "enable-distributed-tracing",
@@ -665,7 +664,8 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_GATE,
      AT(gates[CONFIG_GATE_INITIAL_CORRUPT_CHECK]),
      .initial = "false",
-     .help = "Deprecated form of --feature-gates=InitialCorruptCheck=true. Removed in v3.7.",
+     .help = "Compare data with the other members before serving clients. Deprecated: use "
+             "--feature-gates=InitialCorruptCheck=true.",
      .successor = "feature-gates",
      .gate = CONFIG_GATE_INITIAL_CORRUPT_CHECK},
     {.name = "corrupt-check-time",
@@ -675,6 +675,8 @@ const struct config_row config__rows[] = {
      .help = "Interval between data inconsistency checks across members; 0 disables them."},
     PAST_NAME("corrupt-check-time", DURATION, corrupt_check_time_ns, "0s", NULL),
     PAST_GATE("compact-hash-check-enabled", COMPACT_HASH_CHECK, "CompactHashCheck", "false",
+              "The leader periodically compares the members' hashes at the last compaction to "
+              "detect data inconsistency.",
               GATE_WARNING("compact-hash-check-enabled", "CompactHashCheck")),
     {.name = "compact-hash-check-time",
      .kind = CONFIG_KIND_DURATION,
@@ -682,9 +684,13 @@ const struct config_row config__rows[] = {
      .initial = "1m",
      .help = "Interval between comparisons of the members' compaction hashes."},
     PAST_NAME("compact-hash-check-time", DURATION, compact_hash_check_time_ns, "1m", NULL),
-    PAST_GATE("enable-lease-checkpoint", LEASE_CHECKPOINT, "LeaseCheckpoint", "false", NULL),
+    PAST_GATE("enable-lease-checkpoint", LEASE_CHECKPOINT, "LeaseCheckpoint", "false",
+              "Replicate the remaining TTL of leases, so that a leader change does not reset it.",
+              NULL),
     PAST_GATE("enable-lease-checkpoint-persist", LEASE_CHECKPOINT_PERSIST, "LeaseCheckpointPersist",
-              "false", NULL),
+              "false",
+              "Store the remaining TTL of leases on disk, so that a restart does not reset it.",
+              NULL),
     {.name = "compaction-batch-limit",
      .kind = CONFIG_KIND_INT,
      AT(compaction_batch_limit),
@@ -716,6 +722,7 @@ const struct config_row config__rows[] = {
     PAST_NAME("warning-apply-duration", DURATION, warning_apply_duration_ns, "100ms", NULL),
     PAST_GATE("txn-mode-write-with-shared-buffer", TXN_MODE_WRITE_WITH_SHARED_BUFFER,
               "TxnModeWriteWithSharedBuffer", "true",
+              "Has no effect: this server does not use that buffer.",
               GATE_WARNING("txn-mode-write-with-shared-buffer", "TxnModeWriteWithSharedBuffer")),
     {.name = "bootstrap-defrag-threshold-megabytes",
      .kind = CONFIG_KIND_UINT,
@@ -753,12 +760,12 @@ const struct config_row config__rows[] = {
      .kind = CONFIG_KIND_UINT,
      AT(snapshot_catchup_entries),
      .initial = "5000",
-     .help = "Deprecated alias of --snapshot-catchup-entries. Removed in v3.7.",
+     .help = "Deprecated alias of --snapshot-catchup-entries.",
      .key = "experimental-snapshot-catch-up-entries",
      .successor = "snapshot-catchup-entries",
      .warning = PAST("snapshot-catchup-entries")},
     PAST_GATE("stop-grpc-service-on-defrag", STOP_GRPC_SERVICE_ON_DEFRAG, "StopGRPCServiceOnDefrag",
-              "false", NULL),
+              "false", "Has no effect: defragmentation does not block requests.", NULL),
     {.section = "Unsafe feature",
      .name = "force-new-cluster",
      .kind = CONFIG_KIND_BOOL,

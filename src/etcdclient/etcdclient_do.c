@@ -161,7 +161,8 @@ int etcd_do_with(struct etcd_client *client, const struct etcd_op *asked,
         return code;
     }
     if (asked == NULL) {
-        return etcd__error(error, ETCD_INVALID_ARGUMENT, "the request argument must not be NULL");
+        return etcd__error(error, ETCD_INVALID_ARGUMENT,
+                           "libetcdclient was called with a NULL request pointer");
     }
     op_init(&op, client, asked, limits);
     code = etcd__call_wait(&op.call, error);

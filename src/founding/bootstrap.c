@@ -404,8 +404,10 @@ static FALLIBLE check_may_join(const struct bootstrap *bootstrap, struct errbuf 
     if (bootstrap->peer_count == 0) {
         return ERR_OK;
     }
-    return errf(why, ERR_AGAIN, "a cluster exists, but the peer URL %s does not respond: %s",
-                bootstrap->peers[0].url, bootstrap->peers[0].error);
+    return errf(
+        why, ERR_AGAIN,
+        "cannot join the existing cluster yet: its member at the peer URL %s does not respond: %s",
+        bootstrap->peers[0].url, bootstrap->peers[0].error);
 }
 
 static const char *shared_peer_url(const struct member *a, const struct member *b)
@@ -441,11 +443,15 @@ static FALLIBLE add_host(const struct bootstrap *bootstrap, const struct host_po
                         other->endpoint, poll->endpoint, poll->member.name);
         }
     }
-    if (member_set_count(members) == RAFT_MEMBERS_MAX || poll->member.id == RAFT_NONE ||
-        member_set_add(members, &poll->member) != ERR_OK) {
-        return errf(why, ERR_AGAIN,
-                    "%s reported an invalid or duplicate member ID, or --join lists too many hosts",
-                    poll->endpoint);
+    if (member_set_count(members) == RAFT_MEMBERS_MAX) {
+        return errf(why, ERR_AGAIN, "cannot bootstrap the cluster: --join lists more than %d hosts",
+                    RAFT_MEMBERS_MAX);
+    }
+    if (poll->member.id == RAFT_NONE || member_set_add(members, &poll->member) != ERR_OK) {
+        return errf(
+            why, ERR_AGAIN,
+            "cannot bootstrap the cluster: the host %s reported an invalid or duplicate member ID",
+            poll->endpoint);
     }
     return ERR_OK;
 }
@@ -469,13 +475,14 @@ static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_se
     }
     if (member_set_find(members, bootstrap->plan.member_id) == NULL) {
         return errf(why, ERR_AGAIN,
-                    "this host cannot take part in bootstrapping the cluster, because its own "
-                    "--join does not list it");
+                    "to bootstrap a new cluster, --join must list all of its hosts, but this host "
+                    "is missing from the list");
     }
     if (member_set_count(members) < size) {
         return errf(why, ERR_AGAIN,
-                    "--join lists %zu distinct hosts, but the cluster size is %" PRIu64
-                    ": one host is listed under two names",
+                    "cannot bootstrap the cluster: the URLs in --join lead to only %zu different "
+                    "hosts, but %" PRIu64
+                    " are required; check whether two of the URLs belong to the same host",
                     member_set_count(members), size);
     }
     return ERR_OK;
@@ -504,9 +511,9 @@ static FALLIBLE change_plan(struct bootstrap *bootstrap, struct member_set *memb
     bootstrap->plan.cluster_id = cluster_id_of(members);
     bootstrap->pause_ns = PAUSE_MIN_NS;
     TRY(join_record_save(bootstrap->config, bootstrap->env->disk, &bootstrap->plan, why));
-    return errf(
-        why, ERR_AGAIN,
-        "no host has data, but the hosts have not yet confirmed that their --join lists match");
+    return errf(why, ERR_AGAIN,
+                "about to bootstrap a new cluster; waiting for all hosts to confirm that their "
+                "--join lists match");
 }
 
 /* `*out` stays zero if this host has to join. ERR_AGAIN: `why` has the reason for another round. */

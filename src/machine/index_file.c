@@ -202,7 +202,7 @@ static FALLIBLE block_read(struct index_reader *reader, struct slice *out, struc
     uint32_t len = get_le32(head);
     reader->at += sizeof(head);
     if (len == 0 || len > reader->size - reader->at) {
-        return errf(why, ERR_CORRUPT, "the saved key index is truncated");
+        return errf(why, ERR_CORRUPT, "the index cache file (member/index) is truncated");
     }
     buf_reset(&reader->block);
     TRY(file_pread_all(reader->file, buf_extend(&reader->block, len), len, reader->at, why));
@@ -210,7 +210,7 @@ static FALLIBLE block_read(struct index_reader *reader, struct slice *out, struc
     *out = buf_slice(&reader->block);
     return crc32c(0, out->data, out->len) == get_le32(head + 4)
                ? ERR_OK
-               : errf(why, ERR_CORRUPT, "the saved key index has a wrong checksum");
+               : errf(why, ERR_CORRUPT, "the index cache file (member/index) has a wrong checksum");
 }
 
 static FALLIBLE read_leases(struct machine *machine, struct slice content)
@@ -274,7 +274,7 @@ static FALLIBLE read_file(struct index_reader *reader, struct errbuf *why)
         TRY(block_read(reader, &block, why));
         enum err err = block_take(reader, block);
         if (err != ERR_OK) {
-            return errf(why, err, "a block of the saved key index is malformed");
+            return errf(why, err, "the index cache file (member/index) has a malformed block");
         }
     }
     return ERR_OK;

@@ -22,8 +22,8 @@ static void warn_of_caveat(const struct tls *tls, X509 *cert, const char *path, 
     if (caveat != NULL && tls->options.log != NULL) {
         X509_NAME_oneline(X509_get_subject_name(cert), subject, sizeof(subject));
         LOG_WARN(tls->options.log,
-                 "this certificate has a property that is not fully supported, so TLS handshakes "
-                 "may fail",
+                 "a configured certificate is validated more strictly than by upstream etcd, so "
+                 "TLS handshakes may fail",
                  log_str("path", path), log_str("subject", subject), log_str("reason", caveat));
     }
 }

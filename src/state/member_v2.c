@@ -116,7 +116,10 @@ static FALLIBLE read_file(const struct v2store *store, member_id id, int which, 
     struct slice text = which == ATTRIBUTES ? SLICE("{}") : SLICE_EMPTY;
     member_path(id, which == ATTRIBUTES ? "/attributes" : "/raftAttributes", path);
     if (!v2store_value(store, slice_str(path), &text) && which == RAFT_ATTRIBUTES) {
-        return errf(why, ERR_CORRUPT, "v2 store: member %" PRIx64 " has no raftAttributes", id);
+        return errf(why, ERR_CORRUPT,
+                    "v2 store: member %" PRIx64
+                    " has no peer URLs (raftAttributes); the snapshot is corrupt",
+                    id);
     }
     return member_decode_attributes(text, out, why);
 }

@@ -32,7 +32,7 @@ FALLIBLE mvcc_row_parse(struct slice raw, struct mvcc_row *out)
 
 void mvcc__damaged(const struct mvcc *store, struct revision rev, const char *what)
 {
-    backend_damaged(store->backend, "the database record of revision %lld.%u %s",
+    backend_damaged(store->backend, "cannot read revision %lld.%u from the database: its record %s",
                     (long long)rev.main, rev.sub, what);
 }
 

@@ -175,7 +175,8 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
         return errf(&part->why, err, "%s", bolt_tx_why(part->tx));
     }
     if (err == ERR_NOT_FOUND || raw.len != row->row_len) {
-        return errf(&part->why, ERR_CORRUPT, "the database record of revision %lld.%u %s",
+        return errf(&part->why, ERR_CORRUPT,
+                    "cannot read revision %lld.%u from the database: its record %s",
                     (long long)row->rev.main, row->rev.sub,
                     err == ERR_OK ? "has a different length than the key index expects"
                                   : "is missing");

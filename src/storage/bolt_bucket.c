@@ -548,7 +548,9 @@ FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice val
     ASSERT(!bucket->is_dropped);
     TRY(key_check(tx, key));
     if (bucket->parent == NULL) {
-        return bolt__tx_error(tx, ERR_INVALID, "cannot store a database key outside of a bucket");
+        return bolt__tx_error(
+            tx, ERR_INVALID,
+            "internal error: tried to write a key outside of any bucket of the bbolt database");
     }
     if (value.len > BOLT_VALUE_MAX) {
         return bolt__tx_error(tx, ERR_TOO_LARGE,

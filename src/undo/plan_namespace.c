@@ -177,7 +177,8 @@ static bool volume_step(struct undo *undo)
     }
     const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
     undo__warn(undo, TOPIC_VOLUME,
-               "Check the storage of %s: it refers to the PersistentVolume %s, which %s.",
+               "Restoring the claim %s does not restore the data of its PersistentVolume %s. The "
+               "volume %s.",
                undo__show(node->key).text, undo__show(node->volume).text,
                row == NULL || kube_object_is_terminating(row->value)
                    ? "has been deleted: recover the volume and its contents separately"
@@ -542,7 +543,9 @@ static bool trail_step(struct undo *undo)
         return fail_without_deletion(undo);
     }
     if (!trail->has_beginning) {
-        return undo__fail(undo, "cannot restore namespace %s: its state before the deletion %s%s",
+        return undo__fail(undo,
+                          "cannot restore namespace %s, because its state before the deletion is "
+                          "not available: it %s%s",
                           name_of(undo).text,
                           undo__reads_backup(undo) ? "is not in the backup" : "has been compacted",
                           undo__backup_hint(undo));

@@ -35,8 +35,9 @@ struct kv_input {
 #define KV_TIMELINE_FLAG                                                                           \
     {                                                                                              \
         "timeline", 0, PFLAG_NONEMPTY, "",                                                         \
-            "with --backup: ID of the cluster history to read, from etcdctl backup list "          \
-            "(default: the newest one that covers the requested time or revision)",                \
+            "with --backup: ID of the timeline to read. Each restore of the cluster starts a new " \
+            "timeline in the backup; etcdctl backup list shows them (default: the newest that "    \
+            "covers the time or revision)",                                                        \
             NULL                                                                                   \
     }
 

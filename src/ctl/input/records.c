@@ -190,7 +190,8 @@ static FALLIBLE read_record(struct records *records, struct record *out, struct 
     TRY(records->format == RECORDS_YAML ? records__yaml_next(records, out, why)
                                         : records__json_next(records, out, why));
     if (records->key.field == NULL || records->value.field == NULL) {
-        return records__fail(records, out->line, why, "the record has no \"%s\" field",
+        return records__fail(records, out->line, why,
+                             "an entry of the import file has no \"%s\" field",
                              records->key.field == NULL ? "key" : "value");
     }
     TRY(decode(records, &records->key, why));

@@ -181,13 +181,17 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
     }
     uint64_t line = records->line;
     if (next != ',') {
-        return records__fail(records, line, why,
-                             "expected \",\" or \"]\" after the previous record");
+        return records__fail(
+            records, line, why,
+            "invalid JSON in the import file: expected \",\" or \"]\" after an entry");
     }
     records->at++;
     TRY(peek(records, &next, why));
-    return next == ']' ? records__fail(records, line, why, "remove the comma after the last record")
-                       : ERR_OK;
+    return next == ']'
+               ? records__fail(
+                     records, line, why,
+                     "invalid JSON in the import file: remove the comma after the last entry")
+               : ERR_OK;
 }
 
 FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why)

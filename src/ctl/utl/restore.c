@@ -44,9 +44,9 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
      "concatenated backup files from standard input",
      NULL},
     {"timeline", 0, PFLAG_NONEMPTY, "",
-     "with --from: ID of the cluster history to restore, from etcdctl backup list (default: the "
-     "newest one "
-     "that covers the requested time or revision)",
+     "with --from: ID of the timeline to restore. Each restore of the cluster starts a new "
+     "timeline in the backup; etcdctl backup list shows them (default: the newest that covers the "
+     "time or revision)",
      NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},

@@ -87,8 +87,8 @@ void server__on_rollback(struct server *server, const char *evidence)
     enum err err = rollback_mark(server->config, server->options.env->disk, evidence, &why);
     if (err != ERR_OK) {
         LOG_ERROR(&server->log,
-                  "the data directory is an outdated copy, and the marker file that prevents its "
-                  "reuse cannot be written; do not restart with this data directory",
+                  "the data directory has lost acknowledged writes, and recording that on disk has "
+                  "failed; do not restart this member with this data directory",
                   log_error(why.text));
     }
     if (err != ERR_OK || server->config->join.count == 0 ||

@@ -266,7 +266,9 @@ void priority_hold(struct server *server, member_id target)
     state->is_hold_at_zero = priority_of(server, target) == 0;
     state->attempt = 0;
     if (state->is_active) {
-        LOG_INFO(&server->log, "suspending leader priorities for a manual leadership transfer",
+        LOG_INFO(&server->log,
+                 "leadership is being moved manually; --leader-priority will not move it back "
+                 "until --move-leader-hold has passed",
                  log_hex("transferee-member-id", target),
                  log_duration("hold", server->config->move_leader_hold_ns));
     }

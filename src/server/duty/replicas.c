@@ -209,8 +209,8 @@ static void check_flag(const struct server *server)
                                     "directory and join again"));
     } else if (is_replica && !server->config->read_replica) {
         LOG_WARN(&server->log,
-                 "this member joined as a read replica and remains one without "
-                 "--read-replica",
+                 "--read-replica is not set, but this member is still a read replica, because it "
+                 "joined as one",
                  log_str("remedy", "add the flag, or delete the data directory and join again"));
     }
 }

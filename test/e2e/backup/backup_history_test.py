@@ -179,7 +179,7 @@ def verify_finds_a_splice_in_an_old_directory_or_names_what_it_cannot_prove():
     backup_files.add_snapshot(middle, server)
     backup_files.add_changes(middle, other, 5, 6)
     backup_files.add_snapshot(middle, other)
-    contains(finding(middle), "the snapshot does not match the change files recorded before it")
+    contains(finding(middle), "this snapshot does not match the incremental files before it")
     put(server, "b")  # version 1 of a key that exists in the files
     backup_files.add_changes(folder, server, 5, 6)
     contains(finding(folder), "revision 6 contradicts the earlier versions of its key")

@@ -164,7 +164,7 @@ def a_client_uses_a_replica_as_its_only_endpoint():
     stop(replica, voter)
     voter.start()
     replica.start()
-    wait_for_log(replica, "joined as a read replica and remains one")
+    wait_for_log(replica, "is still a read replica, because it joined as one")
     equal(roles(replica), {"m1": "leader", "r1": "replica"})
     equal(replica.metric("etcdc_server_is_read_replica"), 1)
     wait_until(lambda: voter.metric("etcdc_server_read_replicas") == 1, "the voter counts the replica")

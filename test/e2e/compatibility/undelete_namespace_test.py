@@ -101,7 +101,7 @@ def recover_namespaces(binary, prefix, *flags):
         ctl(etcd, "compaction", str(json.loads(ctl(etcd, "put", "other", "x", "-w", "json")[1])["header"]["revision"]))
         contains(undelete("shop", check=False)[2], "--backup")
         warnings = undelete("shop", "--backup", backup.folder)[2]
-        contains(warnings, "PersistentVolume gone, which has been deleted")
+        contains(warnings, "PersistentVolume gone. The volume has been deleted")
         check_recovery(cluster, "shop", shop)
         contains(undelete("shop", "--backup", backup.folder)[1], "0 created, 0 updated, 0 deleted")
 

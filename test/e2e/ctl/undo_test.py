@@ -403,7 +403,7 @@ def the_plan_of_a_recreated_namespace_keeps_new_objects_and_reports_what_is_lost
                                 "Namespace shop as of revision 2: 2 created, 0 updated, 0 deleted, 0 unchanged, 6 skipped "
                                 "(dry run: nothing is written)\n"), warnings)
     for part in ("parent is not restored, because a new object", "grandchild is skipped", "cluster IP 10.0.0.7 is now used by the Service /k/services/specs/other/db",
-                 "pv-1, which has been deleted"):
+                 "pv-1. The volume has been deleted"):
         contains(warnings, part)
     put(server, "/k/namespaces/opaque", "k8s:enc:aescbc:v1:key1:ciphertext")
     ctl(server, "compaction", str(revision(server)))

@@ -145,13 +145,14 @@ static void on_auth(struct client_call *call, const struct client_result *result
     probes->is_auth_in_flight = false;
     arena_init(&arena);
     if (result->status == GRPC_UNIMPLEMENTED) {
-        LOG_WARN(&backup->ctl->log, "the server has no AuthStatus (etcd 3.4): changes of users and "
-                                    "roles are backed up only by scheduled snapshots");
+        LOG_WARN(&backup->ctl->log, "the server is too old (etcd 3.4) to report changes of users "
+                                    "and roles, so only scheduled snapshots back them up");
         probes->has_no_auth_status = true;
     } else if (result->status != GRPC_OK ||
                pb_decode(&arena, &etcdserverpb__auth_status_response__descriptor, reply, &status,
                          NULL) != ERR_OK) {
-        errf(&why, ERR_IO, "cannot check for changes of users and roles: %s",
+        errf(&why, ERR_IO,
+             "the backup service cannot check whether users or roles have changed: %s",
              result->status == GRPC_OK ? "invalid response" : result->error);
         backup__trouble(backup, TROUBLE_AUTH, why.text);
     } else {

@@ -153,7 +153,9 @@ static void on_hashed(struct job *job)
     if (prover->err == ERR_COMPACTED) {
         scan(prover);
     } else if (prover->err != ERR_OK) {
-        errf(&why, ERR_IO, "cannot verify the cluster's history: %s", prover->why.text);
+        errf(&why, ERR_IO,
+             "cannot check that the cluster's revisions match those in the backup: %s",
+             prover->why.text);
         backup__diverged(backup, why.text);
     } else if (!prover->is_equal) {
         errf(&why, ERR_INVALID,

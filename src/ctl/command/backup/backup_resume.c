@@ -36,7 +36,8 @@ static void adopt_hook(struct backup *backup, struct backup_folder *folder)
     if (status->hook_checksum == 0) {
         convert_sent(status, folder);
     } else if (status->hook_checksum != checksum) {
-        LOG_INFO(&backup->ctl->log, "the --exec command has changed; uploading all files again");
+        LOG_INFO(&backup->ctl->log,
+                 "the upload command (--exec) has changed; uploading all backup files again");
         uploads_fini(&status->uploads);
         status->uploaded = (struct changefile_point){0};
     }

@@ -312,7 +312,8 @@ static FALLIBLE check_newest_snapshot(struct verification *v, const struct backu
         }
         if (err == ERR_OK && got.upstream != want.upstream) {
             err = errf(why, ERR_CORRUPT,
-                       "%s: the snapshot does not match the change files recorded before it",
+                       "%s: the backup is inconsistent: this snapshot does not match the "
+                       "incremental files before it",
                        restored.database);
         }
         backup_folder_fini(&folder);

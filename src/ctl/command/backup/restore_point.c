@@ -41,7 +41,9 @@ FALLIBLE restore_point_open_timeline(struct ctl *ctl, const struct restore_point
     if (err == ERR_OK && wish->timeline[0] != '\0' &&
         (!backup_timeline_parse(slice_str(wish->timeline), &timeline) ||
          !backup_folder_select(&out->folder, timeline))) {
-        err = errf(why, ERR_INVALID, "%s has no timeline \"%s\"; `etcdctl backup list` shows them",
+        err = errf(why, ERR_INVALID,
+                   "%s has no timeline \"%s\"; `etcdctl backup list` shows the valid values for "
+                   "--timeline",
                    wish->directory, wish->timeline);
     }
     if (err != ERR_OK) {
