@@ -312,9 +312,10 @@ int ctl2__ask_password(struct ctl2 *ctl, const char *prompt, const char **out)
     int code = CTL2_OK;
     buf_append_str(&ctl->out, prompt);
     ctl2__flush(ctl);
-    enum err err = ctl->terminal->read_password == NULL
-                       ? errf(&why, ERR_IO, "no terminal is available")
-                       : ctl->terminal->read_password(ctl->terminal->ctx, &password, &why);
+    enum err err =
+        ctl->terminal->read_password == NULL
+            ? errf(&why, ERR_IO, "cannot prompt for the password, because there is no terminal")
+            : ctl->terminal->read_password(ctl->terminal->ctx, &password, &why);
     buf_append_byte(&ctl->out, '\n');
     if (err == ERR_OK) {
         const char *text = buf_cstr(&password);

@@ -96,7 +96,9 @@ static FALLIBLE set_callbacks(struct etcd_config *config, const char *value, str
     config->is_dispatched = strcmp(value, "dispatch") == 0;
     return config->is_dispatched || strcmp(value, "thread") == 0
                ? ERR_OK
-               : errf(why, ERR_INVALID, "the callback mode must be \"thread\" or \"dispatch\"");
+               : errf(why, ERR_INVALID,
+                      "the libetcdclient setting \"callbacks\" must be \"thread\" (run them on its "
+                      "thread) or \"dispatch\" (run them in your event loop)");
 }
 
 static FALLIBLE set_max_requests(struct etcd_config *config, const char *value, struct errbuf *why)

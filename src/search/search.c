@@ -75,10 +75,10 @@ FALLIBLE search_next(struct search *search, struct search_hit *out, struct errbu
             return ERR_OK;
         }
     }
-    return search->is_truncated
-               ? errf(why, ERR_TOO_LARGE,
-                      "the decoded value is too large; only its beginning was searched")
-               : ERR_EOF;
+    return search->is_truncated ? errf(why, ERR_TOO_LARGE,
+                                       "matches may be missing: the key's decoded value is too "
+                                       "large, so only its beginning was searched")
+                                : ERR_EOF;
 }
 
 bool search_is_binary(const struct search *search)

@@ -148,8 +148,8 @@ static void stop_outgrown(struct server *server, member_id other)
 {
     struct errbuf evidence;
     errf(&evidence, ERR_OK,
-         "this member's data is outdated: it describes a single-member cluster, but the cluster "
-         "now includes member %" PRIx64,
+         "this member was started on an old copy of its data directory, from before the cluster "
+         "added member %" PRIx64,
          other);
     server__on_rollback(server, evidence.text);
 }

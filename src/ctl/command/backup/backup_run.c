@@ -131,10 +131,10 @@ static void finish_uploads(struct run *run)
         loop_turn(backup->ctl->loop, true);
     }
     if (backup->status.unsent > 0) {
-        LOG_WARN(
-            &backup->ctl->log,
-            "stopping the backup service before the --exec command has uploaded all backup files",
-            log_u64("files", backup->status.unsent));
+        LOG_WARN(&backup->ctl->log,
+                 "the backup service is stopping with files not yet uploaded by --exec; it will "
+                 "upload them at its next start",
+                 log_u64("files", backup->status.unsent));
     }
 }
 
