@@ -12,7 +12,12 @@ Etcdserverpb__TxnRequest *namespace_probe_request(struct arena *arena)
     return txn;
 }
 
-bool namespace_probe_found(uint32_t status)
+/* Upstream's proxy keeps the text of a member's error, but not always its status. */
+enum namespace_verdict namespace_probe_judge(uint32_t status, const char *error)
 {
-    return status == GRPC_OK || status == GRPC_PERMISSION_DENIED;
+    if (status == GRPC_OK || strstr(error, "etcdserver: permission denied") != NULL) {
+        return NAMESPACE_PRESENT;
+    }
+    return strstr(error, "etcdserver: key is not provided") != NULL ? NAMESPACE_ABSENT
+                                                                    : NAMESPACE_UNKNOWN;
 }

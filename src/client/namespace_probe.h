@@ -13,7 +13,14 @@
 
 /* Returns the request, which lives in the arena and may be retried. */
 Etcdserverpb__TxnRequest *namespace_probe_request(struct arena *arena);
-/* Returns true if the probe's gRPC status shows a namespace. */
-bool namespace_probe_found(uint32_t status);
+
+enum namespace_verdict {
+    NAMESPACE_ABSENT,
+    NAMESPACE_PRESENT,
+    NAMESPACE_UNKNOWN, /* The request failed for another reason. */
+};
+
+/* Judges the outcome of the request. `error` is read only if the gRPC status is not OK. */
+enum namespace_verdict namespace_probe_judge(uint32_t status, const char *error);
 
 #endif

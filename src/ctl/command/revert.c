@@ -244,14 +244,14 @@ static int check_no_namespace(struct ctl *ctl)
                           .is_idempotent = true,
                           .deadline = ctl__deadline(ctl)};
     ctl__call(ctl, ctl->client, &rpc);
-    if (namespace_probe_found(rpc.status)) {
+    enum namespace_verdict verdict = namespace_probe_judge(rpc.status, rpc.error);
+    if (verdict == NAMESPACE_PRESENT) {
         return ctl__fail(ctl, CTL_ERROR,
                          "cannot restore from a backup through a gRPC proxy with --namespace: "
                          "connect to a member, and use the full key names");
     }
-    return rpc.status == GRPC_INVALID_ARGUMENT
-               ? CTL_OK
-               : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+    return verdict == NAMESPACE_ABSENT ? CTL_OK
+                                       : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
 }
 
 static int make_plan(struct restore *restore)

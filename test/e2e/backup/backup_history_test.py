@@ -114,14 +114,21 @@ def a_backup_is_neither_taken_nor_restored_through_a_namespace():
         equal([name for name in os.listdir(folder) if name.endswith((".db", ".gz"))], [])
         proxy.stop()
 
-    hiding, plain = Proxy([server], "--namespace=app/").start(), Proxy([server]).start()
+    # Each proxy is started before authentication is enabled, which fails its health check.
+    binaries = [ETCD] + if_official("3.7")
+    hiding = [Proxy([server], "--namespace=app/", binary=binary).start() for binary in binaries]
+    plain = [Proxy([server], binary=binary).start() for binary in binaries] + [Proxy([server], "--experimental-leasing-prefix=owners/").start()]
+    for proxy in plain:
+        contains(ctl(proxy, *restores[1], "--dry-run")[1], "+ cfg/db")
     # This user may not read the key that the probe compares, with or without a namespace.
     for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app", "user grant-role app app",
                   "role grant-permission app readwrite cfg/ --prefix", "role grant-permission app readwrite app/cfg/ --prefix", "auth enable"):
         ctl(server, *words.split())
-    contains(ctl(hiding, "--user=app:a", "--dial-timeout=50s", *restores[0], check=False)[2], "through a gRPC proxy with --namespace")
-    equal(ctl(plain, "--user=app:a", *restores[1])[1], "OK\n")
-    for process in (hiding, plain, server):
+    for proxy in hiding:
+        contains(ctl(proxy, "--user=app:a", "--dial-timeout=50s", *restores[0], check=False)[2], "through a gRPC proxy with --namespace")
+    for endpoint in (server, *plain):
+        contains(ctl(endpoint, "--user=app:a", *restores[1], "--dry-run")[1], "+ cfg/db")
+    for process in (*hiding, *plain, server):
         process.stop()
 
 

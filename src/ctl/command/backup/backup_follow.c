@@ -213,7 +213,7 @@ static void on_namespace_probe(void *ctx, const struct client_result *result, vo
     if (is_unanswered(follower, result)) {
         return;
     }
-    if (namespace_probe_found(result->status)) {
+    if (namespace_probe_judge(result->status, result->error) == NAMESPACE_PRESENT) {
         backup__refuse(follower->backup,
                        "cannot back up through a gRPC proxy with --namespace, which hides changes: "
                        "use the members' own endpoints");
