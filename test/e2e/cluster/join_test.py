@@ -283,9 +283,9 @@ def learners_are_promoted_and_a_dead_voter_is_replaced() -> None:
 def addresses_that_others_cannot_reach_are_refused() -> None:
     first = founder().start()
     ends(Joiner(1, first, ("--initial-advertise-peer-urls=http://127.0.0.1:2380",)),
-         "other hosts cannot reach --initial-advertise-peer-urls http://127.0.0.1:2380", "specify http://10.99.0.2:2380")
+         "--initial-advertise-peer-urls http://127.0.0.1:2380 is a local-only address", "specify http://10.99.0.2:2380")
     ends(Joiner(1, first, ("--listen-client-urls=http://127.0.0.1:2379",)),
-         "other hosts cannot reach --listen-client-urls", "specify http://10.99.0.2:2379")
+         "--listen-client-urls http://127.0.0.1:2379 is a local-only address", "specify http://10.99.0.2:2379")
     equal(sorted(members(first)), ["m1"])
     replaced = Joiner(1, first, ("--initial-advertise-peer-urls=http://localhost:2380", "--listen-peer-urls=http://0.0.0.0:2380"))
     replaced.start(wait=False)

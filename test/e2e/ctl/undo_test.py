@@ -224,7 +224,7 @@ def bad_arguments_name_their_cause():
                         ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid Kubernetes namespace name"),
                         ("undelete a --etcd-prefix=/x", "with --namespace"), ("undelete a --timeline=1", "requires --backup"),
                         ("undelete --namespace=a", "--etcd-prefix"), ("revert a --rev=9", "future revision"),
-                        ("ui --rev=1 --write", "read-only"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):
+                        ("ui --rev=1 --write", "cannot edit a past state"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):
         contains(refused(server, *words.split()), part, words)
     server.stop()
 
