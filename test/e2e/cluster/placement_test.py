@@ -264,7 +264,7 @@ def an_upstream_leader_cannot_promote_a_replica():
     voter.stop()
     voter.binary = os.path.join(official("3.6"), "etcd")
     voter.start()
-    wait_for_log(replica, "a member does not support read replicas")
+    wait_for_log(replica, "a member runs a version without support for read replicas")
     wait_until(lambda: replica.metric("etcd_server_has_leader") == 0, "the replica has no leader")
     contains(error_of(voter, "member", "promote", member_id), "in sync with leader")
     ctl(voter, "put", "a", "2")

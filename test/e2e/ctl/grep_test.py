@@ -122,7 +122,7 @@ def names_formats_and_errors():
         equal((record["key"], record["line_number"], record["line"]), ("app/json", 1, "one json"))
     for words, message in (((), "takes a pattern"), (("a", "b", "c"), "takes a pattern"), (("--bogus", "a"), "unknown flag"),
                            (("-E", "("), "invalid pattern: unmatched ("), (("-EF", "a"), "only one of"),
-                           (("-w", "table", "a"), "use -W"), (("--rev=99", "a"), "future revision"),
+                           (("-w", "table", "a"), "-W matches whole words"), (("--rev=99", "a"), "future revision"),
                            (("--keys-only", "--values-only", "a"), "only one of")):
         code, _, error = grep(server, *words)
         equal(code, 2, str(words))
