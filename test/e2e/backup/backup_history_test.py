@@ -10,7 +10,7 @@ import urllib.request
 from harness import (BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, run, scratch, test,
                      wait_until)
 import backup_files
-from backups import WAIT_SECONDS, Backup, Clock, backup_ctl, flip_byte, restore_into, spans
+from backups import WAIT_SECONDS, Backup, Clock, backup_ctl, flip_byte, read_status, restore_into, spans
 from datadir import db_path, first, must, serving
 from grpc_proxy import Proxy
 from pbtiny import Client, message, put_request
@@ -130,6 +130,30 @@ def a_backup_is_neither_taken_nor_restored_through_a_namespace():
         contains(ctl(endpoint, "--user=app:a", *restores[1], "--dry-run")[1], "+ cfg/db")
     for process in (*hiding, *plain, server):
         process.stop()
+
+
+@test
+def a_proxy_that_restarts_with_a_namespace_stops_the_backup():
+    for binary in [ETCD] + if_official("3.7"):
+        for later in (["cfg/new"], ["app/cfg/new", "cfg/new"]):
+            server = Server().start()
+            proxy = serving(Proxy([server], binary=binary).start(wait=False))
+            put(server, "cfg/db", "app/cfg/db")
+            with Backup(proxy.url) as backup:
+                backup.wait_current()
+                proxy.kill()
+                put(server, *later)
+                proxy.flags = ["--namespace=app/"]
+                serving(proxy.start(wait=False))
+                equal(backup.process.wait(WAIT_SECONDS), 1)
+                contains(backup.said(), "through a gRPC proxy with --namespace")
+            proxy.stop()
+            # The backup claims no revision that it lacks.
+            covered = read_status(backup.folder)["covered"]["revision"]
+            expected = keys_of(server, f"--rev={covered}")
+            restore(server, backup.folder)
+            equal(keys_of(server), expected)
+            server.stop()
 
 
 # ---- directories without timelines -------------------------------------------------------------

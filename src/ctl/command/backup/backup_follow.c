@@ -25,7 +25,6 @@ struct follower {
     mono_ns sent;                    /* when the last poll was sent */
     size_t unconfirmed;              /* further responses must have that ID before it is believed */
     struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
-    bool has_checked_namespace;      /* of the proxy that was found */
     bool has_changed_id;             /* the cluster ID has changed at least once */
     bool has_connected;              /* the cluster has responded at least once */
     bool has_covered;                /* since recording began, and status.json reports it */
@@ -183,19 +182,6 @@ static void start_recording(struct follower *follower, int64_t revision)
 
 static void check_for_proxy(struct follower *follower);
 
-/* Returns true if the check has to be repeated. */
-static bool is_unanswered(struct follower *follower, const struct client_result *result)
-{
-    follower->proxy_check = NULL;
-    if (result->status != GRPC_UNAVAILABLE && result->status != GRPC_DEADLINE_EXCEEDED) {
-        return false;
-    }
-    LOG_INFO(&follower->backup->ctl->log,
-             "cannot check whether the backup's endpoint is a gRPC proxy; retrying",
-             log_error(result->error));
-    return true;
-}
-
 static void check_next_endpoint(struct follower *follower)
 {
     if (follower->unchecked > 0 && --follower->unchecked > 0) {
@@ -210,17 +196,22 @@ static void on_namespace_probe(void *ctx, const struct client_result *result, vo
 {
     struct follower *follower = ctx;
     UNUSED(reply);
-    if (is_unanswered(follower, result)) {
-        return;
-    }
-    if (namespace_probe_judge(result->status, result->error) == NAMESPACE_PRESENT) {
+    follower->proxy_check = NULL;
+    switch (namespace_probe_judge(result->status, result->error)) {
+    case NAMESPACE_ABSENT:
+        check_next_endpoint(follower);
+        break;
+    case NAMESPACE_PRESENT:
         backup__refuse(follower->backup,
                        "cannot back up through a gRPC proxy with --namespace, which hides changes: "
                        "use the members' own endpoints");
-        return;
+        break;
+    case NAMESPACE_UNKNOWN:
+        LOG_WARN(&follower->backup->ctl->log,
+                 "cannot check whether the gRPC proxy runs with --namespace; retrying",
+                 log_error(result->error));
+        break;
     }
-    follower->has_checked_namespace = true;
-    check_next_endpoint(follower);
 }
 
 static void check_for_namespace(struct follower *follower)
@@ -240,7 +231,11 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
     struct follower *follower = ctx;
     struct backup *backup = follower->backup;
     const Etcdserverpb__MemberListResponse *list = reply;
-    if (is_unanswered(follower, result)) {
+    follower->proxy_check = NULL;
+    if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED) {
+        LOG_INFO(&backup->ctl->log,
+                 "cannot check whether the backup's endpoint is a gRPC proxy; retrying",
+                 log_error(result->error));
         return;
     }
     if (result->status == GRPC_OK && list->n_members > 0 && list->members[0]->id == 0 &&
@@ -250,7 +245,7 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
                  "file must be verified with a HashKV request; prefer the members' own endpoints");
         backup->is_proxied = true;
     }
-    if (backup->is_proxied && !follower->has_checked_namespace) {
+    if (backup->is_proxied) {
         check_for_namespace(follower);
     } else {
         check_next_endpoint(follower);
@@ -364,9 +359,8 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         return;
     }
     backup__trouble(backup, TROUBLE_CLUSTER, NULL);
-    /* The check is repeated, because an endpoint may have been down at the start. */
-    if (follower->unchecked > 0 ||
-        (!follower->has_checked_namespace && ++follower->polls % BACKUP_SLOW_POLLS == 0)) {
+    /* The check is repeated: an endpoint may have been down at the start, or restart with other flags. */
+    if (follower->unchecked > 0 || ++follower->polls % BACKUP_SLOW_POLLS == 0) {
         check_for_proxy(follower);
     }
     if (follower->unchecked > 0) {
