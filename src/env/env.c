@@ -417,6 +417,11 @@ void sock_shutdown(struct sock *sock)
     sock->net->ops->shutdown(sock);
 }
 
+size_t sock_unsent(struct sock *sock)
+{
+    return sock->net->ops->unsent == NULL ? 0 : sock->net->ops->unsent(sock);
+}
+
 void sock_local_addr(const struct sock *sock, struct sock_addr *out)
 {
     out->text[0] = '\0';

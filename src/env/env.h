@@ -256,6 +256,7 @@ struct net_ops {
     void (*want_read)(struct sock *sock, bool wanted);
     void (*want_write)(struct sock *sock, bool wanted);
     void (*shutdown)(struct sock *sock);
+    size_t (*unsent)(struct sock *sock); /* NULL: output never waits below this layer */
     void (*local_addr)(const struct sock *sock, struct sock_addr *out); /* NULL: not known */
     void (*close)(struct sock *sock);
     bool (*is_crowded)(const struct net *net); /* NULL: never */
@@ -321,6 +322,8 @@ FALLIBLE sock_writev(struct sock *sock, const struct iov *iov, size_t count, siz
 void sock_want_read(struct sock *sock, bool wanted);  /* on at birth */
 void sock_want_write(struct sock *sock, bool wanted); /* off at birth */
 void sock_shutdown(struct sock *sock);                /* no more writes: FIN */
+/* Returns the number of written bytes that have not left this host yet. */
+size_t sock_unsent(struct sock *sock);
 /* This end's address, by which the other one can reach this host; "" when it is not known. */
 void sock_local_addr(const struct sock *sock, struct sock_addr *out);
 void sock_close(struct sock **sock);

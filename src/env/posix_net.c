@@ -9,11 +9,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/sockios.h>
 #include <net/if.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -312,6 +314,13 @@ static void want_write(struct sock *base, bool wanted)
 static void shutdown_sock(struct sock *sock)
 {
     shutdown(sock_of(sock)->fd, SHUT_WR);
+}
+
+/* The ioctl fails for a Unix socket, which writes straight into the peer's buffer. */
+static size_t unsent_of_sock(struct sock *sock)
+{
+    int len = 0;
+    return ioctl(sock_of(sock)->fd, SIOCOUTQNSD, &len) == 0 && len > 0 ? (size_t)len : 0;
 }
 
 static void local_addr_of_sock(const struct sock *sock, struct sock_addr *out)
@@ -706,6 +715,7 @@ static const struct net_ops posix_net_ops = {
     .want_read = want_read,
     .want_write = want_write,
     .shutdown = shutdown_sock,
+    .unsent = unsent_of_sock,
     .local_addr = local_addr_of_sock,
     .close = close_sock,
     .is_crowded = is_crowded,

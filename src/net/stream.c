@@ -197,6 +197,19 @@ static void set_blocked(struct stream *stream, bool blocked)
     update_reading(stream);
 }
 
+/* Input that reaches a closed socket causes a reset, which discards the output still in the kernel: up to
+ * megabytes of a response on a slow link. So the socket stays open until that output has left or stalls. */
+static void linger(struct stream *stream)
+{
+    mono_ns now = loop_now(stream->group->loop);
+    size_t unsent = sock_unsent(stream->sock);
+    if (unsent != stream->unsent) {
+        stream->unsent = unsent;
+        stream->sent_at = now;
+    }
+    timer_start(stream->group->loop, &stream->timer, now + STREAM_LINGER_NS);
+}
+
 static void shut(struct stream *stream)
 {
     stream->is_shut = true;
@@ -206,8 +219,7 @@ static void shut(struct stream *stream)
     }
     recall(stream);
     sock_shutdown(stream->sock);
-    timer_start(stream->group->loop, &stream->timer,
-                loop_now(stream->group->loop) + STREAM_LINGER_NS);
+    linger(stream);
     update_reading(stream);
 }
 
@@ -405,6 +417,10 @@ static void on_writable(struct sock *sock, void *ctx)
 static void on_timer(struct timer *timer)
 {
     struct stream *stream = CONTAINER_OF(timer, struct stream, timer);
+    if (stream->unsent > 0 && loop_now(stream->group->loop) - stream->sent_at < STREAM_STALL_NS) {
+        linger(stream);
+        return;
+    }
     if (stream->is_shut || stream->is_finishing) {
         stream_kill(stream);
         return;

@@ -24,7 +24,7 @@
 #define STREAM_READ_LEN ((size_t)64 * 1024)
 /* A peer that takes not one byte for so long is gone. */
 #define STREAM_STALL_NS (120 * NS_PER_SEC)
-/* How long to wait for the peer's end after ours, so that it can read our last words. */
+/* How long to wait for the peer's FIN after the last byte of output has left the kernel. */
 #define STREAM_LINGER_NS (500 * NS_PER_MS)
 
 struct stream;
@@ -65,6 +65,7 @@ struct stream {
     struct timer timer;     /* stall, then linger */
     mono_ns sent_at;        /* when a byte last left; 0: never */
     mono_ns drained_at;     /* The latest time at which a full socket accepted bytes again, or 0. */
+    size_t unsent;          /* The bytes that the kernel held at the last check after shutdown. */
     uint64_t bytes_in;
     uint64_t bytes_out;
     struct stream_offload *offload; /* NULL while the loop reads and writes the socket. */

@@ -204,6 +204,8 @@ TEST(stream, both_directions_arrive_intact_across_offload_and_recall)
     for (int is_secure = 0; is_secure < 2; is_secure++) {
         struct world w;
         world_init(&w, is_secure, true);
+        /* As in every real client: two ends that both stop reading while blocked can deadlock. */
+        w.client.stream.reads_always = true;
         for (size_t round = 1; round <= 2; round++) {
             send_more(&w.client, MUCH);
             send_more(&w.server, MUCH);
@@ -327,6 +329,37 @@ TEST(stream, a_finishing_stream_sends_everything_to_a_peer_that_has_stopped_send
         TURN_UNTIL(&w, w.client.lost != ERR_OK && !w.server.is_open);
         assert_int_equal(w.client.lost, ERR_EOF);
         assert_int_equal(w.client.received, w.server.to_send);
+        world_fini(&w);
+    }
+}
+
+/* Input that reaches a closed socket causes a reset, which discards the output still in the kernel. */
+TEST(stream, a_finishing_stream_sends_everything_to_a_slow_peer_that_keeps_sending)
+{
+    for (int i = 0; i < 4; i++) {
+        struct world w;
+        world_init(&w, i % 2, i / 2);
+        stream_pause(&w.client.stream, true);
+        send_more(&w.server, SIZE_MAX);
+        TURN_UNTIL(&w, w.server.stream.is_blocked);
+        w.server.to_send = w.server.sent;
+        stream_finish(&w.server.stream);
+        while (
+            !w.server.stream.is_shut) { /* The client reads just enough to let the last write in. */
+            size_t had = w.client.received;
+            stream_pause(&w.client.stream, false);
+            TURN_UNTIL(&w, w.client.received > had);
+            stream_pause(&w.client.stream, true);
+            turn(&w);
+        }
+        mono_ns later = env_now_mono(w.env) + STREAM_LINGER_NS * 5 / 4;
+        TURN_UNTIL(&w, env_now_mono(w.env) > later);
+        send_more(&w.client, 1);
+        TURN_UNTIL(&w, w.client.stream.bytes_out == 1);
+        stream_pause(&w.client.stream, false);
+        TURN_UNTIL(&w, w.client.lost != ERR_OK && !w.server.is_open);
+        assert_int_equal(w.client.received, w.server.to_send);
+        assert_int_equal(w.client.lost, ERR_EOF);
         world_fini(&w);
     }
 }

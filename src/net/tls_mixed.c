@@ -204,6 +204,11 @@ static void opened_shutdown(struct sock *base)
     sock_shutdown(opened_of(base)->inner);
 }
 
+static size_t opened_unsent(struct sock *base)
+{
+    return sock_unsent(opened_of(base)->inner);
+}
+
 static struct sock *opened_wrapped(struct sock *base)
 {
     struct opened *opened = opened_of(base);
@@ -294,6 +299,7 @@ static const struct net_ops opened_ops = {
     .want_read = opened_want_read,
     .want_write = opened_want_write,
     .shutdown = opened_shutdown,
+    .unsent = opened_unsent,
     .close = opened_end,
     .wrapped = opened_wrapped,
 };

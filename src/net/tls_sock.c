@@ -710,6 +710,12 @@ static void net_shutdown(struct sock *base)
     }
 }
 
+static size_t net_unsent(struct sock *base)
+{
+    struct tls_sock *sock = sock_of(base);
+    return sock->out.len + sock_unsent(sock->inner);
+}
+
 static void net_close(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
@@ -849,6 +855,7 @@ static const struct net_ops tls_net_ops = {
     .want_read = net_want_read,
     .want_write = net_want_write,
     .shutdown = net_shutdown,
+    .unsent = net_unsent,
     .close = net_close,
     .wrapped = net_wrapped,
 };

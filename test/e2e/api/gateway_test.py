@@ -547,14 +547,24 @@ def over_websocket_a_large_answer_is_one_message_in_parts_that_waits_for_its_rea
     ask = {"key": b64("gw/l/"), "range_end": b64("gw/l0")}
     whole = post(server, "/v3/kv/range", ask)[2]
     before = rss_mib(server)
-    slow = [Socket(server, "/v3/kv/range") for _ in range(40)]  # 5 MB each
+    slow = [Socket(server, "/v3/kv/range", receive_buffer=65536) for _ in range(40)]  # 5 MB each
     for ws in slow:
         ws.send(json.dumps(ask))
     time.sleep(1)
     grown = rss_mib(server) - before
     memory_within(grown, 59, "MiB for 40 responses that nobody reads")
     ws = slow[0]
-    text, frames = ws.message(lambda: ws.send("now", opcode=9))
+    pauses = [1.2]
+
+    def ping(received):
+        """Pings until the rest nearly fits in the client's buffer: after that, the server is free to close."""
+        if received > 4_000_000 and pauses:  # The server has finished, and its kernel holds the rest.
+            time.sleep(pauses.pop())
+        if received < 5_000_000:
+            ws.send("now", opcode=9)
+
+    text, frames = ws.message(ping)
+    assert len(text) > 5_500_000 and not pauses, len(text)
     assert json.loads(text) == whole and frames > 10, frames
     assert ws.pongs and set(ws.pongs) == {b"now"}, "answered before the message has ended"
     for ws in slow[1:39]:

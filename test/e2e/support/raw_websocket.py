@@ -6,8 +6,12 @@ import struct
 class Socket:
     """A WebSocket by hand, so that what is refused can be sent too."""
 
-    def __init__(self, server, path, fields=(), key="dGhlIHNhbXBsZSBub25jZQ=="):
-        self.sock = socket.create_connection(("127.0.0.1", server.port), timeout=20)
+    def __init__(self, server, path, fields=(), key="dGhlIHNhbXBsZSBub25jZQ==", receive_buffer=0):
+        self.sock = socket.socket()
+        self.sock.settimeout(20)
+        if receive_buffer:  # A fixed size: otherwise the kernel grows it to many megabytes.
+            self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
+        self.sock.connect(("127.0.0.1", server.port))
         lines = [f"GET {path} HTTP/1.1", "Host: localhost", "Connection: keep-alive, Upgrade", "Upgrade: WebSocket",
                  "Sec-WebSocket-Version: 13", f"Sec-WebSocket-Key: {key}", *fields]
         self.sock.sendall(("\r\n".join(lines) + "\r\n\r\n").encode())
@@ -38,7 +42,7 @@ class Socket:
             length = struct.unpack(">Q", self.file.read(8))[0]
         return first & 15, self.file.read(length).decode("latin-1")
 
-    def message(self, on_frame=lambda: None):
+    def message(self, on_frame=lambda received: None):
         """A whole message, put together from its frames, and how many they were."""
         whole, frames = b"", 0
         while True:
@@ -52,7 +56,7 @@ class Socket:
             frames += 1
             assert first & 15 == (1 if frames == 1 else 0), (frames, first)
             whole += data
-            on_frame()
+            on_frame(len(whole))
             if first & 128:
                 return whole.decode(), frames
 
