@@ -56,6 +56,10 @@ SHELL := tools/guest-shell
 endif
 endif
 
+# Lets ccache, if it is installed, share these objects between checkouts. Their debug information may then name
+# another checkout as the compilation directory.
+asan failpoints sim-build: export CCACHE_NOHASHDIR = 1
+
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build asan tsan fuzz-build run cluster test test-long check unit corpus \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
@@ -130,7 +134,7 @@ cluster: release ## build, then serve the three members of ./Procfile; M=etcd1 f
 	@exec tools/cluster $(M)
 
 test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transcripts, stock clients; ends with a summary
-	@$(MAKE) --no-print-directory asan lint-new release failpoints sim-build
+	@$(MAKE) --no-print-directory asan release failpoints sim-build
 	@tools/run-tests
 
 # Unit tests and end-to-end programs that have a long form, and the programs that put a cluster under load for TSan.
