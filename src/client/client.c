@@ -14,6 +14,7 @@
  * between rounds over a quorum of the endpoints. */
 #include "client/client_priv.h"
 
+#include "client/namespace_probe.h"
 #include "codec/pb.h"
 #include "rpc.pb-c.h"
 
@@ -72,6 +73,7 @@ static void tell_connection(struct remote *remote, bool is_connected, const char
 static void remote_down(struct remote *remote, const char *why)
 {
     struct client *client = remote->client;
+    grpc_stream_free(&remote->probe);
     if (remote->is_removed) {
         remote->is_up = false;
         loop_task_add(client->loop, LOOP_CLOSE, &client->remove);
@@ -125,20 +127,42 @@ static void remote_draining(struct grpc_conn *conn, enum grpc_drain why, void *c
     remote_down(remote, "the connection is draining");
 }
 
+void client__remote_up(struct remote *remote)
+{
+    grpc_stream_free(&remote->probe);
+    remote->is_up = true;
+    remote->pause_ns = REDIAL_MIN_NS;
+    tell_connection(remote, true, "");
+    dispatch(remote->client);
+}
+
+void client__remote_reject(struct remote *remote, const char *why)
+{
+    struct client *client = remote->client;
+    remote_down(remote, why);
+    LIST_FOR_EACH (&client->calls, node) {
+        struct client_call *call = CONTAINER_OF(node, struct client_call, link);
+        if (call->state == CALL_WAITING) { /* It fails if no endpoint is left to wait for. */
+            timer_start(client->loop, &call->timer, loop_now(client->loop));
+        }
+    }
+}
+
 static void remote_state(struct grpc_conn *conn, const char *why, void *ctx)
 {
     struct remote *remote = ctx;
     struct client *client = remote->client;
     if (conn != remote->conn) {
         draining_lost(client, conn);
-    } else if (why == NULL) {
-        remote->is_up = true;
-        remote->is_guess = false;
-        remote->pause_ns = REDIAL_MIN_NS;
-        tell_connection(remote, true, "");
-        dispatch(client);
-    } else {
+    } else if (why != NULL) {
         remote_down(remote, why);
+    } else {
+        remote->is_guess = false;
+        if (client->avoids_namespaces) {
+            client__probe_namespace(remote);
+        } else {
+            client__remote_up(remote);
+        }
     }
 }
 
@@ -437,6 +461,8 @@ static void call_due(struct client_call *call)
         log_failure(call, GRPC_RESOURCE_EXHAUSTED, buf_cstr(&message));
         client__call_end(call, GRPC_RESOURCE_EXHAUSTED, buf_cstr(&message), SLICE_EMPTY);
         buf_fini(&message);
+    } else if (client->avoids_namespaces && client_has_only_namespaces(client)) {
+        client__call_end(call, GRPC_FAILED_PRECONDITION, CLIENT_NAMESPACE_ERROR, SLICE_EMPTY);
     } else if (past(client, call)) {
         call_expire(call);
     } else {
@@ -525,6 +551,7 @@ static void end_removed(struct task *task)
             grpc_conn_drain(remote->conn);
         } else if (remote->is_removed) {
             timer_stop(client->loop, &remote->redial);
+            grpc_stream_free(&remote->probe);
             grpc_conn_close(&remote->conn);
         }
     }
@@ -745,6 +772,7 @@ void client_free(struct client **out)
     LIST_FOR_EACH (&client->every, node) {
         struct remote *remote = CONTAINER_OF(node, struct remote, link);
         timer_stop(client->loop, &remote->redial);
+        grpc_stream_free(&remote->probe);
         grpc_conn_close(&remote->conn);
     }
     for (struct list *node = list_pop(&client->draining); node != NULL;

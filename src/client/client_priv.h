@@ -31,6 +31,9 @@ struct remote {
     bool is_up;
     bool is_logged_down;
     struct errbuf why; /* why not */
+    struct grpc_stream
+        *probe;         /* The namespace probe, until the endpoint is up or down; else NULL. */
+    bool has_namespace; /* The last probe has found one. */
 };
 
 /* A connection that takes no further calls (GOAWAY, or no stream ids left) and lives on for those
@@ -46,6 +49,8 @@ struct client {
     struct loop *loop;
     const struct log *log;
     bool logs_endpoints;
+    bool avoids_namespaces;
+    const struct log *namespace_log;
     client_connection_fn *on_connection;
     void *connection_ctx;
     struct tls *tls; /* NULL: no endpoint of client_new() wants it */
@@ -92,6 +97,13 @@ static inline int64_t client__behind(int64_t revision)
 /* The next endpoint that stands, in turn; NULL when none does. One that seems to hang comes last.
  * `only` (may be NULL) restricts it to one. */
 struct remote *client__pick(struct client *client, const struct remote *only);
+/* The endpoint's connection may carry calls. */
+void client__remote_up(struct remote *remote);
+/* The endpoint's connection must not be used. It is replaced after a pause. */
+void client__remote_reject(struct remote *remote, const char *why);
+/* namespace_probe.c: keeps the endpoint down, and later calls one of the two functions above. */
+void client__probe_namespace(struct remote *remote);
+#define CLIENT_NAMESPACE_ERROR "the endpoint is a gRPC proxy with --namespace"
 /* The metadata of every call; the slices live as long as the client's token. */
 #define CLIENT_METADATA_MAX 3
 size_t client__metadata(const struct client *client, bool with_token,

@@ -1,23 +1,96 @@
 #include "client/namespace_probe.h"
 
-#include "client/client.h"
+#include "client/client_priv.h"
+#include "codec/methods.h"
+#include "codec/pb.h"
 
-Etcdserverpb__TxnRequest *namespace_probe_request(struct arena *arena)
+#include "rpc.pb-c.h"
+
+/* A proxy holds the probe while it has no connection to a member. */
+#define PROBE_TIMEOUT_NS (20 * NS_PER_SEC)
+
+static void on_message(struct grpc_stream *stream, struct slice message, void *ctx)
 {
-    Etcdserverpb__TxnRequest *txn = pb_new(arena, &etcdserverpb__txn_request__descriptor);
-    Etcdserverpb__Compare *compare = pb_new(arena, &etcdserverpb__compare__descriptor);
-    compare->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
-    txn->compare = arena_dup(arena, &compare, sizeof(compare));
-    txn->n_compare = 1;
-    return txn;
+    UNUSED(stream);
+    UNUSED(message);
+    UNUSED(ctx);
 }
 
-/* Upstream's proxy keeps the text of a member's error, but not always its status. */
-enum namespace_verdict namespace_probe_judge(uint32_t status, const char *error)
+/* The probe has no token, so with authentication a valid key is denied. Upstream's proxy keeps the text of a
+ * member's error, but not always its status. */
+static bool was_key_valid(const struct grpc_result *result)
 {
-    if (status == GRPC_OK || strstr(error, "etcdserver: permission denied") != NULL) {
-        return NAMESPACE_PRESENT;
+    return result->status == GRPC_OK ||
+           strstr(result->message, "etcdserver: permission denied") != NULL ||
+           strstr(result->message, "etcdserver: user name is empty") != NULL;
+}
+
+static void on_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+{
+    struct remote *remote = ctx;
+    struct errbuf why;
+    UNUSED(stream);
+    if (grpc_conn_is_lost(remote->conn)) {
+        return; /* The connection reports that itself. */
     }
-    return strstr(error, "etcdserver: key is not provided") != NULL ? NAMESPACE_ABSENT
-                                                                    : NAMESPACE_UNKNOWN;
+    bool had_namespace = remote->has_namespace;
+    remote->has_namespace = was_key_valid(result);
+    if (remote->has_namespace) {
+        if (!had_namespace) {
+            LOG_WARN(remote->client->namespace_log,
+                     "not using an endpoint, because it is a gRPC proxy with --namespace",
+                     log_str("endpoint", remote->endpoint.text));
+        }
+        client__remote_reject(remote, CLIENT_NAMESPACE_ERROR);
+    } else if (strstr(result->message, "etcdserver: key is not provided") != NULL) {
+        client__remote_up(remote);
+    } else {
+        errf(&why, ERR_IO, "cannot check whether %s is a gRPC proxy with --namespace: %s",
+             remote->endpoint.text, result->message);
+        client__remote_reject(remote, why.text);
+    }
+}
+
+/* A stream, unlike a unary call, can be freed without a callback when its connection is replaced. */
+void client__probe_namespace(struct remote *remote)
+{
+    static const struct grpc_stream_handler handler = {.message = on_message, .end = on_end};
+    struct client *client = remote->client;
+    struct grpc_metadata metadata[CLIENT_METADATA_MAX];
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__Compare *compares[] = {&compare};
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    struct buf request = {0};
+    compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
+    txn.compare = compares;
+    txn.n_compare = 1;
+    pb_encode(&txn, &request);
+    size_t count = client__metadata(client, false, metadata);
+    remote->is_up = false;
+    remote->probe = grpc_stream_open(remote->conn, method_path(METHOD_TXN), metadata, count,
+                                     loop_now(client->loop) + PROBE_TIMEOUT_NS, &handler, remote);
+    grpc_stream_send(remote->probe, buf_slice(&request));
+    grpc_stream_close_send(remote->probe);
+    buf_fini(&request);
+}
+
+void client_avoid_namespaces(struct client *client, const struct log *log)
+{
+    client->avoids_namespaces = true;
+    client->namespace_log = log;
+    for (size_t i = 0; i < client->count; i++) {
+        if (client->remotes[i]->is_up) {
+            client__probe_namespace(client->remotes[i]);
+        }
+    }
+}
+
+bool client_has_only_namespaces(const struct client *client)
+{
+    for (size_t i = 0; i < client->count; i++) {
+        if (!client->remotes[i]->has_namespace) {
+            return false;
+        }
+    }
+    return true;
 }

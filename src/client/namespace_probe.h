@@ -1,26 +1,20 @@
-/* Detects a gRPC proxy with --namespace, behind which key names differ from those in a snapshot or a backup.
+/* Keeps a client away from gRPC proxies with --namespace, behind which key names differ from those in a snapshot or
+ * a backup.
  *
- * The probe is a read-only transaction that compares the empty key. A member rejects that before it checks
+ * Each connection is probed before it carries anything else, because any endpoint may be such a proxy, or restart as
+ * one. The probe is a read-only transaction that compares the empty key. A member rejects that before it checks
  * permissions. Such a proxy, ours or upstream's, adds its prefix first, which makes the key valid.
  *
  * Threads: loop thread only. */
 #ifndef CLIENT_NAMESPACE_PROBE_H
 #define CLIENT_NAMESPACE_PROBE_H
 
-#include "codec/pb.h"
+#include "client/client.h"
 
-#include "rpc.pb-c.h"
-
-/* Returns the request, which lives in the arena and may be retried. */
-Etcdserverpb__TxnRequest *namespace_probe_request(struct arena *arena);
-
-enum namespace_verdict {
-    NAMESPACE_ABSENT,
-    NAMESPACE_PRESENT,
-    NAMESPACE_UNKNOWN, /* The request failed for another reason. */
-};
-
-/* Judges the outcome of the request. `error` is read only if the gRPC status is not OK. */
-enum namespace_verdict namespace_probe_judge(uint32_t status, const char *error);
+/* From now on, the client uses no endpoint with a namespace, and warns once about each in `log`, which is borrowed.
+ * If all have one, calls fail with GRPC_FAILED_PRECONDITION. No call or stream may be in progress. */
+void client_avoid_namespaces(struct client *client, const struct log *log);
+/* Returns true if the last probe of every endpoint has found a namespace. */
+bool client_has_only_namespaces(const struct client *client);
 
 #endif

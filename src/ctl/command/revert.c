@@ -237,21 +237,22 @@ static int check_backup(struct restore *restore)
 }
 
 /* A backup has full key names. Behind a namespace, they would overwrite and delete unrelated keys. */
-static int check_no_namespace(struct ctl *ctl)
+static int avoid_namespaces(struct ctl *ctl)
 {
+    /* An empty transaction waits for a usable endpoint, and needs no permission. */
+    Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
     struct ctl_rpc rpc = {.method = METHOD_TXN,
-                          .request = namespace_probe_request(&ctl->arena),
+                          .request = &request,
                           .is_idempotent = true,
                           .deadline = ctl__deadline(ctl)};
+    client_avoid_namespaces(ctl->client, &ctl->log);
     ctl__call(ctl, ctl->client, &rpc);
-    enum namespace_verdict verdict = namespace_probe_judge(rpc.status, rpc.error);
-    if (verdict == NAMESPACE_PRESENT) {
+    if (client_has_only_namespaces(ctl->client)) {
         return ctl__fail(ctl, CTL_ERROR,
                          "cannot restore from a backup through a gRPC proxy with --namespace: "
                          "connect to a member, and use the full key names");
     }
-    return verdict == NAMESPACE_ABSENT ? CTL_OK
-                                       : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+    return rpc.reply != NULL ? CTL_OK : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
 }
 
 static int make_plan(struct restore *restore)
@@ -262,7 +263,7 @@ static int make_plan(struct restore *restore)
     int code = CTL_OK;
     if (pflag_changed(restore->flags, "backup") || pflag_changed(restore->flags, "timeline")) {
         bool is_namespace = request->operation == UNDO_NAMESPACE;
-        code = check_no_namespace(ctl);
+        code = avoid_namespaces(ctl);
         if (code != CTL_OK) {
             return code;
         }

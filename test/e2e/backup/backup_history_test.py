@@ -156,6 +156,38 @@ def a_proxy_that_restarts_with_a_namespace_stops_the_backup():
             server.stop()
 
 
+@test
+def a_namespace_proxy_among_the_endpoints_is_never_used():
+    for binary in [ETCD] + if_official("3.7"):
+        server = Server().start()
+        plain = serving(Proxy([server], binary=binary).start(wait=False))
+        hiding = Proxy([server], "--namespace=app/", binary=binary)
+        put(server, "cfg/a", "app/cfg/a", "app/cfg/b")
+        with Backup(f"{plain.url},{hiding.url}") as backup:
+            backup.wait_current()
+            plain.kill()
+            serving(hiding.start(wait=False))
+            put(server, *(f"app/new{i}" for i in range(5)))
+            backup.wait(lambda: "not using an endpoint" in backup.said())
+            equal(backup.last(), 4)
+            serving(plain.start(wait=False))
+            backup.wait_current()
+            equal(backup.stop(), 0)
+        expected = keys_of(server)
+        for endpoints in 2 * [f"{server.url},{hiding.url}", f"{hiding.url},{plain.url}"]:
+            ctl(server, "del", "cfg/a")
+            ctl(server, "put", "cfg/b", "v")
+            done = subprocess.run([ETCDCTL, "--endpoints", endpoints, "--command-timeout=50s", "revert", "cfg/", "--prefix", "--rev=4",
+                                   "--backup", backup.folder], capture_output=True, text=True, check=False)
+            equal(done.returncode, 0, done.stderr)
+            equal(keys_of(server), expected)
+        for proxy in (plain, hiding):
+            proxy.stop()
+        restore(server, backup.folder)
+        equal(keys_of(server), expected)
+        server.stop()
+
+
 # ---- directories without timelines -------------------------------------------------------------
 
 def old_directory(server):

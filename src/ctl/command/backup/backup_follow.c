@@ -14,7 +14,7 @@ struct follower {
     struct backup *backup;
     struct timer poll;
     struct client_rpc *call;        /* NULL: no poll is in flight */
-    struct client_rpc *proxy_check; /* the MemberList request, or the namespace probe after it */
+    struct client_rpc *proxy_check; /* the MemberList request; NULL: none is in flight */
     size_t unchecked; /* This many endpoints must still show whether they are proxies. */
     uint64_t polls;
     struct backup_resume resume;
@@ -182,49 +182,6 @@ static void start_recording(struct follower *follower, int64_t revision)
 
 static void check_for_proxy(struct follower *follower);
 
-static void check_next_endpoint(struct follower *follower)
-{
-    if (follower->unchecked > 0 && --follower->unchecked > 0) {
-        check_for_proxy(follower);
-    } else if (!recorder_is_running(follower->backup->recorder)) {
-        poll_now(follower);
-    }
-}
-
-/* Behind a namespace, snapshots contain all keys, but the watch reports only some, under other names. */
-static void on_namespace_probe(void *ctx, const struct client_result *result, void *reply)
-{
-    struct follower *follower = ctx;
-    UNUSED(reply);
-    follower->proxy_check = NULL;
-    switch (namespace_probe_judge(result->status, result->error)) {
-    case NAMESPACE_ABSENT:
-        check_next_endpoint(follower);
-        break;
-    case NAMESPACE_PRESENT:
-        backup__refuse(follower->backup,
-                       "cannot back up through a gRPC proxy with --namespace, which hides changes: "
-                       "use the members' own endpoints");
-        break;
-    case NAMESPACE_UNKNOWN:
-        LOG_WARN(&follower->backup->ctl->log,
-                 "cannot check whether the gRPC proxy runs with --namespace; retrying",
-                 log_error(result->error));
-        break;
-    }
-}
-
-static void check_for_namespace(struct follower *follower)
-{
-    struct ctl *ctl = follower->backup->ctl;
-    struct arena arena;
-    arena_init(&arena);
-    follower->proxy_check = client_rpc_start_idempotent_txn(
-        ctl->client, namespace_probe_request(&arena), loop_now(ctl->loop) + BACKUP_RESPONSE_NS,
-        on_namespace_probe, follower);
-    arena_fini(&arena);
-}
-
 /* A gRPC proxy responds to MemberList itself, with members that have no ID. */
 static void on_member_list(void *ctx, const struct client_result *result, void *reply)
 {
@@ -245,10 +202,10 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
                  "file must be verified with a HashKV request; prefer the members' own endpoints");
         backup->is_proxied = true;
     }
-    if (backup->is_proxied) {
-        check_for_namespace(follower);
-    } else {
-        check_next_endpoint(follower);
+    if (follower->unchecked > 0 && --follower->unchecked > 0) {
+        check_for_proxy(follower);
+    } else if (!recorder_is_running(backup->recorder)) {
+        poll_now(follower);
     }
 }
 
@@ -320,6 +277,12 @@ static void on_failure(struct follower *follower, const struct client_result *re
     struct backup *backup = follower->backup;
     const char *connection = client_connection_error(backup->ctl->client);
     struct errbuf why;
+    if (client_has_only_namespaces(backup->ctl->client)) {
+        backup__refuse(backup,
+                       "cannot back up through a gRPC proxy with --namespace, which hides changes: "
+                       "use the members' own endpoints");
+        return;
+    }
     if (result->status != GRPC_UNAVAILABLE && result->status != GRPC_DEADLINE_EXCEEDED &&
         !follower->has_connected) {
         backup__refuse(backup, "%s", result->error);
@@ -359,8 +322,9 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         return;
     }
     backup__trouble(backup, TROUBLE_CLUSTER, NULL);
-    /* The check is repeated: an endpoint may have been down at the start, or restart with other flags. */
-    if (follower->unchecked > 0 || ++follower->polls % BACKUP_SLOW_POLLS == 0) {
+    /* The check is repeated: an endpoint may have been down at the start. */
+    if (follower->unchecked > 0 ||
+        (!backup->is_proxied && ++follower->polls % BACKUP_SLOW_POLLS == 0)) {
         check_for_proxy(follower);
     }
     if (follower->unchecked > 0) {

@@ -2,6 +2,7 @@
 #include "ctl/command/backup/backup_priv.h"
 
 #include "backup/store.h"
+#include "client/namespace_probe.h"
 #include "ctl/command/backup/backup_commands.h"
 #include "ctl/input/time_text.h"
 
@@ -285,6 +286,8 @@ int ctl__backup_run_run(const struct command_call *call)
             ctl__new_client(ctl, ctl->options.endpoints, ctl->options.endpoint_count, &ctl->client);
     }
     if (code == CTL_OK) {
+        /* Behind a namespace, snapshots contain all keys, but the watch reports only some, under other names. */
+        client_avoid_namespaces(ctl->client, &ctl->log);
         run.backup.status.deletes_sent = pflag_bool(call->flags, "delete-sent");
         code = serve(&run, &resume, pflag_str(call->flags, "listen-metrics"));
     }
