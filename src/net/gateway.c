@@ -156,6 +156,7 @@ static void http_end(struct gateway *gateway, enum grpc_status status, struct sl
 static void http_piece(struct gateway *gateway, struct slice json, bool is_last)
 {
     UNUSED(is_last);
+    http_reply_mark_finite(gateway->request);
     if (json.len > 0) {
         http_line(gateway, json);
     }

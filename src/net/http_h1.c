@@ -391,7 +391,7 @@ void http__h1_lost(struct http_conn *conn)
 {
     if (conn->request == NULL && conn->pending.len == 0) {
         http__conn_finish(conn);
-    } else if (conn->request != NULL) {
+    } else if (conn->request != NULL && !conn->request->is_finite) {
         http__request_gone(conn->request);
     }
 }

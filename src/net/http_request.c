@@ -282,6 +282,11 @@ void http_reply_begin(struct http_request *request, unsigned status,
     }
 }
 
+void http_reply_mark_finite(struct http_request *request)
+{
+    request->is_finite = true;
+}
+
 void http_reply_write(struct http_request *request, struct slice data)
 {
     ASSERT(request->has_begun);

@@ -52,6 +52,7 @@ struct http_request {
     bool is_gone;
     bool gone_told;
     bool has_begun;  /* http_reply_begin() */
+    bool is_finite;  /* http_reply_mark_finite() */
     bool is_head;    /* the answer has no body */
     bool is_secure;  /* over TLS */
     bool has_secret; /* mem_secret_begin(), until it is freed */

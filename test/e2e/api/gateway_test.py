@@ -527,6 +527,11 @@ def a_large_answer_costs_no_memory_while_its_reader_is_slow():
     reply = http.client.HTTPResponse(slow[0])
     reply.begin()
     assert len(json.loads(reply.read())["kvs"]) == 4000
+    slow[1].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
+    reply = http.client.HTTPResponse(slow[1])
+    reply.begin()
+    slow[1].shutdown(socket.SHUT_WR)  # A client that has only stopped sending gets the rest.
+    assert len(json.loads(reply.read())["kvs"]) == 4000
     for sock in slow:
         sock.close()
     assert post(server, "/v3/kv/range", {"key": "YQ=="})[0] == 200
