@@ -322,7 +322,7 @@ FALLIBLE sock_writev(struct sock *sock, const struct iov *iov, size_t count, siz
 void sock_want_read(struct sock *sock, bool wanted);  /* on at birth */
 void sock_want_write(struct sock *sock, bool wanted); /* off at birth */
 void sock_shutdown(struct sock *sock);                /* no more writes: FIN */
-/* Returns the number of written bytes that have not left this host yet. */
+/* Returns the number of written bytes that the kernel has not sent yet. An I/O thread may be using the socket. */
 size_t sock_unsent(struct sock *sock);
 /* This end's address, by which the other one can reach this host; "" when it is not known. */
 void sock_local_addr(const struct sock *sock, struct sock_addr *out);

@@ -46,7 +46,7 @@ units += [
   ['http_fetch', files('http_fetch_test.c'), net_dep],
   ['rpc_metrics', files('rpc_metrics_test.c'), net_dep],
   ['slow_link', files('slow_link_test.c', 'link_fixture.c'), net_dep],
-  ['stream', files('stream_test.c'), net_dep],
+  ['stream', files('stream_test.c', 'net_fixture.c'), net_dep],
   ['tls', files('tls_test.c'), net_dep],
   ['tls_names', files('tls_names_test.c'), [net_dep, ssl_dep]],
   ['http_web', files('http_web_test.c', 'http_fixture.c'), net_dep],

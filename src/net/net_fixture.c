@@ -12,6 +12,7 @@ struct fake_sock {
     size_t input_at;
     struct buf output;
     size_t room;
+    size_t unsent;
     bool wants_read;
     bool wants_write;
     bool at_end;
@@ -152,6 +153,11 @@ static void fake_shutdown(struct sock *sock)
     UNUSED(sock);
 }
 
+static size_t fake_unsent(struct sock *sock)
+{
+    return fake_of(sock)->unsent;
+}
+
 static void fake_close(struct sock *sock)
 {
     struct fake_sock *fake = fake_of(sock);
@@ -172,6 +178,7 @@ static const struct net_ops net_ops = {
     .want_read = fake_want_read,
     .want_write = fake_want_write,
     .shutdown = fake_shutdown,
+    .unsent = fake_unsent,
     .close = fake_close,
 };
 
@@ -325,4 +332,9 @@ bool fake_sock_closed(const struct fake_sock *sock)
 void fake_sock_room(struct fake_sock *sock, size_t len)
 {
     sock->room = len;
+}
+
+void fake_sock_unsent(struct fake_sock *sock, size_t len)
+{
+    sock->unsent = len;
 }

@@ -26,5 +26,6 @@ struct buf *fake_sock_output(struct fake_sock *sock); /* what the other side has
 bool fake_sock_closed(const struct fake_sock *sock);
 /* How many bytes a write takes; 0: the socket is full. SIZE_MAX at first. */
 void fake_sock_room(struct fake_sock *sock, size_t len);
+void fake_sock_unsent(struct fake_sock *sock, size_t len); /* Sets the result of sock_unsent(). */
 
 #endif

@@ -10,6 +10,8 @@
 #define WRITES_MAX 4
 /* Reading stops while the socket is blocked with so much output queued, and resumes below. */
 #define THROTTLE_LEN (STREAM_OUT_MAX / 2)
+/* A blocked stream checks this often whether its peer still reads. */
+#define STALL_CHECK_NS (10 * NS_PER_SEC)
 /* A stream is offloaded after HEAVY_COUNT heavy transfers that are less than HEAVY_GAP_NS apart, and
  * recalled after LIGHT_NS without one. Each change costs the loop a few system calls. */
 #define HEAVY_COUNT 4
@@ -184,6 +186,12 @@ static void read_offloaded(struct stream *stream)
 
 /* ---- writing --------------------------------------------------------------------------- */
 
+static void start_timer(struct stream *stream, uint64_t ns)
+{
+    stream->moved_at = loop_now(stream->group->loop);
+    timer_start(stream->group->loop, &stream->timer, stream->moved_at + ns);
+}
+
 static void set_blocked(struct stream *stream, bool blocked)
 {
     if (blocked != stream->is_blocked && stream->offload == NULL) {
@@ -191,23 +199,9 @@ static void set_blocked(struct stream *stream, bool blocked)
     }
     stream->is_blocked = blocked;
     if (blocked && !timer_running(&stream->timer)) {
-        timer_start(stream->group->loop, &stream->timer,
-                    loop_now(stream->group->loop) + STREAM_STALL_NS);
+        start_timer(stream, STALL_CHECK_NS);
     }
     update_reading(stream);
-}
-
-/* Input that reaches a closed socket causes a reset, which discards the output still in the kernel: up to
- * megabytes of a response on a slow link. So the socket stays open until that output has left or stalls. */
-static void linger(struct stream *stream)
-{
-    mono_ns now = loop_now(stream->group->loop);
-    size_t unsent = sock_unsent(stream->sock);
-    if (unsent != stream->unsent) {
-        stream->unsent = unsent;
-        stream->sent_at = now;
-    }
-    timer_start(stream->group->loop, &stream->timer, now + STREAM_LINGER_NS);
 }
 
 static void shut(struct stream *stream)
@@ -219,7 +213,8 @@ static void shut(struct stream *stream)
     }
     recall(stream);
     sock_shutdown(stream->sock);
-    linger(stream);
+    stream->unsent = sock_unsent(stream->sock);
+    start_timer(stream, STREAM_LINGER_NS);
     update_reading(stream);
 }
 
@@ -414,11 +409,22 @@ static void on_writable(struct sock *sock, void *ctx)
     stream_touch(stream);
 }
 
+/* Progress is measured at the kernel's queue. A full socket becomes writable only when a third of its megabytes have
+ * left, which takes a slow reader minutes. And after FIN the socket must stay open until the queue is empty: input
+ * that reaches a closed socket causes a reset, which discards the rest. */
 static void on_timer(struct timer *timer)
 {
     struct stream *stream = CONTAINER_OF(timer, struct stream, timer);
-    if (stream->unsent > 0 && loop_now(stream->group->loop) - stream->sent_at < STREAM_STALL_NS) {
-        linger(stream);
+    struct loop *loop = stream->group->loop;
+    bool is_waiting = !stream->is_shut || stream->unsent > 0;
+    size_t unsent = sock_unsent(stream->sock);
+    if (unsent != stream->unsent) {
+        stream->unsent = unsent;
+        stream->moved_at = loop_now(loop);
+    }
+    if (is_waiting && loop_now(loop) - stream->moved_at < STREAM_STALL_NS) {
+        timer_start(loop, timer,
+                    loop_now(loop) + (stream->is_shut ? STREAM_LINGER_NS : STALL_CHECK_NS));
         return;
     }
     if (stream->is_shut || stream->is_finishing) {

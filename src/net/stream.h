@@ -65,7 +65,8 @@ struct stream {
     struct timer timer;     /* stall, then linger */
     mono_ns sent_at;        /* when a byte last left; 0: never */
     mono_ns drained_at;     /* The latest time at which a full socket accepted bytes again, or 0. */
-    size_t unsent;          /* The bytes that the kernel held at the last check after shutdown. */
+    mono_ns moved_at; /* While the timer runs: the last time at which the peer was seen to read. */
+    size_t unsent;    /* The bytes that the kernel held when the timer last checked. */
     uint64_t bytes_in;
     uint64_t bytes_out;
     struct stream_offload *offload; /* NULL while the loop reads and writes the socket. */

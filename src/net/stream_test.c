@@ -5,6 +5,7 @@
 #include "base/metrics.h"
 #include "env/posix.h"
 #include "env/posix_offload.h"
+#include "net/net_fixture.h"
 #include "net/tls.h"
 
 #include "unit.h"
@@ -361,5 +362,47 @@ TEST(stream, a_finishing_stream_sends_everything_to_a_slow_peer_that_keeps_sendi
         assert_int_equal(w.client.received, w.server.to_send);
         assert_int_equal(w.client.lost, ERR_EOF);
         world_fini(&w);
+    }
+}
+
+static void pass_seconds(struct world *w, unsigned seconds)
+{
+    for (unsigned i = 0; i < seconds; i++) {
+        fake_env_advance(w->env, NS_PER_SEC);
+        loop_turn(w->loop, false);
+    }
+}
+
+/* In the first round the socket is full, and in the second all output is in the kernel, with FIN behind it. */
+TEST(stream, a_peer_has_stalled_only_when_the_kernel_queue_stops_moving)
+{
+    for (int is_shut = 0; is_shut < 2; is_shut++) {
+        struct world w = {.env = fake_env_new()};
+        struct listener *listener;
+        struct errbuf why;
+        w.loop = loop_new(w.env);
+        stream_group_init(&w.group, w.loop);
+        assert_int_equal(net_listen(w.env->net, "", "1", NULL, on_accept, &w, &listener, &why),
+                         ERR_OK);
+        struct fake_sock *peer = fake_connect(w.env);
+        pass_seconds(&w, 1);
+        fake_sock_room(peer, is_shut ? SIZE_MAX : 0);
+        send_more(&w.server, 100);
+        if (is_shut) {
+            stream_finish(&w.server.stream);
+        }
+        for (size_t unsent = 10; unsent > 0; unsent--) {
+            fake_sock_unsent(peer, unsent);
+            pass_seconds(&w, 100);
+            assert_true(w.server.is_open);
+        }
+        pass_seconds(&w, 32);
+        assert_false(w.server.is_open);
+        assert_int_equal(w.server.lost, is_shut ? ERR_OK : ERR_TIMEOUT);
+        fake_sock_free(&peer);
+        listener_close(&listener);
+        stream_group_fini(&w.group);
+        loop_free(&w.loop);
+        fake_env_free(&w.env);
     }
 }

@@ -712,8 +712,7 @@ static void net_shutdown(struct sock *base)
 
 static size_t net_unsent(struct sock *base)
 {
-    struct tls_sock *sock = sock_of(base);
-    return sock->out.len + sock_unsent(sock->inner);
+    return sock_unsent(sock_of(base)->inner); /* `out` may belong to an I/O thread. */
 }
 
 static void net_close(struct sock *base)
