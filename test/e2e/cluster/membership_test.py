@@ -82,6 +82,7 @@ def a_learner_is_promoted_through_a_follower():
     for args in (["get", "a"], ["put", "a", "2"], ["del", "a"], ["member", "list"]):
         equal(refused(learner, *args), "etcdserver: rpc not supported for learner", args)
     ctl(learner, "endpoint", "status")
+    contains(ctl(learner, "defrag")[1], "Finished defragmenting")  # or it would raise NOSPACE again after a repair
     contains(ctl(follower, "member", "promote", number)[1], f"Member {number:>16} promoted in cluster ")
     equal(refused(follower, "member", "promote", number), "etcdserver: can only promote a learner member")
     promoted = status(leader)["applied"]
