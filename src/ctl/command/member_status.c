@@ -130,13 +130,24 @@ int member_status_show(struct ctl *ctl, bool is_serializable)
     /* The survey accepts any member's list. This request fails if the wanted consistency is unavailable. */
     if (code == CTL_OK && !ctl__member_list(ctl, members_client(&members), is_serializable, &rpc)) {
         code = ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+        if (!is_serializable &&
+            (rpc.status == GRPC_DEADLINE_EXCEEDED || rpc.status == GRPC_UNAVAILABLE)) {
+            buf_append_str(&ctl->err, "If the cluster has lost its quorum, use --consistency=s or "
+                                      "`etcdctl endpoint status`.\n");
+        }
     }
     if (code == CTL_OK) {
         members_ask(&members, ctl->command_timeout_ns);
         while (!members_are_asked(&members)) {
             loop_turn(ctl->loop, true);
         }
-        print_survey(ctl, &members);
+        /* A gRPC proxy lists itself, so the request above has proved nothing. */
+        if (members.result->health.state == HEALTH_UNKNOWN && !members.result->health.is_complete) {
+            code = ctl__fail(ctl, CTL_ERROR, "no member has returned its status: %s",
+                             members.result->error);
+        } else {
+            print_survey(ctl, &members);
+        }
     }
     members_close(&members);
     return code;

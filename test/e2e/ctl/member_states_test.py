@@ -109,6 +109,19 @@ def a_healthy_cluster_behind_a_proxy_is_healthy():
 
 
 @test
+def a_denied_status_is_an_error_behind_a_proxy():
+    server = Server(flags=["--bcrypt-cost=4"]).start()
+    proxy = Proxy([server]).start()
+    for words in ("user add root:r", "user grant-role root root", "auth enable"):
+        ctl(server, *words.split())
+    status, output, error = ctl(proxy, "member", "list", "--status", "--command-timeout=30s", check=False)
+    equal((status, output), (1, ""), error)
+    contains(error, "user name is empty")
+    proxy.stop()
+    server.stop()
+
+
+@test
 def the_survivor_has_no_leader_and_is_not_down():
     for binary in servers(True):
         cluster = Cluster(binaries=[binary] * 3).start()
@@ -120,6 +133,8 @@ def the_survivor_has_no_leader_and_is_not_down():
             report, page = expect(first, ui, "no_leader", ["no_leader", "down", "down"])
             equal((report["quorum_lost"], page["isQuorumLost"], page["leader"]), (True, True, ""))
             equal([m["role"] for m in report["members"]], ["no leader", "down", "down"])
+        if binary == ETCD:
+            contains(ctl(first, "member", "list", "--status", "--command-timeout=1s", check=False)[2], "use --consistency=s")
         for proxy in proxies:
             equal(top(proxy, "--command-timeout=2s")["state"], "no_leader", f"{binary} behind {proxy.binary}")
             proxy.stop()
