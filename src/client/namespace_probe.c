@@ -42,7 +42,8 @@ static void on_end(struct grpc_stream *stream, const struct grpc_result *result,
                      log_str("endpoint", remote->endpoint.text));
         }
         client__remote_reject(remote, CLIENT_NAMESPACE_ERROR);
-    } else if (strstr(result->message, "etcdserver: key is not provided") != NULL) {
+    } else if (strstr(result->message, "etcdserver: key is not provided") != NULL ||
+               result->status == GRPC_UNIMPLEMENTED) { /* Every gRPC proxy has Txn. */
         client__remote_up(remote);
     } else {
         errf(&why, ERR_IO, "cannot check whether %s is a gRPC proxy with --namespace: %s",
