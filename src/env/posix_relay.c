@@ -17,6 +17,8 @@
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -566,6 +568,11 @@ FALLIBLE posix_relay_run(const struct relay_options *options, struct errbuf *why
     if (relay.epoll < 0 || epoll_ctl(relay.epoll, EPOLL_CTL_ADD, options->listener, &event) != 0) {
         return errf(why, ERR_IO, "epoll: %s", strerror(errno));
     }
+    /* splice() has no MSG_NOSIGNAL, and a peer that has reset its connection must not end the process. */
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGPIPE);
+    pthread_sigmask(SIG_BLOCK, &signals, NULL);
     list_init(&relay.connecting);
     list_init(&relay.ready);
     list_init(&relay.closed);

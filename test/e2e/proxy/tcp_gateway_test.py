@@ -1,4 +1,5 @@
 """`etcd gateway start`: clients reach a cluster through it as they would directly, and every byte arrives."""
+import contextlib
 import hashlib
 import os
 import random
@@ -130,6 +131,24 @@ def many_connections_talk_at_once_and_a_slow_one_holds_up_nobody():
             equal(got, want)
     for sock in socks:
         sock.close()
+    gateway.stop()
+
+
+@test
+def clients_that_leave_during_a_response_do_not_end_the_gateway():
+    """Forwarding to a socket that was reset raises SIGPIPE."""
+    def send_pieces(sock: socket.socket) -> None:
+        with sock, contextlib.suppress(ConnectionError):
+            for _ in range(50):
+                sock.sendall(b"x" * 1000)
+                time.sleep(0.001)
+
+    gateway = Gateway(f"127.0.0.1:{Server(send_pieces).port}")
+    for _ in range(200):
+        gateway.connect().close()
+    with gateway.connect() as sock:
+        equal(len(read_all(sock)), 50_000)
+    equal(gateway.process.poll(), None)
     gateway.stop()
 
 
