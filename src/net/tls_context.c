@@ -512,6 +512,14 @@ void tls__copy_options(struct tls *tls, const struct tls_options *options)
     tls->options.ciphers = copy_names(arena, &options->ciphers);
 }
 
+static void cancel_reading(struct tls *tls)
+{
+    posix_blocking_cancel(&tls->reading);
+    timer_stop(tls->loop, &tls->overdue);
+    tls->is_refreshing = false;
+    tls->is_overdue = false;
+}
+
 void tls__unref(struct tls *tls)
 {
     if (--tls->refs > 0) {
@@ -519,8 +527,7 @@ void tls__unref(struct tls *tls)
     }
     ASSERT(tls->unfinished_count == 0);
     if (tls->reading != NULL) {
-        posix_blocking_cancel(&tls->reading);
-        timer_stop(tls->loop, &tls->overdue);
+        cancel_reading(tls);
     }
     SSL_CTX_free(tls->context);
     BIO_meth_free(tls->bio);
@@ -558,9 +565,15 @@ FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *o
     return ERR_OK;
 }
 
+/* A handshake on another thread may hold the last reference until after the loop is freed, so no timer may wait
+ * for that. */
 void tls_free(struct tls **tls)
 {
     if (*tls != NULL) {
+        if ((*tls)->reading != NULL) {
+            cancel_reading(*tls);
+            tls__resume_waiting(*tls);
+        }
         tls__unref(*tls);
         *tls = NULL;
     }

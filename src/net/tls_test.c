@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "env/posix.h"
+#include "net/tls_priv.h"
 
 #include "unit.h"
 
@@ -296,4 +297,21 @@ TEST(tls, silence_and_nonsense_hold_nobody_up)
         sock_close(&silent[i].sock);
     }
     world_fini(&w);
+}
+
+/* The reference stands for a handshake on another thread, which posix_env_free() waits for. */
+TEST(tls, a_handshake_that_outlasts_the_loop_leaves_no_timer)
+{
+    struct world w;
+    world_init(&w, &(struct tls_options){0});
+    struct tls *held = w.server;
+    held->refs++;
+    tls_refresh(held);
+    assert_true(timer_running(&held->overdue));
+    listener_close(&w.listener);
+    tls_free(&w.server);
+    assert_false(timer_running(&held->overdue));
+    loop_free(&w.loop);
+    tls__unref(held);
+    posix_env_free(&w.env);
 }
