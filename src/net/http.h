@@ -153,8 +153,8 @@ typedef void http_event_fn(struct http_request *request, bool gone, void *ctx);
 void http_reply_begin(struct http_request *request, unsigned status,
                       const struct http_field *fields, size_t field_count, http_event_fn *on_event,
                       void *ctx);
-/* Declares that the body will end by itself. An HTTP/1 client that half-closes the connection then gets all of it,
- * instead of counting as gone. */
+/* Declares that the body has a finite length. An HTTP/1 client that half-closes the connection then gets all of it,
+ * and its request is not canceled. */
 void http_reply_mark_finite(struct http_request *request);
 void http_reply_write(struct http_request *request, struct slice data);
 bool http_reply_writable(struct http_request *request);
