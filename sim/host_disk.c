@@ -93,6 +93,11 @@ static enum err host_rename(struct disk *disk, const char *from, const char *to,
     return end_change(disk, disk_rename(begin_change(disk), from, to, why));
 }
 
+static enum err host_link(struct disk *disk, const char *from, const char *to, struct errbuf *why)
+{
+    return end_change(disk, disk_link(begin_change(disk), from, to, why));
+}
+
 static enum err host_unlink(struct disk *disk, const char *path, struct errbuf *why)
 {
     return end_change(disk, disk_unlink(begin_change(disk), path, why));
@@ -242,6 +247,7 @@ static void host_close(struct file *file)
 static const struct disk_ops host_disk_ops = {
     .open = host_open,
     .rename = host_rename,
+    .link = host_link,
     .unlink = host_unlink,
     .mkdir = host_mkdir,
     .rmdir = host_rmdir,

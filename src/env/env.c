@@ -18,6 +18,11 @@ enum err disk_rename(struct disk *disk, const char *from, const char *to, struct
     return disk->ops->rename(disk, from, to, why);
 }
 
+enum err disk_link(struct disk *disk, const char *from, const char *to, struct errbuf *why)
+{
+    return disk->ops->link(disk, from, to, why);
+}
+
 enum err disk_unlink(struct disk *disk, const char *path, struct errbuf *why)
 {
     return disk->ops->unlink(disk, path, why);

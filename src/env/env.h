@@ -59,6 +59,8 @@ struct disk_ops {
     enum err (*open)(struct disk *disk, const char *path, unsigned flags, struct file **out,
                      struct errbuf *why);
     enum err (*rename)(struct disk *disk, const char *from, const char *to, struct errbuf *why);
+    /* Gives the file `from` the additional name `to`, which must not exist (a hard link). */
+    enum err (*link)(struct disk *disk, const char *from, const char *to, struct errbuf *why);
     enum err (*unlink)(struct disk *disk, const char *path, struct errbuf *why);
     enum err (*mkdir)(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why);
     enum err (*rmdir)(struct disk *disk, const char *path, struct errbuf *why);
@@ -122,6 +124,7 @@ struct file {
 FALLIBLE disk_open(struct disk *disk, const char *path, unsigned flags, struct file **out,
                    struct errbuf *why);
 FALLIBLE disk_rename(struct disk *disk, const char *from, const char *to, struct errbuf *why);
+FALLIBLE disk_link(struct disk *disk, const char *from, const char *to, struct errbuf *why);
 FALLIBLE disk_unlink(struct disk *disk, const char *path, struct errbuf *why);
 FALLIBLE disk_mkdir(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why);
 /* Makes the missing parents too; not an error when it is there. */

@@ -86,6 +86,13 @@ static enum err rename_path(struct disk *disk, const char *from, const char *to,
     return err;
 }
 
+static enum err link_path(struct disk *disk, const char *from, const char *to, struct errbuf *why)
+{
+    return TEMP_FAILURE_RETRY(linkat(AT_FDCWD, from, AT_FDCWD, to, AT_SYMLINK_FOLLOW)) == 0
+               ? ERR_OK
+               : err_from_errno(why, errno, "link", to);
+}
+
 static enum err unlink_path(struct disk *disk, const char *path, struct errbuf *why)
 {
     return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? ERR_OK : fail(why, "unlink", path);
@@ -487,6 +494,7 @@ static void close_file(struct file *file)
 static const struct disk_ops posix_disk_ops = {
     .open = disk_open_file,
     .rename = rename_path,
+    .link = link_path,
     .unlink = unlink_path,
     .mkdir = make_dir,
     .rmdir = remove_dir,

@@ -223,6 +223,33 @@ static enum err sim_rename(struct disk *base, const char *from, const char *to, 
     return err == ERR_OK ? leave(disk, "rename", from, why) : err;
 }
 
+static enum err sim_hard_link(struct disk *base, const char *from, const char *to,
+                              struct errbuf *why)
+{
+    struct sim_disk *disk = sim_disk_of(base);
+    TRY(enter(disk, SIM_OP_CREATE, "link", to, why));
+    struct place source;
+    struct place target;
+    TRY(find(disk, "link", from, &source, why));
+    enum err err = find(disk, "link", to, &target, why);
+    if (err != ERR_OK) {
+        place_fini(&source);
+        return err;
+    }
+    if (source.inode == 0) {
+        err = fail(why, ERR_NOT_FOUND, "link", from, "no such file or directory");
+    } else if (target.inode != 0) {
+        err = fail(why, ERR_EXISTS, "link", to, "file exists");
+    } else if (inode_of(disk, source.inode)->is_dir || !may_write(disk, target.dir)) {
+        err = fail(why, ERR_PERM, "link", to, "permission denied");
+    } else {
+        set_name(disk, &target, source.inode);
+    }
+    place_fini(&source);
+    place_fini(&target);
+    return err == ERR_OK ? leave(disk, "link", to, why) : err;
+}
+
 /* unlink and rmdir. */
 static enum err remove_name(struct disk *base, const char *path, bool is_dir, struct errbuf *why)
 {
@@ -687,6 +714,7 @@ static void sim_close(struct file *base)
 const struct disk_ops sim_disk_ops = {
     .open = sim_open,
     .rename = sim_rename,
+    .link = sim_hard_link,
     .unlink = sim_unlink,
     .mkdir = sim_mkdir,
     .rmdir = sim_rmdir,
