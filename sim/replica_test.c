@@ -144,7 +144,10 @@ TEST(replica, a_lagging_replica_finds_its_inconsistency_under_load_and_resynchro
         work(&c, 50, 10);
         sim_host_delay(c.members[replica].host, 300 * NS_PER_MS);
         sim_enter(c.members[replica].host);
-        backend_correct_digest(cluster_server(&c, replica)->machine->backend, 1);
+        struct mvcc *store = cluster_server(&c, replica)->machine->mvcc;
+        mvcc_begin(store);
+        mvcc_put(store, SLICE("stray"), SLICE("write"), 0);
+        mvcc_end(store);
         sim_leave(c.members[replica].host);
         work(&c, 300, 10);
         assert_int_equal(c.fences, 1);

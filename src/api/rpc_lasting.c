@@ -1,4 +1,4 @@
-/* Calls that may go on for ever, and what ends them: a stop, and the loss of the leader.
+/* Calls that may go on for ever, and what ends them: a stop, a fence, and the loss of the leader.
  *
  * One timer for all, which runs while some stream asks for a leader. It looks once an election
  * timeout; so many looks without one, one after the other, and the streams are ended. */
@@ -31,19 +31,31 @@ static void on_timer(struct timer *timer)
     }
 }
 
+static void stop_all(struct api *api, enum status why)
+{
+    LIST_FOR_EACH (&api->lasting.calls, link) {
+        struct rpc_lasting *lasting = CONTAINER_OF(link, struct rpc_lasting, link);
+        lasting->stop(lasting, why);
+    }
+}
+
+/* Watchers must not follow inconsistent data, and resume at another member. */
+static void lastings_on_fence(void *ctx)
+{
+    stop_all(ctx, STATUS_FENCED);
+}
+
 void rpc_lastings_init(struct api *api)
 {
     list_init(&api->lasting.calls);
     timer_init(&api->lasting.timer, on_timer);
+    server_on_fence(api->server, lastings_on_fence, api);
 }
 
 void rpc_lastings_stop(struct api *api)
 {
     api->lasting.is_stopping = true;
-    LIST_FOR_EACH (&api->lasting.calls, link) {
-        struct rpc_lasting *lasting = CONTAINER_OF(link, struct rpc_lasting, link);
-        lasting->stop(lasting, STATUS_STOPPED);
-    }
+    stop_all(api, STATUS_STOPPED);
 }
 
 void rpc_lastings_fini(struct api *api)

@@ -42,6 +42,14 @@
     X(silence_is_empty, "a host that does not respond counts as empty in a bootstrap")             \
     X(plan_unconfirmed, "a host bootstraps before the others have agreed to its plan")             \
     X(rollback_ignored, "a member whose disk was rolled back keeps running")                       \
+    /* Restored snapshots and disk images: sim/operator_test.c finds these. */                     \
+    X(silence_agrees, "a leader's data counts as the majority's while no member contradicts it")   \
+    X(digest_decides, "a member is fenced for its digest, without a comparison of the data")       \
+    X(dispute_hidden, "members that differ without a majority report no error")                    \
+    X(replaced_not_kept, "a database is replaced without keeping it")                              \
+    X(fenced_never_leads, "a fenced member with the longest log blocks the election")              \
+    X(fork_serves, "a member serves linearizable reads from a history that the cluster has lost")  \
+    X(any_leader_is_right, "a majority exits because a leader without a quorum contradicts it")    \
     /* The log. */                                                                                 \
     X(skip_sync, "the log is not synced")                                                          \
     X(skip_dir_sync, "the name of a new segment is not synced")                                    \

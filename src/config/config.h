@@ -107,6 +107,13 @@ struct config_tls {
     struct config_strings allowed_hostnames;
 };
 
+/* These are the values of --on-inconsistency. */
+enum config_inconsistency {
+    CONFIG_INCONSISTENCY_RESYNC,
+    CONFIG_INCONSISTENCY_FENCE,
+    CONFIG_INCONSISTENCY_REPORT,
+};
+
 struct config {
     /* ---- member -------------------------------------------------------------------------- */
     const char *name;                  /* never "" unless asked for; with --join the host's */
@@ -228,8 +235,10 @@ struct config {
     bool unsafe_no_fsync;
 
     /* ---- this program's own ---------------------------------------------------------------- */
-    int64_t snapshot_stall_timeout_ns;         /* 0 = never */
-    int64_t scrub_interval_ns;                 /* 0 = never */
+    int64_t snapshot_stall_timeout_ns; /* 0 = never */
+    int64_t scrub_interval_ns;         /* 0 = never */
+    const char *on_inconsistency;      /* as given; see inconsistency_action */
+    enum config_inconsistency inconsistency_action;
     uint64_t snapshot_catchup_bytes;           /* of log, for absent members */
     int64_t backend_shrink_delay_ns;           /* 0 = never */
     uint64_t nospace_disarm_threshold_percent; /* of the quota; 0 = never; else below 100 */

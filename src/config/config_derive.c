@@ -197,6 +197,24 @@ static enum err check_ciphers(const struct config *config, struct errbuf *why)
 /* ---- deriving
  * ---------------------------------------------------------------------------------------- */
 
+static enum err derive_inconsistency_action(struct config *config, struct errbuf *why)
+{
+    static const char *const names[] = {
+        [CONFIG_INCONSISTENCY_RESYNC] = "resync",
+        [CONFIG_INCONSISTENCY_FENCE] = "fence",
+        [CONFIG_INCONSISTENCY_REPORT] = "report",
+    };
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        if (strcmp(config->on_inconsistency, names[i]) == 0) {
+            config->inconsistency_action = (enum config_inconsistency)i;
+            return ERR_OK;
+        }
+    }
+    return errf(why, ERR_INVALID,
+                "unknown --on-inconsistency %s (expected resync, fence or report)",
+                config__quote(config, config->on_inconsistency));
+}
+
 /* A bare number counts hours or revisions; anything else is a duration. */
 static enum err derive_retention(struct config *config, struct errbuf *why)
 {
@@ -318,6 +336,7 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why)
     TRY(trim_auth_token(config, why));
     TRY(check_ciphers(config, why));
     TRY(check_listeners(config, why));
+    TRY(derive_inconsistency_action(config, why));
     return derive_retention(config, why);
 }
 

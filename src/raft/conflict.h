@@ -7,8 +7,9 @@
 
 /* These are values of raft_invalid.reason, which callers may compare by address. */
 
-/* The leader and this member have committed different entries at the same index. */
-extern const char raft_reason_diverged[];
+/* A leader has a different entry at an index that this member has committed. A deposed leader can cause this
+ * without any fault, because raft__learn_commit() takes a commit index from a later term without entering it. */
+extern const char raft_reason_conflict[];
 /* A follower has reported a commit index that this leader's log does not reach. */
 extern const char raft_reason_follower_ahead[];
 

@@ -3,8 +3,7 @@
 
 #include "raft/conflict.h"
 
-const char raft_reason_diverged[] =
-    "the leader has committed a different entry than this member at the same index";
+const char raft_reason_conflict[] = "the Raft message conflicts with a committed entry";
 
 static void respond_append(struct raft *raft, raft_id to, raft_index index)
 {
@@ -44,13 +43,12 @@ static bool contradicts_committed(const struct raftlog *log, raft_index index, r
     return index < log->base ? term > ours : term != ours;
 }
 
-/* Compares the last entry up to `limit` that the append describes. By the Log Matching Property, that covers
- * all earlier ones. */
-static bool append_contradicts(const struct raftlog *log, const struct raft_message *m,
-                               raft_index limit)
+/* Compares the last committed entry that the append describes. By the Log Matching Property, that covers all
+ * earlier ones. */
+static bool append_contradicts(const struct raftlog *log, const struct raft_message *m)
 {
     raft_index last = m->index + m->entry_count;
-    raft_index index = limit < last ? limit : last;
+    raft_index index = log->committed < last ? log->committed : last;
     if (index < m->index) {
         return false;
     }
@@ -61,14 +59,8 @@ static bool append_contradicts(const struct raftlog *log, const struct raft_mess
 static enum err handle_append(struct raft *raft, const struct raft_message *m)
 {
     struct raftlog *log = &raft->log;
-    if (m->index <= log->committed && append_contradicts(log, m, log->committed)) {
-        /* A deposed leader may send such entries, because raft__learn_commit() takes a commit index from a
-         * later term without entering that term. But such a leader cannot have committed them. */
-        bool is_proven =
-            append_contradicts(log, m, m->commit < log->committed ? m->commit : log->committed);
-        return raft__nonsense(raft, m->type, m->from,
-                              is_proven ? raft_reason_diverged
-                                        : "the Raft message conflicts with a committed entry");
+    if (append_contradicts(log, m)) {
+        return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
     }
     if (m->index < log->committed) {
         /* An old one, or a leader that does not know how far we are. An empty probe is acknowledged only as
@@ -81,8 +73,7 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
     enum err err =
         raftlog_append(log, m->index, m->log_term, m->entries, m->entry_count, m->commit);
     if (err == ERR_CORRUPT) {
-        return raft__nonsense(raft, m->type, m->from,
-                              "the Raft message conflicts with a committed entry");
+        return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
     }
     if (err == ERR_OK) {
         respond_append(raft, m->from, m->index + m->entry_count);
@@ -228,7 +219,7 @@ FALLIBLE raft__step_follower(struct raft *raft, const struct raft_message *m)
     if (m->type == RAFT_MSG_SNAP) {
         hear_leader(raft, m->from);
         if (contradicts_committed(&raft->log, m->snapshot->index, m->snapshot->term)) {
-            return raft__nonsense(raft, m->type, m->from, raft_reason_diverged);
+            return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
         }
         handle_snapshot(raft, m);
     } else if (m->type == RAFT_MSG_TRANSFER_LEADER) {

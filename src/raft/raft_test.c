@@ -451,15 +451,15 @@ TEST(raft, an_append_that_contradicts_a_committed_entry_is_not_acknowledged)
     entries[1].term = entries[2].term = 2;
     app.commit = 1; /* A deposed leader could send this. */
     assert_refused(raft, &app);
-    assert_true(raft_last_invalid(raft)->reason != raft_reason_diverged);
+    assert_true(raft_last_invalid(raft)->reason == raft_reason_conflict);
     app.commit = app.entry_count = 2;
     assert_refused(raft, &app);
-    assert_true(raft_last_invalid(raft)->reason == raft_reason_diverged);
+    assert_true(raft_last_invalid(raft)->reason == raft_reason_conflict);
     app.entry_count = 0;
     app.index = app.commit = 3;
     app.log_term = 2;
     assert_refused(raft, &app);
-    assert_true(raft_last_invalid(raft)->reason == raft_reason_diverged);
+    assert_true(raft_last_invalid(raft)->reason == raft_reason_conflict);
     raft_free(&raft);
 }
 

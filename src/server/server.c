@@ -65,9 +65,7 @@ static void on_persist(struct hook *hook)
     duties_turn_late(server);
     server__call_done(server);
     duties_turn_end(server);
-    if (!digests_is_fenced(server->digests)) {
-        server__watch_flush(server);
-    }
+    server__watch_flush(server);
 }
 
 /* ---- clockwork ------------------------------------------------------------------------------ */
@@ -191,6 +189,12 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
     return ERR_OK;
 }
 
+/* A fenced member refuses to take over, so any other voter is better. */
+static uint64_t rank_successor(void *ctx, raft_id member)
+{
+    return comparison_is_member_fenced(ctx, member) ? 0 : 1 + priority_rank(ctx, member);
+}
+
 struct node_hooks server__node_hooks(struct server *server)
 {
     bool is_traced = server->config->enable_distributed_tracing;
@@ -202,7 +206,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .taken = on_proposal_taken,
         .changed = on_changed,
         .reaches = server__reaches,
-        .rank = priority_rank,
+        .rank = rank_successor,
         .may_forward = server__may_forward,
         .send = server__send,
         .save_snapshot = server__save_snapshot,

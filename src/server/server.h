@@ -150,8 +150,11 @@ struct server_leadership {
     uint64_t unsupported_by;
 };
 struct server_leadership server_leadership(const struct server *server);
-/* Its data differ from those of the majority: it answers no client until it has taken them over. */
+/* Returns true while this member rejects clients, because its data is inconsistent (duty/resync.c). */
 bool server_is_fenced(const struct server *server);
+/* Has `fenced` called whenever the member becomes fenced. There is one listener, and `ctx` must stay valid until
+ * the server has stopped. */
+void server_on_fence(struct server *server, void (*fenced)(void *ctx), void *ctx);
 /* How long the disk has not finished a write to the log, in ns, once that is longer than an
  * election timeout plus an allowance for its size; 0: the disk is well. Such a member does not
  * campaign, and hands leadership over if the disks of a majority are faster. */

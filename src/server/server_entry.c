@@ -15,12 +15,12 @@
 /* What an entry may take of a turn that has no units left, so that a small one is never cut. */
 #define FIRST_UNITS ((uint64_t)256)
 
-/* While the member is fenced off, or copies the document of a snapshot, only the entry under way goes
+/* While the member waits for a database, or copies the document of a snapshot, only the entry under way goes
  * on to its end. */
 static bool may_apply(const struct server *server)
 {
     return server->machine->entry.is_on ||
-           (!digests_is_fenced(server->digests) && !machine_is_copying(server->machine));
+           (!resync_pauses_apply(server) && !machine_is_copying(server->machine));
 }
 
 static bool may_apply_now(const struct server *server)

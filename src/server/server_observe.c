@@ -64,11 +64,6 @@ bool server_lacks_leader(const struct server *server)
            loop_now(server->loop) - server->leaderless_since >= server__election_ns(server);
 }
 
-bool server_is_fenced(const struct server *server)
-{
-    return digests_is_fenced(server->digests);
-}
-
 bool server_is_leader(const struct server *server)
 {
     return server->is_leader;

@@ -3,6 +3,7 @@
 #include "server/duty/duties.h"
 
 #include "founding/joining.h"
+#include "server/duty/divergence.h"
 #include "server/duty/guard.h"
 #include "server/duty/priority.h"
 #include "server/duty/replicas.h"
@@ -21,14 +22,12 @@ static void on_message(void *ctx, const struct raft_message *message)
     struct server *server = ctx;
     server_stats_received(server, message);
     if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
-        guard_detects_rival(server, message)) {
+        guard_detects_rival(server, message) || divergence_intercepts(server, message)) {
         return;
     }
     if (message->type != RAFT_MSG_SNAP) { /* without a database it is worth nothing */
         struct raft_message own = *message;
-        if (is_heartbeat(message)) {
-            digests_read(server->digests, &own);
-        }
+        comparison_read(server, &own);
         if (is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW) {
             priority_read(server, &own);
         }
@@ -44,10 +43,11 @@ static void on_message(void *ctx, const struct raft_message *message)
 static void on_snapshot(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
-    if (server__is_rolled_back(server) || replicas_ignores_message(server, message)) {
+    if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
+        divergence_intercepts(server, message)) {
         return;
     }
-    if (digests_take_state(server->digests, message->snapshot)) {
+    if (resync_take_snapshot(server, message)) {
         server__kick(server);
         return;
     }
@@ -130,6 +130,20 @@ static void watch_heartbeats(struct server *server, const struct raft_message *m
     }
 }
 
+/* Adds what members of etcd.c exchange in heartbeats and transfers. */
+static void send_annotated(struct server *server, const struct raft_message *message)
+{
+    struct raft_entry entry = {.payload = comparison_payload(server, message)};
+    struct raft_message annotated = *message;
+    if (entry.payload != NULL) {
+        annotated.entries = &entry;
+        annotated.entry_count = 1;
+    }
+    priority_write(server, &annotated);
+    peers_send(server->peers, &annotated, 1);
+    raft_payload_unref(&entry.payload);
+}
+
 void server__send(void *ctx, const struct raft_message *messages, size_t count)
 {
     struct server *server = ctx;
@@ -154,12 +168,8 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
             continue;
         }
         if (!is_snapshot) {
-            if (is_heartbeat(&own)) {
-                digests_write(server->digests, &own);
-            }
-            priority_write(server, &own);
-            peers_send(server->peers, &own, 1);
-        } else if (!digests_is_fenced(server->digests)) { /* else the next leader sends its own */
+            send_annotated(server, &own);
+        } else if (!server_is_fenced(server)) { /* else the next leader sends its own */
             server__deliver(server, &own);
         }
     }

@@ -68,7 +68,9 @@ struct preload;
 struct checker;
 struct compact_hashes;
 struct compactor;
+struct comparison;
 struct digests;
+struct divergence;
 struct duty_turns;
 struct elections;
 struct founder_check;
@@ -82,6 +84,7 @@ struct priorities;
 struct publisher;
 struct replicas;
 struct read_ahead_pool;
+struct resync;
 struct roster;
 struct server_metrics;
 struct server_stats;
@@ -108,6 +111,7 @@ struct read_attempts {
     uint64_t contexts[32]; /* ring of the newest; responses may take 32 retry intervals */
     size_t count;          /* sent so far; 0 begins a new batch */
     mono_ns sent_at;       /* of the last one */
+    raft_index commit;     /* this member's, before the first one */
 };
 
 /* How many lease requests may be in flight to the leader: server/request/lease_forward.c. */
@@ -147,7 +151,9 @@ struct server {
     struct compact_hashes *compact_hashes;
     uint64_t compaction_hash_bytes_max; /* tests lower it */
     struct compactor *compactor;        /* NULL: compaction is left to clients */
+    struct comparison *comparison;
     struct digests *digests;
+    struct divergence *divergence;
     struct elections *elections;
     struct guard *guard;
     struct history *history;
@@ -158,6 +164,7 @@ struct server {
     struct priorities *priorities;
     struct publisher *publisher;
     struct replicas *replicas;
+    struct resync *resync;
     struct roster *roster;
     struct snapshotter *snapshotter;
     uint64_t log_bytes_max; /* tests lower it */

@@ -70,8 +70,8 @@ static void turn(struct server *server)
         unapplied_entries(server) <= SERVER_APPLY_GAP_MAX) {
         return;
     }
-    /* A member that is fenced off applies nothing, and would never catch up. */
-    state->is_withholding = unapplied_entries(server) > 0 && !digests_is_fenced(server->digests);
+    /* A member that waits for a database applies nothing, and would never catch up. */
+    state->is_withholding = unapplied_entries(server) > 0 && !resync_pauses_apply(server);
     if (!state->is_withholding && state->has_ack) {
         state->has_ack = false;
         server__send(server, &state->ack, 1);

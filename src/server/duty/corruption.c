@@ -7,10 +7,10 @@
  *   compacted  the leader compares the hashes that compactions have left (server/duty/compact_hash.c), the
  *              newest first, and looks for a majority
  *   alarmed    while there is a CORRUPT alarm each member compares itself with the others. One that differs
- *              from the majority takes the leader's database over (server/duty/comparison.c); then the alarm is
- *              wrong, and the member disarms it
+ *              from the majority requests a state check (server/duty/comparison.c). Once that has replaced its
+ *              database, the alarm is wrong, and the member disarms it
  *   replica    no member asks a read replica, whose alarm would stop the writes of the cluster. Every
- *              --corrupt-check-time it compares itself with the others, and resynchronizes if it differs
+ *              --corrupt-check-time it compares itself with the others, and requests a state check if it differs
  *
  * A member whose data differ gets a CORRUPT alarm, under which writes are refused. A lone member has no other to
  * compare with; that its own data stay the same is still looked at, and the pages' checksums are read
@@ -296,35 +296,47 @@ static void disarm_equals(struct checker *checker)
     }
 }
 
-/* No write is taken under the alarm, so the members soon have one revision. */
+/* Returns true if more than half of the configured voters have `hash`. */
+static bool is_hash_of_majority(const struct checker *checker, uint32_t hash)
+{
+    const struct machine *machine = checker->server->machine;
+    const struct raft_id_set *voters = &machine->conf_state.voters;
+    size_t count = checker->own.hash == hash && raft_id_set_has(voters, machine->member_id);
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        count += peer->is_there && peer->hash == hash && raft_id_set_has(voters, peer->member);
+    }
+    return count > voters->count / 2;
+}
+
+static bool differs_from_a_peer(const struct checker *checker)
+{
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        if (peer->is_there && peer->hash != checker->own.hash) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* No write is taken under the alarm, so sound members soon have one revision. */
 static void check_alarmed(struct checker *checker)
 {
-    struct server *server = checker->server;
     struct peer_hashes *peers = checker->peers;
-    size_t quorum = (peers->count + 1) / 2 + 1;
-    bool has_majority = false;
     for (size_t i = 0; i < peers->count; i++) {
         struct peer_hash *peer = &peers->of[i];
         peer->is_there &= peer->revision == checker->own.hash_revision &&
                           peer->compact_revision == checker->own.compact_revision;
     }
-    for (size_t i = 0; i < peers->count; i++) {
-        has_majority |= peers->of[i].is_there && count_of(checker, peers->of[i].hash) >= quorum;
-    }
-    if (count_of(checker, checker->own.hash) >= quorum) {
+    if (is_hash_of_majority(checker, checker->own.hash)) {
         checker->is_sound = true;
         if (checker->is_healed) {
             disarm_equals(checker);
         }
-    } else if (has_majority && !versions_has_newer_etcd(server, (struct version){0})) {
-        LOG_ERROR(
-            &server->log,
-            "the data hash of this member differs from that of the majority; rejecting client "
-            "requests until resynchronized from the leader",
-            log_hex("local-member-id", server->machine->member_id),
-            log_i64("revision", checker->own.hash_revision), log_u64("hash", checker->own.hash));
+    } else if (differs_from_a_peer(checker) && comparison_error(checker->server) == NULL) {
         checker->is_healed = false;
-        digests_fence(server->digests);
+        comparison_request_check(checker->server);
     }
 }
 
@@ -332,22 +344,17 @@ static void check_replica(struct checker *checker)
 {
     struct server *server = checker->server;
     struct peer_hashes *peers = checker->peers;
-    bool is_outvoted = false;
     for (size_t i = 0; i < peers->count; i++) {
         peers->of[i].is_there &= peers->of[i].compact_revision == checker->own.compact_revision;
     }
-    for (size_t i = 0; i < peers->count; i++) {
-        const struct peer_hash *peer = &peers->of[i];
-        is_outvoted |= peer->is_there && peer->hash != checker->own.hash &&
-                       count_of(checker, peer->hash) > peers->count / 2;
-    }
-    if (is_outvoted) {
+    if (differs_from_a_peer(checker) && !is_hash_of_majority(checker, checker->own.hash) &&
+        comparison_error(server) == NULL) {
         LOG_ERROR(&server->log,
-                  "data inconsistency detected on this read replica; rejecting client requests "
-                  "until resynchronized from the leader",
+                  "data inconsistency detected on this read replica; requesting a comparison with "
+                  "the majority",
                   log_i64("revision", checker->own.hash_revision),
                   log_u64("hash", checker->own.hash));
-        digests_fence(server->digests);
+        comparison_request_check(server);
     }
 }
 
@@ -372,7 +379,7 @@ static void tick(struct server *server)
     }
     mono_ns pause = checker->is_healed ? HEALED_NS : ALARMED_NS;
     if (now - checker->compared_at >= pause && (checker->is_healed || !checker->is_sound) &&
-        !digests_is_fenced(server->digests)) {
+        !server_is_fenced(server)) {
         checker->compared_at = now;
         ask(checker, CHECK_ALARMED, 0);
     }
@@ -464,7 +471,7 @@ static void on_periodic(struct timer *timer)
     if (server->is_leader && checker->step == CHECK_NONE) {
         ask(checker, CHECK_FIRST, 0);
     } else if (server__runs_as_replica(server) && checker->step == CHECK_NONE &&
-               !digests_is_fenced(server->digests)) {
+               !server_is_fenced(server)) {
         ask(checker, CHECK_REPLICA, 0);
     }
 }

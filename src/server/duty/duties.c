@@ -3,8 +3,8 @@
 
 /* Called from top to bottom.
  *
- * In a turn the state must be the right one before anything looks at it: first another member's is
- * put into its place, then the comparison decides whether this member may go on with its own. Who is
+ * In a turn the state must be the right one before anything looks at it: a snapshot or a
+ * resynchronization replaces it first. Who is
  * connected follows from the members in that state, and an election from who is connected. Leases
  * come behind the election, because a leader lets them run out.
  *
@@ -15,11 +15,12 @@
  * Elsewhere the order is of no consequence, but it is a fixed one: entries that several duties
  * propose go into the log in this order, and the same seed gives the same run. */
 static const struct duty *const duties[] = {
-    &takeover_duty,     &comparison_duty, &peers_duty,      &history_duty,      &election_duty,
-    &publish_duty,      &lease_duty,      &versions_duty,   &compact_hash_duty, &compactor_duty,
-    &checker_duty,      &transfer_duty,   &leaving_duty,    &space_duty,        &snapshot_duty,
-    &v2_duty,           &v2_stats_duty,   &timekeeper_duty, &links_duty,        &roster_duty,
-    &backpressure_duty, &preload_duty,    &priority_duty,   &replicas_duty,     &guard_duty,
+    &takeover_duty,     &resync_duty,    &digests_duty,      &comparison_duty, &peers_duty,
+    &history_duty,      &election_duty,  &publish_duty,      &lease_duty,      &versions_duty,
+    &compact_hash_duty, &compactor_duty, &checker_duty,      &transfer_duty,   &leaving_duty,
+    &space_duty,        &snapshot_duty,  &v2_duty,           &v2_stats_duty,   &timekeeper_duty,
+    &links_duty,        &roster_duty,    &backpressure_duty, &preload_duty,    &priority_duty,
+    &replicas_duty,     &guard_duty,     &divergence_duty,
 };
 
 #define DO_ALL(server, what)                                                                       \

@@ -9,6 +9,8 @@ extern const struct duty checker_duty;      /* corruption.c */
 extern const struct duty compact_hash_duty; /* compact_hash.c */
 extern const struct duty compactor_duty;    /* compactor.c */
 extern const struct duty comparison_duty;   /* comparison.c */
+extern const struct duty digests_duty;      /* digests.c */
+extern const struct duty divergence_duty;   /* divergence.c */
 extern const struct duty election_duty;     /* election.c */
 extern const struct duty guard_duty;        /* guard.c */
 extern const struct duty history_duty;      /* history.c */
@@ -20,6 +22,7 @@ extern const struct duty preload_duty;      /* preload.c */
 extern const struct duty priority_duty;     /* priority.c */
 extern const struct duty publish_duty;      /* publishing.c */
 extern const struct duty replicas_duty;     /* replicas.c */
+extern const struct duty resync_duty;       /* resync.c */
 extern const struct duty roster_duty;       /* roster.c */
 extern const struct duty snapshot_duty;     /* snapshots.c */
 extern const struct duty space_duty;        /* space.c */

@@ -67,11 +67,22 @@ struct takeover {
     enum err err; /* of reading them */
     struct errbuf why;
     struct machine_snapshot state;
+    struct backend
+        *own_backend; /* The database that will be replaced is pinned while it is compared. */
+    struct bolt_tx *own;
+    bool is_doubted; /* The comparison of members has found a difference. */
+    int64_t unix_time;
+    char *kept_path; /* The replaced database has this second name; NULL: it is not kept. */
 };
 void takeover_begin(struct takeover *takeover, struct server *server,
                     const struct raft_snapshot *snapshot);
-/* Opens the database and reads the document. On the pool; `err` has what came of it. */
+/* Opens the database, reads the document, and keeps this member's database if it holds writes that the other one
+ * lacks. On the pool; `err` has what came of it. */
 void takeover_read(struct takeover *takeover, const struct server *server);
+/* Call it on the loop thread after takeover_read(). */
+void takeover_end_read(struct takeover *takeover, const struct server *server);
+/* Removes the second name of this member's database, which will not be replaced after all. */
+void takeover_abandon(struct takeover *takeover, const struct server *server);
 /* One step of putting them into their place; until the last one this member's own state is there.
  * The last one also renews what other duties know of the former state, and ends the takeover.
  *
@@ -81,25 +92,41 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server);
 /* Lets go of what has been read; safe when there is nothing. */
 void takeover_drop(struct takeover *takeover);
 
-/* ---- do members that have applied the same hold the same? comparison.c ----------------------- */
+/* ---- data inconsistency: digests.c, comparison.c, resync.c ------------------------------------ */
 
 /* Call it after each applied entry. */
 void digests_applied(struct digests *digests);
-/* What a heartbeat or its answer says about digests, besides what raft says: put into a message that
- * leaves, and taken out of one that has come. */
-void digests_write(struct digests *digests, struct raft_message *message);
-void digests_read(struct digests *digests, struct raft_message *message);
-/* Does this member differ from the majority? Then it serves no client, and waits for the leader's
- * database. */
-bool digests_is_fenced(const struct digests *digests);
-/* Fences this member off, because a check of hashes has found that it differs from the majority.
- * Only where all members are etcd.c's. */
-void digests_fence(struct digests *digests);
-/* Is the leader's database being put into the place of this member's? */
-bool digests_is_placing(const struct digests *digests);
-/* Takes a database that has come for a member that is fenced off. False: the database is for
- * raft. */
-bool digests_take_state(struct digests *digests, struct raft_snapshot *snapshot);
+
+/* Returns what an outgoing heartbeat or heartbeat response is to carry as its only entry, or NULL. The caller owns
+ * the reference. */
+struct raft_payload *comparison_payload(struct server *server, const struct raft_message *message);
+/* Call it for every incoming message before Raft gets it. It removes what is not Raft's. */
+void comparison_read(struct server *server, struct raft_message *message);
+/* Returns true while linearizable reads must wait, because this member's history may not be the leader's. */
+bool comparison_holds_reads(struct server *server);
+/* Asks the leader to compare the data of the members, because something else has found a difference. */
+void comparison_request_check(struct server *server);
+/* Returns the message for the member's status if it knows of an inconsistency, or NULL. */
+const char *comparison_error(const struct server *server);
+/* Returns true if this member's data is known or suspected to differ from the leader's. */
+bool comparison_has_doubt(const struct server *server);
+/* Returns true, on the leader, if that member has last reported that it is fenced. */
+bool comparison_is_member_fenced(const struct server *server, member_id id);
+/* Call it when another member's database has replaced this one's. */
+void comparison_on_install(struct server *server);
+
+void resync_set_fenced(struct server *server, bool is_fenced);
+/* Fences this member for good, and stops it from applying and campaigning. */
+void resync_halt(struct server *server);
+/* Call it with each heartbeat of a leader that has the majority's data, while this member has other data. */
+void resync_permit(struct server *server);
+bool resync_wants_database(const struct server *server);
+/* Returns true while no further entry may be begun. */
+bool resync_pauses_apply(const struct server *server);
+/* Returns true while the leader's database is being installed. */
+bool resync_is_placing(const struct server *server);
+/* Takes a MsgSnap that this member has requested. Returns false if the snapshot is for Raft. */
+bool resync_take_snapshot(struct server *server, const struct raft_message *message);
 
 /* ---- --corrupt-check-time and the gates of corruption checks: corruption.c ------------------- */
 

@@ -10,7 +10,8 @@
  *
  * Three consequences of an unnoticed rollback are detected here, too:
  *
- *   - A member that has committed other entries than the leader exits, and keeps its data directory.
+ *   - A member that has committed other entries than the majority (divergence.h) exits, and keeps its data
+ *     directory.
  *   - An image from when its member was the only voter elects itself. It learns of the real cluster from a leader
  *     of its own term, or from the endpoints of --join.
  *   - The endpoints of --join serve another cluster, as after a restore or a first start without that flag.
@@ -22,6 +23,7 @@
 #include "founding/join_survey.h"
 #include "founding/rollback.h"
 #include "raft/conflict.h"
+#include "server/duty/divergence.h"
 #include "server/duty/duties.h"
 
 #include <inttypes.h>
@@ -83,7 +85,7 @@ void server__on_rollback(struct server *server, const char *evidence)
 {
     struct errbuf why;
     server->guard->is_rolled_back = true;
-    digests_fence(server->digests);
+    resync_halt(server);
     enum err err = rollback_mark(server->config, server->options.env->disk, evidence, &why);
     if (err != ERR_OK) {
         LOG_ERROR(&server->log,
@@ -103,19 +105,19 @@ void server__on_rollback(struct server *server, const char *evidence)
 }
 
 /* The mark keeps a restarted member from voting, and from accepting a snapshot that would replace its data. */
-static void stop_diverged(struct server *server, const struct raft_message *message)
+void guard_stop_diverged(struct server *server, raft_id leader, raft_term term,
+                         const char *evidence)
 {
     struct guard *guard = server->guard;
-    struct peer_program leader;
-    struct errbuf evidence;
+    struct peer_program program;
     struct errbuf why;
-    errf(&evidence, ERR_OK,
-         "leader %" PRIx64 " of term %" PRIu64 " has committed different entries than this member",
-         message->from, message->term);
+    if (server__is_rolled_back(server) || server->config->force_new_cluster) {
+        return;
+    }
     guard->exit_at = loop_now(server->loop) + EXIT_DELAY_NS;
-    digests_fence(server->digests);
-    rollback_explain_diverged(server->config, evidence.text, &guard->exit_reason);
-    if (rollback_mark_diverged(server->config, server->options.env->disk, evidence.text, &why) !=
+    resync_halt(server);
+    rollback_explain_diverged(server->config, evidence, &guard->exit_reason);
+    if (rollback_mark_diverged(server->config, server->options.env->disk, evidence, &why) !=
         ERR_OK) {
         LOG_ERROR(&server->log,
                   "this member's data has diverged from the cluster, and the marker file that "
@@ -123,11 +125,11 @@ static void stop_diverged(struct server *server, const struct raft_message *mess
                   log_error(why.text));
     }
     /* An etcd.c leader drops this acknowledgement and logs the cause. An upstream leader would count it. */
-    if (peers_program(server->peers, message->from, &leader) && leader.has_placement) {
+    if (peers_program(server->peers, leader, &program) && program.has_placement) {
         const struct raft_message report = {.type = RAFT_MSG_APP_RESP,
                                             .from = server->machine->member_id,
-                                            .to = message->from,
-                                            .term = message->term,
+                                            .to = leader,
+                                            .term = term,
                                             .index = BEYOND_ANY_LOG};
         peers_send(server->peers, &report, 1);
     }
@@ -177,8 +179,8 @@ void server__on_invalid_message(struct server *server, const struct raft_message
 {
     const struct raft_invalid *invalid = raft_last_invalid(node_raft(server->node));
     log_invalid(server);
-    if (invalid->reason == raft_reason_diverged && !server->config->force_new_cluster) {
-        stop_diverged(server, message);
+    if (invalid->reason == raft_reason_conflict) {
+        divergence_on_conflict(server, message);
     }
     if (invalid->reason == raft_reason_follower_ahead && may_log_error(server)) {
         LOG_ERROR(&server->log,

@@ -1,4 +1,4 @@
-/* The part of guard.c that sees Raft messages before Raft does. duty.h declares the rest. */
+/* The part of guard.c that server_peers.c and divergence.c use. duty.h declares the rest. */
 #ifndef SERVER_DUTY_GUARD_H
 #define SERVER_DUTY_GUARD_H
 
@@ -7,5 +7,10 @@
 /* Returns true if `message` comes from another leader of this leader's own term; the caller must then drop it.
  * It may exit the process. */
 bool guard_detects_rival(struct server *server, const struct raft_message *message);
+
+/* Marks the data directory as diverged, stops serving, and exits the process shortly afterwards. `evidence` is one
+ * line for the operator. */
+void guard_stop_diverged(struct server *server, raft_id leader, raft_term term,
+                         const char *evidence);
 
 #endif

@@ -206,7 +206,7 @@ static uint64_t measure_health(struct server *server)
     mono_ns apply_lag = lag_update(&server->priorities->apply_lag, server->machine->applied,
                                    server_commit_index(server), loop_now(server->loop));
     bool can_lead = server->has_published && !server->is_stopping &&
-                    !server__is_handing_over(server) && !digests_is_fenced(server->digests) &&
+                    !server__is_handing_over(server) && !server_is_fenced(server) &&
                     !server__is_replacing(server) && !server_space_is_low(server) &&
                     server_log_hangs_ns(server) == 0 && apply_lag <= server__election_ns(server);
     uint64_t health = can_lead ? HEALTH_CAN_LEAD : 0;

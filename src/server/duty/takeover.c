@@ -1,6 +1,6 @@
 /* The state of another member takes the place of this one's. Two ask for it: raft, when the leader's
  * log no longer leads to this member, and the comparison of members, when this one differs
- * (comparison.c). For raft it goes like this:
+ * (resync.c). For raft it goes like this:
  *
  *   1. its database has come (peer/peer_snapshot_in.c), and raft wants it
  *   2. its .snap file is written and synced, and the database and the document read (on the pool)
@@ -15,7 +15,9 @@
 #include "server/duty/duties.h"
 
 #include "base/failpoint.h"
+#include "base/planted.h"
 #include "server/received_index.h"
+#include "server/replaced_database.h"
 #include "storage/bolt.h"
 
 /* What raft wants. */
@@ -27,6 +29,7 @@ struct installer {
     struct job save_job;
     struct snap snap;
     enum err save_err;
+    struct metric *kept_total;
 };
 
 /* ---- for raft and for the comparison ---------------------------------------------------------- */
@@ -48,6 +51,10 @@ void takeover_begin(struct takeover *takeover, struct server *server,
         .state = {.index = snapshot->index,
                   .term = snapshot->term,
                   .conf_state = snapshot->conf_state},
+        .own_backend = server->machine->backend,
+        .own = backend_snapshot_begin(server->machine->backend),
+        .is_doubted = comparison_has_doubt(server),
+        .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
 }
 
@@ -63,6 +70,20 @@ static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const stru
     }
     return received_index_raise(server->options.env->disk, config_member_dir(server->config), index,
                                 why);
+}
+
+/* An ordinary snapshot is a later state of this database, which then need not be kept. */
+static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server *server)
+{
+    struct bolt_tx *received = bolt_read_begin(takeover->state.file);
+    bool has_diverged =
+        takeover->is_doubted || replaced_database_has_diverged(takeover->own, received);
+    bolt_read_end(&received);
+    if (!has_diverged || PLANTED(replaced_not_kept)) {
+        return ERR_OK;
+    }
+    return replaced_database_keep(server->options.env->disk, server->config, takeover->unix_time,
+                                  &takeover->kept_path, &takeover->why);
 }
 
 void takeover_read(struct takeover *takeover, const struct server *server)
@@ -83,11 +104,39 @@ void takeover_read(struct takeover *takeover, const struct server *server)
     if (takeover->err == ERR_OK) {
         takeover->err = record_if_ahead(state, server, &takeover->why);
     }
+    if (takeover->err == ERR_OK) {
+        takeover->err = keep_if_diverged(takeover, server);
+    }
+}
+
+void takeover_end_read(struct takeover *takeover, const struct server *server)
+{
+    backend_snapshot_end(takeover->own_backend, &takeover->own);
+    if (takeover->kept_path != NULL) {
+        LOG_WARN(
+            &server->log,
+            "keeping this member's database, which differs from the leader's that replaces it; "
+            "it may hold the only copy of acknowledged writes",
+            log_str("path", takeover->kept_path));
+    }
+}
+
+void takeover_abandon(struct takeover *takeover, const struct server *server)
+{
+    struct errbuf why;
+    if (takeover->kept_path != NULL &&
+        disk_unlink(server->options.env->disk, takeover->kept_path, &why) != ERR_OK) {
+        LOG_WARN(&server->log, "cannot remove an unneeded link to the database",
+                 log_error(why.text));
+    }
 }
 
 void takeover_drop(struct takeover *takeover)
 {
+    ASSERT(takeover->own == NULL);
     machine_snapshot_fini(&takeover->state);
+    mem_free(takeover->kept_path);
+    takeover->kept_path = NULL;
     takeover->snapshot = NULL;
 }
 
@@ -98,7 +147,9 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
     uint64_t auth_revision = server_auth_revision(server);
     enum err err = machine_install(server->machine, &takeover->state, &takeover->why);
     if (err == ERR_OK) {
+        metric_add(server->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
+        comparison_on_install(server);
         server->has_new_members = true;
         server->has_new_urls = true;
         compact_hashes_forget(server->compact_hashes);
@@ -137,6 +188,7 @@ __attribute__((noreturn)) static void cannot_take_over(const struct installer *i
 static void save_done(struct job *job)
 {
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
+    takeover_end_read(&installer->takeover, installer->server);
     if (installer->save_err != ERR_OK) {
         fatal("cannot save the snapshot of another member: %s; free disk space or repair the disk, "
               "then restart",
@@ -219,7 +271,7 @@ bool server__is_installing(const struct server *server)
 
 bool server__is_replacing(const struct server *server)
 {
-    return server__is_installing(server) || digests_is_placing(server->digests) ||
+    return server__is_installing(server) || resync_is_placing(server) ||
            machine_is_replaced(server->machine);
 }
 
@@ -229,6 +281,10 @@ static void open(struct server *server)
 {
     server->installer = NEW(struct installer);
     server->installer->server = server;
+    server->installer->kept_total = metrics_counter(
+        server->options.metrics, "etcdc_server_replaced_databases_total",
+        "Databases of this member that differed from the leader's, and were replaced and kept.",
+        "");
 }
 
 static bool is_stopped(struct server *server)

@@ -205,7 +205,7 @@ static void run_status(struct server *server, struct server_request *request)
         version_write(server->machine->downgrade, out->downgradeinfo->targetversion);
     }
     size_t alarms = alarms_count(server->machine->alarms);
-    out->errors = arena_alloc(arena, (alarms + 2) * sizeof(char *));
+    out->errors = arena_alloc(arena, (alarms + 3) * sizeof(char *));
     if (raft.lead == RAFT_NONE) {
         out->errors[out->n_errors++] =
             arena_printf(arena, "%s", status_row(STATUS_NO_LEADER)->text);
@@ -213,6 +213,9 @@ static void run_status(struct server *server, struct server_request *request)
     if (server__runs_as_replica(server) && /* which raises no alarm */
         (server_space_is_low(server) || !apply_has_room(server->machine->apply, 1))) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", status_row(STATUS_NO_SPACE)->text);
+    }
+    if (comparison_error(server) != NULL) {
+        out->errors[out->n_errors++] = arena_printf(arena, "%s", comparison_error(server));
     }
     for (size_t i = 0; i < alarms; i++) {
         out->errors[out->n_errors++] = alarm_text(arena, alarms_at(server->machine->alarms, i));

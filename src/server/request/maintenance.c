@@ -62,7 +62,7 @@ static void defragmented(void *ctx, enum err err, const char *why)
 /* Compatibility: the reply has no header. */
 void server__defragment(struct server *server, struct server_request *request)
 {
-    if (server__is_installing(server) || digests_is_placing(server->digests)) {
+    if (server__is_installing(server) || resync_is_placing(server)) {
         return; /* it stays in its list: the new file of the old state would replace the new one's */
     }
     struct defragment *defragment = NEW(struct defragment);

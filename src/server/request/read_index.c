@@ -3,6 +3,7 @@
 #include "server/server_priv.h"
 
 #include "base/planted.h"
+#include "server/duty/divergence.h"
 
 /* 0 if there is none. */
 static uint64_t newest_context(const struct read_attempts *attempts)
@@ -17,6 +18,9 @@ void server__ask_read_index(struct server *server, struct read_attempts *attempt
     uint64_t id = id_generator_next(&server->ids);
     if (PLANTED(read_retry_discards)) {
         attempts->count = 0;
+    }
+    if (attempts->count == 0) {
+        attempts->commit = server_commit_index(server);
     }
     attempts->contexts[attempts->count++ % ARRAY_LEN(attempts->contexts)] = id;
     attempts->sent_at = loop_now(server->loop);
@@ -77,6 +81,10 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
                  log_u64("received-request-id", context.len == 8 ? get_be64(context.data) : 0));
         return;
     }
+    if (divergence_rejects_read_index(server, raft_leader(node_raft(server->node)), index,
+                                      server->read_attempts.commit)) {
+        return;
+    }
     LIST_FOR_EACH (&server->requests[REQUEST_READING], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         request->index = index;
@@ -87,9 +95,11 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
 /* What this turn has no work left for waits for the next. */
 void server__run_reads(struct server *server)
 {
+    bool is_held =
+        !list_empty(&server->requests[REQUEST_CONFIRMED]) && comparison_holds_reads(server);
     LIST_FOR_EACH (&server->requests[REQUEST_CONFIRMED], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (request->index > server->machine->applied) {
+        if (is_held || request->index > server->machine->applied) {
             break; /* later ones have later indices */
         }
         if (server->left.reads == 0) {

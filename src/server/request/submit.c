@@ -86,9 +86,8 @@ static enum status refusal(struct server *server, const struct server_request *r
     if (allowed != STATUS_OK && !is_refused_later(request, allowed)) {
         return allowed;
     }
-    return digests_is_fenced(server->digests) && !request_type(request->kind)->is_for_fenced
-               ? STATUS_FENCED
-               : STATUS_OK;
+    return server_is_fenced(server) && !request_type(request->kind)->is_for_fenced ? STATUS_FENCED
+                                                                                   : STATUS_OK;
 }
 
 /* Sends the request on the way that its row names. */

@@ -1,0 +1,33 @@
+/* Decides whether this member or its leader has left the cluster's history. That takes disks that were reverted
+ * to older images: Raft alone never lets committed entries differ.
+ *
+ * There are two signs: a leader sends an entry that contradicts a committed one, or its log is shorter than this
+ * member's committed log. Neither shows who is wrong, because a member with a late image can win an election
+ * against a majority that has since committed other writes. The proof is a read index, which a leader grants only
+ * after it has committed an entry of its term and a majority has confirmed it:
+ *
+ *   - After a contradiction, this member stops supporting that leader, and requests a read index from it. If the
+ *     leader still gets a majority, this member has diverged. Otherwise the others elect one of their own.
+ *   - A read index is never below an entry that was committed before it was requested. If it is, the cluster has
+ *     lost that entry.
+ *
+ * A member that has diverged exits and keeps its data directory (guard.c).
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_DUTY_DIVERGENCE_H
+#define SERVER_DUTY_DIVERGENCE_H
+
+#include "server/server_priv.h"
+
+/* Returns true if `message` is not for Raft; the caller must then drop it. */
+bool divergence_intercepts(struct server *server, const struct raft_message *message);
+/* Call it after Raft has dropped `message`, because it contradicts a committed entry. */
+void divergence_on_conflict(struct server *server, const struct raft_message *message);
+/* Requests a read index from `leader`, whose log seems shorter than this member's committed log. */
+void divergence_suspect(struct server *server, raft_id leader);
+/* Returns true if read index `index` from `leader` is below `commit`, this member's commit index at the time of the
+ * request. No read may be served with it. */
+bool divergence_rejects_read_index(struct server *server, raft_id leader, raft_index index,
+                                   raft_index commit);
+
+#endif

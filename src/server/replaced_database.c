@@ -1,0 +1,116 @@
+#include "server/replaced_database.h"
+
+#include "base/mem.h"
+#include "storage/backend.h"
+#include "storage/bolt.h"
+
+#include <inttypes.h>
+
+#define NAME_PREFIX "db.replaced-"
+/* Two histories that have forked earlier than this many rows ago practically never agree on all of them. */
+#define ROWS_COMPARED 256
+
+/* ---- comparing ------------------------------------------------------------------------------- */
+
+struct row_set {
+    struct bolt_bucket *rows;
+    int64_t compacted; /* Rows up to this revision may have been removed. */
+};
+
+static FALLIBLE row_set_open(struct bolt_tx *tx, struct row_set *out)
+{
+    struct bolt_bucket *meta = NULL;
+    struct slice value;
+    TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &out->rows));
+    TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_META)), &meta));
+    enum err err = bolt_get(meta, SLICE("scheduledCompactRev"), &value);
+    out->compacted = err == ERR_OK && value.len >= 8 ? (int64_t)get_be64(value.data) : 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Returns true if `set` has this row of the other database, or may have compacted it. */
+static bool row_set_admits(const struct row_set *set, const struct bolt_item *row)
+{
+    struct slice value;
+    enum err err = bolt_get(set->rows, row->key, &value);
+    if (err == ERR_NOT_FOUND) {
+        return row->key.len >= 8 && (int64_t)get_be64(row->key.data) <= set->compacted;
+    }
+    return err == ERR_OK && slice_eq(value, row->value);
+}
+
+bool replaced_database_has_diverged(struct bolt_tx *own, struct bolt_tx *received)
+{
+    struct row_set ours = {0};
+    struct row_set theirs = {0};
+    struct bolt_cursor cursor;
+    struct bolt_item newest;
+    struct bolt_item row;
+    if (row_set_open(own, &ours) != ERR_OK || row_set_open(received, &theirs) != ERR_OK) {
+        return true;
+    }
+    bolt_cursor_init(&cursor, ours.rows);
+    enum err err = bolt_cursor_last(&cursor, &newest);
+    if (err != ERR_OK) {
+        return err != ERR_NOT_FOUND;
+    }
+    if (!row_set_admits(&theirs, &newest)) {
+        return true;
+    }
+    bolt_cursor_init(&cursor, theirs.rows);
+    err = bolt_cursor_seek(&cursor, newest.key, &row);
+    if (err == ERR_OK) {
+        err = bolt_cursor_prev(&cursor, &row);
+    } else if (err == ERR_NOT_FOUND) {
+        err = bolt_cursor_last(&cursor, &row);
+    }
+    for (size_t i = 0; i < ROWS_COMPARED && err == ERR_OK; i++) {
+        if (!row_set_admits(&ours, &row)) {
+            return true;
+        }
+        err = bolt_cursor_prev(&cursor, &row);
+    }
+    return err != ERR_OK && err != ERR_NOT_FOUND;
+}
+
+/* ---- keeping --------------------------------------------------------------------------------- */
+
+static void count_copy(const char *name, void *ctx)
+{
+    *(size_t *)ctx += slice_starts(slice_str(name), SLICE(NAME_PREFIX));
+}
+
+FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *config,
+                                      struct errbuf *why)
+{
+    size_t count = 0;
+    TRY(disk_list(disk, config_snap_dir(config), count_copy, &count, why));
+    if (count >= REPLACED_DATABASES_MAX) {
+        return errf(why, ERR_EXISTS,
+                    "%s already holds %zu replaced databases (" NAME_PREFIX
+                    "*); move or delete one, so that the current database can be kept",
+                    config_snap_dir(config), count);
+    }
+    return ERR_OK;
+}
+
+FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, int64_t unix_time,
+                                char **path_out, struct errbuf *why)
+{
+    char *path = NULL;
+    TRY(replaced_database_check_room(disk, config, why));
+    do {
+        mem_free(path);
+        path = mem_printf("%s/" NAME_PREFIX "%" PRId64, config_snap_dir(config), unix_time++);
+    } while (disk_exists(disk, path));
+    enum err err = disk_link(disk, config_backend_path(config), path, why);
+    if (err == ERR_OK) {
+        err = disk_sync_dir(disk, config_snap_dir(config), why);
+    }
+    if (err != ERR_OK) {
+        mem_free(path);
+        return err_wrap(why, err, "cannot keep a copy of the current database");
+    }
+    *path_out = path;
+    return ERR_OK;
+}

@@ -1,0 +1,31 @@
+/* Keeps a database that is about to be replaced by another member's, as member/snap/db.replaced-<Unix time>.
+ *
+ * The copy is a hard link that is made before the replacement. It takes no time and no space until then, and a
+ * crash at any point leaves the member's database in place. A copy may be the last one of acknowledged writes, so
+ * none is ever deleted: at the limit, the replacement is refused instead.
+ *
+ * Threads: any; the functions block and hold no state. */
+#ifndef SERVER_REPLACED_DATABASE_H
+#define SERVER_REPLACED_DATABASE_H
+
+#include "config/config.h"
+#include "env/env.h"
+
+#define REPLACED_DATABASES_MAX 3
+
+struct bolt_tx;
+
+/* Returns true if `received` is not a later state of `own`, judging by the newest revisions that both should have,
+ * or if one of them cannot be read. Revisions that `received` has compacted cannot be compared. */
+bool replaced_database_has_diverged(struct bolt_tx *own, struct bolt_tx *received);
+
+/* ERR_EXISTS   the limit is reached; `why` tells the operator what to do
+ * others       from the disk */
+FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *config,
+                                      struct errbuf *why);
+
+/* Gives the current database its second name, durably. The caller frees *path_out. The errors are those above. */
+FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, int64_t unix_time,
+                                char **path_out, struct errbuf *why);
+
+#endif
