@@ -57,6 +57,33 @@ tests:
           - exp_labels: {severity: warning, job: etcd}
             exp_annotations: {summary: etcd tolerates only 0 more failures; see etcdctl member list --status}
 
+  # Member a is resynchronized within minutes, member b is not, and a second cluster has no majority.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_server_data_inconsistent{job="etcd", instance="a"}', values: '0 1 1 0x80'}
+      - {series: 'etcdc_server_replaced_databases_total{job="etcd", instance="a"}', values: '0 0 0 1x80'}
+      - {series: 'etcdc_server_data_inconsistent{job="etcd", instance="b"}', values: '1x83'}
+      - {series: 'etcdc_server_replaced_databases_total{job="etcd", instance="b"}', values: '0x83'}
+      - {series: 'etcdc_server_data_disputed{job="etcd", instance="a"}', values: '0x83'}
+      - {series: 'etcdc_server_data_disputed{job="etcd-split", instance="a"}', values: '1x83'}
+    alert_rule_test:
+      - alertname: EtcdDataInconsistent
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: b}
+            exp_annotations: {summary: "b has different data than the majority, and has not been resynchronized"}
+      - alertname: EtcdDataDisputed
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd-split}
+            exp_annotations: {summary: "etcd-split: members have different data, and no majority agrees"}
+      - alertname: EtcdDatabaseReplaced
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations: {summary: "a has replaced its inconsistent database; the old one is in member/snap"}
+      - {alertname: EtcdDatabaseReplaced, eval_time: 70m}
+
   # Two of four are no majority; a lone member that runs is one.
   - interval: 1m
     input_series:

@@ -45,6 +45,28 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} leader changes in 15 minutes"
 
+      # ---- data
+      - alert: EtcdDataInconsistent
+        expr: etcdc_server_data_inconsistent{job=~".*etcd.*"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has different data than the majority, and has not been resynchronized"
+      - alert: EtcdDataDisputed
+        expr: max by (job) (etcdc_server_data_disputed{job=~".*etcd.*"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: members have different data, and no majority agrees"
+      - alert: EtcdDatabaseReplaced
+        # increase() would miss a replacement between a start and the first scrape.
+        expr: >-
+          etcdc_server_replaced_databases_total{job=~".*etcd.*"} > 0
+          unless etcdc_server_replaced_databases_total == etcdc_server_replaced_databases_total offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has replaced its inconsistent database; the old one is in member/snap"
+
       # ---- space
       - alert: EtcdQuotaNear
         expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} > 0.9 * (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0)

@@ -309,7 +309,8 @@ static void conclude(struct evidence *evidence)
         voters += is_voter;
         failed_voters += is_voter && has_failed;
         if (health->state == HEALTH_HEALTHY &&
-            (has_failed || row->state == HEALTH_MEMBER_NO_LEADER)) {
+            (has_failed || row->state == HEALTH_MEMBER_NO_LEADER ||
+             health_inconsistency(row->status) != NULL)) {
             health->state = HEALTH_DEGRADED;
         }
         if (row->member->id == health->leader && row->status != NULL &&
@@ -348,6 +349,16 @@ struct health health_classify(struct arena *arena, const Etcdserverpb__MemberLis
     }
     conclude(&evidence);
     return *health;
+}
+
+const char *health_inconsistency(const Etcdserverpb__StatusResponse *status)
+{
+    for (size_t i = 0; status != NULL && i < status->n_errors; i++) {
+        if (slice_starts(slice_str(status->errors[i]), SLICE("data inconsistency detected"))) {
+            return status->errors[i];
+        }
+    }
+    return NULL;
 }
 
 const char *health_state_name(enum health_state state)

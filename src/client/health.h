@@ -66,7 +66,7 @@ struct health_member {
 
 enum health_state {
     HEALTH_HEALTHY,
-    HEALTH_DEGRADED,  /* There is a leader, but a member has failed or a voter has not started. */
+    HEALTH_DEGRADED, /* There is a leader, but a member has failed or differs, or a voter has not started. */
     HEALTH_NO_LEADER, /* No member that responds has a leader. */
     HEALTH_UNKNOWN,   /* No member responds. */
 };
@@ -86,6 +86,9 @@ struct health {
 /* `list` is the cluster's member list, or NULL. The list of a gRPC proxy does not qualify. */
 struct health health_classify(struct arena *arena, const Etcdserverpb__MemberListResponse *list,
                               const struct health_probe *const *probes, size_t count);
+
+/* Returns the error in which the member reports a data inconsistency, or NULL. `status` may be NULL. */
+const char *health_inconsistency(const Etcdserverpb__StatusResponse *status);
 
 /* Reads the links from a complete response to GET /metrics. */
 void health_links_parse(struct slice metrics, struct health_links *out);

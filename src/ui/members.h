@@ -1,7 +1,7 @@
 /* GET /ui/members: the members of the cluster and their states, as client/health.h classifies them.
  *
  *   {"state": "healthy",       "healthy":   there is a leader, and no member is known to have failed
- *                              "degraded":  there is a leader, but a member is down or has no leader,
+ *                              "degraded":  there is a leader, but a member is down, differs or has no leader,
  *                                           or a voter has not started
  *                              "no_leader": no member that responds has a leader
  *    "leader": "7119bf42",     the leader's ID, even if it is unreachable; "" if it is unknown

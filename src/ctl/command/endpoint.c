@@ -6,6 +6,7 @@
 #include "ctl/command/commands.h"
 
 #include "client/client_rpc.h"
+#include "client/health.h"
 #include "codec/pb.h"
 
 static const struct pflag_spec endpoint_shared[] = {
@@ -91,6 +92,14 @@ static bool is_refusal(const struct client_result *result)
            strcmp(result->message, "etcdserver: user name is empty") == 0;
 }
 
+/* Members that differ without a majority serve reads and raise no alarm. A status that is not available, as
+ * without the permission for it, leaves the endpoint healthy. */
+static void probe_status(void *ctx, const struct client_result *result, void *reply)
+{
+    const char *error = result->status == GRPC_OK ? health_inconsistency(reply) : NULL;
+    probe_end(ctx, error != NULL ? error : "");
+}
+
 static void probe_alarms(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
@@ -104,8 +113,14 @@ static void probe_alarms(void *ctx, const struct client_result *result, void *re
     }
     const Etcdserverpb__AlarmResponse *alarms = reply;
     probe->cluster_id = alarms->header == NULL ? 0 : alarms->header->cluster_id;
+    if (alarms->n_alarms == 0) {
+        Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+        client_rpc_start(probe->client, METHOD_STATUS, &request, probe->deadline, probe_status,
+                         probe);
+        return;
+    }
     struct buf error = {0};
-    buf_append_str(&error, alarms->n_alarms > 0 ? "Active Alarm(s): " : "");
+    buf_append_str(&error, "Active Alarm(s): ");
     for (size_t i = 0; i < alarms->n_alarms; i++) {
         Etcdserverpb__AlarmType type = alarms->alarms[i]->alarm;
         buf_append_str(&error, type == ETCDSERVERPB__ALARM_TYPE__NOSPACE   ? "NOSPACE "

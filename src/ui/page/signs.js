@@ -64,6 +64,12 @@ export function signsOf(cluster) {
   }
   for (const member of members) {
     const name = nameOf(member);
+    if (member.status?.errors?.some((error) => error.startsWith('data inconsistency detected'))) {
+      signs.push({
+        level: 'bad', title: `${name} reports a data inconsistency`, docs: 'docs/reliability.md',
+        meaning: 'Members have different data. Start all voters, so that a majority can decide.',
+      });
+    }
     if (member.state === 'down') {
       signs.push({
         level: 'bad', title: `${name} is down`, docs: 'docs/runbooks/lost-machine.md',

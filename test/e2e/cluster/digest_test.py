@@ -1,11 +1,12 @@
 """Members of etcd.c that apply the same entries and come to other data: the one that differs from the majority
 serves no client, takes the leader's database over, and goes on."""
+import glob
 import os
 import signal
 import subprocess
 import time
 
-from harness import ROOT, alarm_comes, contains, ctl, equal, official, run, test, wait_until
+from harness import BUILD, ETCDCTL, ROOT, Server, alarm_comes, contains, ctl, equal, official, run, test, wait_until
 from cluster import Cluster, Load, same_state, status
 from pbtiny import Client, message
 from peer_gate import PeerGate
@@ -60,6 +61,13 @@ def a_follower_that_differs_is_healed_under_load():
     same_state(cluster.members)
     equal(wrong.logged().count(HEALED), 1)
     cluster.stop()
+    [kept] = glob.glob(os.path.join(wrong.data_dir, "member/snap/db.replaced-*"))
+    contains(wrong.logged(), kept)
+    rescued = Server(name="default")
+    subprocess.run([os.path.join(BUILD, "etcdutl"), "snapshot", "restore", kept, "--skip-hash-check", "--data-dir", rescued.data_dir],
+                   check=True, capture_output=True)
+    equal(ctl(rescued.start(), "get", "wrong")[1], "wrong\n1\n")
+    rescued.stop()
 
 
 def corrupt_alarm(member):
@@ -157,8 +165,17 @@ def a_fenced_member_says_so_votes_and_clients_go_on_elsewhere():
     damage(wrong)
     wrong.start()
     gate.refuses_snapshots = True  # it stays fenced
-    ctl(leader, "put", "sound", "2")
-    comes(wrong, DIFFERS)
+    with subprocess.Popen([ETCDCTL, "--endpoints", wrong.url, "watch", "--rev=1", "wrong"], stdout=subprocess.PIPE,
+                          stderr=subprocess.DEVNULL) as watch:
+        try:
+            equal(watch.stdout.readline(), b"PUT\n")
+            ctl(leader, "put", "sound", "2")
+            comes(wrong, DIFFERS)
+            wait_until(lambda: "\netcd_debugging_mvcc_watcher_total 0\n" in wrong.get("/metrics")[2], "the watch has ended")
+        finally:
+            watch.kill()
+    contains(wrong.get("/metrics")[2], "\netcdc_server_data_inconsistent 1\n")
+    contains(ctl(wrong, "endpoint", "status")[1], DIFFERS)
     leader.pause()  # the third needs its vote
     code, _, text = wrong.get("/readyz?verbose")
     equal(code, 503)
@@ -166,9 +183,14 @@ def a_fenced_member_says_so_votes_and_clients_go_on_elsewhere():
     contains(ctl(wrong, "get", "sound", "--consistency=s", check=False)[2], f"etcdserver: {DIFFERS}")
     equal(ctl(wrong, "--endpoints", f"{wrong.url},{third.url}", "get", "sound")[1], "sound\n2\n")
     gate.refuses_snapshots = False
-    comes(wrong, HEALED)
     contains(third.logged(), "became leader at term")
+    comes(third, "no majority of members agrees")  # one voter against one
+    equal(wrong.logged().count(HEALED), 0)
+    contains(third.get("/metrics")[2], "\netcdc_server_data_disputed 1\n")
+    contains(ctl(third, "endpoint", "status")[1], "no majority agrees")
+    contains("".join(ctl(third, "endpoint", "health", check=False)[1:]), "is unhealthy")
     leader.process.send_signal(signal.SIGCONT)
+    comes(wrong, HEALED)
     wait_until(lambda: wrong.get("/readyz")[0] == 200, "the healed member is ready")
     same_state(cluster.members)
     cluster.stop()
