@@ -293,6 +293,13 @@ void cluster_get(struct cluster *cluster, unsigned at, const char *key, struct t
     submit_tallied(cluster, at, REQUEST_RANGE, &range.base, tally);
 }
 
+void cluster_compact(struct cluster *cluster, unsigned at, struct tally *tally)
+{
+    Etcdserverpb__CompactionRequest compaction = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    compaction.revision = mvcc_revision(cluster_server(cluster, at)->machine->mvcc);
+    submit_tallied(cluster, at, REQUEST_COMPACT, &compaction.base, tally);
+}
+
 void cluster_grant(struct cluster *cluster, unsigned at, int64_t lease, int64_t ttl,
                    struct tally *tally)
 {

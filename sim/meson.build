@@ -41,6 +41,7 @@ if cmocka_dep.found()
     ['roster', files('roster_test.c', 'cluster_fixture.c'), sim_dep],
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
+    ['operator', files('operator_test.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
     ['overload', files('overload_test.c', 'cluster_fixture.c'), sim_dep],
     ['priority', files('priority_test.c', 'cluster_fixture.c'), sim_dep],
     ['replica', files('replica_test.c', 'cluster_fixture.c'), sim_dep],
