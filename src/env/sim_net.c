@@ -64,6 +64,8 @@ struct sim_net {
     struct sim_rng rng; /* for jitter */
     uint64_t last_id;
     unsigned last_port;
+    sim_names_fn *resolve; /* may be NULL */
+    void *resolve_ctx;
 };
 
 struct sim_listener {
@@ -537,6 +539,9 @@ static struct dial *sim_connect(struct net *net, const char *host, const char *p
     dial->host = owner;
     dial->fn = fn;
     dial->ctx = ctx;
+    if (owner->world->resolve != NULL) {
+        host = owner->world->resolve(owner->world->resolve_ctx, owner->place, host);
+    }
     name_address(host, port, &dial->to);
     dial->far = place_of(owner, dial->to.text);
     dial->due = now_of(owner) + delay_of(owner->world, owner->place, dial->far) +
@@ -834,6 +839,12 @@ void sim_net_place(struct env *env, unsigned place)
         }
     }
     mem_scope_enter(scope);
+}
+
+void sim_net_names(struct sim_net *net, sim_names_fn *resolve, void *ctx)
+{
+    net->resolve = resolve;
+    net->resolve_ctx = ctx;
 }
 
 void sim_net_address(struct env *env, const char *address)

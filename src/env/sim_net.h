@@ -55,6 +55,11 @@ uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned t
 /* Resets every connection between two places. */
 void sim_net_break(struct sim_net *net, unsigned a, unsigned b);
 
+/* Returns the address that `name` has for the host at `place`, or `name` itself. */
+typedef const char *sim_names_fn(void *ctx, unsigned place, const char *name);
+/* Resolves the host of every later connection. Without this, a name cannot be dialed. */
+void sim_net_names(struct sim_net *net, sim_names_fn *resolve, void *ctx);
+
 void sim_net_join(struct sim_net *net, struct env *env);
 /* Gives the host a place in the network. Call it before the host has a socket. */
 void sim_net_place(struct env *env, unsigned place);
