@@ -173,6 +173,8 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
         return;
     }
     if (!http_header(request, "X-Raft-To", &to) || !slice_eq_str(to, peers->id_text)) {
+        raft_id wanted = RAFT_NONE;
+        peers->mistaken_for = slice_hex_to_u64(to, &wanted) == ERR_OK ? wanted : RAFT_NONE;
         LOG_WARN(&peers->log, "ignored streaming request; ID mismatch",
                  log_str("local-member-id", peers->id_text), log_slice("remote-peer-id-header", to),
                  log_hex("remote-peer-id-from", from), log_str("cluster-id", peers->cluster_text));

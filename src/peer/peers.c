@@ -369,6 +369,11 @@ bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_ou
     return true;
 }
 
+raft_id peers_mistaken_for(const struct peers *peers)
+{
+    return peers->mistaken_for;
+}
+
 struct peer_streams peers_streams(const struct peers *peers, raft_id id)
 {
     const struct peer *peer = peers__find(peers, id);

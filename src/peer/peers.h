@@ -132,6 +132,9 @@ bool peers_is_early(const struct peers *peers, const struct http_request *reques
 /* Gives the time since which messages reach this peer; false: they do not. */
 bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_out);
 
+/* Returns the other member that a peer last tried to reach at this member's address, or RAFT_NONE. */
+raft_id peers_mistaken_for(const struct peers *peers);
+
 /* The open message streams between this member and a peer. */
 struct peer_streams {
     bool is_dialed;   /* This member has connected to the peer. */

@@ -141,6 +141,7 @@ struct peers {
     unsigned arrival_count;
     bool is_stopped;
     bool was_removed;
+    raft_id mistaken_for;
 };
 
 /* peers.c */
