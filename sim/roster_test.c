@@ -172,7 +172,15 @@ TEST(roster, a_joiner_with_a_voters_name_is_promoted_only_to_replace_it)
     unsigned namesake = scene.cluster.followers[0];
     sim_member_flag(&scene.cluster.members[3], "--name=m%u", namesake + 1);
     cluster_boot(&scene.cluster, 3);
+    WAIT_UNTIL(&scene, !sim_is_up(scene.cluster.members[3].host));
+    assert_non_null(strstr(sim_host_fatal(scene.cluster.members[3].host), "already has the name"));
+    assert_int_equal(learner_count(&scene), 0);
+
+    kill_member(&scene, namesake); /* It returns before the timeout. */
+    cluster_run(&scene.cluster, 2 * NS_PER_SEC);
+    cluster_boot(&scene.cluster, 3);
     wait_for_log(&scene, 3, "its name duplicates that of voter");
+    cluster_boot(&scene.cluster, namesake);
     cluster_run(&scene.cluster, 2 * TIMEOUT_NS);
     assert_int_equal(voter_count(&scene), VOTERS);
     kill_member(&scene, namesake);

@@ -117,6 +117,15 @@ static void on_promoted(struct server_request *request)
                      request->is_automatic && request->text != NULL ? request->text : text);
 }
 
+static bool is_from_own_cluster(const struct web *web, const struct http_request *http)
+{
+    struct slice value = SLICE_EMPTY;
+    uint64_t cluster_id = 0;
+    return http_header(http, "X-Etcd-Cluster-Id", &value) &&
+           slice_hex_to_u64(value, &cluster_id) == ERR_OK &&
+           cluster_id == server_cluster_id(web->api->server);
+}
+
 /* An upstream follower forwards its client's token, which is checked here as upstream checks it. An etcd.c
  * member sends the cluster ID instead: it has checked the permission itself, and may have no token, because
  * its client used a certificate or because it promotes itself. The cluster ID is no secret. Such a request
@@ -126,9 +135,7 @@ static enum status may_promote(const struct web *web, struct http_request *http)
     struct server *server = web->api->server;
     struct slice value = SLICE_EMPTY;
     struct identity who;
-    uint64_t cluster_id = 0;
-    if (http_header(http, "X-Etcd-Cluster-Id", &value) &&
-        slice_hex_to_u64(value, &cluster_id) == ERR_OK && cluster_id == server_cluster_id(server)) {
+    if (is_from_own_cluster(web, http)) {
         return STATUS_OK;
     }
     struct slice token =
@@ -174,6 +181,62 @@ static void promote(const struct web *web, struct http_request *http, struct sli
     server_submit(web->api->server, &promotion->request);
 }
 
+/* ---- a joining host replaces a member --------------------------------------------------------- */
+
+#define REPLACE "/members/replace/"
+
+struct replacement {
+    const struct web *web;
+    struct http_request *http;
+    struct server_request request;
+    Etcdserverpb__MemberRemoveRequest message;
+};
+
+/* The status 404 is left to leaders that lack this route. */
+static void on_replaced(struct server_request *request)
+{
+    struct replacement *replacement = CONTAINER_OF(request, struct replacement, request);
+    if (request->status == STATUS_OK) {
+        reply_with_members(replacement->web, replacement->http);
+        return;
+    }
+    web__reply_error(replacement->web, replacement->http,
+                     request->status == STATUS_MEMBER_NOT_FOUND ? 410 : 412,
+                     request->text != NULL ? request->text : status_row(request->status)->text);
+}
+
+/* The follower has checked its client's permission, and is trusted as in may_promote(). */
+static void replace(const struct web *web, struct http_request *http, struct slice id)
+{
+    struct replacement *replacement = ARENA_NEW(http_arena(http), struct replacement);
+    Etcdserverpb__MemberRemoveRequest message = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    if (!slice_eq(http_method(http), SLICE("POST"))) {
+        web__reply_error(web, http, 405, "Method Not Allowed");
+        return;
+    }
+    if (!is_from_own_cluster(web, http)) {
+        web__reply_error(web, http, 412, "cluster ID mismatch");
+        return;
+    }
+    if (slice_to_u64(id, &message.id) != ERR_OK) {
+        web__reply_error(web, http, 400, "invalid member ID");
+        return;
+    }
+    *replacement = (struct replacement){
+        .web = web,
+        .http = http,
+        .message = message,
+        .request = {.kind = REQUEST_MEMBER_REMOVE,
+                    .is_forwarded = true,
+                    .is_automatic = true,
+                    .message = &replacement->message,
+                    .arena = http_arena(http),
+                    .started = loop_now(web->api->options.loop),
+                    .done = on_replaced},
+    };
+    server_submit(web->api->server, &replacement->request);
+}
+
 /* ---- paths ----------------------------------------------------------------------------------- */
 
 bool web__peer(const struct web *web, struct http_request *request, struct slice path)
@@ -197,6 +260,10 @@ bool web__peer(const struct web *web, struct http_request *request, struct slice
     }
     if (slice_starts(path, SLICE(PROMOTE))) {
         promote(web, request, slice_skip(path, sizeof(PROMOTE) - 1));
+        return true;
+    }
+    if (slice_starts(path, SLICE(REPLACE))) {
+        replace(web, request, slice_skip(path, sizeof(REPLACE) - 1));
         return true;
     }
     return false;

@@ -403,6 +403,11 @@ static void submit(struct rpc_call *rpc)
     if (rpc->request.kind == REQUEST_MEMBER_PROMOTE && rpc->request.who.user.len > 0) {
         rpc->request.token = grpc_call_token(rpc->call);
     }
+    if (rpc->request.kind == REQUEST_MEMBER_REMOVE) {
+        struct slice mark;
+        rpc->request.is_automatic =
+            grpc_call_metadata(rpc->call, METHOD_AUTOMATIC_METADATA, 0, &mark);
+    }
     rpc->request.started = loop_now(api->options.loop);
     server_submit(api->server, &rpc->request);
 }

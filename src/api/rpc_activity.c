@@ -224,6 +224,9 @@ static void on_status(struct errand *errand, enum status status)
     leadership.hold_seconds = state.hold_s;
     leadership.unsupported_by = state.unsupported_by;
     reply.leadership = &leadership;
+    Etcdcpb__JoinSettings join;
+    server_join_settings(api->server, &join);
+    reply.join = &join;
     rpc__reply(errand->call, pb_encode_arena(&reply, grpc_call_arena(errand->call)));
 }
 

@@ -41,6 +41,11 @@
     X(replica_promoted, "a read replica is promoted like any learner")                             \
     X(silence_is_empty, "a host that does not respond counts as empty in a bootstrap")             \
     X(plan_unconfirmed, "a host bootstraps before the others have agreed to its plan")             \
+    X(replace_unproven, "a host replaces the member with its URL although that leads elsewhere")   \
+    X(replace_heard, "a leader lets a host replace a member that still responds")                  \
+    X(join_taken_name, "a host joins under the name of another member")                            \
+    X(join_ignores_list, "a host joins a cluster that contradicts its --join list")                \
+    X(join_ignores_token, "a host joins a cluster that has another token")                         \
     X(rollback_ignored, "a member whose disk was rolled back keeps running")                       \
     /* Restored snapshots and disk images: sim/operator_test.c finds these. */                     \
     X(silence_agrees, "a leader's data counts as the majority's while no member contradicts it")   \

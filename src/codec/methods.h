@@ -9,6 +9,9 @@
 
 #include "codec/method_spec.h"
 
+/* This metadata marks a MemberRemove that --join sends to replace a member. Upstream ignores it. */
+#define METHOD_AUTOMATIC_METADATA "etcdc-automatic"
+
 enum method_id {
     METHOD_NONE,
 #define ROW(name, ...) METHOD_##name,

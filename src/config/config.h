@@ -257,6 +257,7 @@ struct config {
     const char *join_key;
     const char *join_cacert;
     bool join_insecure_skip_tls_verify;
+    bool join_replace;
     /* A cluster that replaces its members, server/duty/roster.c. */
     bool auto_promote;
     int64_t dead_member_timeout_ns; /* 0 = never */

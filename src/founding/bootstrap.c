@@ -8,6 +8,7 @@
 #include "codec/pb.h"
 #include "config/join.h"
 #include "founding/ids.h"
+#include "founding/join_match.h"
 #include "founding/join_record.h"
 #include "founding/tls_settings.h"
 #include "net/http_fetch.h"
@@ -104,6 +105,7 @@ static void bootstrap_on_poll(struct grpc_call *call, struct slice request)
     member_encode_row(own_entry(bootstrap), &row);
     response->member = pb_binary(buf_slice(&row));
     response->plan = bootstrap->plan.cluster_id;
+    response->token = join_match_token(bootstrap->config);
     response->endpoints = join_list(bootstrap->config, grpc_call_arena(call));
     grpc_call_send_copy(call, pb_encode_arena(response, grpc_call_arena(call)));
     grpc_call_finish(call, GRPC_OK, NULL);
@@ -231,7 +233,7 @@ static FALLIBLE poll_hosts(struct bootstrap *bootstrap, struct errbuf *why)
         poll->bootstrap = bootstrap;
         poll->endpoint = client_endpoint_text(bootstrap->client, i);
         poll->call = (struct client_call){
-            .path = "/" SERVICE "/" METHOD,
+            .path = BOOTSTRAP_POLL_PATH,
             .deadline = loop_now(bootstrap->loop) + RESPONSE_NS,
             .remote = client_endpoint(bootstrap->client, slice_str(poll->endpoint)),
             .done = on_host_response,
@@ -434,6 +436,12 @@ static FALLIBLE add_host(const struct bootstrap *bootstrap, const struct host_po
         if (slice_eq(pb_bytes(other->response->member), pb_bytes(poll->response->member))) {
             return ERR_OK;
         }
+        if (other->response->token != poll->response->token && other->response->token != 0 &&
+            poll->response->token != 0) {
+            return errf(why, ERR_AGAIN,
+                        "%s and %s have different values of --initial-cluster-token",
+                        other->endpoint, poll->endpoint);
+        }
         if (url != NULL) {
             return errf(why, ERR_AGAIN, "%s and %s have the same peer URL %s", other->endpoint,
                         poll->endpoint, url);
@@ -632,8 +640,10 @@ static void bootstrap_on_timer(struct timer *timer)
         wait_for_hosts(bootstrap, &why);
         return;
     }
-    /* From this instant on, the host must not confirm that it is empty. */
-    http_server_free(&bootstrap->server);
+    if (err != ERR_OK || joined.members != NULL) {
+        /* From this instant on, the host must not confirm that it is empty. */
+        http_server_free(&bootstrap->server);
+    }
     bootstrap->done(bootstrap->ctx, joined.members == NULL ? NULL : &joined,
                     err == ERR_OK ? NULL : why.text);
 }
@@ -663,6 +673,13 @@ struct bootstrap *bootstrap_start(struct env *env, struct loop *loop, const stru
     timer_init(&bootstrap->timer, bootstrap_on_timer);
     timer_start(loop, &bootstrap->timer, loop_now(loop));
     return bootstrap;
+}
+
+void bootstrap_resume(struct bootstrap *bootstrap)
+{
+    ASSERT(bootstrap->server != NULL);
+    ASSERT(bootstrap->client == NULL);
+    timer_start(bootstrap->loop, &bootstrap->timer, loop_now(bootstrap->loop));
 }
 
 void bootstrap_free(struct bootstrap **bootstrap_ptr)

@@ -8,13 +8,16 @@
  *   adopt    A running member lists this host's ID, and no response shows that the ID has ever published.
  *            The host starts under that ID. It queries the peer URLs of its plan for this, because a member
  *            without a quorum does not serve clients yet.
- *   join     An endpoint serves the client API, so a cluster exists. The host joins it as a new member
- *            (join_cluster.h), and never confirms that it is empty again.
+ *   join     An endpoint serves the client API, so a cluster exists. If it matches the flags (join_match.h), the
+ *            host joins it as a new member (join_cluster.h), and never confirms that it is empty again.
+ *            Otherwise the host waits.
  *   plan     Every endpoint is a waiting host, and they are at least --cluster-size distinct hosts, this one
  *            among them. Their entries become this host's plan, which it stores before it responds with it.
  *   decide   The same, the plan is unchanged, and every host has responded with that plan. The host starts the
  *            cluster with all hosts of the plan as voters.
  *   wait     This covers everything else, in particular any error or timeout.
+ *
+ * Hosts with different values of --initial-cluster-token make no plan together.
  *
  * Safety: two clusters never exist at the same time on the listed hosts.
  *
@@ -47,11 +50,13 @@
 #include "client/client.h"
 #include "founding/joining.h"
 
+#define BOOTSTRAP_POLL_PATH "/etcdcpb.Bootstrap/Poll"
+
 struct bootstrap;
 
-/* Reports the result once, from the loop, when the client addresses are free again. With `why`, the bootstrap
- * has failed. Otherwise the callee owns joined->members, or `joined` is NULL because a cluster exists that this
- * host has to join. The callee may not free the bootstrap. */
+/* Reports a result, from the loop. With `why`, the bootstrap has failed. With `joined`, the client addresses are
+ * free again, and the callee owns joined->members. With neither, a cluster exists: the host keeps responding to
+ * polls until bootstrap_free(), but makes none until bootstrap_resume(). The callee may not free the bootstrap. */
 typedef void bootstrap_done_fn(void *ctx, const struct joined *joined, const char *why);
 
 /* Listens on the client URLs and starts to poll. The configuration must have its final addresses. It is borrowed
@@ -59,6 +64,8 @@ typedef void bootstrap_done_fn(void *ctx, const struct joined *joined, const cha
 struct bootstrap *bootstrap_start(struct env *env, struct loop *loop, const struct config *config,
                                   const struct client_options *client, bootstrap_done_fn *done,
                                   void *ctx);
+/* Polls again, because the cluster that was reported cannot be joined. */
+void bootstrap_resume(struct bootstrap *bootstrap);
 /* Sets the pointer to NULL, and accepts NULL. */
 void bootstrap_free(struct bootstrap **bootstrap);
 

@@ -35,12 +35,18 @@ struct founder_check {
     size_t count;
 };
 
-/* The folder is left as new, so that this member can join under a new id. */
+/* The WAL holds only the initial entries, and is removed so that this member can join under a new ID. Other
+ * files in the directory, such as an operator's copies, stay. */
 static void remove_segment(const char *name, void *ctx)
 {
     const struct founder_check_options *options = ctx;
     char *path = mem_printf("%s/%s", config_wal_dir(options->config), name);
-    (void)!disk_unlink(options->disk, path, NULL);
+    const char *suffix = strrchr(name, '.');
+    struct errbuf why;
+    if (suffix != NULL && (strcmp(suffix, ".wal") == 0 || strcmp(suffix, ".tmp") == 0) &&
+        disk_unlink(options->disk, path, &why) != ERR_OK) {
+        LOG_WARN(options->log, "cannot remove an unused WAL segment", log_error(why.text));
+    }
     mem_free(path);
 }
 

@@ -1,17 +1,20 @@
 /* Two parts, before the addresses are bound and after. A host that may bootstrap the cluster first polls the
  * others (bootstrap.h), and continues here if a cluster exists.
  *
- *   look    log in -> members -> connect to their peer URLs -> the local end of a connection is this host's address
- *   add     members -> remove the former self, if there is one -> members -> add -> done
+ *   look    members -> connect to their peer URLs, which reveals this host's address -> do they match the flags?
+ *           -> is the name free? -> claim the peer URL and remove its member, if there is one
+ *   add     members -> add -> done
  *
  * A pause leads back to the beginning of the part, because the members may have changed. */
 #include "founding/join_cluster.h"
 
 #include "base/mem.h"
-#include "client/client_rpc.h"
+#include "base/planted.h"
 #include "client/endpoint.h"
 #include "config/join.h"
 #include "founding/bootstrap.h"
+#include "founding/join_claim.h"
+#include "founding/join_contact.h"
 #include "founding/join_record.h"
 #include "founding/join_survey.h"
 #include "founding/own_host.h"
@@ -25,10 +28,12 @@
 
 #include <inttypes.h>
 
-#define ANSWER_NS (10 * NS_PER_SEC)
 #define DIAL_NS (3 * NS_PER_SEC)
-#define PASSWORD_FILE_MAX ((size_t)64 << 10) /* bytes; a larger file is rejected as a mistake */
 #define PAUSE_MAX_NS (8 * NS_PER_SEC)
+/* A replacement normally waits a few seconds for the voters' connections and for the leader's timeout. It is
+ * retried at this interval and without a warning for that long. */
+#define CLAIM_RETRY_NS (500 * NS_PER_MS)
+#define CLAIM_QUIET_NS (4 * NS_PER_SEC)
 
 struct target {
     const char *host;
@@ -41,7 +46,8 @@ struct join_cluster {
     struct config *config;
     struct log log;
     struct arena arena;
-    struct client *client;     /* This is NULL until a cluster is looked for. */
+    struct join_contact *contact;         /* This belongs to the current attempt. */
+    const struct join_findings *findings; /* These are the contact's. */
     const char *file_password; /* This is NULL until it is read; a pipe can be read only once. */
     struct bootstrap *bootstrap;
     bool may_bootstrap; /* The flags allow it, and no cluster has been seen. */
@@ -58,8 +64,16 @@ struct join_cluster {
     const char *on_loopback; /* a member that only this machine reaches, and its URL; NULL: none */
     struct errbuf unreached;
     const char *host;    /* this host's address */
-    uint64_t cluster_id; /* 0: no member has answered yet */
+    bool has_host;       /* The members have been reached from that address. */
+    uint64_t cluster_id; /* 0: no cluster has matched the flags yet */
+    member_id
+        namesake; /* This member has the same name, and --dead-member-timeout will replace it. */
+    struct join_claim *claim;
+    mono_ns claimed_at;
+    member_id removed;  /* The last request was to remove this member. */
+    member_id reserved; /* `etcdctl member add` has added this voter for this host. */
     /* Adding. */
+    bool may_be_added;      /* An earlier attempt may have succeeded without a response. */
     struct errbuf learners; /* This names those of the last member list. */
     struct joined result;
     join_cluster_done_fn *done;
@@ -199,35 +213,234 @@ static bool is_answered(struct join_cluster *join, const struct client_result *r
     return false;
 }
 
-static void ask_members(struct join_cluster *join, client_rpc_fn *done)
+static FALLIBLE make_client_options(struct join_cluster *join, struct client_options *out,
+                                    struct errbuf *why);
+
+static void ask_members(struct join_cluster *join, join_contact_fn *done)
 {
-    Etcdserverpb__MemberListRequest list = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    list.linearizable = true;
-    client_rpc_start(join->client, METHOD_MEMBER_LIST, &list, loop_now(join->loop) + ANSWER_NS,
-                     done, join);
+    struct client_options options;
+    join_contact_free(&join->contact);
+    join->findings = NULL;
+    if (make_client_options(join, &options, &join->refusal) != ERR_OK ||
+        join_contact_start(join->env, join->loop, &options, join->cluster_id, done, join,
+                           &join->contact, &join->refusal) != ERR_OK) {
+        refuse(join);
+    }
 }
 
-/* The first answer tells which cluster this is; what another cluster says about its members must not count. */
-static bool is_same_cluster(struct join_cluster *join, const Etcdserverpb__ResponseHeader *header)
+/* Returns true if there is a member list. Otherwise the join waits or is refused. */
+static bool has_members(struct join_cluster *join, const struct join_findings *findings)
 {
-    uint64_t id = header == NULL ? 0 : header->cluster_id;
-    join->cluster_id = join->cluster_id == 0 ? id : join->cluster_id;
-    if (id != 0 && id == join->cluster_id) {
-        return true;
+    join->findings = findings;
+    if (findings->list == NULL) {
+        return is_answered(join, &findings->failure, findings->failed_step);
     }
-    if (id == 0) {
+    if (findings->list->header->cluster_id == 0) {
         errf(&join->refusal, ERR_INVALID,
              "an endpoint of --join reports no cluster ID, so it is a gRPC proxy: give the client "
              "URLs of the members themselves");
         refuse(join);
         return false;
     }
-    errf(&join->refusal, ERR_INVALID,
-         "the endpoints of --join belong to different clusters, %" PRIx64 " and %" PRIx64
-         ": list the endpoints of only one",
-         join->cluster_id, id);
-    refuse(join);
-    return false;
+    return true;
+}
+
+/* Returns true if this is the cluster that the flags mean. A host that may bootstrap waits for any other to
+ * release the address. */
+static bool is_intended_cluster(struct join_cluster *join, const struct join_findings *findings)
+{
+    struct errbuf why;
+    if (join->cluster_id != 0) {
+        return true;
+    }
+    enum err err =
+        join_match_check(join->config, findings->list, findings->endpoints, findings->count, &why);
+    if (err == ERR_AGAIN || (err != ERR_OK && join->may_bootstrap)) {
+        wait_for(join, "verify its identity", why.text);
+        return false;
+    }
+    if (err != ERR_OK) {
+        join->refusal = why;
+        refuse(join);
+        return false;
+    }
+    join->cluster_id = findings->list->header->cluster_id;
+    join->may_bootstrap = false;
+    join->pause_ns = NS_PER_SEC;
+    bootstrap_free(&join->bootstrap);
+    LOG_INFO(&join->log, "a cluster exists; joining it as a new member",
+             log_hex("cluster-id", join->cluster_id));
+    return true;
+}
+
+/* ---- members with this host's name or peer URL ----------------------------------------------- */
+
+static bool is_reported_down(const struct join_findings *findings, member_id id)
+{
+    bool is_down = false;
+    for (size_t i = 0; i < findings->count; i++) {
+        const Etcdcpb__ReportResponse *report = findings->endpoints[i].report;
+        for (size_t k = 0; report != NULL && k < report->n_connected; k++) {
+            if (report->connected[k] == id) {
+                return false;
+            }
+        }
+        for (size_t k = 0; report != NULL && k < report->n_disconnected; k++) {
+            is_down |= report->disconnected[k] == id;
+        }
+    }
+    return is_down;
+}
+
+/* Refuses the join if a member at another URL has this one's name. With --dead-member-timeout, a host may wait as
+ * a learner to replace a namesake that is down; the leader promotes it only after that timeout. */
+static bool has_free_name(struct join_cluster *join, const Etcdserverpb__Member *former)
+{
+    const struct config *config = join->config;
+    const Etcdserverpb__MemberListResponse *list = join->findings->list;
+    for (size_t i = 0; i < list->n_members && !PLANTED(join_taken_name); i++) {
+        const Etcdserverpb__Member *member = list->members[i];
+        if (member == former || member->id == join->namesake || member->name[0] == 0 ||
+            strcmp(member->name, config->name) != 0) {
+            continue;
+        }
+        if (config->dead_member_timeout_ns > 0 && !config->read_replica && join->namesake == 0 &&
+            !replica_id_matches(member->id) && is_reported_down(join->findings, member->id)) {
+            join->namesake = member->id;
+            continue;
+        }
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join the cluster: member %" PRIx64 " at %s already has the name %s. Choose "
+             "another --name, or, if that member is permanently gone, remove it with `etcdctl "
+             "member remove %" PRIx64 "`",
+             member->id, member->n_peerurls == 0 ? "no peer URL" : member->peerurls[0],
+             config->name, member->id);
+        refuse(join);
+        return false;
+    }
+    return true;
+}
+
+/* Succeeds if this is an address of this host, at a port that this process listens on for members.
+ * ERR_AGAIN: DNS may still catch up, as it does with a pod that has moved. */
+static FALLIBLE check_own_url(struct join_cluster *join, const struct url *url, struct errbuf *why)
+{
+    const struct url_list *listen = &join->config->listen_peer_urls;
+    const char *address = NULL;
+    bool has_port = false;
+    for (size_t i = 0; i < listen->count; i++) {
+        has_port = has_port || strcmp(listen->items[i].port, url->port) == 0;
+    }
+    if (!has_port) {
+        return ERR_INVALID;
+    }
+    enum err err = own_host_resolve(join->env, &join->arena, url->hostname, &address, why);
+    bool is_name = ip_parse(slice_str(url->hostname), NULL) == 0;
+    bool may_change = err == ERR_NOT_FOUND || (is_name && config_bootstrap_size(join->config) > 0);
+    return err != ERR_OK && may_change ? ERR_AGAIN : err;
+}
+
+/* Returns true if the flags allow this host to replace the member. Otherwise the join waits or is refused. */
+static bool may_replace(struct join_cluster *join, const Etcdserverpb__Member *former)
+{
+    const struct url_list *urls = &join->config->initial_advertise_peer_urls;
+    if (!join->config->join_replace) {
+        errf(&join->refusal, ERR_INVALID,
+             "member %" PRIx64 " (%s) has this host's peer URL, and --join-replace is false; if "
+             "that member's data is lost, remove it with `etcdctl member remove %" PRIx64 "`",
+             former->id, former->name, former->id);
+        refuse(join);
+        return false;
+    }
+    for (size_t i = 0; i < urls->count; i++) {
+        struct errbuf why = {""};
+        enum err err = check_own_url(join, &urls->items[i], &why);
+        if (err == ERR_AGAIN) {
+            wait_for(join, "resolve this member's peer URL", why.text);
+            return false;
+        }
+        if (err != ERR_OK) {
+            errf(&join->refusal, ERR_INVALID,
+                 "member %" PRIx64
+                 " (%s) already uses the peer URL %s. It appears to be another host, because this "
+                 "host does not listen at that URL: change this host's "
+                 "--initial-advertise-peer-urls, or, if that member is permanently gone, remove it "
+                 "with `etcdctl member remove %" PRIx64 "`",
+                 former->id, former->name, urls->items[i].text, former->id);
+            refuse(join);
+            return false;
+        }
+    }
+    return true;
+}
+
+static void wait_for_claim(struct join_cluster *join, const char *error)
+{
+    if (loop_now(join->loop) - join->claimed_at < CLAIM_QUIET_NS) {
+        after(join, CLAIM_RETRY_NS, join->again);
+    } else {
+        wait_for(join, "replace the member at this peer URL", error);
+    }
+}
+
+static void on_removed(void *ctx, const struct client_result *result, void *reply)
+{
+    struct join_cluster *join = ctx;
+    UNUSED(reply);
+    if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_NOT_FOUND) {
+        wait_for_claim(join, result->error);
+    } else if (is_answered(join, result, "remove the previous member at this address")) {
+        LOG_WARN(&join->log,
+                 "this host has lost its data; removed its old member ID from the cluster, and "
+                 "rejoining as a new member",
+                 log_hex("removed-member-id", join->removed));
+        join->pause_ns = NS_PER_SEC;
+        after(join, 0, join->again);
+    }
+}
+
+static void remove_member(struct join_cluster *join, const Etcdserverpb__Member *former)
+{
+    Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    remove.id = join->removed = former->id;
+    join_contact_change(join->contact, METHOD_MEMBER_REMOVE, &remove, on_removed);
+}
+
+/* Ends the first part, once no member is in this host's way. */
+static void clear_place(struct join_cluster *join)
+{
+    const struct config *config = join->config;
+    const Etcdserverpb__MemberListResponse *list = join->findings->list;
+    const Etcdserverpb__Member *former = join_match_own_url(config, list);
+    struct errbuf why;
+    /* A voter that `etcdctl member add` has added for this host may be needed for the quorum already, so that
+     * it could not be removed. This host takes its ID. */
+    bool is_reserved =
+        former != NULL && former->name[0] == 0 && !former->islearner && !config->read_replica;
+    if (!is_intended_cluster(join, join->findings) ||
+        (former != NULL && !is_reserved && !may_replace(join, former)) ||
+        !has_free_name(join, former)) {
+        return;
+    }
+    if (former != NULL && join->claim == NULL) {
+        join->claimed_at = loop_now(join->loop);
+        if (join_claim_open(join->env, join->loop, config, join->cluster_id, &join->claim,
+                            &join->refusal) != ERR_OK) {
+            refuse(join);
+            return;
+        }
+    }
+    if (former != NULL && join_claim_check(join->claim, list, former, &why) != ERR_OK &&
+        !PLANTED(replace_unproven)) {
+        wait_for_claim(join, why.text);
+    } else if (former != NULL && !is_reserved) {
+        remove_member(join, former);
+    } else {
+        join->reserved = is_reserved ? former->id : RAFT_NONE;
+        join->pause_ns = NS_PER_SEC;
+        join_claim_close(&join->claim);
+        join->done(join->ctx, NULL);
+    }
 }
 
 /* ---- this host's address --------------------------------------------------------------------- */
@@ -243,8 +456,8 @@ static void use_host(struct join_cluster *join, const char *host)
         refuse(join);
         return;
     }
-    join->pause_ns = NS_PER_SEC;
-    join->done(join->ctx, NULL);
+    join->has_host = true;
+    clear_place(join);
 }
 
 static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
@@ -326,14 +539,19 @@ static void add_peer(struct join_cluster *join, const Etcdserverpb__Member *memb
     }
 }
 
-static void on_members_seen(void *ctx, const struct client_result *result, void *reply)
+static void on_members_seen(void *ctx, const struct join_findings *findings)
 {
     struct join_cluster *join = ctx;
-    const Etcdserverpb__MemberListResponse *list = reply;
-    if (!is_answered(join, result, "list its members") || !is_same_cluster(join, list->header)) {
+    const Etcdserverpb__MemberListResponse *list = findings->list;
+    /* A host that may bootstrap must not adapt to a stranger. Any other needs its address for the comparison. */
+    if (!has_members(join, findings) ||
+        (join->may_bootstrap && !is_intended_cluster(join, findings))) {
         return;
     }
-    join->may_bootstrap = false;
+    if (join->has_host) {
+        clear_place(join);
+        return;
+    }
     join->target_count = join->next_target = 0;
     join->on_loopback = NULL;
     for (size_t i = 0; i < list->n_members; i++) {
@@ -359,24 +577,9 @@ static void on_members_seen(void *ctx, const struct client_result *result, void 
     dial_next(join);
 }
 
-static void on_login(struct client *client, const struct client_result *result, void *ctx)
-{
-    struct join_cluster *join = ctx;
-    UNUSED(client);
-    if (is_answered(join, result, "authenticate this member")) {
-        ask_members(join, on_members_seen);
-    }
-}
-
-static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why);
-
 static void look(struct join_cluster *join)
 {
-    if (join->client == NULL && open_client(join, &join->refusal) != ERR_OK) {
-        refuse(join);
-        return;
-    }
-    client_login(join->client, on_login, join);
+    ask_members(join, on_members_seen);
 }
 
 /* ---- a cluster that may not exist yet -------------------------------------------------------- */
@@ -386,7 +589,6 @@ static struct client_options client_options_of(const struct join_cluster *join)
 {
     struct client_options options;
     join_client_options(join->config, &options);
-    options.dial_timeout_ns = ANSWER_NS;
     options.log = &join->log;
     return options;
 }
@@ -394,14 +596,12 @@ static struct client_options client_options_of(const struct join_cluster *join)
 static void on_bootstrap_done(void *ctx, const struct joined *joined, const char *why)
 {
     struct join_cluster *join = ctx;
-    join->may_bootstrap = false;
     if (why != NULL) {
         errf(&join->refusal, ERR_INVALID, "%s", why);
         refuse(join);
         return;
     }
     if (joined == NULL) {
-        LOG_INFO(&join->log, "a cluster exists; joining it as a new member");
         look(join);
         return;
     }
@@ -422,6 +622,11 @@ static void on_bootstrap_done(void *ctx, const struct joined *joined, const char
 static void find_cluster(struct join_cluster *join)
 {
     struct errbuf why = {""};
+    if (join->bootstrap != NULL) {
+        join_contact_free(&join->contact);
+        bootstrap_resume(join->bootstrap);
+        return;
+    }
     bool needs_host = join->may_bootstrap && config_needs_host(join->config);
     if (needs_host &&
         own_host_find_listed(join->config, join->env, &join->arena, &join->host, &why) != ERR_OK) {
@@ -434,7 +639,7 @@ static void find_cluster(struct join_cluster *join)
         refuse(join);
     } else if (join->may_bootstrap) {
         const struct client_options options = client_options_of(join);
-        client_free(&join->client);
+        join_contact_free(&join->contact);
         join->bootstrap =
             bootstrap_start(join->env, join->loop, join->config, &options, on_bootstrap_done, join);
     } else {
@@ -480,6 +685,9 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
 {
     struct join_cluster *join = ctx;
     const Etcdserverpb__MemberAddResponse *added = reply;
+    /* These statuses are rejections. After any other, the outcome is unknown. */
+    join->may_be_added |=
+        result->status != GRPC_FAILED_PRECONDITION && result->status != GRPC_UNIMPLEMENTED;
     if (join->config->read_replica && result->status == GRPC_UNIMPLEMENTED) {
         errf(&join->refusal, ERR_INVALID,
              "cannot join with --read-replica: every member must run a release of etcd.c that "
@@ -498,10 +706,19 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
         wait_for(join, "add this member", text.text);
         return;
     }
-    if (is_answered(join, result, "add this member") && is_same_cluster(join, added->header)) {
-        finish(join, added->member == NULL ? RAFT_NONE : added->member->id, added->members,
-               added->n_members);
+    if (!is_answered(join, result, "add this member")) {
+        return;
     }
+    if (added->header == NULL || added->header->cluster_id != join->cluster_id) {
+        errf(&join->refusal, ERR_INVALID,
+             "an endpoint of --join leads to several clusters, and another one than %" PRIx64
+             " has added this host as a learner: remove it there, and correct --join",
+             join->cluster_id);
+        refuse(join);
+        return;
+    }
+    finish(join, added->member == NULL ? RAFT_NONE : added->member->id, added->members,
+           added->n_members);
 }
 
 static void add_self(struct join_cluster *join)
@@ -514,83 +731,9 @@ static void add_self(struct join_cluster *join)
             arena_strndup(&join->arena, urls->items[i].text, strlen(urls->items[i].text));
     }
     add.islearner = true;
-    client_rpc_start(join->client,
-                     join->config->read_replica ? METHOD_REPLICA_ADD : METHOD_MEMBER_ADD, &add,
-                     loop_now(join->loop) + ANSWER_NS, on_added, join);
-}
-
-static bool has_our_url(const struct join_cluster *join, const Etcdserverpb__Member *member)
-{
-    const struct url_list *urls = &join->config->initial_advertise_peer_urls;
-    for (size_t i = 0; i < urls->count; i++) {
-        for (size_t k = 0; k < member->n_peerurls; k++) {
-            if (strcmp(urls->items[i].text, member->peerurls[k]) == 0) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-/* Succeeds if this is an address of this host, at a port that this process listens on for members. No other
- * process can serve there then. ERR_AGAIN: DNS may still catch up, as it does with a pod that has moved. */
-static FALLIBLE check_own_url(struct join_cluster *join, const struct url *url, struct errbuf *why)
-{
-    const struct url_list *listen = &join->config->listen_peer_urls;
-    const char *address = NULL;
-    bool has_port = false;
-    for (size_t i = 0; i < listen->count; i++) {
-        has_port = has_port || strcmp(listen->items[i].port, url->port) == 0;
-    }
-    if (!has_port) {
-        return ERR_INVALID;
-    }
-    enum err err = own_host_resolve(join->env, &join->arena, url->hostname, &address, why);
-    bool is_name = ip_parse(slice_str(url->hostname), NULL) == 0;
-    bool may_change = err == ERR_NOT_FOUND || (is_name && config_bootstrap_size(join->config) > 0);
-    return err != ERR_OK && may_change ? ERR_AGAIN : err;
-}
-
-static void on_removed(void *ctx, const struct client_result *result, void *reply)
-{
-    struct join_cluster *join = ctx;
-    UNUSED(reply);
-    if (result->status == GRPC_NOT_FOUND ||
-        is_answered(join, result, "remove the previous member at this address")) {
-        add_self(join);
-    }
-}
-
-static void replace(struct join_cluster *join, const Etcdserverpb__Member *former)
-{
-    const struct url_list *urls = &join->config->initial_advertise_peer_urls;
-    Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    for (size_t i = 0; i < urls->count; i++) {
-        struct errbuf why = {""};
-        enum err err = check_own_url(join, &urls->items[i], &why);
-        if (err == ERR_AGAIN) {
-            wait_for(join, "resolve this member's peer URL", why.text);
-            return;
-        }
-        if (err != ERR_OK) {
-            errf(&join->refusal, ERR_INVALID,
-                 "member %" PRIx64
-                 " (%s) already uses the peer URL %s. It appears to be another host, because this "
-                 "host does not listen at that URL: change this host's "
-                 "--initial-advertise-peer-urls, or, if that member is permanently gone, remove it "
-                 "with `etcdctl member remove %" PRIx64 "`",
-                 former->id, former->name, urls->items[i].text, former->id);
-            refuse(join);
-            return;
-        }
-    }
-    LOG_WARN(&join->log,
-             "this host has lost its data; removing its old member ID from the cluster and "
-             "rejoining as a new member",
-             log_hex("removed-member-id", former->id), log_str("name", former->name));
-    remove.id = former->id;
-    client_rpc_start(join->client, METHOD_MEMBER_REMOVE, &remove, loop_now(join->loop) + ANSWER_NS,
-                     on_removed, join);
+    join_contact_change(join->contact,
+                        join->config->read_replica ? METHOD_REPLICA_ADD : METHOD_MEMBER_ADD, &add,
+                        on_added);
 }
 
 /* Read replicas do not count against --max-learners. */
@@ -609,32 +752,35 @@ static const char *name_learners(struct arena *arena, const Etcdserverpb__Member
     return text;
 }
 
-static void on_members(void *ctx, const struct client_result *result, void *reply)
+static void on_members(void *ctx, const struct join_findings *findings)
 {
     struct join_cluster *join = ctx;
-    const Etcdserverpb__MemberListResponse *list = reply;
-    if (!is_answered(join, result, "list its members") || !is_same_cluster(join, list->header)) {
+    const Etcdserverpb__MemberListResponse *list = findings->list;
+    if (!has_members(join, findings)) {
         return;
     }
     struct arena scratch;
     arena_init(&scratch);
     errf(&join->learners, ERR_OK, "%s", name_learners(&scratch, list));
     arena_fini(&scratch);
-    for (size_t i = 0; i < list->n_members; i++) {
-        const Etcdserverpb__Member *member = list->members[i];
-        if (!has_our_url(join, member)) {
-            continue;
-        }
-        if (member->name[0] == 0 && !member->islearner && !join->config->read_replica) {
-            /* Somebody has added a voter for this host with `etcdctl member add`. It may be needed for
-             * the quorum already, so that it could not be removed. */
-            finish(join, member->id, list->members, list->n_members);
-        } else {
-            replace(join, member);
-        }
+    const Etcdserverpb__Member *former = join_match_own_url(join->config, list);
+    if (!has_free_name(join, former)) {
         return;
     }
-    add_self(join);
+    if (former == NULL) {
+        add_self(join);
+    } else if (former->name[0] == 0 && former->id == join->reserved) {
+        finish(join, former->id, list->members, list->n_members);
+    } else if (former->name[0] == 0 && former->islearner && join->may_be_added) {
+        remove_member(join, former);
+    } else {
+        /* The addresses are bound by now, so this process cannot claim the URL any more. */
+        errf(&join->refusal, ERR_INVALID,
+             "member %" PRIx64 " was added with this host's peer URL while this host was joining; "
+             "restart this host, unless another machine has taken its place",
+             former->id);
+        refuse(join);
+    }
 }
 
 static void report_success(struct join_cluster *join)
@@ -653,29 +799,8 @@ static void add(struct join_cluster *join)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* The file holds one line; its line ending is not part of the password. Reading a pipe blocks until its writer
- * closes it, which is harmless: nothing is served yet. */
-static FALLIBLE read_password_file(struct join_cluster *join, const char **out, struct errbuf *why)
-{
-    const char *path = join->config->join_password_file;
-    struct buf text = {0};
-    enum err err = disk_read_file(join->env->disk, path, PASSWORD_FILE_MAX, &text, why);
-    size_t len = text.len;
-    len -= len > 0 && text.data[len - 1] == '\n';
-    len -= len > 0 && len < text.len && text.data[len - 1] == '\r';
-    if (err == ERR_OK && len == 0) {
-        err = errf(why, ERR_INVALID, "%s is empty", path);
-    } else if (err == ERR_OK &&
-               (memchr(text.data, '\n', len) != NULL || memchr(text.data, 0, len) != NULL)) {
-        err = errf(why, ERR_INVALID, "%s must contain one line of text: the password", path);
-    } else if (err == ERR_OK) {
-        *out = arena_strndup(&join->arena, (const char *)text.data, len);
-    }
-    buf_fini(&text);
-    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot use --join-password-file");
-}
-
-static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why)
+static FALLIBLE make_client_options(struct join_cluster *join, struct client_options *out,
+                                    struct errbuf *why)
 {
     const struct config *config = join->config;
     const char *user = config->join_user;
@@ -684,7 +809,8 @@ static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why)
     options.username = user;
     options.password = config->join_password;
     if (config->join_password_file[0] != 0) {
-        TRY(join->file_password == NULL ? read_password_file(join, &join->file_password, why)
+        TRY(join->file_password == NULL ? join_read_password(config, join->env->disk, &join->arena,
+                                                             &join->file_password, why)
                                         : ERR_OK);
         options.password = join->file_password;
     }
@@ -692,7 +818,8 @@ static FALLIBLE open_client(struct join_cluster *join, struct errbuf *why)
         options.username = arena_strndup(&join->arena, user, (size_t)(colon - user));
         options.password = colon + 1;
     }
-    return client_new(join->env, join->loop, &options, &join->client, why);
+    *out = options;
+    return ERR_OK;
 }
 
 struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct config *config)
@@ -754,7 +881,8 @@ void join_cluster_free(struct join_cluster **join_ptr)
     timer_stop(join->loop, &join->timer);
     net_connect_cancel(&join->dial);
     bootstrap_free(&join->bootstrap);
-    client_free(&join->client);
+    join_claim_close(&join->claim);
+    join_contact_free(&join->contact);
     member_set_free(&join->result.members);
     mem_free(join->targets);
     arena_fini(&join->arena);

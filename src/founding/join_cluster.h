@@ -7,10 +7,11 @@
  *   ... every address is bound ...
  *   join_cluster_add(join, done, ctx);         // join_cluster_result() is for server_open()
  *
- * The addresses are bound in between, so that one in use leaves no dead learner in the cluster, and so
- * that a member with this member's address can be told to be its own former self: it cannot run anywhere
- * else. That one is removed first; the log of a member whose data are gone must not be begun again under its
- * id, because the leader counts on what it had acknowledged.
+ * The addresses are bound in between, so that one in use leaves no dead learner in the cluster.
+ *
+ * The cluster must match the flags (join_match.h), and no other member may have this one's name. A member with
+ * this host's peer URL is removed first, if the cluster's own connections prove that this host has taken its
+ * place (join_claim.h). Its ID is never reused, because the leader counts on what it has acknowledged.
  *
  * Each step is tried until the cluster takes it: a cluster that is away, busy or not healthy is waited
  * for, with a line in the log. Only what waiting cannot mend is a refusal.

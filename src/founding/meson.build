@@ -5,7 +5,10 @@ founding_lib = static_library('founding', files(
   'discovery_v3.c',
   'founding.c',
   'ids.c',
+  'join_claim.c',
   'join_cluster.c',
+  'join_contact.c',
+  'join_match.c',
   'join_record.c',
   'join_survey.c',
   'joining.c',
@@ -18,4 +21,7 @@ founding_lib = static_library('founding', files(
 founding_dep = declare_dependency(link_with: founding_lib,
   dependencies: [peer_dep, net_dep, storage_dep, state_dep, config_dep, client_dep, client2_dep])
 
-units += [['ids', files('ids_test.c'), founding_dep]]
+units += [
+  ['ids', files('ids_test.c'), founding_dep],
+  ['join_match', files('join_match_test.c'), founding_dep],
+]

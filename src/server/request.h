@@ -58,7 +58,7 @@ enum request_state {
     REQUEST_RANGING,   /* a Range whose length is being found out, or a Txn that reads */
     REQUEST_WAITING,   /* for the lessor */
     REQUEST_MOVING,    /* for another member to lead */
-    REQUEST_PROMOTING, /* for the leader to make a voter of a learner, or to be one who stays */
+    REQUEST_PROMOTING, /* for the leader to promote or replace a member, or to be one who stays */
     REQUEST_PROPOSED,  /* in the log, not applied */
     REQUEST_REMOVING,  /* a physical compaction, applied: for its rows to go */
     REQUEST_WORKING,   /* a job, or the machine, reads it: cannot be given up */
@@ -73,7 +73,8 @@ struct server_request {
     bool takes_source;    /* a large reply may come as `source` */
     bool needs_leader;    /* STATUS_NO_LEADER rather than a long wait for one */
     bool is_forwarded;    /* by another member, because this one leads: STATUS_NOT_LEADER if not */
-    bool is_automatic;    /* No operator has requested this promotion, so stricter rules apply. */
+    bool is_automatic;    /* No operator has requested this change, so stricter rules apply. */
+    bool has_old_leader;  /* The leader cannot judge an automatic removal, so this member does. */
     struct identity who;  /* on whose behalf */
     struct slice token;   /* of `who`, to forward to the leader; may be empty */
     const void *message;  /* the decoded protobuf, of the type that kind tells */

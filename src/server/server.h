@@ -141,6 +141,9 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
 bool server_link(const struct server *server, member_id id, bool *is_up_out);
 /* Returns the MemberListResponse of this member. */
 struct slice server_member_list(struct server *server, struct arena *arena);
+/* Describes this member's flags to a host that is about to join. */
+struct Etcdcpb__JoinSettings;
+void server_join_settings(const struct server *server, struct Etcdcpb__JoinSettings *out);
 /* Appends the response to GET /members/links. */
 void server_write_links(const struct server *server, struct buf *out);
 /* This is the state of leader priorities at this member: etcdcpb.Leadership. */

@@ -21,6 +21,7 @@ static void on_message(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     server_stats_received(server, message);
+    roster_note_message(server, message);
     if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
         guard_detects_rival(server, message) || divergence_intercepts(server, message)) {
         return;

@@ -224,6 +224,8 @@ bool server__is_rolled_back(const struct server *server);
 
 /* Returns a member that reaches member `id`, or RAFT_NONE. The leader is preferred. */
 member_id links_witness(const struct server *server, member_id id);
+/* Returns true if a quorum of the voters responds to this leader and has caught up. */
+bool links_has_quorum(const struct server *server);
 /* Fails with ERR_AGAIN and the reason unless the learner has caught up, has streams to and from every healthy
  * voter, and does not reduce the failure tolerance as a voter. */
 FALLIBLE links_check_promotion(const struct server *server, member_id id, struct errbuf *why);
@@ -234,6 +236,14 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
  * leaves it in `why`. */
 bool roster_allows_promotion(struct server *server, const struct member *learner,
                              struct errbuf *why);
+/* Judges a removal that no operator has requested. STATUS_NOT_LEADER means that the leader has to
+ * decide. A refusal is explained in request->text. */
+enum status roster_judge_removal(struct server *server, struct server_request *request,
+                                 member_id id);
+/* Call it for every message from a peer: a vote request proves that its sender runs. */
+void roster_note_message(struct server *server, const struct raft_message *message);
+/* Counts a proposed membership change if it is a replacement by --join. */
+void roster_note_proposal(struct server *server, const struct server_request *request);
 
 /* ---- the version of the cluster: versions.c --------------------------------------------------- */
 

@@ -1,8 +1,9 @@
 /* This member was removed from the cluster: it stops, after a moment.
  *
  * With --join, a member that learns of its removal at its start may be an old disk image of a host that has since
- * replaced it. The cluster then lists a successor with this member's name and peer URL, and this member rejoins as
- * after any rollback. A member that an operator has removed has no successor, and stays out. */
+ * replaced it. The cluster then lists a successor with this member's name and peer URL, and arrives here when it
+ * dials that successor. This member then rejoins as after any rollback. A retired machine, whose successor runs
+ * elsewhere, and a member that an operator has removed stay out and leave their data in place. */
 #include "server/duty/duties.h"
 
 #include "codec/json.h"
@@ -10,6 +11,7 @@
 #include <inttypes.h>
 
 #define LIST_TIMEOUT_NS (2 * NS_PER_SEC)
+#define DIAL_CHECK_NS (100 * NS_PER_MS)
 #define LIST_LEN_MAX ((size_t)1 << 20)
 
 struct leaving {
@@ -18,6 +20,8 @@ struct leaving {
     struct timer timer;
     struct peer_call *call; /* This asks for the member list. */
     size_t asked_count;
+    member_id successor;
+    mono_ns give_up_at; /* This member waits until then for a peer that dials the successor. */
 };
 
 /* The others may still need to hear that the removal is committed. Source: etcd's stopWithDelay. */
@@ -53,6 +57,26 @@ static bool is_successor(const struct server *server, const struct json *row, ui
     return false;
 }
 
+static void await_dial(struct server *server)
+{
+    struct leaving *leaving = server->leaving;
+    mono_ns now = loop_now(server->loop);
+    if (peers_mistaken_for(server->peers) == leaving->successor) {
+        struct errbuf evidence;
+        errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this member at the same address",
+             leaving->successor);
+        server__on_rollback(server, evidence.text);
+    } else if (now < leaving->give_up_at) {
+        timer_start(server->loop, &leaving->timer, now + DIAL_CHECK_NS);
+    } else {
+        LOG_WARN(&server->log,
+                 "another machine has replaced this member, and the cluster connects to that "
+                 "machine; exiting without changing the data directory",
+                 log_hex("successor-member-id", leaving->successor));
+        announce_removal(server);
+    }
+}
+
 static void ask_next_member(struct server *server);
 
 static void on_member_list(void *ctx, const struct peer_answer *answer)
@@ -64,7 +88,7 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
     bool has_successor = false;
     server->leaving->call = NULL;
     arena_init(&arena);
-    bool is_list = answer->status == 200 &&
+    bool is_list = answer->status == 200 && answer->cluster_id == server->machine->cluster_id &&
                    json_parse(&arena, answer->body, &list, NULL) == ERR_OK &&
                    list->kind == JSON_ARRAY;
     for (const struct json *row = is_list ? list->children.first : NULL;
@@ -73,10 +97,11 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
     }
     arena_fini(&arena);
     if (has_successor) {
-        struct errbuf evidence;
-        errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this member at the same address",
-             id);
-        server__on_rollback(server, evidence.text);
+        /* The peers dial again when their streams to this host's previous process have timed out. */
+        server->leaving->successor = id;
+        server->leaving->give_up_at =
+            loop_now(server->loop) + (mono_ns)server->config->raft_read_timeout_ns + LEAVE_NS;
+        await_dial(server);
     } else if (is_list) {
         announce_removal(server);
     } else {
@@ -106,8 +131,10 @@ static void ask_next_member(struct server *server)
 static void on_leave(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
-    if (server->config->join.count > 0 && !server->has_published &&
-        !server__is_rolled_back(server)) {
+    if (server->leaving->successor != RAFT_NONE && !server__is_rolled_back(server)) {
+        await_dial(server);
+    } else if (server->config->join.count > 0 && server->config->join_replace &&
+               !server->has_published && !server__is_rolled_back(server)) {
         ask_next_member(server);
     } else {
         announce_removal(server);

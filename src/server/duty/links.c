@@ -299,6 +299,12 @@ member_id links_witness(const struct server *server, member_id id)
     return RAFT_NONE;
 }
 
+bool links_has_quorum(const struct server *server)
+{
+    const struct member_view *voters[RAFT_MEMBERS_MAX];
+    return healthy_voters(server, 0, voters) > server->machine->conf_state.voters.count / 2;
+}
+
 FALLIBLE links_check_promotion(const struct server *server, member_id id, struct errbuf *why)
 {
     const struct member_view *learner = find_view(server->links, id);

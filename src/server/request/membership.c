@@ -213,6 +213,11 @@ static enum status make_change(struct server *server, struct server_request *req
         const Etcdserverpb__MemberRemoveRequest *gone = request->message;
         change->type = RAFTPB_REMOVE_NODE;
         change->node_id = gone->id;
+        enum status status =
+            request->is_automatic ? roster_judge_removal(server, request, gone->id) : STATUS_OK;
+        if (status != STATUS_OK) {
+            return status;
+        }
         return gone->id == RAFT_NONE ? STATUS_MEMBER_NOT_FOUND : may_remove(server, gone->id);
     }
     ASSERT(request->kind == REQUEST_MEMBER_PROMOTE);
@@ -271,6 +276,7 @@ void server__change_members(struct server *server, struct server_request *reques
         server__attach(server, request, payload);
         server__move(server, request, REQUEST_PROPOSED);
         node_propose_change(server->node, payload);
+        roster_note_proposal(server, request);
     } else if (request->is_automatic && request->text != NULL) {
         server__finish(server, request,
                        status); /* The roster has logged the reason, at a limited rate. */

@@ -1,6 +1,9 @@
 /* A learner becomes a voter: only the leader knows whether it is ready, so another member asks it to do
  * that (POST /members/promote/<id> at its peer port, as etcd's members), and answers when the change
- * is applied here, too. The query ?automatic marks a request that no operator has made; upstream ignores it. */
+ * is applied here, too. The query ?automatic marks a request that no operator has made; upstream ignores it.
+ *
+ * The removal of a member that a joining host replaces takes the same way (POST /members/replace/<id>), because
+ * only the leader knows whether that member still responds. */
 #include "server/server_priv.h"
 
 #include <inttypes.h>
@@ -24,12 +27,37 @@ static enum status refusal_of(const struct peer_answer *answer)
                                                               : STATUS_LEARNER_NOT_READY;
 }
 
+/* The joining host retries after any refusal. */
+static void on_removal_answer(struct server *server, struct server_request *request,
+                              const struct peer_answer *answer)
+{
+    struct slice reason;
+    if (answer->status == 404) { /* Upstream and older releases lack the route. */
+        request->has_old_leader = true;
+        server__change_members(server, request);
+    } else if (answer->status == 410) {
+        server__finish(server, request, STATUS_MEMBER_NOT_FOUND);
+    } else if (answer->status == 200) {
+        server__move(server, request, REQUEST_ASKING);
+    } else {
+        slice_split(answer->body, '\n', &reason);
+        request->text =
+            reason.len == 0
+                ? arena_printf(request->arena, "etcdserver: the leader has not responded: %s",
+                               answer->why == NULL ? "empty response" : answer->why)
+                : arena_strndup(request->arena, (const char *)reason.data, reason.len);
+        server__finish(server, request, STATUS_UNHEALTHY);
+    }
+}
+
 static void on_answer(void *ctx, const struct peer_answer *answer)
 {
     struct promotion *promotion = ctx;
     struct server *server = promotion->server;
     promotion->request->call = NULL;
-    if (answer->status == 200) {
+    if (promotion->request->kind == REQUEST_MEMBER_REMOVE) {
+        on_removal_answer(server, promotion->request, answer);
+    } else if (answer->status == 200) {
         server__move(server, promotion->request, REQUEST_ASKING);
     } else if (answer->status == 404 || answer->status == 412) {
         struct slice reason;
@@ -57,13 +85,19 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
 
 static void ask(struct server *server, struct server_request *request)
 {
-    const Etcdserverpb__MemberPromoteRequest *promote = request->message;
-    ASSERT(request->kind == REQUEST_MEMBER_PROMOTE);
     ASSERT(request->call == NULL);
     char path[64];
     struct promotion *promotion = ARENA_NEW(request->arena, struct promotion);
-    snprintf(path, sizeof(path), "/members/promote/%" PRIu64 "%s", promote->id,
-             request->is_automatic ? "?automatic" : "");
+    if (request->kind == REQUEST_MEMBER_REMOVE) {
+        const Etcdserverpb__MemberRemoveRequest *remove = request->message;
+        ASSERT(request->is_automatic);
+        snprintf(path, sizeof(path), "/members/replace/%" PRIu64, remove->id);
+    } else {
+        const Etcdserverpb__MemberPromoteRequest *promote = request->message;
+        ASSERT(request->kind == REQUEST_MEMBER_PROMOTE);
+        snprintf(path, sizeof(path), "/members/promote/%" PRIu64 "%s", promote->id,
+                 request->is_automatic ? "?automatic" : "");
+    }
     struct peer_question question = {
         .method = "POST",
         .path = path,
@@ -82,7 +116,8 @@ void server__promote_tick(struct server *server)
         if (request->call != NULL) {
             continue;
         }
-        if (server->is_leader || request->kind == REQUEST_MEMBER_REMOVE) {
+        if (server->is_leader ||
+            (request->kind == REQUEST_MEMBER_REMOVE && !request->is_automatic)) {
             server__change_members(server, request);
         } else if (server->leader != RAFT_NONE) {
             ask(server, request);

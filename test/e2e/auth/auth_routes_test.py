@@ -137,6 +137,7 @@ HTTP = {
         *((f"GET {path}", ANYONE, 405) for path in ("/leases", "/leases/internal", "/raft", "/raft/snapshot")),
         ("POST /raft/stream/message/12", ANYONE, 405),
         ("POST /members/promote/12", PERMITTED, 404),
+        ("POST /members/replace/12", ANYONE, 412),  # it needs the cluster ID, like a Raft message
     ],
     "grpc-proxy": [
         *((f"GET {path}", ANYONE, 200) for path in ("/metrics", "/version", "/proxy/metrics")),
