@@ -38,6 +38,7 @@ if cmocka_dep.found()
     ['sim_check', files('check_test.c'), world_dep],
     ['join', files('join_test.c'), sim_dep],
     ['bootstrap', files('bootstrap_test.c', 'cluster_fixture.c'), sim_dep],
+    ['identity', files('identity_test.c', 'cluster_fixture.c'), sim_dep],
     ['roster', files('roster_test.c', 'cluster_fixture.c'), sim_dep],
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],

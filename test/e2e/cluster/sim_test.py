@@ -13,6 +13,7 @@ TOOL = "tools/sim"
 PROGRAM = os.environ.get("SIM_PROGRAM", "build/sim/sim/sim")
 WEEK = "build/sim/test/week_test"
 BOOTSTRAP = "build/sim/test/bootstrap_test"
+IDENTITY = "build/sim/test/identity_test"
 SEEDS = 5000 if long_form() else 300
 # Found within a few seeds each; the long form looks for all of them.
 QUICK_BUGS = ["skip_sync", "replay_twice", "followers_check_less", "compact_one_less",
@@ -22,6 +23,10 @@ PLACEMENT_BUGS = ["priority_no_backoff", "priority_ignores_links", "hold_not_sha
 # sim/bootstrap_test.c finds these, and reports each with this text.
 BOOTSTRAP_BUGS = {"silence_is_empty": "different clusters", "plan_unconfirmed": "different clusters",
                   "rollback_ignored": "does not become whole"}
+# The same for sim/identity_test.c, which needs only its default seeds.
+IDENTITY_BUGS = {"replace_unproven": "has lost its voter", "replace_heard": "has lost its voter",
+                 "join_taken_name": "has added itself", "join_ignores_list": "the other cluster",
+                 "join_ignores_token": "the other cluster"}
 BUG_SEEDS = 2000
 
 
@@ -68,7 +73,7 @@ def a_day_needs_no_hand_the_long_form_a_week() -> None:
 @test
 def planted_bugs_are_found() -> None:
     missed = []
-    for bug in [bug for bug in planted() if bug not in BOOTSTRAP_BUGS] if long_form() else QUICK_BUGS:
+    for bug in [bug for bug in planted() if bug not in BOOTSTRAP_BUGS | IDENTITY_BUGS] if long_form() else QUICK_BUGS:
         status, text = simulate("--bug", bug, "--count", str(BUG_SEEDS), *(["--placement"] if bug in PLACEMENT_BUGS else []))
         print(f"# {text.strip()}", flush=True)
         if status != 0:
@@ -88,6 +93,21 @@ def bootstraps_go_well_and_their_planted_bugs_are_found() -> None:
     bootstrap(SEEDS="5000" if long_form() else "100")
     for bug in BOOTSTRAP_BUGS if long_form() else ["silence_is_empty"]:
         contains(bootstrap(SIM_BUG=bug, SEEDS=str(BUG_SEEDS)), BOOTSTRAP_BUGS[bug])
+
+
+def identity(**variables: str) -> str:
+    done = subprocess.run([built(IDENTITY), "reused_names"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          check=False, env=dict(os.environ, **variables))
+    equal(done.returncode, 0, done.stdout)
+    return done.stdout
+
+
+@test
+def reused_addresses_go_well_and_their_planted_bugs_are_found() -> None:
+    if long_form():
+        identity(SEEDS="5000")
+    for bug in IDENTITY_BUGS if long_form() else ["replace_heard", "join_ignores_list"]:
+        contains(identity(SIM_BUG=bug), IDENTITY_BUGS[bug])
 
 
 run()
