@@ -63,6 +63,8 @@
     X(damage_is_torn, "damage is taken for a torn tail, and cut off")                              \
     /* The state. */                                                                               \
     X(replay_twice, "the last applied entry is applied again after a restart")                     \
+    X(learner_limit_local, "each member judges a new learner by its current --max-learners")       \
+    X(replay_ignores_database, "a replay judges upstream's learners by today's --max-learners")    \
     X(revision_back, "compaction of the newest revision and a restart turn revisions back")        \
     X(followers_check_less, "only the proposer refuses a transaction that reads the compacted")    \
     X(compact_one_less, "one revision too many can be read after a compaction")                    \

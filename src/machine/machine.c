@@ -8,6 +8,7 @@ struct machine *machine_new(const struct machine_options *options)
     machine->options = *options;
     arena_init(&machine->scratch);
     list_init(&machine->replaced);
+    list_init(&machine->rejected);
     machine->v2 = v2store_new(env_random_u64(options->env));
     return machine;
 }
@@ -64,6 +65,7 @@ void machine_free(struct machine **machine)
     mvcc_close(&m->mvcc);
     lessor_close(&m->lessor);
     backend_close(&m->backend);
+    machine__forget_rejected(m, 0);
     member_set_free(&m->members);
     v2store_free(&m->v2);
     arena_fini(&m->scratch);

@@ -86,6 +86,9 @@ struct machine_options {
     const struct config *config;
     struct log log;
     struct machine_hooks hooks;
+    /* The learner limit for a new entry of upstream etcd or an older release, which states none. A
+     * replay does not use it; see membership.c. */
+    int64_t unstated_learner_limit;
 };
 
 struct machine {
@@ -114,6 +117,9 @@ struct machine {
      * replicas against --max-learners; 0 if there is none. Upstream must never replay that entry, after
      * a rollback or as a new member, so a snapshot is forced (server/duty/snapshots.c). */
     raft_index exempt_index;
+    struct list rejected; /* struct rejected_addition, oldest first */
+    size_t rejected_count;
+    member_id unstated_learner; /* the last one accepted from an entry that states no limit */
 
     /* The entry under way, if it takes more than one step: nothing of it can be seen, and its rows
      * are not sealed, before its end. */

@@ -30,6 +30,8 @@ FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why);
  * than STATUS_OK: the change was refused, by all members alike. */
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,
                                        bool writes);
+/* Frees all but the newest `keep` items of machine.rejected. */
+void machine__forget_rejected(struct machine *machine, size_t keep);
 /* The v2 form of what is below: a PUT of a file of the cluster's own, because etcd 3.4 knows no other
  * and 3.5 and 3.6 read it. Returns the kind of the request that says the same in the newer form;
  * REQUEST_V2: it is none of these, and nothing has been done. */

@@ -1,14 +1,31 @@
 /* The members of the cluster: membership changes, and what members publish of themselves.
  *
  * The membership lives in memory, there in the v2 store too, and in the database's buckets. Entries that the database has
- * already are applied to memory alone. */
+ * already are applied to memory alone.
+ *
+ * The learner limit. Upstream judges the addition of a learner by each member's --max-learners at the
+ * time of applying, so a changed flag changes who votes. Here the first of these decides:
+ *
+ *   1. The limit in the entry. etcd.c states the proposer's limit, so the log decides.
+ *   2. The database, if it has applied the entry. It lists every member that was ever accepted.
+ *   3. machine_options.unstated_learner_limit, for the first application of an entry that upstream or
+ *      an older release proposed. Those members decide by their flag and record the outcome nowhere in
+ *      the log, so only the same flag can match them.
+ *
+ * If the flags differed, the log shows it later: only a member that the cluster accepted can publish
+ * its attributes or be promoted. Such an entry overrules the rejection (admit_proven()). */
 #include "machine/machine_priv.h"
 
 #include "base/failpoint.h"
+#include "base/planted.h"
 #include "codec/pb.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+
+/* Rejected additions that are remembered. Beyond that the oldest is forgotten and stays rejected. A
+ * member usually starts within seconds of its addition, and the rejection is logged. */
+#define REJECTED_MAX 256
 
 void conf_state_json(const struct raft_conf_state *state, struct buf *out)
 {
@@ -35,22 +52,60 @@ void conf_state_json(const struct raft_conf_state *state, struct buf *out)
     buf_printf(out, "\"auto_leave\":%s}", state->auto_leave ? "true" : "false");
 }
 
+static struct slice member_key(member_id id, char key[24])
+{
+    snprintf(key, 24, "%" PRIx64, id);
+    return slice_str(key);
+}
+
 static void member_rows_put(struct machine *machine, const struct member *member)
 {
     char key[24];
     struct buf row = {0};
-    snprintf(key, sizeof(key), "%" PRIx64, member->id);
     member_encode_row(member, &row);
-    backend_put(machine->backend, BUCKET_MEMBERS, slice_str(key), buf_slice(&row));
+    backend_put(machine->backend, BUCKET_MEMBERS, member_key(member->id, key), buf_slice(&row));
     buf_fini(&row);
 }
 
 static void member_rows_remove(struct machine *machine, member_id id)
 {
     char key[24];
-    snprintf(key, sizeof(key), "%" PRIx64, id);
-    backend_delete(machine->backend, BUCKET_MEMBERS, slice_str(key));
-    backend_put(machine->backend, BUCKET_MEMBERS_REMOVED, slice_str(key), SLICE("removed"));
+    backend_delete(machine->backend, BUCKET_MEMBERS, member_key(id, key));
+    backend_put(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(id, key), SLICE("removed"));
+}
+
+/* Returns true if the database lists the member as current or removed. */
+static bool database_knows(const struct machine *machine, member_id id)
+{
+    char key[24];
+    struct slice row;
+    return backend_get(machine->backend, BUCKET_MEMBERS, member_key(id, key), &row) ||
+           backend_get(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(id, key), &row);
+}
+
+/* A missing member proves a rejection only in a database that has recorded the other members. That of
+ * a v2 backup or a migration has not. */
+static bool database_records_members(const struct machine *machine)
+{
+    for (size_t i = 0; i < member_set_count(machine->members); i++) {
+        const struct member *member = member_set_at(machine->members, i);
+        if (!member->is_learner && !database_knows(machine, member->id)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool database_has_voter(const struct machine *machine, member_id id)
+{
+    char key[24];
+    struct slice row;
+    struct member member = {0};
+    struct errbuf why;
+    bool is_voter = backend_get(machine->backend, BUCKET_MEMBERS, member_key(id, key), &row) &&
+                    member_decode_row(row, &member, &why) == ERR_OK && !member.is_learner;
+    member_fini(&member);
+    return is_voter;
 }
 
 static bool has_url(const struct member_urls *urls, const char *url)
@@ -63,15 +118,41 @@ static bool has_url(const struct member_urls *urls, const char *url)
     return false;
 }
 
-/* Does another member than `member` have one of its URLs? */
+static bool takes_url_of(const struct member *other, const struct member *member)
+{
+    for (size_t k = 0; k < member->peer_urls.count && other->id != member->id; k++) {
+        if (has_url(&other->peer_urls, member->peer_urls.urls[k])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns another member that has one of the URLs of `member`, or NULL. */
+static const struct member *find_url_owner(const struct member_set *set,
+                                           const struct member *member)
+{
+    for (size_t i = 0; i < member_set_count(set); i++) {
+        if (takes_url_of(member_set_at(set, i), member)) {
+            return member_set_at(set, i);
+        }
+    }
+    return NULL;
+}
+
 static bool has_taken_url(const struct member_set *set, const struct member *member)
+{
+    return find_url_owner(set, member) != NULL;
+}
+
+/* Returns true if a voter, or a learner that has started, has one of the URLs of `member`. Any other
+ * owner may be a learner that the rest of the cluster rejected. */
+static bool has_proven_url_owner(const struct member_set *set, const struct member *member)
 {
     for (size_t i = 0; i < member_set_count(set); i++) {
         const struct member *other = member_set_at(set, i);
-        for (size_t k = 0; k < member->peer_urls.count && other->id != member->id; k++) {
-            if (has_url(&other->peer_urls, member->peer_urls.urls[k])) {
-                return true;
-            }
+        if (takes_url_of(other, member) && (!other->is_learner || other->name[0] != '\0')) {
+            return true;
         }
     }
     return false;
@@ -93,25 +174,41 @@ struct change {
     bool has_context;
     bool promotes;
     bool exempts_replicas; /* read replicas do not count against --max-learners */
+    bool states_limit;
+    uint64_t learner_limit; /* valid if states_limit */
+};
+
+/* An addition that members with another --max-learners may have accepted. */
+struct rejected_addition {
+    struct list link; /* in machine.rejected */
+    struct change change;
 };
 
 /* The entry determines whether replicas count, because upstream members and older releases always
  * count them, and every member must accept the same changes. */
-static enum status judge_learner(const struct machine *machine, const struct change *change)
+static enum status judge_learner(const struct machine *machine, const struct change *change,
+                                 bool writes)
 {
     size_t replicas = member_set_replica_count(machine->members);
     if (change->exempts_replicas && member_is_replica(&change->member)) {
         return replicas < MEMBER_REPLICAS_MAX ? STATUS_OK : STATUS_TOO_MANY_REPLICAS;
     }
     size_t count = learner_count(machine->members) - (change->exempts_replicas ? replicas : 0);
-    return (int64_t)count < machine->options.config->max_learners ? STATUS_OK
-                                                                  : STATUS_TOO_MANY_LEARNERS;
+    bool is_accepted = (int64_t)count < machine->options.unstated_learner_limit;
+    if (PLANTED(learner_limit_local)) {
+        return is_accepted ? STATUS_OK : STATUS_TOO_MANY_LEARNERS;
+    }
+    if (change->states_limit) {
+        is_accepted = count < change->learner_limit;
+    } else if (!writes && database_records_members(machine) && !PLANTED(replay_ignores_database)) {
+        is_accepted = database_knows(machine, change->member.id);
+    }
+    return is_accepted ? STATUS_OK : STATUS_TOO_MANY_LEARNERS;
 }
 
 /* Judges a change when its entry is applied. Every member must come to the same result. Source:
- * etcd's ValidateConfigurationChange, with its limit for learners, which is a flag: it is to be the
- * same on all members. */
-static enum status judge(const struct machine *machine, const struct change *change)
+ * etcd's ValidateConfigurationChange. */
+static enum status judge(const struct machine *machine, const struct change *change, bool writes)
 {
     const struct member_set *set = machine->members;
     const struct member *old = member_set_find(set, change->member.id);
@@ -134,7 +231,8 @@ static enum status judge(const struct machine *machine, const struct change *cha
     if (has_taken_url(set, &change->member)) {
         return STATUS_PEER_URL_EXISTS;
     }
-    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? judge_learner(machine, change) : STATUS_OK;
+    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? judge_learner(machine, change, writes)
+                                                      : STATUS_OK;
 }
 
 static void add_member(struct machine *machine, const struct member *member)
@@ -196,17 +294,122 @@ static bool read_change(const struct raft_conf_change *conf, struct change *out)
                        out->member.id == single->node_id;
     out->promotes = out->has_context && member_decode_promotes(conf->context);
     out->exempts_replicas = out->has_context && member_decode_exempts_replicas(conf->context);
+    out->states_limit =
+        out->has_context && member_decode_learner_limit(conf->context, &out->learner_limit);
     out->member.id = single->node_id;
     return true;
 }
+
+/* Applies `conf` to Raft, and then `change` to the membership unless it is NULL. */
+static void carry_out(struct machine *machine, const struct raft_conf_change *conf,
+                      const struct change *change, bool writes)
+{
+    struct raft_conf_state state = machine->conf_state;
+    struct buf json = {0};
+    enum err err = machine->options.hooks.conf_change(machine->options.hooks.ctx, conf, &state);
+    if (err == ERR_OK && change != NULL) {
+        if (change->exempts_replicas && learner_count(machine->members) > 0) {
+            machine->exempt_index = machine->entry.index;
+        }
+        change_members(machine, change, writes);
+    }
+    machine->conf_state = state;
+    conf_state_json(&state, &json);
+    if (writes) {
+        backend_set_conf_state(machine->backend, buf_slice(&json));
+    }
+    buf_fini(&json);
+}
+
+/* ---- additions that other members judged differently ------------------------------------------ */
+
+static void free_rejected(struct machine *machine, struct rejected_addition *rejected)
+{
+    list_del(&rejected->link);
+    machine->rejected_count--;
+    member_fini(&rejected->change.member);
+    mem_free(rejected);
+}
+
+void machine__forget_rejected(struct machine *machine, size_t keep)
+{
+    while (machine->rejected_count > keep) {
+        free_rejected(machine,
+                      CONTAINER_OF(machine->rejected.next, struct rejected_addition, link));
+    }
+}
+
+/* Takes the member of `change`. */
+static void remember_rejected(struct machine *machine, struct change *change)
+{
+    struct rejected_addition *rejected = NEW(struct rejected_addition);
+    rejected->change = *change;
+    change->member = (struct member){0};
+    list_init(&rejected->link);
+    list_add_tail(&machine->rejected, &rejected->link);
+    machine->rejected_count++;
+    machine__forget_rejected(machine, REJECTED_MAX);
+}
+
+static void carry_out_single(struct machine *machine, const struct change *change, bool writes)
+{
+    const struct raft_conf_change conf = {
+        .is_v1 = true,
+        .change_count = 1,
+        .changes = {{.type = change->type, .node_id = change->member.id}},
+    };
+    carry_out(machine, &conf, change, writes);
+}
+
+/* The entry that is being applied proves that the cluster has member `id`. If this member rejected
+ * it, it is added now. An unstarted learner with the same URL cannot have been a member as well, so
+ * it is removed. Under equal limits no entry ever names a rejected member. */
+static void admit_proven(struct machine *machine, member_id id, bool writes)
+{
+    const struct member_set *set = machine->members;
+    struct rejected_addition *found = NULL;
+    LIST_FOR_EACH (&machine->rejected, link) {
+        struct rejected_addition *rejected = CONTAINER_OF(link, struct rejected_addition, link);
+        found = rejected->change.member.id == id ? rejected : found;
+    }
+    if (found == NULL || member_set_find(set, id) != NULL || member_set_is_removed(set, id) ||
+        has_proven_url_owner(set, &found->change.member) || PLANTED(learner_limit_local)) {
+        return;
+    }
+    if (writes) {
+        LOG_WARN(&machine->options.log,
+                 "adding a member that this member had rejected, because the rest of the cluster "
+                 "accepted it with another --max-learners",
+                 log_hex("member-id", id));
+    }
+    /* Each round removes one owner, unless Raft refuses. */
+    for (size_t rounds = member_set_count(set); rounds > 0; rounds--) {
+        const struct member *owner = find_url_owner(set, &found->change.member);
+        if (owner != NULL) {
+            const struct change removal = {.type = RAFT_CONF_REMOVE_NODE, .member.id = owner->id};
+            carry_out_single(machine, &removal, writes);
+        }
+    }
+    carry_out_single(machine, &found->change, writes);
+    free_rejected(machine, found);
+}
+
+/* An ID derives from the URLs and the second of the request. So a learner that was rejected and
+ * immediately added as a voter is in the database, and a replay has accepted it as a learner. */
+static bool repeats_rejected_learner(const struct machine *machine, const struct change *change)
+{
+    const struct member *old = member_set_find(machine->members, change->member.id);
+    return change->type == RAFT_CONF_ADD_NODE && old != NULL && old->is_learner &&
+           old->id == machine->unstated_learner && database_has_voter(machine, old->id);
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
 
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,
                                        bool writes)
 {
     struct raft_conf_change conf;
-    struct raft_conf_state state;
     struct change change;
-    struct buf json = {0};
     enum status status = STATUS_OK;
     FAILPOINT(beforeApplyOneConfChange);
     if (raft_conf_change_decode(entry->type, raft_payload_slice(entry->payload), &conf) != ERR_OK) {
@@ -217,34 +420,35 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     /* Changes that raft proposes itself name no member, or have no context: the membership ignores them. */
     bool is_ours =
         read_change(&conf, &change) && (change.has_context || change.type == RAFT_CONF_REMOVE_NODE);
-    if (is_ours) {
-        status = judge(machine, &change);
+    if (is_ours && change.promotes) {
+        admit_proven(machine, change.member.id, writes);
     }
-    if (status == STATUS_TOO_MANY_LEARNERS && writes) {
+    if (is_ours) {
+        change.promotes |= !writes && repeats_rejected_learner(machine, &change);
+        status = judge(machine, &change, writes);
+    }
+    if (status == STATUS_TOO_MANY_LEARNERS && writes && !change.states_limit) {
         LOG_ERROR(&machine->options.log,
                   "this member rejected a new learner because of its --max-learners limit; members "
                   "with a higher limit accept it, which leaves the member lists inconsistent",
                   log_hex("member-id", change.member.id),
-                  log_i64("max-learners", machine->options.config->max_learners),
+                  log_i64("max-learners", machine->options.unstated_learner_limit),
                   log_str("remedy", "give all members and read replicas the same --max-learners; "
-                                    "replace this member if its `member list` differs"));
+                                    "replace this member if its `member list` still differs after "
+                                    "the learner has started"));
     }
     if (status != STATUS_OK) {
         conf.changes[0].node_id = RAFT_NONE; /* raft, too, is told of it, and changes nothing */
     }
-    enum err err = machine->options.hooks.conf_change(machine->options.hooks.ctx, &conf, &state);
-    if (err == ERR_OK && status == STATUS_OK && is_ours) {
-        if (change.exempts_replicas && learner_count(machine->members) > 0) {
-            machine->exempt_index = entry->index;
-        }
-        change_members(machine, &change, writes);
+    if (status == STATUS_OK && change.type == RAFT_CONF_ADD_LEARNER_NODE && !change.states_limit) {
+        machine->unstated_learner = change.member.id;
     }
-    machine->conf_state = state;
-    conf_state_json(&state, &json);
-    if (writes) {
-        backend_set_conf_state(machine->backend, buf_slice(&json));
+    carry_out(machine, &conf, status == STATUS_OK && is_ours ? &change : NULL, writes);
+    if (status == STATUS_TOO_MANY_LEARNERS ||
+        (status == STATUS_PEER_URL_EXISTS && change.type != RAFT_CONF_UPDATE_NODE &&
+         !change.promotes && !has_proven_url_owner(machine->members, &change.member))) {
+        remember_rejected(machine, &change);
     }
-    buf_fini(&json);
     member_fini(&change.member);
     return status;
 }
@@ -255,6 +459,7 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
 static void apply_attributes(struct machine *machine, member_id id, struct slice name,
                              const struct member_urls *client_urls, bool writes)
 {
+    admit_proven(machine, id, writes);
     enum err err = member_set_attributes(machine->members, id, name, client_urls);
     const struct member *member = member_set_find(machine->members, id);
     if (err == ERR_OK) {

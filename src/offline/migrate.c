@@ -108,6 +108,7 @@ static FALLIBLE open_machine(struct migration *m, raft_index last)
         .env = m->options->env,
         .config = m->config,
         .log = config_log(m->config),
+        .unstated_learner_limit = m->config->max_learners,
         .hooks = {.ctx = m, .conf_change = on_conf_change, .versions = on_versions},
     };
     const struct backend_options database = {

@@ -128,6 +128,7 @@ static struct machine *new_machine(struct server *server)
         .env = server->options.env,
         .config = server->config,
         .log = server->log,
+        .unstated_learner_limit = server->config->max_learners,
         .hooks = {.ctx = server,
                   .conf_change = on_conf_change,
                   .published = server__published,

@@ -412,6 +412,25 @@ bool member_decode_exempts_replicas(struct slice text)
     return decode_flag(text, "exemptsReplicas");
 }
 
+void member_append_learner_limit(int64_t limit, struct buf *context)
+{
+    ASSERT(context->len > 2);
+    ASSERT(context->data[context->len - 1] == '}');
+    context->len--;
+    buf_printf(context, ",\"maxLearners\":%" PRId64 "}", limit < 0 ? 0 : limit);
+}
+
+bool member_decode_learner_limit(struct slice text, uint64_t *out)
+{
+    struct arena arena;
+    struct json *json = NULL;
+    arena_init(&arena);
+    bool is_stated = json_parse(&arena, text, &json, NULL) == ERR_OK &&
+                     json_to_u64(json_get(json, "maxLearners"), out) == ERR_OK;
+    arena_fini(&arena);
+    return is_stated;
+}
+
 FALLIBLE member_decode_attributes(struct slice text, struct member *out, struct errbuf *why)
 {
     struct arena arena;

@@ -90,6 +90,11 @@ bool member_decode_promotes(struct slice text);
  * --max-learners. The context is the member's row with one more field, which is not stored. */
 void member_encode_exempt_addition(const struct member *member, struct buf *out);
 bool member_decode_exempts_replicas(struct slice text);
+/* Adds the proposer's --max-learners to `context`, the encoded context of a learner's addition. The
+ * field is not stored, and upstream etcd ignores it. */
+void member_append_learner_limit(int64_t limit, struct buf *context);
+/* Returns false if the context states no limit. */
+bool member_decode_learner_limit(struct slice text, uint64_t *out);
 FALLIBLE member_decode_attributes(struct slice text, struct member *out, struct errbuf *why);
 void member_fini(struct member *member);
 void member_urls_add(struct member_urls *list, struct slice url);

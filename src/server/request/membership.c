@@ -179,6 +179,10 @@ static enum status change_add(struct server *server, struct server_request *requ
     member.id = is_replica ? replica_id_from(member.id) : member.id;
     add_urls(&member, add->peerurls, add->n_peerurls);
     replicas_encode_addition(server, &member, context);
+    if (is_learner) {
+        /* Not checked here, because this member may not have applied the latest promotion yet. */
+        member_append_learner_limit(server->config->max_learners, context);
+    }
     change->type = is_learner ? RAFTPB_ADD_LEARNER_NODE : RAFTPB_ADD_NODE;
     change->node_id = member.id;
     member_fini(&member);
