@@ -72,6 +72,9 @@
     /* Leases. */                                                                                  \
     X(zombie_revoke, "a leader that was stopped ends leases before it knows of the next")          \
     X(renew_ending, "a lease whose end is on its way can be renewed")                              \
+    X(checkpoint_not_stored, "a lease checkpoint is kept in memory only")                          \
+    X(checkpoint_reset_not_stored, "a renewal resets a lease checkpoint in memory only")           \
+    X(checkpoint_overtaken, "a renewal ignores a lease checkpoint that is in flight")              \
     X(wall_clock_leases, "leases go by the wall clock")                                            \
     /* Users. */                                                                                   \
     X(refuse_early, "who may not write is refused by a member that has not heard of all changes")  \

@@ -75,9 +75,10 @@ enum status apply_alarm(struct apply *apply, const Etcdserverpb__AlarmRequest *r
 /* The id was chosen by the proposer. */
 enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGrantRequest *request,
                               struct arena *arena, struct slice *reply_out);
-/* persists: the cluster keeps the rest of a lease's life on disk. Nobody waits for an answer. */
+/* Always stores the remaining TTLs, as upstream does from 3.6 on. The gate LeaseCheckpoint only
+ * decides whether a leader proposes checkpoints. There is no response. */
 void apply_lease_checkpoint(struct apply *apply,
-                            const Etcdserverpb__LeaseCheckpointRequest *request, bool persists);
+                            const Etcdserverpb__LeaseCheckpointRequest *request);
 
 /* What may be large is applied in steps (machine/txn_exec.h). All of it at once, for whoever has no
  * turns to think of: */

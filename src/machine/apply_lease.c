@@ -27,11 +27,10 @@ enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGran
 }
 
 void apply_lease_checkpoint(struct apply *apply,
-                            const Etcdserverpb__LeaseCheckpointRequest *request, bool persists)
+                            const Etcdserverpb__LeaseCheckpointRequest *request)
 {
     for (size_t i = 0; i < request->n_checkpoints; i++) {
         const Etcdserverpb__LeaseCheckpoint *checkpoint = request->checkpoints[i];
-        lessor_checkpoint(apply->options.lessor, checkpoint->id, checkpoint->remaining_ttl,
-                          persists);
+        lessor_checkpoint(apply->options.lessor, checkpoint->id, checkpoint->remaining_ttl);
     }
 }

@@ -17,7 +17,6 @@
 #include "machine/apply_v2.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 /* ---- the kinds that are applied at once ------------------------------------------------------ */
 
@@ -45,25 +44,12 @@ enum status machine__apply_lease_grant(struct machine *machine, const void *mess
     return apply_lease_grant(machine->apply, message, arena, reply_out);
 }
 
-/* Compatibility: from cluster version 3.6 on, or when asked to. A cluster of one keeps them always:
- * what each member does at an entry is told by the membership at that entry. */
-static bool keeps_checkpoints(const struct machine *machine)
-{
-    unsigned major = 0;
-    unsigned minor = 0;
-    const char *version = member_set_cluster_version(machine->members);
-    return machine->options.config->gates[CONFIG_GATE_LEASE_CHECKPOINT_PERSIST] ||
-           machine_is_alone(machine) ||
-           (sscanf(version, "%u.%u", &major, &minor) == 2 &&
-            (major > 3 || (major == 3 && minor >= 6)));
-}
-
 enum status machine__apply_lease_checkpoint(struct machine *machine, const void *message,
                                             struct arena *arena, struct slice *reply_out)
 {
     UNUSED(arena);
     UNUSED(reply_out);
-    apply_lease_checkpoint(machine->apply, message, keeps_checkpoints(machine));
+    apply_lease_checkpoint(machine->apply, message);
     return STATUS_OK;
 }
 

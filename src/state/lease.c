@@ -202,6 +202,7 @@ static void begin(struct lessor *lessor, struct lease *lease, uint64_t deadline)
     lease->reign = lessor->reign;
     lease->is_ending = false;
     lease->is_clearing = false;
+    lease->is_checkpointing = false;
     memset(lease->slot, 0, sizeof(lease->slot));
     lease->deadline = deadline;
     due__push(&lessor->due[DUE_END], lease, deadline);
@@ -279,7 +280,7 @@ void lessor_revoke(struct lessor *lessor, lease_id id)
     lessor->changes++;
 }
 
-void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left, bool persists)
+void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left)
 {
     struct lease *lease = lease__find(lessor, id);
     if (lease == NULL) {
@@ -288,10 +289,11 @@ void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left, bool pe
     touch(lessor, lease); /* by what was known before */
     lessor->changes++;
     lease->left = left;
-    if (persists) {
+    if (!PLANTED(checkpoint_not_stored) && !(left == 0 && PLANTED(checkpoint_reset_not_stored))) {
         row_put(lessor, lease);
     }
     if (lessor->is_primary) {
+        lease->is_checkpointing = lease->is_checkpointing && left > 0;
         lease->is_clearing = lease->is_clearing && left > 0;
         plan_checkpoint(lessor, lease);
     }
@@ -336,7 +338,7 @@ enum lease_renewal lessor_renew(struct lessor *lessor, lease_id id, int64_t *ttl
     if ((lease->is_ending || lease->is_going) && !PLANTED(renew_ending)) {
         return LEASE_ENDING;
     }
-    if (lease->left > 0) {
+    if (lease->left > 0 || (lease->is_checkpointing && !PLANTED(checkpoint_overtaken))) {
         bool is_told = lease->is_clearing;
         lease->is_clearing = true;
         return is_told ? LEASE_CLEARING : LEASE_CLEAR;
@@ -447,6 +449,18 @@ size_t lessor_checkpoints(struct lessor *lessor, struct lease_left *out, size_t 
         due__move(heap, lease, lessor->now + time_ns(LEASE_CHECKPOINT_S)); /* if it gets lost */
     }
     return count;
+}
+
+bool lessor_checkpoint_begin(struct lessor *lessor, lease_id id)
+{
+    struct lease *lease = lease__find(lessor, id);
+    ASSERT(lease != NULL);
+    ASSERT(lease->reign == lessor->reign);
+    if (lease->is_clearing) {
+        return false;
+    }
+    lease->is_checkpointing = true;
+    return true;
 }
 
 /* ---- observers ------------------------------------------------------------------------------- */

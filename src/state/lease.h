@@ -66,9 +66,8 @@ bool lessor_first_key(const struct lessor *lessor, lease_id id, struct slice *ou
 void lessor_revoke_begin(struct lessor *lessor, lease_id id);
 /* Forgets the lease, which exists, and any key it still has. */
 void lessor_revoke(struct lessor *lessor, lease_id id);
-/* `left` seconds were left of it; 0: all. Without `persists`, the row stays as it is. An unknown
- * lease is passed over. */
-void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left, bool persists);
+/* Stores that `left` seconds remained of the lease; 0: all. An unknown lease is ignored. */
+void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left);
 /* `key` now belongs to `lease`, or to none (0). One that does not exist is as good as none: etcd
  * leaves such keys behind. Has the form of mvcc_hooks.attach. */
 void lessor_attach(void *lessor, struct slice key, lease_id lease);
@@ -114,6 +113,10 @@ struct lease_left {
     int64_t left;
 };
 size_t lessor_checkpoints(struct lessor *lessor, struct lease_left *out, size_t max);
+/* Call it before proposing a checkpoint that lessor_checkpoints() has just returned. From now on a
+ * renewal needs LEASE_CLEAR, or the checkpoint would be applied after it and shorten the lease.
+ * Returns false if a renewal is already waiting; the checkpoint must not be proposed then. */
+bool lessor_checkpoint_begin(struct lessor *lessor, lease_id id);
 
 /* ---- observers ------------------------------------------------------------------------------- */
 

@@ -260,14 +260,11 @@ static void do_renew(struct world *world, unsigned lease)
     }
 }
 
-static void do_checkpoint(struct world *world, unsigned lease, int64_t left, bool persists)
+static void do_checkpoint(struct world *world, unsigned lease, int64_t left)
 {
     struct entry *entry = &world->leases[lease];
     begin(world);
-    lessor_checkpoint(world->lessor, id_of(lease), left, true);
-    if (!persists) { /* what is not on disk is not compared after a restart: write it, too */
-        lessor_checkpoint(world->lessor, id_of(lease), left, false);
-    }
+    lessor_checkpoint(world->lessor, id_of(lease), left);
     end(world);
     if (entry->exists) {
         entry->left = left;
@@ -333,7 +330,7 @@ static void do_checkpoints(struct world *world)
                 ASSERT(left[n].left <= time_of(entry) - LEASE_CHECKPOINT_S);
                 ASSERT((uint64_t)left[n].left * NS_PER_SEC >= entry->deadline - world->now);
                 ASSERT((uint64_t)(left[n].left - 1) * NS_PER_SEC < entry->deadline - world->now);
-                do_checkpoint(world, i, left[n].left, true);
+                do_checkpoint(world, i, left[n].left);
             }
         }
     }
@@ -389,7 +386,7 @@ static void step(struct world *world, uint8_t op, uint8_t a, uint8_t b)
         do_expire(world, 1 + b % 16);
         break;
     case 12:
-        do_checkpoint(world, lease, b % 3 == 0 ? 0 : b * 4 - 3, a % 2);
+        do_checkpoint(world, lease, b % 3 == 0 ? 0 : b * 4 - 3);
         break;
     case 13:
         do_checkpoints(world);

@@ -102,10 +102,10 @@ static void revoke(struct fixture *f, lease_id id)
     end(f);
 }
 
-static void checkpoint(struct fixture *f, lease_id id, int64_t left, bool persists)
+static void checkpoint(struct fixture *f, lease_id id, int64_t left)
 {
     begin(f);
-    lessor_checkpoint(f->lessor, id, left, persists);
+    lessor_checkpoint(f->lessor, id, left);
     end(f);
 }
 
@@ -546,7 +546,7 @@ TEST(lease, d2_a_checkpoint_survives_a_change_of_the_primary_and_a_restart)
     assert_int_equal(left[0].id, 1);
     assert_int_equal(left[0].left, 1000 - LEASE_CHECKPOINT_S);
     assert_int_equal(lessor_checkpoints(f.lessor, left, 4), 0); /* it is on its way */
-    checkpoint(&f, 1, left[0].left, true);
+    checkpoint(&f, 1, left[0].left);
     lessor_demote(f.lessor);
     lessor_promote(f.lessor, 0);
     assert_int_equal(remaining(&f, 1), 700);
@@ -597,14 +597,30 @@ TEST(lease, d2_a_renewal_waits_until_its_checkpoint_is_cleared)
     setup(&f);
     lessor_promote(f.lessor, 0);
     grant(&f, 1, 1000);
-    checkpoint(&f, 1, 400, true);
+    checkpoint(&f, 1, 400);
     assert_int_equal(renew(&f, 1), LEASE_CLEAR);
     assert_int_equal(renew(&f, 1), LEASE_CLEARING);
-    checkpoint(&f, 1, 0, true);
+    checkpoint(&f, 1, 0);
     assert_int_equal(renew(&f, 1), LEASE_RENEWED);
     restart(&f);
     lessor_promote(f.lessor, 0);
     assert_int_equal(remaining(&f, 1), 1000);
+    teardown(&f);
+}
+
+TEST(lease, a_renewal_waits_for_the_reset_of_a_checkpoint_in_flight)
+{
+    struct fixture f;
+    setup(&f);
+    lessor_promote(f.lessor, 0);
+    grant(&f, 1, 1000);
+    assert_true(lessor_checkpoint_begin(f.lessor, 1));
+    assert_int_equal(renew(&f, 1), LEASE_CLEAR);
+    assert_false(lessor_checkpoint_begin(f.lessor, 1)); /* it would follow the reset */
+    checkpoint(&f, 1, 700);
+    assert_int_equal(renew(&f, 1), LEASE_CLEARING);
+    checkpoint(&f, 1, 0);
+    assert_int_equal(renew(&f, 1), LEASE_RENEWED);
     teardown(&f);
 }
 
@@ -616,12 +632,12 @@ TEST(lease, times_of_others_meet_the_bound)
     setup(&f);
     lessor_promote(f.lessor, 0);
     grant(&f, 1, 10);
-    checkpoint(&f, 1, INT64_MAX, true);
-    checkpoint(&f, 77, 5, true); /* unknown: passed over */
+    checkpoint(&f, 1, INT64_MAX);
+    checkpoint(&f, 77, 5); /* unknown: passed over */
     lessor_demote(f.lessor);
     lessor_promote(f.lessor, 1 * S);
     assert_int_equal(remaining(&f, 1), LEASE_TTL_MAX + 1);
-    checkpoint(&f, 1, INT64_MIN, true);
+    checkpoint(&f, 1, INT64_MIN);
     restart(&f);
     lessor_promote(f.lessor, 0);
     assert_int_equal(remaining(&f, 1), 10);

@@ -177,8 +177,8 @@ static void propose_checkpoints(struct lease_desk *desk, const struct lease_left
     mem_free(all);
 }
 
-/* Checkpoints are made where every member understands and keeps them alike: on a lone member, and
- * elsewhere where they are asked for. */
+/* Only the leader's gate matters: every member stores the checkpoints that it finds in the log, and
+ * a leader without the gate still resets them at a renewal. */
 static bool makes_checkpoints(const struct server *server)
 {
     return server->config->gates[CONFIG_GATE_LEASE_CHECKPOINT] || machine_is_alone(server->machine);
@@ -228,8 +228,15 @@ static size_t let_run_out(struct lease_desk *desk)
 static void keep_what_is_left(struct lease_desk *desk)
 {
     struct lease_left left[CHECKPOINTS_MAX];
-    size_t count = lessor_checkpoints(desk->server->machine->lessor, left, ARRAY_LEN(left));
-    if (count > 0 && makes_checkpoints(desk->server)) {
+    struct lessor *lessor = desk->server->machine->lessor;
+    size_t due = lessor_checkpoints(lessor, left, ARRAY_LEN(left));
+    size_t count = 0;
+    for (size_t i = 0; i < due && makes_checkpoints(desk->server); i++) {
+        if (lessor_checkpoint_begin(lessor, left[i].id)) {
+            left[count++] = left[i];
+        }
+    }
+    if (count > 0) {
         propose_checkpoints(desk, left, count);
     }
 }
