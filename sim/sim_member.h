@@ -9,7 +9,7 @@
 #include "founding/join_cluster.h"
 #include "sim.h"
 
-#define SIM_MEMBER_FLAGS_MAX 28
+#define SIM_MEMBER_FLAGS_MAX 40
 
 struct sim_member {
     struct sim_host *host;
