@@ -39,7 +39,7 @@ static void world_open(struct world *w)
     manual_env_init(&w->manual, w->disk);
     struct backend_options backend = {.env = &w->manual.env, .path = "/db"};
     ASSERT(backend_open(&backend, &w->backend, &why) == ERR_OK);
-    struct lessor_options leases = {.backend = w->backend, .ttl_min = 2};
+    struct lessor_options leases = {.backend = w->backend};
     ASSERT(lessor_open(&leases, &w->lessor, &why) == ERR_OK);
     int64_t ttl;
     ASSERT(lessor_grant(w->lessor, LEASE, 60, &ttl) == ERR_OK);
@@ -56,7 +56,6 @@ static void world_open(struct world *w)
         .alarms = w->alarms,
         .cluster_id = 1,
         .member_id = 2,
-        .quota = INT64_MAX,
         .lessor = w->lessor,
     };
     w->apply = apply_new(&options);

@@ -326,17 +326,6 @@ void startup_log_start(const struct config *config, const struct startup_log_mem
              log_str("cluster-version", cluster_version));
 }
 
-void startup_log_member_added(const struct config *config, const struct startup_log_member *self,
-                              uint64_t added_id, const char *const *peer_urls, size_t url_count,
-                              bool is_learner)
-{
-    struct log log = config_log(config);
-    LOG_INFO(&log, "added member", log_hex("cluster-id", self->cluster_id),
-             log_hex("local-member-id", self->member_id), log_hex("added-peer-id", added_id),
-             log_strs("added-peer-peer-urls", peer_urls, url_count),
-             log_bool("added-peer-is-learner", is_learner));
-}
-
 void startup_log_serving(const struct config *config, const struct startup_log_member *member)
 {
     struct scratch s;

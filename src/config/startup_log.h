@@ -51,10 +51,6 @@ void startup_log_limits(const struct config *config);
 /* "starting etcd server"; cluster_version NULL: to_be_decided. */
 void startup_log_start(const struct config *config, const struct startup_log_member *member,
                        const char *cluster_version);
-/* "added member", once an applied addition. */
-void startup_log_member_added(const struct config *config, const struct startup_log_member *self,
-                              uint64_t added_id, const char *const *peer_urls, size_t url_count,
-                              bool is_learner);
 /* "now serving peer/client/metrics". */
 void startup_log_serving(const struct config *config, const struct startup_log_member *member);
 /* "serving peer traffic". */

@@ -66,7 +66,6 @@ static void expect(struct fixture *f, const char *wanted)
 
 TEST(startup_log, a_start_is_told_in_etcds_words)
 {
-    static const char *const peers[] = {"http://localhost:2380"};
     struct fixture f;
     fixture_init(&f, NULL);
     startup_log_peer_listeners(f.config);
@@ -93,11 +92,6 @@ TEST(startup_log, a_start_is_told_in_etcds_words)
     expect(&f, "\"starting etcd server\",\"local-member-id\":\"8e9e05c52164694d\","
                "\"local-server-version\":\"3.7.0\",\"cluster-id\":\"cdf818194e3a8c32\","
                "\"cluster-version\":\"3.6\"}\n");
-    startup_log_member_added(f.config, &f.member, f.member.member_id, peers, 1, false);
-    expect(&f, "\"added member\",\"cluster-id\":\"cdf818194e3a8c32\",\"local-member-id\":"
-               "\"8e9e05c52164694d\",\"added-peer-id\":\"8e9e05c52164694d\","
-               "\"added-peer-peer-urls\":[\"http://localhost:2380\"],"
-               "\"added-peer-is-learner\":false}\n");
     startup_log_published(f.config, &f.member);
     expect(&f, "\"published local member to cluster through raft\",\"local-member-id\":"
                "\"8e9e05c52164694d\",\"local-member-attributes\":\"{Name:m1 ClientURLs:"

@@ -106,26 +106,16 @@ uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *request)
     return cost_txn(request, 1);
 }
 
-bool apply_has_room(const struct apply *apply, uint64_t cost)
-{
-    struct backend_stats stats;
-    if (cost == 0) {
-        return true;
-    }
-    backend_stats(apply->options.backend, &stats);
-    return stats.size + cost < (uint64_t)apply->options.quota;
-}
-
 void apply__charge(struct apply *apply, uint64_t cost)
 {
-    apply->is_over_quota = apply->is_over_quota || !apply_has_room(apply, cost);
+    apply->cost_max = cost > apply->cost_max ? cost : apply->cost_max;
 }
 
-bool apply_met_quota(struct apply *apply)
+uint64_t apply_take_cost(struct apply *apply)
 {
-    bool is_over = apply->is_over_quota;
-    apply->is_over_quota = false;
-    return is_over;
+    uint64_t cost = apply->cost_max;
+    apply->cost_max = 0;
+    return cost;
 }
 
 enum status apply__alarm_refuses(const struct apply *apply, uint64_t cost)

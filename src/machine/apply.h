@@ -29,7 +29,6 @@ struct apply_options {
     struct alarms *alarms;
     uint64_t cluster_id;
     uint64_t member_id;
-    int64_t quota; /* bytes; INT64_MAX: none */
     /* Attached to the store: what mvcc_hooks.attach tells goes to lessor_attach(). */
     struct lessor *lessor;
 };
@@ -94,9 +93,8 @@ enum status apply_delete_range(struct apply *apply, const Etcdserverpb__DeleteRa
 uint64_t apply_cost_put(const Etcdserverpb__PutRequest *request);
 uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *request);
 #define APPLY_COST_LEASE 64
-/* Whether `cost` more bytes fit under the quota. */
-bool apply_has_room(const struct apply *apply, uint64_t cost);
-/* Whether a write has exceeded the quota since the last call: the alarm has to be raised. */
-bool apply_met_quota(struct apply *apply);
+/* Returns the cost of the largest write that was applied since the last call, or 0. The server
+ * compares it with its quota, which no entry's outcome may depend on. */
+uint64_t apply_take_cost(struct apply *apply);
 
 #endif

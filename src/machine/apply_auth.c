@@ -15,6 +15,10 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+/* The cost for a password that etcd 3.4 has put into the log unhashed. It is the default of
+ * --bcrypt-cost, and a constant so that every member and every replay stores the same hash. */
+#define PLAINTEXT_BCRYPT_COST 10
+
 /* All answers but Authenticate's have a header alone. */
 static enum status done(const struct machine *machine, struct arena *arena, struct slice *reply_out)
 {
@@ -86,8 +90,7 @@ static bool decode_hash(const struct machine *machine, const char *hashed, const
                                   machine->entry.index)),
            salt);
     bool is_good = hashed[0] == 0 && password[0] != 0
-                       ? password_hash(password, (unsigned)machine->options.config->bcrypt_cost,
-                                       salt, &bytes) == ERR_OK
+                       ? password_hash(password, PLAINTEXT_BCRYPT_COST, salt, &bytes) == ERR_OK
                        : base64_decode(slice_str(hashed), &bytes) == ERR_OK;
     out->data = arena_dup(arena, bytes.data, bytes.len);
     out->len = bytes.len;

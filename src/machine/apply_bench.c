@@ -207,8 +207,7 @@ static void bench_open(struct bench *bench, const char *path)
                                     .backend = bench->backend,
                                     .alarms = bench->alarms,
                                     .cluster_id = 1,
-                                    .member_id = 2,
-                                    .quota = INT64_MAX};
+                                    .member_id = 2};
     bench->apply = apply_new(&options);
 }
 

@@ -47,7 +47,7 @@ struct run {
     uint64_t index;
 };
 
-static inline void run_options(struct run *run, int64_t quota)
+static inline void run_options(struct run *run)
 {
     struct apply_options options = {
         .mvcc = run->mvcc,
@@ -56,7 +56,6 @@ static inline void run_options(struct run *run, int64_t quota)
         .lessor = run->lessor,
         .cluster_id = RUN_CLUSTER,
         .member_id = RUN_MEMBER,
-        .quota = quota,
     };
     apply_free(&run->apply);
     run->apply = apply_new(&options);
@@ -72,7 +71,7 @@ static inline void run_open(struct run *run)
     manual_env_init(&run->manual, NULL);
     struct backend_options backend = {.env = &run->manual.env, .path = path, .no_sync = true};
     assert_int_equal(backend_open(&backend, &run->backend, &why), ERR_OK);
-    struct lessor_options leases = {.backend = run->backend, .ttl_min = 2};
+    struct lessor_options leases = {.backend = run->backend};
     assert_int_equal(lessor_open(&leases, &run->lessor, &why), ERR_OK);
     struct mvcc_options mvcc = {
         .backend = run->backend,
@@ -80,7 +79,7 @@ static inline void run_open(struct run *run)
     };
     assert_int_equal(mvcc_open(&mvcc, &run->mvcc, &why), ERR_OK);
     assert_int_equal(alarms_open(run->backend, &run->alarms, &why), ERR_OK);
-    run_options(run, INT64_MAX);
+    run_options(run);
     mem_free(path);
 }
 

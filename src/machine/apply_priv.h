@@ -19,7 +19,7 @@ struct apply {
     /* Room for the list of operations of a small request (txn_exec.c); NULL while a request uses
      * it. */
     struct txn_exec_op *ops;
-    bool is_over_quota; /* for apply_met_quota() */
+    uint64_t cost_max; /* for apply_take_cost() */
 };
 
 /* A Range of one key as it is now: its row, which is empty when it does not live, and what a
@@ -35,7 +35,7 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
 /* Whether a put could be applied: its lease and, where it refers to it, its key exist. */
 enum status apply__put_check(struct apply *apply, const Etcdserverpb__PutRequest *request);
 
-/* Notes when `cost` more bytes exceed the quota. */
+/* Records the cost of a write for apply_take_cost(). */
 void apply__charge(struct apply *apply, uint64_t cost);
 
 /* What an active alarm forbids of entries: CORRUPT all that change the store or leases, NOSPACE

@@ -401,30 +401,18 @@ TEST(apply, a_transaction_costs_its_dearer_branch_nested_ones_included)
     run_close(&run);
 }
 
-TEST(apply, what_exceeds_the_quota_is_applied_and_told_to_the_member)
+TEST(apply, the_cost_of_a_write_is_reported_to_the_member_once)
 {
     struct run run;
-    struct backend_stats stats;
     fill(&run);
-    backend_stats(run.backend, &stats);
-    run_options(&run, (int64_t)stats.size + 259);
-    assert_true(apply_has_room(run.apply, 258));
-    assert_false(apply_has_room(run.apply, 259)); /* up to it is too much */
-    assert_true(apply_has_room(run.apply, 0));
-    assert_do(&run, "pa1", "P@8");
-    assert_false(apply_met_quota(run.apply));
-    assert_do(&run, "pa12", "P@9");
-    assert_true(apply_met_quota(run.apply));
-    assert_false(apply_met_quota(run.apply));
-    assert_do(&run, "ga", "[a=12 #1]@9");
-    assert_do(&run, "{ : pa1 : }", "{+ P@10}@10");
-    assert_false(apply_met_quota(run.apply));
-    assert_do(&run, "{ : { : pa1 pb1 : } : }", "{+ {+ P@11 P@11}}@11");
-    assert_true(apply_met_quota(run.apply));
-    run_options(&run, (int64_t)stats.size - 1);
-    assert_true(apply_has_room(run.apply, 0)); /* what costs nothing always goes on */
-    assert_do(&run, "{ : da gb : }", "{+ D1@12 [b=1 #1]@12}@12");
-    run_options(&run, INT64_MAX);
-    assert_true(apply_has_room(run.apply, (uint64_t)1 << 40));
+    (void)apply_take_cost(run.apply);
+    assert_do(&run, "pa12", "P@8");
+    assert_do(&run, "pa1", "P@9");
+    assert_int_equal(apply_take_cost(run.apply), 259);
+    assert_int_equal(apply_take_cost(run.apply), 0);
+    assert_do(&run, "{ : { : pa1 pb1 : } : }", "{+ {+ P@10 P@10}}@10");
+    assert_int_equal(apply_take_cost(run.apply), 516);
+    assert_do(&run, "{ : da gb : }", "{+ D1@11 [b=1 #1]@11}@11");
+    assert_int_equal(apply_take_cost(run.apply), 0);
     run_close(&run);
 }

@@ -32,7 +32,7 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
 {
     struct version version;
     struct version own;
-    enum err err = version_read(SLICE(CONFIG_ETCD_VERSION), &own);
+    enum err err = version_read(slice_str(machine->options.version), &own);
     ASSERT(err == ERR_OK);
     if (version_read(text, &version) != ERR_OK) {
         fatal("the Raft log sets the invalid cluster version \"%.*s\"; the WAL is corrupt: restore "
@@ -41,9 +41,9 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
     }
     if (writes && version_cmp(version, own) > 0) {
         fatal("invalid downgrade; server version is lower than determined cluster version: the "
-              "cluster has version %u.%u, and this member supports " CONFIG_ETCD_MINOR
+              "cluster has version %u.%u, and this member supports %u.%u"
               "; start that version here, or downgrade the cluster first",
-              version.major, version.minor);
+              version.major, version.minor, own.major, own.minor);
     }
     member_set_version(machine->members, text);
     member_v2_version(machine->v2, text);
@@ -110,5 +110,5 @@ FALLIBLE machine__load_downgrade(struct machine *machine, struct errbuf *why)
                          : errf(why, ERR_CORRUPT,
                                 "%s contains an invalid downgrade record: restore this member from "
                                 "a snapshot or replace it",
-                                config_backend_path(machine->options.config));
+                                machine->database.path);
 }

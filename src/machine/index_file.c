@@ -36,7 +36,7 @@ enum block_kind {
 
 static char *path_of(const struct machine *machine, const char *end)
 {
-    return mem_printf("%s/index%s", config_member_dir(machine->options.config), end);
+    return mem_printf("%s/index%s", machine->options.member_dir, end);
 }
 
 static void state_of(const struct machine *machine, int64_t revision, uint8_t out[STATE_LEN])

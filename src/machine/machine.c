@@ -114,13 +114,6 @@ FALLIBLE machine_load_document(struct machine *machine, struct slice document, s
 
 /* ---- the store ------------------------------------------------------------------------------ */
 
-/* Compatibility: no lease may run out within one and a half election timeouts. */
-static int64_t lease_ttl_min(const struct config *config)
-{
-    uint64_t ms = 3 * config->election_ticks / 2 * config->heartbeat_ms;
-    return (int64_t)((ms + 999) / 1000);
-}
-
 /* While another member's state is being read nothing is applied here: the keys are that one's. */
 static void on_attach(void *ctx, struct slice key, lease_id lease)
 {
@@ -182,7 +175,6 @@ static void on_watch_wake(void *ctx)
 
 struct mvcc *machine__new_store(struct machine *machine, struct backend *backend)
 {
-    const struct config *config = machine->options.config;
     const struct mvcc_options store = {
         .backend = backend,
         .hash_seed = env_random_u64(machine->options.env),
@@ -190,8 +182,8 @@ struct mvcc *machine__new_store(struct machine *machine, struct backend *backend
                   .attach = on_attach,
                   .changed = on_changed,
                   .compacted = on_compacted},
-        .compact_batch_limit = (uint32_t)config_compaction_batch_limit(config),
-        .compact_sleep_ms = (uint32_t)(config_compaction_sleep_ns(config) / (int64_t)NS_PER_MS),
+        .compact_batch_limit = machine->options.compact_batch_limit,
+        .compact_sleep_ms = machine->options.compact_sleep_ms,
     };
     return mvcc_new(&store);
 }
@@ -201,7 +193,6 @@ FALLIBLE machine__open_leases(struct machine *machine, struct backend *backend, 
 {
     const struct lessor_options leases = {
         .backend = backend,
-        .ttl_min = lease_ttl_min(machine->options.config),
         .seed = env_random_u64(machine->options.env),
     };
     return lessor_open(&leases, out, why);
@@ -209,7 +200,6 @@ FALLIBLE machine__open_leases(struct machine *machine, struct backend *backend, 
 
 FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
 {
-    const struct config *config = machine->options.config;
     LOG_INFO(&machine->options.log, "kvstore restored",
              log_i64("current-rev", mvcc_revision(machine->mvcc)));
     if (machine->watch == NULL) {
@@ -235,7 +225,6 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
         .alarms = machine->alarms,
         .cluster_id = machine->cluster_id,
         .member_id = machine->member_id,
-        .quota = config_quota(config),
         .lessor = machine->lessor,
     };
     machine->apply = apply_new(&apply);

@@ -23,7 +23,6 @@
 
 #include "base/log.h"
 #include "base/version.h"
-#include "config/config.h"
 #include "machine/alarm.h"
 #include "machine/apply.h"
 #include "machine/permit.h"
@@ -81,9 +80,16 @@ struct machine_hooks {
     void (*watch_wake)(void *ctx);
 };
 
+/* The machine cannot see the member's configuration (tools/layers enforces that), because a setting
+ * may differ between members and between a run and its replay. A setting that would affect the result
+ * of an entry is evaluated before the proposal and written into the entry. */
 struct machine_options {
     struct env *env;
-    const struct config *config;
+    const char *version;    /* of etcd that this program implements; borrowed */
+    const char *member_dir; /* for the saved key index; borrowed */
+    /* The pace at which compacted rows are removed; they are invisible from the entry on. */
+    uint32_t compact_batch_limit;
+    uint32_t compact_sleep_ms;
     struct log log;
     struct machine_hooks hooks;
     /* The learner limit for a new entry of upstream etcd or an older release, which states none. A

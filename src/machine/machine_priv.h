@@ -2,17 +2,10 @@
 #ifndef MACHINE_MACHINE_PRIV_H
 #define MACHINE_MACHINE_PRIV_H
 
-#include "config/startup_log.h"
 #include "machine/machine.h"
 
 #include "etcdserver.pb-c.h"
 #include "raft_internal.pb-c.h"
-
-static inline struct startup_log_member machine__identity(const struct machine *machine)
-{
-    return (struct startup_log_member){.member_id = machine->member_id,
-                                       .cluster_id = machine->cluster_id};
-}
 
 /* machine.c: the parts of machine_load(), for a state that is read in steps. The last one expects
  * backend, lessor and mvcc to be there. */

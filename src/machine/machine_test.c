@@ -15,7 +15,9 @@
 struct world {
     const char *dir;
     struct manual_env manual;
-    struct config *config;
+    struct log_core *log;
+    char *member_dir;
+    char *path; /* of the database */
     struct machine *machine;
     struct arena arena;
     unsigned done;                /* requests applied */
@@ -26,13 +28,6 @@ struct world {
     int64_t canceled_for;         /* compact revision of a canceled watcher */
     struct raft_payload *payload; /* of the newest entry, which may be half applied */
 };
-
-static void drop_line(void *ctx, enum log_level level, struct slice text)
-{
-    UNUSED(ctx);
-    UNUSED(level);
-    UNUSED(text);
-}
 
 static unsigned indexes_read; /* from their files, as the log says */
 
@@ -47,25 +42,6 @@ static int64_t clock_zero(void *ctx)
 {
     UNUSED(ctx);
     return 0;
-}
-
-static struct config *new_config(struct disk *disk, const char *dir)
-{
-    static const char *const environ_none[] = {NULL};
-    const char *argv[] = {"etcd", "--data-dir", dir};
-    struct config *config = NULL;
-    int status = 0;
-    struct config_input in = {
-        .argc = ARRAY_LEN(argv),
-        .argv = argv,
-        .environ = environ_none,
-        .disk = disk,
-        .clock = clock_zero,
-        .standard_out = {drop_line, NULL},
-        .standard_error = {look_for_index, NULL},
-    };
-    assert_int_equal(config_load(&in, &config, &status), CONFIG_RUN);
-    return config;
 }
 
 static void on_done(void *ctx, const struct machine_done *done)
@@ -116,12 +92,21 @@ static void world_open(struct world *w, struct disk *disk, const char *dir)
     *w = (struct world){.dir = dir};
     arena_init(&w->arena);
     manual_env_init(&w->manual, disk);
-    w->config = new_config(disk, dir);
-    assert_int_equal(disk_mkdir_all(disk, config_snap_dir(w->config), 0700, &why), ERR_OK);
+    w->log = log_core_new(&(struct log_options){.level = LOG_LEVEL_INFO,
+                                                .clock = clock_zero,
+                                                .sinks = {{look_for_index, NULL}},
+                                                .sink_count = 1});
+    w->member_dir = mem_printf("%s/member", dir);
+    w->path = mem_printf("%s/snap/db", w->member_dir);
+    const char *snap_dir = arena_printf(&w->arena, "%s/snap", w->member_dir);
+    assert_int_equal(disk_mkdir_all(disk, snap_dir, 0700, &why), ERR_OK);
     struct machine_options options = {
         .env = &w->manual.env,
-        .config = w->config,
-        .log = config_log(w->config),
+        .version = "3.7.0",
+        .member_dir = w->member_dir,
+        .compact_batch_limit = 1000,
+        .compact_sleep_ms = 10,
+        .log = log_handle(w->log, NULL),
         .hooks = {.ctx = w,
                   .conf_change = on_conf_change,
                   .published = on_published,
@@ -131,8 +116,7 @@ static void world_open(struct world *w, struct disk *disk, const char *dir)
                   .watch_wake = on_wake},
     };
     w->machine = machine_new(&options);
-    struct backend_options database = {.env = &w->manual.env,
-                                       .path = config_backend_path(w->config)};
+    struct backend_options database = {.env = &w->manual.env, .path = w->path};
     assert_int_equal(machine_open(w->machine, &database, &why), ERR_OK);
     w->machine->member_id = 1;
     w->machine->cluster_id = 2;
@@ -145,7 +129,9 @@ static void world_close(struct world *w)
     manual_settle(&w->manual);
     machine_free(&w->machine);
     raft_payload_unref(&w->payload);
-    config_free(&w->config);
+    log_core_free(&w->log);
+    mem_free(w->member_dir);
+    mem_free(w->path);
     arena_fini(&w->arena);
 }
 

@@ -238,10 +238,13 @@ static enum status judge(const struct machine *machine, const struct change *cha
 static void add_member(struct machine *machine, const struct member *member)
 {
     if (member_set_add(machine->members, member) == ERR_OK) {
-        struct startup_log_member self = machine__identity(machine);
-        startup_log_member_added(machine->options.config, &self, member->id,
-                                 (const char *const *)(const void *)member->peer_urls.urls,
-                                 member->peer_urls.count, member->is_learner);
+        LOG_INFO(&machine->options.log, "added member", log_hex("cluster-id", machine->cluster_id),
+                 log_hex("local-member-id", machine->member_id),
+                 log_hex("added-peer-id", member->id),
+                 log_strs("added-peer-peer-urls",
+                          (const char *const *)(const void *)member->peer_urls.urls,
+                          member->peer_urls.count),
+                 log_bool("added-peer-is-learner", member->is_learner));
     }
 }
 

@@ -27,13 +27,14 @@ machine_lib = static_library('machine', files(
 ), include_directories: inc, dependencies: [proto_dep])
 
 machine_dep = declare_dependency(link_with: machine_lib,
-  dependencies: [base_dep, env_dep, codec_dep, raft_dep, storage_dep, state_dep, config_dep])
+  dependencies: [base_dep, env_dep, codec_dep, raft_dep, storage_dep, state_dep])
 
 units += [
   ['alarm', files('alarm_test.c', '../storage/manual_env.c'), machine_dep],
   ['apply', files('apply_test.c', '../storage/manual_env.c'), machine_dep],
   ['apply_txn', files('apply_txn_test.c', '../storage/manual_env.c'), machine_dep],
   ['machine', files('machine_test.c', '../storage/manual_env.c'), machine_dep],
+  ['membership', files('membership_test.c', '../storage/manual_env.c'), machine_dep],
   ['permit', files('permit_test.c', '../storage/manual_env.c'), machine_dep],
   ['range', files('range_test.c', '../storage/manual_env.c'), machine_dep],
   ['reply', files('reply_test.c'), machine_dep],

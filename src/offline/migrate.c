@@ -8,6 +8,7 @@
 #include "codec/json.h"
 #include "codec/pbwire.h"
 #include "codec/raftpb.h"
+#include "config/config.h"
 #include "machine/apply_v2.h"
 #include "machine/machine.h"
 #include "storage/bolt.h"
@@ -106,7 +107,7 @@ static FALLIBLE open_machine(struct migration *m, raft_index last)
     struct raftpb_metadata metadata;
     const struct machine_options options = {
         .env = m->options->env,
-        .config = m->config,
+        .version = CONFIG_ETCD_VERSION,
         .log = config_log(m->config),
         .unstated_learner_limit = m->config->max_learners,
         .hooks = {.ctx = m, .conf_change = on_conf_change, .versions = on_versions},

@@ -126,7 +126,11 @@ static struct machine *new_machine(struct server *server)
 {
     struct machine_options options = {
         .env = server->options.env,
-        .config = server->config,
+        .version = CONFIG_ETCD_VERSION,
+        .member_dir = config_member_dir(server->config),
+        .compact_batch_limit = (uint32_t)config_compaction_batch_limit(server->config),
+        .compact_sleep_ms =
+            (uint32_t)(config_compaction_sleep_ns(server->config) / (int64_t)NS_PER_MS),
         .log = server->log,
         .unstated_learner_limit = server->config->max_learners,
         .hooks = {.ctx = server,

@@ -10,7 +10,7 @@
 static void follow_up(struct server *server, enum request_kind kind, const void *message,
                       enum status status)
 {
-    if (apply_met_quota(server->machine->apply) &&
+    if (!server_space_fits_quota(server, apply_take_cost(server->machine->apply)) &&
         !alarms_any(server->machine->alarms, ALARM_NOSPACE)) {
         server__raise_nospace(server);
     }

@@ -107,8 +107,8 @@ static bool load(void *ctx, struct slice key, struct slice value)
     if (loading->err != ERR_OK) {
         return false;
     }
-    if (lease.ttl < loading->lessor->options.ttl_min) {
-        lease.ttl = loading->lessor->options.ttl_min;
+    if (lease.ttl < LEASE_TTL_MIN) {
+        lease.ttl = LEASE_TTL_MIN;
     }
     insert(loading->lessor, &lease);
     return true;
@@ -168,10 +168,15 @@ void lessor_advance(struct lessor *lessor, uint64_t now)
 
 /* ---- deadlines ------------------------------------------------------------------------------- */
 
-/* The time a new primary gives it. What a foreign log or file says meets the bound here. */
-static int64_t time_s(const struct lease *lease)
+static int64_t ttl_of(const struct lessor *lessor, const struct lease *lease)
 {
-    int64_t time = lease->left > 0 ? lease->left : lease->ttl;
+    return lessor->is_primary && lease->ttl < lessor->ttl_min ? lessor->ttl_min : lease->ttl;
+}
+
+/* The time a new primary gives it. What a foreign log or file says meets the bound here. */
+static int64_t time_s(const struct lessor *lessor, const struct lease *lease)
+{
+    int64_t time = lease->left > 0 ? lease->left : ttl_of(lessor, lease);
     return time < LEASE_TTL_MAX ? time : LEASE_TTL_MAX;
 }
 
@@ -185,11 +190,11 @@ static uint64_t time_ns(int64_t seconds)
 static void plan_checkpoint(struct lessor *lessor, struct lease *lease)
 {
     struct due_heap *heap = &lessor->due[DUE_CHECKPOINT];
-    if (time_s(lease) <= LEASE_CHECKPOINT_S) {
+    if (time_s(lessor, lease) <= LEASE_CHECKPOINT_S) {
         due__remove(heap, lease);
         return;
     }
-    uint64_t at = lease->deadline - time_ns(time_s(lease) - LEASE_CHECKPOINT_S);
+    uint64_t at = lease->deadline - time_ns(time_s(lessor, lease) - LEASE_CHECKPOINT_S);
     if (lease->slot[DUE_CHECKPOINT] == 0) {
         due__push(heap, lease, at);
     } else {
@@ -212,7 +217,7 @@ static void begin(struct lessor *lessor, struct lease *lease, uint64_t deadline)
 static void touch(struct lessor *lessor, struct lease *lease)
 {
     if (lessor->is_primary && lease->reign != lessor->reign) {
-        begin(lessor, lease, lessor->promoted_at + lessor->grace + time_ns(time_s(lease)));
+        begin(lessor, lease, lessor->promoted_at + lessor->grace + time_ns(time_s(lessor, lease)));
     }
 }
 
@@ -241,13 +246,13 @@ FALLIBLE lessor_grant(struct lessor *lessor, lease_id id, int64_t ttl, int64_t *
     if (lease__find(lessor, id) != NULL) {
         return ERR_EXISTS;
     }
-    if (ttl < lessor->options.ttl_min) {
-        lease.ttl = lessor->options.ttl_min;
+    if (ttl < LEASE_TTL_MIN) {
+        lease.ttl = LEASE_TTL_MIN;
     }
     insert(lessor, &lease);
     row_put(lessor, &lease);
     if (lessor->is_primary) {
-        begin(lessor, lease__find(lessor, id), lessor->now + time_ns(lease.ttl));
+        begin(lessor, lease__find(lessor, id), lessor->now + time_ns(ttl_of(lessor, &lease)));
     }
     count_granted(&lessor->stats, lease.ttl);
     *ttl_out = lease.ttl;
@@ -322,6 +327,12 @@ void lessor_promote(struct lessor *lessor, uint64_t grace_ns)
     lessor->touched_parts = 0;
 }
 
+void lessor_set_ttl_min(struct lessor *lessor, int64_t ttl_min)
+{
+    ASSERT(!lessor->is_primary);
+    lessor->ttl_min = ttl_min;
+}
+
 bool lessor_is_primary(const struct lessor *lessor)
 {
     return lessor->is_primary;
@@ -343,7 +354,7 @@ enum lease_renewal lessor_renew(struct lessor *lessor, lease_id id, int64_t *ttl
         lease->is_clearing = true;
         return is_told ? LEASE_CLEARING : LEASE_CLEAR;
     }
-    lease->deadline = lessor->now + time_ns(time_s(lease));
+    lease->deadline = lessor->now + time_ns(time_s(lessor, lease));
     struct due_heap *ends = &lessor->due[DUE_END];
     if (lease->deadline < ends->items[lease->slot[DUE_END] - 1].at) {
         due__move(ends, lease, lease->deadline); /* the grace of a promotion is over */
@@ -352,7 +363,7 @@ enum lease_renewal lessor_renew(struct lessor *lessor, lease_id id, int64_t *ttl
         plan_checkpoint(lessor, lease);
     }
     lessor->stats.renewed++;
-    *ttl_out = lease->ttl;
+    *ttl_out = ttl_of(lessor, lease);
     return LEASE_RENEWED;
 }
 
@@ -436,7 +447,7 @@ size_t lessor_checkpoints(struct lessor *lessor, struct lease_left *out, size_t 
             due__remove(heap, lease); /* over; a renewal plans it again */
             continue;
         }
-        uint64_t due = lease->deadline - time_ns(time_s(lease) - LEASE_CHECKPOINT_S);
+        uint64_t due = lease->deadline - time_ns(time_s(lessor, lease) - LEASE_CHECKPOINT_S);
         if (due > lessor->now) {
             due__move(heap, lease, due);
             continue;
@@ -478,7 +489,7 @@ bool lessor_get(struct lessor *lessor, lease_id id, struct lease_info *out)
     }
     touch(lessor, lease);
     *out = (struct lease_info){
-        .ttl = lease->ttl,
+        .ttl = ttl_of(lessor, lease),
         .left = lease->left,
         .deadline = lessor->is_primary ? lease->deadline : UINT64_MAX,
         .key_count = lease->key_count,

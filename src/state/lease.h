@@ -33,6 +33,9 @@ typedef int64_t lease_id; /* 0: none; negative ones are as good as others */
 
 /* Compatibility: etcd's bound, in seconds. In nanoseconds it still fits 63 bits. */
 #define LEASE_TTL_MAX 9000000000
+/* A shorter TTL in an entry or a row is read as this. The minimum that follows from the election
+ * timeout is a local setting, so it is left to the proposer and to lessor_set_ttl_min(). */
+#define LEASE_TTL_MIN 1
 /* Compatibility: how old the time on disk may be, and how long a revoke may take before it is sent
  * again. */
 #define LEASE_CHECKPOINT_S 300
@@ -40,8 +43,7 @@ typedef int64_t lease_id; /* 0: none; negative ones are as good as others */
 
 struct lessor_options {
     struct backend *backend;
-    int64_t ttl_min; /* seconds: shorter leases get this */
-    uint64_t seed;   /* random: so that nobody can choose ids or keys that collide */
+    uint64_t seed; /* random: so that nobody can choose ids or keys that collide */
 };
 
 /* Reads bucket `lease`. Before mvcc_open(), which attaches the keys. */
@@ -82,6 +84,9 @@ void lessor_attach_stray(struct lessor *lessor, struct slice key);
 /* Every lease now ends `grace_ns` after its time from now. O(1): the leases follow by
  * lessor_due() and lessor_step(), or when they are asked for. */
 void lessor_promote(struct lessor *lessor, uint64_t grace_ns);
+/* While primary, treats a shorter TTL as `ttl_min` seconds. No row changes. Call it while not
+ * primary. */
+void lessor_set_ttl_min(struct lessor *lessor, int64_t ttl_min);
 /* No lease ends any more. O(1). Safe when not primary. */
 void lessor_demote(struct lessor *lessor);
 bool lessor_is_primary(const struct lessor *lessor);

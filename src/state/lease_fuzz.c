@@ -15,7 +15,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define LEASES 12
 #define KEYS 20
-#define TTL_MIN 2
 #define CHECK_STRIDE 8 /* steps between two looks at everything, which cost more than a step */
 #define GRACE NS_PER_SEC
 
@@ -69,7 +68,7 @@ static void open_lessor(struct world *world)
         .env = &world->manual.env, .path = world->path, .no_sync = true};
     enum err err = backend_open(&backend, &world->backend, &why);
     ASSERT(err == ERR_OK);
-    struct lessor_options options = {.backend = world->backend, .ttl_min = TTL_MIN, .seed = 7};
+    struct lessor_options options = {.backend = world->backend, .seed = 7};
     err = lessor_open(&options, &world->lessor, &why);
     ASSERT(err == ERR_OK);
     lessor_advance(world->lessor, world->now);
@@ -185,7 +184,7 @@ static void do_grant(struct world *world, unsigned lease, uint8_t b)
         ASSERT(err == ERR_EXISTS);
     } else {
         ASSERT(err == ERR_OK);
-        ASSERT(granted == (ttl < TTL_MIN ? TTL_MIN : ttl));
+        ASSERT(granted == (ttl < LEASE_TTL_MIN ? LEASE_TTL_MIN : ttl));
         *entry = (struct entry){
             .exists = true,
             .ttl = granted,
@@ -436,7 +435,7 @@ static void one_row(struct world *world, struct slice row)
     begin(world);
     backend_put(world->backend, BUCKET_LEASE, slice_of(key, sizeof(key)), row);
     end(world);
-    struct lessor_options options = {.backend = world->backend, .ttl_min = TTL_MIN, .seed = 7};
+    struct lessor_options options = {.backend = world->backend, .seed = 7};
     enum err err = lessor_open(&options, &lessor, &why);
     ASSERT(err == ERR_OK || (err == ERR_CORRUPT && why.text[0] != '\0'));
     if (err == ERR_OK) {
@@ -444,7 +443,7 @@ static void one_row(struct world *world, struct slice row)
         lessor_promote(lessor, GRACE);
         bool exists = lessor_get(lessor, 77, &info);
         ASSERT(exists);
-        ASSERT(info.ttl >= TTL_MIN);
+        ASSERT(info.ttl >= LEASE_TTL_MIN);
         ASSERT(info.deadline >= world->now);
         ASSERT(info.deadline <= world->now + GRACE + LEASE_TTL_MAX * NS_PER_SEC);
         lessor_check(lessor);

@@ -71,6 +71,7 @@ struct lessor {
     uint32_t reign; /* counts promotions and demotions; no lease has it before it is touched */
     uint64_t promoted_at;
     uint64_t grace;
+    int64_t ttl_min;      /* seconds; applies to deadlines and responses, never to rows */
     size_t touched_parts; /* of this reign: those below have no lease of an older one */
     struct due_heap due[DUE_KINDS];
     uint64_t key_bytes;

@@ -11,7 +11,6 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define S NS_PER_SEC
-#define MIN 2
 
 struct fixture {
     struct manual_env manual;
@@ -29,7 +28,7 @@ static void open_all(struct fixture *f)
     manual_env_init(&f->manual, NULL);
     struct backend_options backend = {.env = &f->manual.env, .path = f->path, .no_sync = true};
     assert_int_equal(backend_open(&backend, &f->backend, &why), ERR_OK);
-    struct lessor_options options = {.backend = f->backend, .ttl_min = MIN, .seed = 1};
+    struct lessor_options options = {.backend = f->backend, .seed = 1};
     assert_int_equal(lessor_open(&options, &f->lessor, &why), ERR_OK);
     struct mvcc_options mvcc = {
         .backend = f->backend,
@@ -209,8 +208,26 @@ TEST(lease, d2_no_lease_is_shorter_than_the_least_time)
     for (int64_t i = 0; i < (int64_t)ARRAY_LEN(asked); i++) {
         int64_t granted;
         assert_int_equal(try_grant(&f, i + 1, asked[i], &granted), ERR_OK);
-        assert_int_equal(granted, asked[i] < MIN ? MIN : asked[i]);
+        assert_int_equal(granted, asked[i] < LEASE_TTL_MIN ? LEASE_TTL_MIN : asked[i]);
     }
+    teardown(&f);
+}
+
+TEST(lease, the_minimum_of_a_primary_extends_a_lease_but_is_not_stored)
+{
+    struct fixture f;
+    int64_t ttl = 0;
+    setup(&f);
+    lessor_set_ttl_min(f.lessor, 8);
+    lessor_promote(f.lessor, 0);
+    grant(&f, 1, 3);
+    assert_int_equal(remaining(&f, 1), 8);
+    assert_int_equal(lessor_renew(f.lessor, 1, &ttl), LEASE_RENEWED);
+    assert_int_equal(ttl, 8);
+    checkpoint(&f, 1, 0); /* rewrites the row */
+    restart(&f);
+    lessor_promote(f.lessor, 0);
+    assert_int_equal(remaining(&f, 1), 3);
     teardown(&f);
 }
 
@@ -251,7 +268,7 @@ TEST(lease, a_row_that_is_no_lease_is_a_damaged_database)
         begin(&f);
         backend_put(f.backend, BUCKET_LEASE, slice_of(key, 8), rows[i]);
         end(&f);
-        struct lessor_options options = {.backend = f.backend, .ttl_min = MIN};
+        struct lessor_options options = {.backend = f.backend};
         assert_int_equal(lessor_open(&options, &second, &why), ERR_CORRUPT);
         assert_non_null(strstr(why.text, "bucket lease"));
         teardown(&f);

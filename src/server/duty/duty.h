@@ -264,8 +264,8 @@ void server__downgrade(struct server *server, struct server_request *request);
 
 /* Takes the answer to a read index; false when it was not asked for here. */
 bool lease_desk_read_index(struct lease_desk *desk, struct slice context);
-/* Chooses an id for a grant without one. */
-void lease_desk_choose_id(struct lease_desk *desk, struct server_request *request);
+/* Chooses an id for a grant without one, and raises its TTL to this member's minimum. */
+void lease_desk_complete_grant(struct lease_desk *desk, struct server_request *request);
 /* REQUEST_LEASE_LIST, _RENEW and _TIME_TO_LIVE: answers, or makes it wait. */
 void lease_desk_run(struct lease_desk *desk, struct server_request *request);
 
@@ -323,6 +323,8 @@ void server_space_snapshot(struct server *server, bool is_short, const char *why
 void server_space_retry_wal(struct server *server);
 /* Returns true while the disk is too full for this member's reserves. */
 bool server_space_is_low(const struct server *server);
+/* Returns true if `cost` more bytes stay below --quota-backend-bytes, or `cost` is 0. */
+bool server_space_fits_quota(const struct server *server, uint64_t cost);
 /* May a client's write go on that costs so much of the quota? */
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost);
 

@@ -63,6 +63,13 @@ static bool is_ready(const struct lease_desk *desk)
            lessor_is_primary(desk->server->machine->lessor);
 }
 
+/* Compatibility: no lease may expire within one and a half election timeouts. */
+static int64_t ttl_min_s(const struct config *config)
+{
+    uint64_t ms = 3 * config->election_ticks / 2 * config->heartbeat_ms;
+    return (int64_t)((ms + 999) / 1000);
+}
+
 /* ---- leading --------------------------------------------------------------------------------- */
 
 bool lease_desk_read_index(struct lease_desk *desk, struct slice context)
@@ -96,6 +103,8 @@ static void lead(struct lease_desk *desk)
     desk->term = term;
     desk->is_sure = true;
     desk->doubt.count = 0;
+    lessor_demote(server->machine->lessor);
+    lessor_set_ttl_min(server->machine->lessor, ttl_min_s(server->config));
     lessor_promote(server->machine->lessor,
                    server->config->election_ticks * server->config->heartbeat_ms * NS_PER_MS);
 }
@@ -278,23 +287,34 @@ static void turn_late(struct server *server)
 
 /* ---- answering ------------------------------------------------------------------------------- */
 
-void lease_desk_choose_id(struct lease_desk *desk, struct server_request *request)
+void lease_desk_complete_grant(struct lease_desk *desk, struct server_request *request)
 {
+    enum { GRANT_TTL = 1, GRANT_ID = 2 };
     const Etcdserverpb__LeaseGrantRequest *asked = request->message;
-    if (asked->id != 0) {
+    int64_t ttl_min = ttl_min_s(desk->server->config);
+    if (asked->id != 0 && asked->ttl >= ttl_min) {
         return;
     }
     Etcdserverpb__LeaseGrantRequest *chosen = arena_dup(request->arena, asked, sizeof(*asked));
+    chosen->ttl = asked->ttl < ttl_min ? ttl_min : asked->ttl;
     while (chosen->id == 0) {
         chosen->id = (int64_t)(id_generator_next(&desk->server->ids) & INT64_MAX);
     }
     /* The last field of a number is the one that counts. */
-    size_t len = request->encoded.len + pbwire_uint_size(2, (uint64_t)chosen->id);
+    size_t len = request->encoded.len;
+    len += chosen->ttl == asked->ttl ? 0 : pbwire_uint_size(GRANT_TTL, (uint64_t)chosen->ttl);
+    len += chosen->id == asked->id ? 0 : pbwire_uint_size(GRANT_ID, (uint64_t)chosen->id);
     uint8_t *encoded = arena_alloc(request->arena, len);
     if (request->encoded.len > 0) {
         memcpy(encoded, request->encoded.data, request->encoded.len);
     }
-    uint8_t *end = pbwire_put_uint(encoded + request->encoded.len, 2, (uint64_t)chosen->id);
+    uint8_t *end = encoded + request->encoded.len;
+    if (chosen->ttl != asked->ttl) {
+        end = pbwire_put_uint(end, GRANT_TTL, (uint64_t)chosen->ttl);
+    }
+    if (chosen->id != asked->id) {
+        end = pbwire_put_uint(end, GRANT_ID, (uint64_t)chosen->id);
+    }
     ASSERT(end == encoded + len);
     request->message = chosen;
     request->encoded = slice_of(encoded, len);

@@ -271,6 +271,16 @@ bool server_space_is_low(const struct server *server)
     return is_low(server->space);
 }
 
+bool server_space_fits_quota(const struct server *server, uint64_t cost)
+{
+    struct backend_stats stats;
+    if (cost == 0) {
+        return true;
+    }
+    backend_stats(server->machine->backend, &stats);
+    return stats.size + cost < (uint64_t)config_quota(server->config);
+}
+
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost)
 {
     if (!is_low(server->space) || (server->space->alarm_put_off > 0 && !is_out(server))) {

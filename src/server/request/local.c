@@ -211,7 +211,7 @@ static void run_status(struct server *server, struct server_request *request)
             arena_printf(arena, "%s", status_row(STATUS_NO_LEADER)->text);
     }
     if (server__runs_as_replica(server) && /* which raises no alarm */
-        (server_space_is_low(server) || !apply_has_room(server->machine->apply, 1))) {
+        (server_space_is_low(server) || !server_space_fits_quota(server, 1))) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", status_row(STATUS_NO_SPACE)->text);
     }
     if (comparison_error(server) != NULL) {

@@ -23,7 +23,7 @@ static enum status refuses(struct server *server, const struct server_request *r
     }
     const struct request_type *type = request_type(request->kind);
     uint64_t cost = type->cost == NULL ? 0 : type->cost(request->message);
-    if (!apply_has_room(server->machine->apply, cost) ||
+    if (!server_space_fits_quota(server, cost) ||
         !server_space_allows(server, request->kind, cost)) {
         server__raise_nospace(server);
         return STATUS_NO_SPACE;
@@ -35,7 +35,7 @@ static void propose(struct server *server, struct server_request *request)
 {
     enum status status = refuses(server, request);
     if (request->kind == REQUEST_LEASE_GRANT) {
-        lease_desk_choose_id(server->leases, request);
+        lease_desk_complete_grant(server->leases, request);
     }
     struct raft_payload *payload = status == STATUS_OK ? server__encode(server, request) : NULL;
     if (status == STATUS_OK && payload->len > server->config->max_request_bytes) {
