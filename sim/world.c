@@ -149,13 +149,14 @@ static void draw_options(struct world *world, uint64_t seed, const struct world_
         options->faults = chosen_faults(wish->faults);
     }
     placement_draw(world, seed, wish->is_placement);
+    faults_flags_draw(world, seed, wish->faults);
     char *text = world->result->options;
     size_t size = sizeof(world->result->options);
     size_t len = (size_t)snprintf(
         text, size,
         "members=%u/%u workers=%u keys=%u think=%llums disk=%lluus link=%lluus heartbeat=%u "
         "election=%u snapshot-count=%u pre-vote=%d users=%d time=%llus pause=%llums "
-        "window=%llu pool=%u priorities=%d replica=%d faults=",
+        "window=%llu pool=%u priorities=%d replica=%d faults=%s",
         options->members, options->hosts, options->workers * CLIENT_HOSTS, options->keys,
         (unsigned long long)(options->think_ns / NS_PER_MS),
         (unsigned long long)(options->disk_ns / NS_PER_US),
@@ -164,7 +165,7 @@ static void draw_options(struct world *world, uint64_t seed, const struct world_
         (unsigned long long)(options->faults_ns / NS_PER_SEC),
         (unsigned long long)(options->pause_ns / NS_PER_MS),
         (unsigned long long)options->knobs.inflight_bytes, options->hardware.pool_threads,
-        options->has_priorities, options->has_replica);
+        options->has_priorities, options->has_replica, options->changes_flags ? "flags," : "");
     for (unsigned i = 0; i < FAULT_COUNT; i++) {
         if ((options->faults >> i) & 1) {
             len += (size_t)snprintf(text + len, size - len, "%s,", fault_names[i]);
@@ -215,6 +216,8 @@ void world_boot(struct world *world, struct world_member *member)
     }
     SAY(world, "world", "%s starts", name_of(member));
     member->is_open = false;
+    member->state_seen_at = 0;
+    faults_flags_change(world, member);
     if (sim_member_boot(&member->member)) {
         witness_start(world, member);
     } else {
@@ -264,6 +267,7 @@ static void member_init(struct world *world, unsigned at)
     } else {
         configure_for_faults(options, member);
         placement_configure(world, member);
+        faults_flags_configure(world, member);
     }
     sim_member_flag(&member->member, "--bcrypt-cost=4"); /* the least */
     sim_member_flag(&member->member, "--log-level=%s", world->trace ? "info" : "error");
@@ -423,6 +427,19 @@ static void witness_voters(struct world *world, const struct world_member *membe
     }
 }
 
+/* Leases and users take long to visit, so they are compared at every few indexes only. */
+static void witness_state(struct world *world, struct world_member *member, struct machine *machine)
+{
+    if (machine->applied == member->state_seen_at || member->is_rotten || world->slow != NULL) {
+        return;
+    }
+    member->state_seen_at = machine->applied;
+    sim_enter(member->member.host);
+    check_state_look(world->state, name_of(member), machine,
+                     machine->applied % 16 == 0 ? CHECK_STATE_MEMORY : CHECK_STATE_MEMBERSHIP);
+    sim_leave(member->member.host);
+}
+
 static void witness(struct world *world, struct world_member *member)
 {
     struct server *server = world_server(member);
@@ -434,6 +451,7 @@ static void witness(struct world *world, struct world_member *member)
     places_witness(world, server);
     check_raft_look(world->raft, name_of(member), &member->raft, node_raft(server->node));
     witness_voters(world, member, server);
+    witness_state(world, member, server->machine);
     int64_t revision = mvcc_revision(store);
     if (revision < member->told) {
         verdict_fail(world->verdict, "%s has gone back from revision %lld to %lld", name_of(member),
@@ -681,6 +699,7 @@ static void world_open(struct world *world, uint64_t seed, const struct world_wi
     world->history = history_new(world->verdict);
     world->once = check_once_new(world->verdict);
     world->raft = check_raft_new(world->verdict);
+    world->state = check_state_new(world->verdict);
     world->leases = (struct check_leases){.history = world->history, .verdict = world->verdict};
     for (unsigned i = 0; i < world->options.hosts; i++) {
         member_init(world, i);
@@ -716,6 +735,7 @@ static void world_close(struct world *world)
 {
     check_leases_fini(&world->leases);
     check_raft_free(&world->raft);
+    check_state_free(&world->state);
     check_once_free(&world->once);
     history_free(&world->history);
     sim_free(&world->sim);

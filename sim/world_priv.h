@@ -8,6 +8,7 @@
 #include "check_lease.h"
 #include "check_raft.h"
 #include "check_request.h"
+#include "check_state.h"
 #include "sim_member.h"
 
 #define MEMBERS_MAX 7
@@ -58,8 +59,9 @@ struct options {
     unsigned election_ms;
     unsigned snapshot_count;
     bool pre_vote;
-    bool is_strict; /* --strict-reconfig-check */
-    bool has_users; /* rights are checked, and change */
+    bool is_strict;     /* --strict-reconfig-check */
+    bool has_users;     /* rights are checked, and change */
+    bool changes_flags; /* the operator restarts members with other flags */
     bool has_priorities;
     unsigned priorities[MEMBERS_MAX];
     bool has_replica;         /* on the last host */
@@ -72,15 +74,17 @@ struct options {
 struct world_member {
     struct sim_member member;
     struct check_raft_member raft;
-    int64_t told;      /* revisions up to this one are in the history */
-    bool is_sick;      /* its disk fails: its end is no surprise */
-    bool is_open;      /* its program has read its data */
-    uint64_t id;       /* as which it was started; 0: not known yet */
-    bool is_absent;    /* no member has been started on this disk */
-    bool is_added;     /* to the running cluster */
-    uint64_t unwanted; /* the id of the member whose removal was asked for last */
-    uint64_t lost;     /* the id of the member whose data are lost, or damaged */
-    bool is_rotten;    /* its database is damaged: it may end of it at any time */
+    int64_t told;               /* revisions up to this one are in the history */
+    bool is_sick;               /* its disk fails: its end is no surprise */
+    bool is_open;               /* its program has read its data */
+    uint64_t id;                /* as which it was started; 0: not known yet */
+    bool is_absent;             /* no member has been started on this disk */
+    bool is_added;              /* to the running cluster */
+    uint64_t unwanted;          /* the id of the member whose removal was asked for last */
+    uint64_t lost;              /* the id of the member whose data are lost, or damaged */
+    bool is_rotten;             /* its database is damaged: it may end of it at any time */
+    size_t first_changing_flag; /* position in member.flags */
+    uint64_t state_seen_at;     /* the applied index at the last check of its state */
 };
 
 /* What `etcdctl member list` tells of a host. */
@@ -113,6 +117,7 @@ struct worker_record {
 struct world {
     struct sim *sim;
     struct sim_rng rng;
+    struct sim_rng flags_rng; /* separate, so that the other faults of a seed do not depend on it */
     struct options options;
     struct world_result *result;
     struct verdict *verdict;
@@ -132,6 +137,7 @@ struct world {
     struct history *history;
     struct check_once *once;
     struct check_raft *raft;
+    struct check_state *state;
     struct check_leases leases;
     struct right rights[RIGHTS_MAX];
     bool users_are_ready; /* rights are checked from here on */
@@ -198,6 +204,13 @@ void faults_next(struct world *world);
 /* Called after a turn of a member that is up: some moments are worth more than others. */
 void faults_after_turn(struct world *world, struct world_member *member);
 void faults_end(struct world *world);
+
+/* faults_flags.c: the operator changes flags at a restart */
+/* Decides whether the seed has this fault. `names`: the faults that were asked for, or NULL. */
+void faults_flags_draw(struct world *world, uint64_t seed, const char *names);
+void faults_flags_configure(const struct world *world, struct world_member *member);
+/* Called before each start of a member. */
+void faults_flags_change(struct world *world, struct world_member *member);
 
 /* slow*.c: slow but healthy seeds */
 struct slow *slow_new(struct world *world); /* draws the world's options, too */
