@@ -42,7 +42,7 @@ static const struct {
     [NAME_FIRST_GATE +
         CONFIG_GATE_LEASE_CHECKPOINT_PERSIST] = {"LeaseCheckpointPersist", STAGE_ALPHA, false,
                                                  "experimental-enable-lease-checkpoint-persist",
-                                                 NULL},
+                                                 "Has no effect: the feature is always enabled."},
     [NAME_FIRST_GATE +
         CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL,
                                          "Has no effect: the feature is always enabled."},
