@@ -352,7 +352,7 @@ TEST(replay, a_replay_with_any_other_flags_gives_the_same_state)
     struct run *run = NEW(struct run);
     unsigned failures = 0;
     assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && failures < 3; seed++) {
+    for (uint64_t seed = first; seed < first + count && failures == 0; seed++) {
         run_seed(run, seed);
         if (run->verdict.is_bad) {
             fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, run->verdict.text);
