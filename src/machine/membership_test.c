@@ -145,10 +145,11 @@ static void publish(struct fixture *f, member_id id)
 {
     char name[] = "started";
     struct buf bytes = {0};
-    Membershippb__Attributes attributes = MEMBERSHIPPB__ATTRIBUTES__INIT;
+    Membershippb__Attributes attributes;
     Membershippb__ClusterMemberAttrSetRequest set =
         MEMBERSHIPPB__CLUSTER_MEMBER_ATTR_SET_REQUEST__INIT;
     Etcdserverpb__InternalRaftRequest request = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    membershippb__attributes__init(&attributes);
     attributes.name = name;
     set.member_id = id;
     set.member_attributes = &attributes;
