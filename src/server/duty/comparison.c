@@ -208,21 +208,26 @@ bool comparison_holds_reads(struct server *server)
 
 /* ---- state checks ---------------------------------------------------------------------------- */
 
+/* Returns true if this member is a voter, and the current check has no verdict. */
+static bool lacks_vote(const struct server *server, const struct notice *notice)
+{
+    return notice->check_id != 0 && notice->verdict == 0 &&
+           raft_id_set_has(&server->machine->conf_state.voters, server->machine->member_id);
+}
+
 static void join_check(struct comparison *comparison, const struct notice *notice)
 {
     struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
-    bool is_voter =
-        raft_id_set_has(&server->machine->conf_state.voters, server->machine->member_id);
     follower->check_id = notice->check_id;
     follower->has_rebased = false;
     /* A member that still waits for a judgement needs the new check, because the old one is gone. */
     bool is_unsettled = comparison->standing != STANDING_SOUND ||
                         follower->relation == RELATION_UNKNOWN ||
                         follower->relation == RELATION_DIFFERENT;
-    follower->takes_part =
-        notice->check_id != 0 && notice->check_index != 0 && !resync_pauses_apply(server) &&
-        (comparison->wants_check || is_unsettled || (is_voter && notice->verdict == 0));
+    follower->takes_part = notice->check_id != 0 && notice->check_index != 0 &&
+                           !resync_pauses_apply(server) &&
+                           (comparison->wants_check || is_unsettled || lacks_vote(server, notice));
     if (follower->takes_part) {
         comparison->wants_check = false;
         digests_hash_at(server->digests, notice->check_index);
@@ -276,6 +281,8 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
         follower->takes_part = false;
         comparison->wants_check = true;
     }
+    /* A snapshot or a promotion has come after the start of the check. */
+    comparison->wants_check |= !follower->takes_part && lacks_vote(server, notice);
     if (follower->takes_part && own->status == STATE_HASH_DONE) {
         judge(comparison, notice, own->hash);
     }
