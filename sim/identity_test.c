@@ -620,7 +620,7 @@ TEST(identity, reused_names_and_addresses_harm_no_cluster)
     unsigned failures = 0;
     const char *bug = getenv("SIM_BUG");
     assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && failures < 10; seed++) {
+    for (uint64_t seed = first; seed < first + count && failures < (bug != NULL ? 1 : 10); seed++) {
         struct errbuf why;
         if (!run_seed(seed, &why)) {
             fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, why.text);
