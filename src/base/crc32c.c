@@ -37,14 +37,23 @@ __attribute__((target("sse4.2"))) static uint32_t by_instruction(uint32_t crc, c
 }
 #endif
 
-/* Bit-reflected polynomial 0x1EDC6F41; one nibble at a time keeps the table at 64 bytes. */
+/* table[k][b] is the CRC register after byte b and k zero bytes, so that eight bytes take one step.
+ * Every read of the database computes the CRC of its pages. Constant once main() runs. */
+static uint32_t table[8][256];
+
+__attribute__((constructor)) static void table_fill(void)
+{
+    for (uint32_t byte = 0; byte < 256; byte++) {
+        uint32_t crc = byte;
+        for (unsigned bit = 0; bit < 64; bit++) {
+            crc = (crc >> 1) ^ ((crc & 1) != 0 ? 0x82f63b78 : 0); /* 0x1EDC6F41, bit-reflected */
+            table[bit / 8][byte] = crc;
+        }
+    }
+}
+
 uint32_t crc32c(uint32_t crc, const void *data, size_t len)
 {
-    static const uint32_t nibble[16] = {
-        0x00000000, 0x105ec76f, 0x20bd8ede, 0x30e349b1, 0x417b1dbc, 0x5125dad3,
-        0x61c69362, 0x7198540d, 0x82f63b78, 0x92a8fc17, 0xa24bb5a6, 0xb21572c9,
-        0xc38d26c4, 0xd3d3e1ab, 0xe330a81a, 0xf36e6f75,
-    };
     const uint8_t *at = data;
 #if defined(__x86_64__)
     if (__builtin_cpu_supports("sse4.2")) {
@@ -52,10 +61,14 @@ uint32_t crc32c(uint32_t crc, const void *data, size_t len)
     }
 #endif
     crc = ~crc;
-    for (size_t i = 0; i < len; i++) {
-        crc ^= at[i];
-        crc = (crc >> 4) ^ nibble[crc & 15];
-        crc = (crc >> 4) ^ nibble[crc & 15];
+    for (; len >= 8; at += 8, len -= 8) {
+        uint32_t low = crc ^ get_le32(at);
+        crc = table[7][low & 255] ^ table[6][low >> 8 & 255] ^ table[5][low >> 16 & 255] ^
+              table[4][low >> 24] ^ table[3][at[4]] ^ table[2][at[5]] ^ table[1][at[6]] ^
+              table[0][at[7]];
+    }
+    for (; len > 0; at++, len--) {
+        crc = (crc >> 8) ^ table[0][(crc ^ *at) & 255];
     }
     return ~crc;
 }
