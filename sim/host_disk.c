@@ -228,6 +228,17 @@ static enum err host_map(struct file *file, uint64_t len, const uint8_t **out, s
     return end(file->disk, file_map(begin_file(file), len, out, why));
 }
 
+static void host_unmap(struct file *file, const uint8_t *base, uint64_t len)
+{
+    file_unmap(begin_file(file), base, len);
+    end(file->disk, ERR_OK);
+}
+
+static void host_map_forget(struct file *file, const uint8_t *base, uint64_t len)
+{
+    file_map_forget(file_of(file)->real, base, len);
+}
+
 static void file_free(struct host_file *file)
 {
     file_close(&file->real);
@@ -266,7 +277,9 @@ static const struct disk_ops host_disk_ops = {
     .cached = host_cached,
     .size = host_size,
     .lock = host_lock,
-    .map = host_map, /* unsupported: so unmap and map_forget are never called */
+    .map = host_map,
+    .unmap = host_unmap,
+    .map_forget = host_map_forget,
     .close = host_close,
 };
 

@@ -29,6 +29,7 @@ env_lib = static_library('env', files(
   'process_metrics.c',
   'sim_crash.c',
   'sim_disk.c',
+  'sim_disk_map.c',
   'sim_env.c',
   'sim_image.c',
   'sim_net.c',

@@ -75,7 +75,8 @@ void sim_env_hasten_jobs(struct env *env, uint64_t ns);
 /* ---- the disk ---------------------------------------------------------------------------- */
 
 /* Paths: "a/b" and "/a/b" are the same; "." and ".." are resolved; "/" is there from the start.
- * Mode bits of the owner are obeyed. Locks are as in Linux between handles. map() is unsupported.
+ * Mode bits of the owner are obeyed. Locks are as in Linux between handles. map() is unsupported
+ * until sim_disk_allow_maps().
  *
  * Durability. Data of a file is durable once file_sync() or file_sync_data() returns; names
  * (create, mkdir, rename, unlink, rmdir) once disk_sync_dir() of their directory does, and never by
@@ -160,6 +161,9 @@ void sim_disk_set_block(struct disk *disk, uint64_t bytes);
 /* Growing files beyond a total of `bytes` fails with ERR_NOSPACE; 0: no limit. Holes count. */
 void sim_disk_set_capacity(struct disk *disk, uint64_t bytes);
 uint64_t sim_disk_used(const struct disk *disk);
+
+/* From now on files can be mapped, up to 256 MiB. A clone does not inherit this. */
+void sim_disk_allow_maps(struct disk *disk);
 
 /* Bit rot: flips one bit at rest. False when there is no such file or bit. */
 bool sim_disk_flip(struct disk *disk, const char *path, uint64_t byte, unsigned bit);

@@ -383,6 +383,9 @@ static void change_now(struct sim_disk *disk, struct sim_inode *inode,
     disk->used -= inode->now.size;
     sim__change_apply(&inode->now, change);
     disk->used += inode->now.size;
+    if (change->is_write) {
+        sim__maps_update(disk, inode, change->offset, change->len);
+    }
 }
 
 static void write_now(struct sim_disk *disk, struct sim_inode *inode, const void *data, size_t len,
@@ -552,6 +555,7 @@ static void sim_drop_cache(struct file *file)
     sim__settled(inode, &inode->now);
     disk->used += inode->now.size;
     inode->has_dropped = false;
+    sim__maps_update(disk, inode, 0, inode->now.size);
 }
 
 static enum err sim_size(struct file *file, uint64_t *out, struct errbuf *why)
@@ -682,17 +686,23 @@ static enum err sim_lock(struct file *base, enum file_lock kind, struct errbuf *
 
 static enum err sim_map(struct file *file, uint64_t len, const uint8_t **out, struct errbuf *why)
 {
-    return fail(why, ERR_UNSUPPORTED, "mmap", file->path, "not on a simulated disk");
+    struct sim_inode *inode;
+    if (!sim_disk_of(file->disk)->allows_maps) {
+        return fail(why, ERR_UNSUPPORTED, "mmap", file->path, "not on a simulated disk");
+    }
+    TRY(file_inode(file, 0, "mmap", &inode, why));
+    enum err err = sim__map_open(file, inode, len, out);
+    return err == ERR_OK ? ERR_OK : fail(why, err, "mmap", file->path, "cannot allocate memory");
 }
 
 static void sim_unmap(struct file *file, const uint8_t *base, uint64_t len)
 {
-    UNREACHABLE();
+    sim__maps_close(file, base);
 }
 
 static void sim_map_forget(struct file *file, const uint8_t *base, uint64_t len)
 {
-    UNREACHABLE();
+    ASSERT(sim_disk_of(file->disk)->allows_maps); /* Nothing is resident here. */
 }
 
 static void sim_close(struct file *base)
@@ -706,6 +716,7 @@ static void sim_close(struct file *base)
         inode->ofd_exclusive &= !file->has_ofd;
         inode->open_count--;
     }
+    sim__maps_close(base, NULL);
     disk->open_count--;
     mem_free(file->file.path);
     mem_free(file);
@@ -847,6 +858,7 @@ bool sim_disk_flip(struct disk *base, const char *path, uint64_t byte, unsigned 
         return false;
     }
     flip(&inode->durable, byte, bit);
+    sim__maps_update(disk, inode, byte, 1);
     /* What is pending there has the flipped bit, too. */
     for (size_t i = 0; i < inode->change_count; i++) {
         struct sim_change *change = &inode->changes[i];

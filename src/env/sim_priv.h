@@ -127,6 +127,8 @@ struct sim_disk {
     size_t fault_count;
     sim_op_fn *on_op;
     void *on_op_ctx;
+    bool allows_maps;
+    struct sim_map *maps; /* of all open files */
 };
 
 static inline struct sim_disk *sim_disk_of(const struct disk *disk)
@@ -135,6 +137,15 @@ static inline struct sim_disk *sim_disk_of(const struct disk *disk)
 }
 
 extern const struct disk_ops sim_disk_ops;
+
+/* sim_disk_map.c. ERR_TOO_LARGE: the map would take too much memory. */
+FALLIBLE sim__map_open(const struct file *file, const struct sim_inode *inode, uint64_t len,
+                       const uint8_t **out);
+/* Call it after these bytes of inode->now have changed. */
+void sim__maps_update(const struct sim_disk *disk, const struct sim_inode *inode, uint64_t offset,
+                      uint64_t len);
+/* Closes the file's map at `base`; NULL: all of its maps. */
+void sim__maps_close(const struct file *file, const uint8_t *base);
 
 void sim__change_apply(struct sim_image *image, const struct sim_change *change);
 void sim__changes_clear(struct sim_inode *inode);
