@@ -69,6 +69,10 @@
     X(followers_check_less, "only the proposer refuses a transaction that reads the compacted")    \
     X(compact_one_less, "one revision too many can be read after a compaction")                    \
     X(compact_tombstone, "compaction at a delete's own revision takes the delete away")            \
+    /* Corrupt pages: sim/corruption_test.c finds these. */                                        \
+    X(rewrite_unverified, "a commit rewrites a page that was verified only at its first use")      \
+    X(read_trusts_check, "a read serves a page that was verified only at its first use")           \
+    X(snapshot_unverified, "the pages of a snapshot are sent without verification")                \
     /* Leases. */                                                                                  \
     X(zombie_revoke, "a leader that was stopped ends leases before it knows of the next")          \
     X(renew_ending, "a lease whose end is on its way can be renewed")                              \

@@ -349,6 +349,7 @@ const char *config_snap_dir(const struct config *config);
  * first advertised peer IP address that is neither loopback nor unspecified. Otherwise NULL. */
 const char *config_local_address(const struct config *config);
 const char *config_backend_path(const struct config *config);
+const char *config_scrub_path(const struct config *config);
 
 /* The members a new cluster starts with: --initial-cluster parsed and checked as etcd does when
  * the data directory is empty: own name in it, no URL twice, and for a new cluster the member's URLs

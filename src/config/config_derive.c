@@ -426,6 +426,11 @@ const char *config_backend_path(const struct config *config)
     return arena_printf(&config->priv->arena, "%s/member/snap/db", config->data_dir);
 }
 
+const char *config_scrub_path(const struct config *config)
+{
+    return arena_printf(&config->priv->arena, "%s/member/scrub", config->data_dir);
+}
+
 static bool is_routable_ip(const char *host)
 {
     static const uint8_t zeros[16] = {0};

@@ -260,6 +260,7 @@ static FALLIBLE open_backend(struct boot *boot)
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),
+        .scrub_path = config_scrub_path(boot->config),
         .reserve_bytes = SERVER_DB_RESERVE_BYTES,
         .on_commit = server_metrics_committed,
         .on_space = server_space_backend,

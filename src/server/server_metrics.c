@@ -72,6 +72,7 @@ struct server_metrics {
     struct metric *scrub_passes;
     struct metric *scrub_unsealed;
     struct metric *scrub_inflight;
+    struct metric *scrub_record_errors;
     struct histogram *snapshot;
     struct histogram *stall;
     struct metric *stall_max;
@@ -166,6 +167,7 @@ static void collect_scrub(struct server_metrics *m)
     metric_set(m->scrub_pages, (double)scrub.pages);
     metric_set(m->scrub_passes, (double)scrub.passes);
     metric_set(m->scrub_unsealed, (double)scrub.unsealed);
+    metric_set(m->scrub_record_errors, (double)scrub.record_errors);
     metric_set(m->scrub_inflight, scrub.is_under_way);
 }
 
@@ -319,6 +321,9 @@ static void add_disk(struct server_metrics *m)
     m->scrub_unsealed = gauge(s, "etcdc_scrub_unsealed_pages",
                               "Pages without a checksum in the last corruption scan, such as those "
                               "written by upstream etcd.");
+    m->scrub_record_errors =
+        counter(s, "etcdc_scrub_record_errors_total",
+                "Failures to read or write the saved progress of the corruption scan.");
     m->scrub_inflight = gauge(s, "etcdc_scrub_inflight",
                               "1 while a corruption scan of the database is in progress.");
     m->snapshot =

@@ -13,6 +13,8 @@
 /* When it is reached, writes wait for the commit in flight: up to 0.25 s at 125 MB/s, 1.6 s at 20 MB/s.
  * Commits are then some 16 MB each, so that two syncs of 25 ms take little of the throughput. */
 #define PENDING_BYTES_MAX ((uint64_t)32 << 20)
+/* Time for an error response to reach the socket. Reads stay verified meanwhile. */
+#define EXIT_DELAY_NS (100 * NS_PER_MS)
 #define FREE_SLICE 16384 /* rows let go of at once: a full batch, some 0.2 ms */
 
 static const char *const bucket_names[BUCKET_COUNT] = {
@@ -56,12 +58,37 @@ void backend_read_failed(const struct backend *backend, enum err err, const char
           backend->options.path, why);
 }
 
+static void exit_now(struct timer *timer)
+{
+    const struct backend *backend = CONTAINER_OF(timer, struct backend, exit_timer);
+    backend_read_failed(backend, backend->exit_err, backend->exit_why.text);
+}
+
+void backend__exit_soon(struct backend *backend, enum err err, const char *why)
+{
+    struct loop *loop = backend->options.loop;
+    ASSERT(err != ERR_OK);
+    if (loop == NULL) {
+        backend_read_failed(backend, err, why);
+    }
+    if (backend->exit_err == ERR_OK) {
+        backend->exit_err = errf(&backend->exit_why, err, "%s", why);
+        timer_start(loop, &backend->exit_timer, loop_now(loop) + EXIT_DELAY_NS);
+    }
+}
+
 const char *backend_path(const struct backend *backend)
 {
     return backend->options.path;
 }
 
 /* ---- the pinned tree ------------------------------------------------------------------------ */
+
+void backend__tree_refresh(struct backend *backend)
+{
+    const struct loop *loop = backend->options.loop;
+    bolt_tx_set_epoch(backend->tree, loop == NULL ? 0 : loop_now(loop));
+}
 
 void backend__tree_pin(struct backend *backend)
 {
@@ -73,6 +100,7 @@ void backend__tree_pin(struct backend *backend)
     }
     bolt_read_end(&backend->tree);
     backend->tree = bolt_read_begin(backend->db);
+    backend__tree_refresh(backend);
     for (unsigned i = 0; i < BUCKET_COUNT; i++) {
         struct slice name = slice_str(bucket_names[i]);
         if (bolt_bucket(bolt_root(backend->tree), name, &backend->bucket[i]) != ERR_OK) {
@@ -85,6 +113,7 @@ void backend__tree_pin(struct backend *backend)
 bool backend__tree_get(struct backend *backend, enum backend_bucket bucket, struct slice key,
                        struct slice *out)
 {
+    backend__tree_refresh(backend);
     enum err err = bolt_get(backend->bucket[bucket], key, out);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         backend_read_failed(backend, err, bolt_tx_why(backend->tree));
@@ -332,6 +361,7 @@ FALLIBLE backend_open(const struct backend_options *options, struct backend **ou
     list_init(&backend->batches);
     list_init(&backend->waiters);
     list_init(&backend->garbage);
+    timer_init(&backend->exit_timer, exit_now);
     task_init(&backend->free_task, free_later);
     chunk_pool_init(&backend->pool);
     buf_init(&backend->conf_state);
@@ -366,6 +396,9 @@ bool backend_finish(struct backend *backend)
 {
     struct errbuf why;
     backend__commit_rest(backend);
+    if (backend->exit_err != ERR_OK) {
+        exit_now(&backend->exit_timer);
+    }
     bolt_keep_freelist(backend->db);
     bool is_whole =
         backend->space != BACKEND_SPACE_OUT && backend__commit_none(backend, &why) == ERR_OK;
@@ -393,6 +426,9 @@ void backend_close(struct backend **out)
     }
     if (!backend->is_closing) {
         backend__commit_rest(backend);
+    }
+    if (backend->exit_err != ERR_OK) {
+        exit_now(&backend->exit_timer);
     }
     backend_forget_waiters(backend);
     backend_free(backend);

@@ -77,6 +77,7 @@ struct backend_options {
     bool no_sync;               /* --unsafe-no-fsync */
     bool lock_memory;           /* --memory-mlock */
     uint64_t scrub_interval_ns; /* from one reading of the whole file to the next; 0: never */
+    const char *scrub_path;     /* keeps the scrub's progress across restarts; NULL: none does */
     uint64_t reserve_bytes;     /* allocated in the file ahead of need; 0: none */
     void (*on_commit)(void *ctx, const struct backend_commit *commit); /* may be NULL */
     /* Called when the space has changed; `why` names the file. May be NULL. */
@@ -231,7 +232,8 @@ void backend_forget_pages(struct backend *backend);
 
 /* The newest committed state, for streaming a snapshot of the file while writes go on
  * (bolt_tx_read_at, on any thread): force a commit first, begin in its callback. End it before
- * backend_close(). */
+ * backend_close(). If it has met corruption or a read error, the process exits shortly after its end,
+ * so that a sound member takes over. */
 struct bolt_tx;
 struct bolt_tx *backend_snapshot_begin(struct backend *backend);
 /* The consistent index of the state that is read, in any member's database; 0 when there is none. */
@@ -248,7 +250,7 @@ void backend_snapshot_end(struct backend *backend, struct bolt_tx **tx); /* NULL
  * wrong:
  *
  * ERR_NOSPACE, ERR_IO, …   the new file could not be made
- * ERR_CORRUPT              the old one is damaged
+ * ERR_CORRUPT              the old one is corrupt; the process exits after done()
  * ERR_CLOSED               the backend is closed
  * others                   what it was canceled with */
 typedef void backend_defrag_fn(void *ctx, enum err err, const char *why);
@@ -293,9 +295,10 @@ void backend_stats(const struct backend *backend, struct backend_stats *out);
 uint64_t backend_locked_bytes(const struct backend *backend, uint64_t *of_out);
 
 struct backend_scrub_stats {
-    uint64_t pages;    /* looked at since opening */
-    uint64_t passes;   /* of the whole file, finished */
-    uint64_t unsealed; /* pages without a checksum in the last one */
+    uint64_t pages;         /* looked at since opening */
+    uint64_t passes;        /* of the whole file, finished */
+    uint64_t unsealed;      /* pages without a checksum in the last one */
+    uint64_t record_errors; /* failures to read or write the file at scrub_path */
     bool is_under_way;
 };
 void backend_scrub_stats(const struct backend *backend, struct backend_scrub_stats *out);

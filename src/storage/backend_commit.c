@@ -221,6 +221,9 @@ static void commit_finish(struct backend *backend)
         commit_put_off(backend);
         return;
     }
+    if (backend->commit_err == ERR_CORRUPT) {
+        backend_damaged(backend, "%s", backend->commit_why.text);
+    }
     if (backend->commit_err != ERR_OK) {
         fatal("the database cannot be written: %s; the unwritten changes are in the WAL and are "
               "replayed at the next start; repair the disk or free space, then restart",

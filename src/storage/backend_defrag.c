@@ -293,6 +293,9 @@ static void finish(struct defrag *defrag, enum err err)
     enum err refused_with = defrag->given_up_err;
     struct list ended;
     struct list refused;
+    if (err == ERR_CORRUPT && defrag->err == ERR_CORRUPT) {
+        backend__exit_soon(defrag->backend, err, why.text);
+    }
     list_init(&ended);
     list_init(&refused);
     list_splice(&ended, &defrag->running);

@@ -158,6 +158,10 @@ struct backend {
     uint64_t blocking_rows;
     struct readers *readers; /* backend_read.c's; NULL before the first read */
 
+    struct timer exit_timer; /* backend__exit_soon() */
+    enum err exit_err;
+    struct errbuf exit_why;
+
     struct defrag *defrag; /* backend_defrag.c's */
     struct scrub *scrub;   /* backend_scrub.c's */
     struct shrink *shrink; /* backend_shrink.c's */
@@ -184,6 +188,11 @@ bool backend__seal(struct backend *backend);
 void backend__unref_batch(struct backend *backend, struct batch *batch);
 /* Moves the pinned tree to the newest committed state. */
 void backend__tree_pin(struct backend *backend);
+/* Call it before every read of the pinned tree, so that a page is verified in each event-loop
+ * iteration that reads it. */
+void backend__tree_refresh(struct backend *backend);
+/* As backend_read_failed(), but the client whose request has met the error gets its response first. */
+void backend__exit_soon(struct backend *backend, enum err err, const char *why);
 /* A row of the pinned tree alone; damage ends the member. */
 bool backend__tree_get(struct backend *backend, enum backend_bucket bucket, struct slice key,
                        struct slice *out);

@@ -168,13 +168,14 @@ static void sort_rows(struct row_read *rows, size_t count)
 static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const struct row_read *row)
 {
     uint8_t key[TOMBSTONE_LEN];
-    struct slice raw;
+    size_t len = 0;
     bolt_walk_expect(walk, row->row_len);
-    enum err err = bolt_walk_find(walk, revision_encode(row->rev, false, key), true, &raw);
+    enum err err = bolt_walk_copy(walk, revision_encode(row->rev, false, key), row->skip, row->len,
+                                  row->to, &len);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return errf(&part->why, err, "%s", bolt_tx_why(part->tx));
     }
-    if (err == ERR_NOT_FOUND || raw.len != row->row_len) {
+    if (err == ERR_NOT_FOUND || len != row->row_len) {
         return errf(&part->why, ERR_CORRUPT,
                     "cannot read revision %lld.%u from the database: its record %s",
                     (long long)row->rev.main, row->rev.sub,
@@ -183,8 +184,6 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
     }
     if (row->to == NULL) {
         bolt_walk_touch(walk);
-    } else {
-        memcpy(row->to, raw.data + row->skip, row->len);
     }
     return ERR_OK;
 }

@@ -175,6 +175,7 @@ static FALLIBLE tree_row(struct backend *backend, struct revision rev, enum look
     uint8_t bytes[TOMBSTONE_LEN];
     struct slice key = revision_encode(rev, false, bytes);
     bool is_long = how == LOOKUP_LONG && bolt_tx_size(backend->tree) > SMALL_FILE;
+    backend__tree_refresh(backend);
     enum err err = how == LOOKUP_ONE ? bolt_get(backend->bucket[BUCKET_KEY], key, out)
                                      : bolt_walk_find(backend->walk, key, is_long, out);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_AGAIN) {
@@ -250,6 +251,7 @@ static FALLIBLE scan(struct backend *backend, enum backend_bucket bucket, struct
         batches[count++] = CONTAINER_OF(link, struct batch, link);
     }
     ASSERT(count == backend->batch_count);
+    backend__tree_refresh(backend);
     bolt_tx_set_scanning(backend->tree, bucket == BUCKET_KEY);
     enum err err = backend__scan(backend->tree, batches, count, bucket, from, end, each, ctx, &why);
     bolt_tx_set_scanning(backend->tree, false);
@@ -321,6 +323,11 @@ bool backend_snapshot_has_digest(struct bolt_tx *tx)
 
 void backend_snapshot_end(struct backend *backend, struct bolt_tx **tx)
 {
+    struct errbuf why;
+    enum err err = *tx == NULL ? ERR_OK : bolt_tx_failure(*tx, &why);
+    if (err != ERR_OK) {
+        backend__exit_soon(backend, err, why.text);
+    }
     backend->snapshot_count -= *tx != NULL;
     bolt_read_end(tx);
     backend__defrag_tidy(backend);

@@ -302,7 +302,7 @@ FALLIBLE bolt_open(struct disk *disk, const char *path, const struct bolt_option
     db->options = *options;
     db->options.growth_bytes = options->growth_bytes == 0 ? GROWTH_BYTES : options->growth_bytes;
     list_init(&db->views);
-    db->looked = bolt__looked_new();
+    db->sums = bolt__sums_new();
     bolt__free_init(&db->free);
     enum err err = open_file(db, why);
     if (err == ERR_OK) {
@@ -351,7 +351,7 @@ void bolt_close(struct bolt **db)
     bolt__free_fini(&done->free);
     bolt__chunks_free(done);
     mem_free(done->cached);
-    bolt__looked_free(&done->looked);
+    bolt__sums_free(&done->sums);
     mem_free(done->path);
     mem_free(done);
 }

@@ -9,6 +9,9 @@
  *
  * It is not a cache and not a log: a write transaction costs two syncs, so callers batch.
  *
+ * Every call verifies the bytes of the file that it uses, however often they have been verified before
+ * (bolt_verify.c). A slice that comes back may point into the map: use it soon, or get it again.
+ *
  * Ownership: keys and values given to a call are copied before it returns. Slices that come back
  *            live as long as their transaction, also when the row is deleted or replaced later in
  *            it. Bucket handles belong to their transaction; cursors are the caller's storage.
@@ -96,6 +99,11 @@ FALLIBLE bolt_restore_reserve(struct bolt *db, struct errbuf *why);
 /* The sentence behind the last ERR_CORRUPT, ERR_IO, ERR_INVALID or ERR_TOO_LARGE of this
  * transaction's bucket and cursor calls; "" before the first. */
 const char *bolt_tx_why(const struct bolt_tx *tx);
+/* The first corruption or read error that any call of this transaction has met, or ERR_OK. */
+FALLIBLE bolt_tx_failure(const struct bolt_tx *tx, struct errbuf *why);
+/* Lets the reads of one short period share their verification: a mapped page is verified once while
+ * `epoch` stays the same. 0, as at first: at every use. For read transactions. */
+void bolt_tx_set_epoch(struct bolt_tx *tx, uint64_t epoch);
 
 /* ---- buckets ------------------------------------------------------------------------------- */
 
@@ -188,6 +196,10 @@ void bolt_walk_enter(struct bolt_walk *walk, struct bolt_bucket *bucket);
  * but read into memory of the walk's own, a few of them at a time. Mapping what lies scattered over
  * a large file costs a page fault a row, and makes sixteen pages resident for each. */
 FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, struct slice *out);
+/* A long find that copies bytes [skip, skip + len) of the value and verifies the copy, at a cost that
+ * does not depend on the rest of the value. Copies nothing if the value is shorter. */
+FALLIBLE bolt_walk_copy(struct bolt_walk *walk, struct slice key, size_t skip, size_t len,
+                        uint8_t *to, size_t *value_len_out);
 /* A walk for rows that are looked up in ascending order. It caches less: about 1 MiB. */
 struct bolt_walk *bolt_walk_new_ascending(void);
 /* As bolt_walk_enter(), for a bucket of the very state that the walk was in last: keeps its cache. */
@@ -286,7 +298,8 @@ FALLIBLE bolt_truncate(struct bolt *db, bool *is_shorter_out, struct errbuf *why
 
 /* Copies bytes [offset, offset + len) of a standalone database file holding exactly this read
  * transaction's state, which is bolt_tx_size() long: the pages as they are, behind two fresh meta
- * pages. For streaming a snapshot in pieces of any size while writes go on. */
+ * pages. For streaming a snapshot in pieces of any size while writes go on. The pages in use are
+ * verified in `out`: after ERR_CORRUPT or a read error, discard it; every further call fails, too. */
 FALLIBLE bolt_tx_read_at(struct bolt_tx *tx, uint64_t offset, void *out, size_t len,
                          struct errbuf *why);
 /* Writes that file to `path` (which must not exist) and syncs it, not its directory. */
@@ -299,6 +312,10 @@ FALLIBLE bolt_tx_write_file(struct bolt_tx *tx, const char *path, struct errbuf 
  * is not reachable is free), page ids and kinds, keys in order and within what their branch says,
  * element bounds, buckets well formed. ERR_CORRUPT with a sentence naming file and page. */
 FALLIBLE bolt_check(struct bolt_tx *tx, struct errbuf *why);
+/* The same for a file that is not open, such as a snapshot. */
+FALLIBLE bolt_check_file(struct disk *disk, const char *path, struct errbuf *why);
+/* Verifies every page in use and no more, as opening a file without a freelist for writing does. */
+FALLIBLE bolt_verify_pages(struct bolt *db, struct errbuf *why);
 
 /* Reports the progress of long work on a file: show() is called now and then with the bytes that
  * are done. */

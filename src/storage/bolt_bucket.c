@@ -35,15 +35,17 @@ static struct bolt_page page_of_level(const struct bolt_level *level)
         .data = level->page, .len = level->len, .count = level->count, .is_leaf = level->is_leaf};
 }
 
-static FALLIBLE level_from_pgno(struct bolt_bucket *bucket, uint64_t pgno, struct bolt_level *out)
+static FALLIBLE level_from_pgno(struct bolt_bucket *bucket, uint64_t pgno, enum bolt_extent extent,
+                                struct bolt_level *out)
 {
     struct bolt_page page;
-    TRY(bolt__page_get(bucket->tx, pgno, &page));
+    TRY(bolt__page_get(bucket->tx, pgno, extent, &page));
     level_from_page(&page, out);
     return ERR_OK;
 }
 
-FALLIBLE bolt__level_root(struct bolt_bucket *bucket, struct bolt_level *out)
+static FALLIBLE level_root(struct bolt_bucket *bucket, enum bolt_extent extent,
+                           struct bolt_level *out)
 {
     ASSERT(!bucket->is_dropped);
     if (bucket->node != NULL) {
@@ -54,7 +56,12 @@ FALLIBLE bolt__level_root(struct bolt_bucket *bucket, struct bolt_level *out)
         level_from_page(&bucket->inline_page, out);
         return ERR_OK;
     }
-    return level_from_pgno(bucket, bucket->root, out);
+    return level_from_pgno(bucket, bucket->root, extent, out);
+}
+
+FALLIBLE bolt__level_root(struct bolt_bucket *bucket, struct bolt_level *out)
+{
+    return level_root(bucket, EXTENT_PAGE, out);
 }
 
 static FALLIBLE level_damaged(struct bolt_bucket *bucket, const struct bolt_level *level)
@@ -82,8 +89,8 @@ FALLIBLE bolt__level_elem(struct bolt_bucket *bucket, const struct bolt_level *l
     return ERR_OK;
 }
 
-FALLIBLE bolt__level_child(struct bolt_bucket *bucket, const struct bolt_level *level,
-                           struct bolt_level *out)
+static FALLIBLE level_child(struct bolt_bucket *bucket, const struct bolt_level *level,
+                            enum bolt_extent extent, struct bolt_level *out)
 {
     ASSERT(!level->is_leaf);
     ASSERT(level->index < level->count);
@@ -93,7 +100,13 @@ FALLIBLE bolt__level_child(struct bolt_bucket *bucket, const struct bolt_level *
     }
     struct bolt_elem elem = {0};
     TRY(bolt__level_elem(bucket, level, &elem));
-    return level_from_pgno(bucket, elem.pgno, out);
+    return level_from_pgno(bucket, elem.pgno, extent, out);
+}
+
+FALLIBLE bolt__level_child(struct bolt_bucket *bucket, const struct bolt_level *level,
+                           struct bolt_level *out)
+{
+    return level_child(bucket, level, EXTENT_PAGE, out);
 }
 
 FALLIBLE bolt__level_search(struct bolt_bucket *bucket, struct bolt_level *level, struct slice key,
@@ -120,21 +133,27 @@ static FALLIBLE too_deep(struct bolt_bucket *bucket)
                           bucket->tx->db->path, BOLT_DEPTH_MAX);
 }
 
-/* The element with exactly this key. */
+/* The element with exactly this key, verified but for its value. A miss depends on every key of the
+ * leaf. */
 static FALLIBLE find(struct bolt_bucket *bucket, struct slice key, struct bolt_elem *out)
 {
     struct bolt_level level;
     bool exact = false;
-    TRY(bolt__level_root(bucket, &level));
+    TRY(level_root(bucket, EXTENT_ELEMENTS, &level));
     for (unsigned depth = 1; !level.is_leaf; depth++) {
         if (depth == BOLT_DEPTH_MAX) {
             return too_deep(bucket);
         }
         TRY(bolt__level_search(bucket, &level, key, &exact));
-        TRY(bolt__level_child(bucket, &level, &level));
+        TRY(level_child(bucket, &level, EXTENT_ELEMENTS, &level));
     }
     TRY(bolt__level_search(bucket, &level, key, &exact));
-    return exact ? bolt__level_elem(bucket, &level, out) : ERR_NOT_FOUND;
+    if (!exact) {
+        TRY(bolt__verify_mapped(bucket->tx, slice_of(level.page, level.len)));
+        return ERR_NOT_FOUND;
+    }
+    TRY(bolt__level_elem(bucket, &level, out));
+    return bolt__verify_mapped(bucket->tx, out->key);
 }
 
 /* ---- the way down for a change ------------------------------------------------------------- */
@@ -397,7 +416,10 @@ FALLIBLE bolt_bucket(struct bolt_bucket *parent, struct slice name, struct bolt_
     if ((elem.flags & ELEM_IS_BUCKET) == 0) {
         return not_a_bucket(tx);
     }
-    return bucket_open(parent, name, elem.value, hash, out);
+    /* A handle keeps its inline page for as long as the transaction lasts, so it needs a copy. */
+    uint8_t *value = arena_alloc(&tx->arena, elem.value.len + 1);
+    TRY(bolt__copy_verified(tx, elem.value, value));
+    return bucket_open(parent, name, slice_of(value, elem.value.len), hash, out);
 }
 
 static FALLIBLE key_check(struct bolt_tx *tx, struct slice key)
@@ -537,6 +559,7 @@ FALLIBLE bolt_get(struct bolt_bucket *bucket, struct slice key, struct slice *ou
     if ((elem.flags & ELEM_IS_BUCKET) != 0) {
         return ERR_NOT_FOUND;
     }
+    TRY(bolt__verify_mapped(bucket->tx, elem.value));
     *out = elem.value;
     return ERR_OK;
 }
@@ -576,7 +599,7 @@ FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key)
             bucket->tx, ERR_INVALID,
             "unexpected database structure: found a bucket where a plain value was expected");
     }
-    return remove_key(bucket, elem.key);
+    return remove_key(bucket, key);
 }
 
 /* ---- commit -------------------------------------------------------------------------------- */
@@ -608,6 +631,10 @@ static FALLIBLE bucket_store(struct bolt_bucket *bucket)
         value = arena_alloc(&tx->arena, len);
         bolt__page_render(value + BUCKET_HEADER_LEN, 0, 0, true, bucket->node->inodes,
                           bucket->node->count, 0);
+        size_t keys_at =
+            BUCKET_HEADER_LEN + PAGE_HEADER_LEN + (size_t)bucket->node->count * ELEM_LEN;
+        TRY(bolt__rendered_verify(tx, value + keys_at, true, bucket->node->inodes,
+                                  bucket->node->count));
     } else {
         TRY(bolt__spill_tree(bucket, &root));
         value = arena_alloc(&tx->arena, len);

@@ -151,7 +151,7 @@ static FALLIBLE walk_page(struct walk *walk, uint64_t pgno, const struct bounds 
         return bolt__tx_page_error(walk->tx, pgno, "exceeds the maximum tree depth");
     }
     struct bolt_page page;
-    TRY(bolt__page_get(walk->tx, pgno, &page));
+    TRY(bolt__page_get(walk->tx, pgno, EXTENT_PAGE, &page));
     TRY(mark(walk, pgno, page.len));
     if (walk->is_strict) {
         TRY(elements_check(walk, &page, pgno, bounds));
@@ -208,6 +208,9 @@ FALLIBLE bolt__freelist_read(struct bolt_tx *tx, bolt_free_fn *each, void *ctx)
     TRY(bolt__page_bytes(tx, pgno, &page));
     if (get_le16(page.data + 8) != PAGE_FREELIST) {
         return bolt__tx_page_error(tx, pgno, "is not a freelist");
+    }
+    if (bolt__freelist_is_broken(page)) {
+        return bolt__tx_page_error(tx, pgno, "has a checksum mismatch");
     }
     uint64_t count = get_le16(page.data + 10);
     const uint8_t *ids = page.data + PAGE_HEADER_LEN;
@@ -275,6 +278,31 @@ FALLIBLE bolt_check(struct bolt_tx *tx, struct errbuf *why)
     }
     mem_free(seen);
     return err == ERR_OK ? ERR_OK : errf(why, err, "%s", tx->why.text);
+}
+
+FALLIBLE bolt_check_file(struct disk *disk, const char *path, struct errbuf *why)
+{
+    const struct bolt_options options = {.read_only = true};
+    struct bolt *db = NULL;
+    TRY(bolt_open(disk, path, &options, &db, why));
+    struct bolt_tx *tx = bolt_read_begin(db);
+    enum err err = bolt_check(tx, why);
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    return err;
+}
+
+FALLIBLE bolt_verify_pages(struct bolt *db, struct errbuf *why)
+{
+    struct bolt_tx *tx = bolt_read_begin(db);
+    uint64_t *seen = bolt__seen_new(tx);
+    enum err err = bolt__reach(tx, false, seen);
+    if (err != ERR_OK) {
+        errf(why, err, "%s", tx->why.text);
+    }
+    mem_free(seen);
+    bolt_read_end(&tx);
+    return err;
 }
 
 void bolt__db_check(struct bolt *db)

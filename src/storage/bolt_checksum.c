@@ -16,9 +16,8 @@
  *   - a page of Go's is told by itself, without a record in the file that Go would not keep up; it
  *     goes without a checksum until it is written anew
  *
- * A page is checked when this process uses it for the first time after it was written or the file
- * was opened: a checksum takes 65 ns a page, more than a get from memory. A trailer behind the data
- * would not do instead: the lengths that tell it from a value are what may be damaged. */
+ * bolt_verify.c decides when a page is checked. A trailer after the data would not do instead: the
+ * lengths that tell it from a value are what may be corrupt. */
 #include "storage/bolt_priv.h"
 
 #include "base/digest.h"
@@ -93,69 +92,22 @@ enum bolt_checksum bolt__checksum_check(const struct bolt_page *page, uint64_t t
     return CHECKSUM_GOOD;
 }
 
-/* ---- which pages have been looked at --------------------------------------------------------- */
+/* ---- the freelist ---------------------------------------------------------------------------- */
 
-struct bolt_looked *bolt__looked_new(void)
+/* The last 8 bytes of the page are the CRC-32C of all before them, and a mark. bbolt has zeros or a
+ * page id there, and no page id has the mark as its upper half. */
+#define FREELIST_MARK 0xC5EA1EDFu
+
+void bolt__freelist_checksum_put(uint8_t *page, size_t len)
 {
-    return NEW(struct bolt_looked);
+    uint8_t *trailer = page + len - FREELIST_CHECKSUM_LEN;
+    put_le32(trailer, crc32c(0, page, len - FREELIST_CHECKSUM_LEN));
+    put_le32(trailer + 4, FREELIST_MARK);
 }
 
-void bolt__looked_free(struct bolt_looked **looked)
+bool bolt__freelist_is_broken(struct slice page)
 {
-    struct bolt_looked *done = *looked;
-    *looked = NULL;
-    if (done == NULL) {
-        return;
-    }
-    for (size_t i = 0; i < SEEN_CHUNKS; i++) {
-        mem_free(atomic_load(&done->chunk[i]));
-    }
-    mem_free(done);
-}
-
-/* The word with the bit of `pgno`; NULL where there is none yet. */
-static _Atomic(uint64_t) *word_of(const struct bolt_looked *looked, uint64_t pgno)
-{
-    uint64_t at = pgno / SEEN_CHUNK_PAGES;
-    if (at >= SEEN_CHUNKS) {
-        return NULL;
-    }
-    _Atomic(uint64_t) *chunk = atomic_load_explicit(&looked->chunk[at], memory_order_acquire);
-    return chunk == NULL ? NULL : &chunk[pgno % SEEN_CHUNK_PAGES / 64];
-}
-
-bool bolt__looked_at(const struct bolt_looked *looked, uint64_t pgno)
-{
-    _Atomic(uint64_t) *word = word_of(looked, pgno);
-    return word != NULL &&
-           (atomic_load_explicit(word, memory_order_relaxed) >> (pgno % 64) & 1) != 0;
-}
-
-static void chunk_add(struct bolt_looked *looked, uint64_t at)
-{
-    _Atomic(uint64_t) *none = NULL;
-    _Atomic(uint64_t) *added = mem_zalloc(SEEN_CHUNK_PAGES / 8);
-    if (!atomic_compare_exchange_strong(&looked->chunk[at], &none, added)) {
-        mem_free(added);
-    }
-}
-
-void bolt__looked_set(struct bolt_looked *looked, uint64_t pgno)
-{
-    if (pgno / SEEN_CHUNK_PAGES >= SEEN_CHUNKS) {
-        return;
-    }
-    if (word_of(looked, pgno) == NULL) {
-        chunk_add(looked, pgno / SEEN_CHUNK_PAGES);
-    }
-    atomic_fetch_or_explicit(word_of(looked, pgno), (uint64_t)1 << (pgno % 64),
-                             memory_order_relaxed);
-}
-
-void bolt__looked_clear(struct bolt_looked *looked, uint64_t pgno)
-{
-    _Atomic(uint64_t) *word = word_of(looked, pgno);
-    if (word != NULL) {
-        atomic_fetch_and_explicit(word, ~((uint64_t)1 << (pgno % 64)), memory_order_relaxed);
-    }
+    const uint8_t *trailer = page.data + page.len - FREELIST_CHECKSUM_LEN;
+    return get_le32(trailer + 4) == FREELIST_MARK &&
+           get_le32(trailer) != crc32c(0, page.data, page.len - FREELIST_CHECKSUM_LEN);
 }

@@ -156,7 +156,7 @@ TEST(bolt_checksum, no_single_bit_makes_a_sealed_page_look_like_one_of_gos)
     struct bolt_page parsed;
     const char *problem = NULL;
     uint64_t pgno = tx->meta.root;
-    assert_int_equal(bolt__page_get(tx, pgno, &page), ERR_OK);
+    assert_int_equal(bolt__page_get(tx, pgno, EXTENT_PAGE, &page), ERR_OK);
     assert_int_equal(bolt__checksum_check(&page, tx->meta.txid, &problem), CHECKSUM_GOOD);
     uint8_t *copy = mem_dup(page.data, page.len);
     for (size_t bit = 8 * 8; bit < page.len * 8; bit++) {
@@ -208,52 +208,6 @@ TEST(bolt_checksum, pages_of_others_are_read_and_sealed_when_they_are_written)
     sim_disk_free(&disk);
 }
 
-/* With a map a page is looked at once, then again when it has been written anew or by a scrub. */
-TEST(bolt_checksum, a_mapped_page_is_looked_at_once)
-{
-    struct disk *disk = posix_disk();
-    char *path = mem_printf("%s/db", test_dir());
-    struct bolt *db = open_db(disk, path, (struct bolt_options){0});
-    struct bolt_tx *tx = NULL;
-    struct bolt_bucket *bucket = NULL;
-    struct slice value;
-    struct errbuf why = {0};
-    struct bolt_scrub_stats stats;
-    unsigned steps = 0;
-    assert_int_equal(bolt_write_begin(db, &tx, &why), ERR_OK);
-    assert_int_equal(bolt_bucket_ensure(bolt_root(tx), SLICE("b"), &bucket), ERR_OK);
-    static const char text[2000] = "value";
-    assert_int_equal(bolt_put(bucket, SLICE("k"), slice_of(text, sizeof(text))), ERR_OK);
-    assert_int_equal(bolt_commit(&tx, &why), ERR_OK);
-    tx = bolt_read_begin(db);
-    assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("b"), &bucket), ERR_OK);
-    uint64_t pgno = bucket->root;
-    assert_false(bolt__looked_at(db->looked, pgno));
-    assert_int_equal(bolt_get(bucket, SLICE("k"), &value), ERR_OK);
-    assert_true(bolt__looked_at(db->looked, pgno));
-    bolt_read_end(&tx);
-    /* Rot in memory, which nobody looks for but a scrub. */
-    struct file *file = NULL;
-    uint8_t byte = 1;
-    assert_int_equal(disk_open(disk, path, FILE_READ | FILE_WRITE, &file, &why), ERR_OK);
-    assert_int_equal(file_pwrite(file, &byte, 1, (pgno << 12) + 1000, &why), ERR_OK);
-    file_close(&file);
-    tx = bolt_read_begin(db);
-    assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("b"), &bucket), ERR_OK);
-    assert_int_equal(bolt_get(bucket, SLICE("k"), &value), ERR_OK);
-    bolt_read_end(&tx);
-    assert_int_equal(scrub(db, &stats, &steps, &why), ERR_CORRUPT);
-    assert_non_null(strstr(why.text, "has a checksum mismatch"));
-    bolt_close(&db);
-    db = open_db(disk, path, (struct bolt_options){.read_only = true});
-    tx = bolt_read_begin(db);
-    assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("b"), &bucket), ERR_OK);
-    assert_int_equal(bolt_get(bucket, SLICE("k"), &value), ERR_CORRUPT);
-    bolt_read_end(&tx);
-    bolt_close(&db);
-    mem_free(path);
-}
-
 /* A bit for each page that the newest state reaches. */
 static uint64_t *reached_pages(struct bolt *db)
 {
@@ -264,7 +218,7 @@ static uint64_t *reached_pages(struct bolt *db)
     return seen;
 }
 
-/* A page is marked as looked at when its checksum is verified, which needs a map. */
+/* A page gets its sum in memory when its checksum is first verified. */
 TEST(bolt_checksum, a_scrub_between_commits_sees_every_page_that_was_not_rewritten)
 {
     static const char *const mixes[] = {"even", "growing", "nested", "shrinking"};
@@ -280,14 +234,18 @@ TEST(bolt_checksum, a_scrub_between_commits_sees_every_page_that_was_not_rewritt
         /* With this reader open, a page of its state that is still in use was never rewritten. */
         struct bolt_tx *first = bolt_read_begin(db);
         uint64_t *before = reached_pages(db);
-        struct bolt_looked *by_others = db->looked;
-        struct bolt_looked *by_scrub = bolt__looked_new();
+        struct bolt_sums *by_others = db->sums;
+        uint64_t *by_scrub = bolt__seen_new(first);
         struct bolt_scrub *pass = bolt_scrub_new();
         for (bool is_done = false; !is_done; write_some(db, model, &random, mix, 2)) {
             struct bolt_tx *tx = bolt_read_begin(db);
-            db->looked = by_scrub;
+            db->sums = bolt__sums_new();
             assert_int_equal(bolt_scrub_step(pass, tx, 1 + seed % 3, &is_done, NULL), ERR_OK);
-            db->looked = by_others;
+            for (uint64_t pgno = 2; pgno < first->meta.hwm; pgno++) {
+                by_scrub[pgno / 64] |= (uint64_t)(bolt__sums_get(db->sums, pgno) != 0) << pgno % 64;
+            }
+            bolt__sums_free(&db->sums);
+            db->sums = by_others;
             bolt_read_end(&tx);
         }
         uint64_t *after = reached_pages(db);
@@ -295,14 +253,14 @@ TEST(bolt_checksum, a_scrub_between_commits_sees_every_page_that_was_not_rewritt
             if (bolt__seen_has(before, pgno) && bolt__seen_has(after, pgno)) {
                 struct slice page;
                 assert_int_equal(bolt__page_bytes(first, pgno, &page), ERR_OK);
-                assert_true(bolt__looked_at(by_scrub, pgno));
+                assert_true(bolt__seen_has(by_scrub, pgno));
                 pgno += page.len / 1024 - 1;
                 unchanged++;
             }
         }
         mem_free(before);
         mem_free(after);
-        bolt__looked_free(&by_scrub);
+        mem_free(by_scrub);
         bolt_scrub_free(&pass);
         bolt_read_end(&first);
         model_free(&model);

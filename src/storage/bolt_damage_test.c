@@ -59,7 +59,7 @@ static struct places places_of(struct bolt *db)
     struct bolt_page page;
     struct bolt_elem elem;
     assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("b"), &b), ERR_OK);
-    assert_int_equal(bolt__page_get(tx, b->root, &page), ERR_OK);
+    assert_int_equal(bolt__page_get(tx, b->root, EXTENT_PAGE, &page), ERR_OK);
     assert_false(page.is_leaf);
     assert_true(bolt__page_elem(&page, 1, &elem));
     struct places places = {.meta = tx->meta.txid % 2,
@@ -367,7 +367,7 @@ TEST(bolt_damage, a_write_transaction_that_meets_damage_cannot_commit)
     struct errbuf why = {0};
     assert_int_equal(bolt_write_begin(db, &tx, &why), ERR_OK);
     assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("b"), &b), ERR_OK);
-    assert_int_equal(bolt__page_get(tx, b->root, &page), ERR_OK);
+    assert_int_equal(bolt__page_get(tx, b->root, EXTENT_PAGE, &page), ERR_OK);
     struct slice key;
     assert_true(bolt__page_key(&page, 1, &key));
     assert_int_equal(bolt_put(b, key, SLICE("v")), ERR_CORRUPT);

@@ -51,12 +51,26 @@ FALLIBLE bolt__node_from_page(struct bolt_tx *tx, const struct bolt_page *page, 
     return ERR_OK;
 }
 
+/* The elements are read from a verified copy. Keys and values then point into the page itself, because
+ * a commit may delete gigabytes; the spill verifies those that it writes. */
 FALLIBLE bolt__node_load(struct bolt_tx *tx, uint64_t pgno, struct bolt_node **out)
 {
     struct bolt_page page;
     struct bolt_node *node = NULL;
-    TRY(bolt__page_get(tx, pgno, &page));
-    TRY(bolt__node_from_page(tx, &page, pgno, &node));
+    TRY(bolt__page_get(tx, pgno, EXTENT_ELEMENTS, &page));
+    struct bolt_page copy = page;
+    buf_reset(&tx->loading);
+    uint8_t *bytes = buf_extend(&tx->loading, page.len);
+    copy.data = bytes;
+    TRY(bolt__copy_verified(tx, slice_of(page.data, page.len), bytes));
+    TRY(bolt__node_from_page(tx, &copy, pgno, &node));
+    for (uint32_t i = 0; i < node->count; i++) {
+        struct bolt_inode *inode = &node->inodes[i];
+        inode->key = page.data + (inode->key - bytes);
+        if (node->is_leaf) {
+            inode->value = inode->key + inode->key_len;
+        }
+    }
     TRY(bolt__page_free(tx, pgno, page.len));
     *out = node;
     return ERR_OK;

@@ -1,6 +1,6 @@
 /* Pages of a committed state, from the map or from pread; and dirty pages on their way out.
  *
- * With a map a page costs nothing to get. Without (the simulator's disk cannot map) every
+ * With a map a page costs only its verification. Without (the simulator's disk cannot map) every
  * transaction keeps private copies of the pages it has read, until it ends: no sharing between
  * threads, nothing to invalidate, and slices live as long as the transaction either way.
  *
@@ -34,10 +34,8 @@ static uint64_t copy_hash(uint64_t pgno)
     return pgno * UINT64_C(0x9E3779B97F4A7C15);
 }
 
-/* How long a page is, overflow included, from its header at `pgno`; checks what the header says
- * against the high-water mark. */
-static FALLIBLE page_length(struct bolt_tx *tx, uint64_t pgno, const uint8_t *header,
-                            size_t *len_out)
+FALLIBLE bolt__page_length(struct bolt_tx *tx, uint64_t pgno, const uint8_t *header,
+                           size_t *len_out)
 {
     uint64_t id = get_le64(header);
     uint64_t overflow = get_le32(header + 12);
@@ -72,7 +70,7 @@ static FALLIBLE page_read(struct bolt_tx *tx, uint64_t pgno, struct slice *out)
         return bolt__tx_error(tx, err, "%s", why.text);
     }
     size_t len = 0;
-    TRY(page_length(tx, pgno, header, &len));
+    TRY(bolt__page_length(tx, pgno, header, &len));
     TRY(bolt__check_cached(tx, pgno, len));
     struct page_copy *copy = mem_alloc(sizeof(*copy) + len);
     err = file_pread_all(db->file, copy->data, len, offset, &why);
@@ -180,7 +178,7 @@ void bolt__page_forget(struct bolt_tx *tx, const struct bolt_page *page)
 
 /* ---- pages ---------------------------------------------------------------------------------- */
 
-static FALLIBLE check_bounds(struct bolt_tx *tx, uint64_t pgno)
+FALLIBLE bolt__check_bounds(struct bolt_tx *tx, uint64_t pgno)
 {
     uint64_t hwm = tx->view->meta.hwm;
     if (pgno < 2 || pgno >= hwm) {
@@ -195,38 +193,20 @@ static FALLIBLE check_bounds(struct bolt_tx *tx, uint64_t pgno)
 FALLIBLE bolt__page_bytes(struct bolt_tx *tx, uint64_t pgno, struct slice *out)
 {
     const struct bolt_view *view = tx->view;
-    TRY(check_bounds(tx, pgno));
+    TRY(bolt__check_bounds(tx, pgno));
     if (view->map == NULL) {
         return page_read(tx, pgno, out);
     }
     const uint8_t *data = view->map->base + (pgno << tx->db->page_shift);
     size_t len = 0;
     TRY(bolt__check_cached(tx, pgno, tx->db->page_size));
-    TRY(page_length(tx, pgno, data, &len));
+    TRY(bolt__page_length(tx, pgno, data, &len));
     if (len > tx->db->page_size) {
         TRY(bolt__check_cached(tx, pgno, len));
     }
     *out = slice_of(data, len);
     if (tx->is_scanning) {
         scan_over(tx, data, len);
-    }
-    return ERR_OK;
-}
-
-/* Checks a page, but not again one of the map that was right before: the memory is the same. */
-static FALLIBLE look_at(struct bolt_tx *tx, uint64_t pgno, const struct bolt_page *page)
-{
-    struct bolt *db = tx->db;
-    const char *problem = NULL;
-    bool is_kept = tx->view->map != NULL;
-    if (is_kept && !tx->is_scrub && bolt__looked_at(db->looked, pgno)) {
-        return ERR_OK;
-    }
-    if (bolt__checksum_check(page, tx->view->meta.txid, &problem) == CHECKSUM_BROKEN) {
-        return bolt__tx_page_error(tx, pgno, problem);
-    }
-    if (is_kept) {
-        bolt__looked_set(db->looked, pgno);
     }
     return ERR_OK;
 }
@@ -243,7 +223,8 @@ static bool find_moved(const struct bolt_tx *tx, uint64_t pgno, struct slice *ou
     return false;
 }
 
-FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, struct bolt_page *out)
+FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, enum bolt_extent extent,
+                        struct bolt_page *out)
 {
     struct slice bytes = SLICE_EMPTY;
     const char *problem = NULL;
@@ -252,7 +233,7 @@ FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, struct bolt_page *out
     if (!bolt__page_parse(bytes.data, bytes.len, out, &problem)) {
         return bolt__tx_page_error(tx, pgno, problem);
     }
-    return is_moved ? ERR_OK : look_at(tx, pgno, out);
+    return is_moved ? ERR_OK : bolt__verify_page(tx, pgno, out, extent);
 }
 
 /* `len` more bytes of the page, behind the `had` first ones. */
@@ -283,12 +264,12 @@ FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, size_t guess, uint8_
 {
     const char *problem = NULL;
     size_t len = 0;
-    TRY(check_bounds(tx, pgno));
+    TRY(bolt__check_bounds(tx, pgno));
     size_t had = first_read_len(tx, pgno, guess);
     TRY(copy_bytes(tx, pgno, buffer, cap, 0, had));
-    TRY(page_length(tx, pgno, *buffer, &len));
+    TRY(bolt__page_length(tx, pgno, *buffer, &len));
     if (len > BOLT_COPY_MAX && tx->view->map != NULL) {
-        return bolt__page_get(tx, pgno, out);
+        return bolt__page_get(tx, pgno, EXTENT_ELEMENTS, out);
     }
     if (len > had) {
         TRY(copy_bytes(tx, pgno, buffer, cap, had, len - had));
@@ -296,7 +277,7 @@ FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, size_t guess, uint8_
     if (!bolt__page_parse(*buffer, len, out, &problem)) {
         return bolt__tx_page_error(tx, pgno, problem);
     }
-    return look_at(tx, pgno, out);
+    return bolt__verify_page(tx, pgno, out, EXTENT_PAGE);
 }
 
 void bolt_tx_forget_pages(struct bolt_tx *tx)
@@ -456,11 +437,11 @@ FALLIBLE bolt__make_reserve(struct bolt *db, struct errbuf *why)
 static struct bolt_chunk *chunk_new(struct bolt *db, size_t len)
 {
     struct bolt_chunk *chunk = db->spare;
-    if (len <= CHUNK_LEN && chunk != NULL) {
+    if (len <= BOLT_CHUNK_LEN && chunk != NULL) {
         db->spare = chunk->next;
         db->spare_count--;
     } else {
-        size_t cap = len > CHUNK_LEN ? len : CHUNK_LEN;
+        size_t cap = len > BOLT_CHUNK_LEN ? len : BOLT_CHUNK_LEN;
         chunk = mem_alloc(sizeof(*chunk) + cap);
         chunk->cap = cap;
     }
@@ -550,7 +531,7 @@ FALLIBLE bolt__dirty_write(struct bolt_tx *tx, struct errbuf *why)
             i++;
         }
         for (uint64_t pgno = first->pgno; pgno < first->pgno + count; pgno++) {
-            bolt__looked_clear(db->looked, pgno);
+            bolt__sums_clear(db->sums, pgno);
         }
         TRY(file_pwrite(db->file, first->data, (size_t)count << db->page_shift,
                         first->pgno << db->page_shift, why));
@@ -566,7 +547,7 @@ void bolt__dirty_drop(struct bolt_tx *tx)
     while (tx->chunks != NULL) {
         struct bolt_chunk *chunk = tx->chunks;
         tx->chunks = chunk->next;
-        if (chunk->cap == CHUNK_LEN && db->spare_count < CHUNKS_KEPT) {
+        if (chunk->cap == BOLT_CHUNK_LEN && db->spare_count < CHUNKS_KEPT) {
             chunk->next = db->spare;
             db->spare = chunk;
             db->spare_count++;

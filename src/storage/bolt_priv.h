@@ -3,7 +3,8 @@
  *
  * Files:  bolt.c         open, close, metas, views and readers
  *         bolt_page.c    bytes of pages in and out, nothing else
- *         bolt_checksum.c    checksums of pages, and which pages have been looked at
+ *         bolt_checksum.c    the checksums that pages store
+ *         bolt_verify.c  verification of pages at every use
  *         bolt_pager.c   pages from the map or from pread; growth; writing dirty pages
  *         bolt_cached.c  which pages are in the page cache
  *         bolt_free.c    which pages may be allocated
@@ -14,7 +15,8 @@
  *         bolt_bucket.c  buckets and rows
  *         bolt_cursor.c  cursors
  *         bolt_walk.c    many rows one after the other
- *         bolt_tx.c      transactions and copies
+ *         bolt_tx.c      transactions
+ *         bolt_export.c  a state as a file of its own
  *         bolt_check.c   the walk over everything
  *
  * Invariants:
@@ -25,7 +27,9 @@
  *  3. A node in memory owns no page: its page was freed (pending) when it was loaded, and it gets
  *     new pages when it is spilled.
  *  4. Every page below the high-water mark is a meta, reachable, free, or pending; never two.
- *  5. The file is at least as long as either meta page on the disk says, and as any view. */
+ *  5. The file is at least as long as either meta page on the disk says, and as any view.
+ *  6. Bytes of the map that get into a new page or leave in a copy are verified after they have been
+ *     copied. Bytes that are used in place are verified in the call or epoch that returns them. */
 #ifndef STORAGE_BOLT_PRIV_H
 #define STORAGE_BOLT_PRIV_H
 
@@ -59,6 +63,7 @@ enum {
     /* A gap between the elements and the first key, where our pages have their checksum. Not a
      * power of two, so that no single bit tells a page with the gap from one without. */
     CHECKSUM_LEN = 12,
+    FREELIST_CHECKSUM_LEN = 8,
 };
 
 #define META_MAGIC 0xED0CDAEDu
@@ -129,18 +134,34 @@ enum bolt_checksum {
 enum bolt_checksum bolt__checksum_check(const struct bolt_page *page, uint64_t txid,
                                         const char **problem);
 
-/* A bit for every page that has been looked at since it was written: any thread. */
-#define SEEN_CHUNK_PAGES ((uint64_t)1 << 18)
-#define SEEN_CHUNKS                                                                                \
-    ((size_t)1 << 12) /* 4 TiB of pages of 4 KiB; what is beyond is always checked */
-struct bolt_looked {
-    _Atomic(_Atomic(uint64_t) *) chunk[SEEN_CHUNKS];
+/* The same for a freelist, whose last FREELIST_CHECKSUM_LEN bytes must be unused. */
+void bolt__freelist_checksum_put(uint8_t *page, size_t len);
+bool bolt__freelist_is_broken(struct slice page);
+
+/* The CRC-32C of every block, from the first use of its page until it is rewritten. Any thread. */
+struct bolt_sums *bolt__sums_new(void);
+void bolt__sums_free(struct bolt_sums **sums);
+uint32_t bolt__sums_get(const struct bolt_sums *sums, uint64_t pgno); /* 0: unknown */
+void bolt__sums_clear(struct bolt_sums *sums, uint64_t pgno);         /* the writer's */
+
+/* How much of a mapped leaf is verified. Other pages are always verified as a whole. */
+enum bolt_extent {
+    EXTENT_PAGE,
+    EXTENT_ELEMENTS, /* and the header: the caller verifies the keys and values that it uses */
 };
-struct bolt_looked *bolt__looked_new(void);
-void bolt__looked_free(struct bolt_looked **looked);
-bool bolt__looked_at(const struct bolt_looked *looked, uint64_t pgno);
-void bolt__looked_set(struct bolt_looked *looked, uint64_t pgno);
-void bolt__looked_clear(struct bolt_looked *looked, uint64_t pgno); /* the writer's: written anew */
+/* `page` is in the map, or a copy. */
+FALLIBLE bolt__verify_page(struct bolt_tx *tx, uint64_t pgno, const struct bolt_page *page,
+                           enum bolt_extent extent);
+/* The next four take bytes of pages that have passed bolt__verify_page() before. */
+/* Verifies a copy of `count` whole blocks. */
+FALLIBLE bolt__verify_blocks(struct bolt_tx *tx, uint64_t pgno, uint64_t count,
+                             const uint8_t *data);
+/* Verifies bytes in place. Like the next two, it accepts bytes outside of the map as they are. */
+FALLIBLE bolt__verify_mapped(struct bolt_tx *tx, struct slice bytes);
+/* Verifies that `copy` holds what `source` should hold. */
+FALLIBLE bolt__verify_copy(struct bolt_tx *tx, struct slice source, const uint8_t *copy);
+FALLIBLE bolt__copy_verified(struct bolt_tx *tx, struct slice source, uint8_t *to);
+
 /* The first element whose key is not less than `key` (count when there is none). */
 bool bolt__page_search(const struct bolt_page *page, struct slice key, uint32_t *index_out,
                        bool *exact_out);
@@ -241,7 +262,7 @@ struct bolt_slots {
 };
 
 /* Memory for page images of a commit: images of neighbouring pages are neighbours. */
-#define CHUNK_LEN ((size_t)1 << 20)
+#define BOLT_CHUNK_LEN ((size_t)1 << 20)
 #define CHUNKS_KEPT 8
 struct bolt_chunk {
     struct bolt_chunk *next;
@@ -268,8 +289,8 @@ struct bolt {
     struct bolt_slots slots;
     struct bolt_free free;
     struct bolt_tx *writer;
-    struct bolt_looked *looked; /* pages of the map whose checksum was right */
-    struct bolt_chunk *spare;   /* chunks kept between commits */
+    struct bolt_sums *sums;
+    struct bolt_chunk *spare; /* chunks kept between commits */
     size_t spare_count;
     struct bolt_stats stats;
     uint64_t *cached; /* a bit for each FILE_CACHE_UNIT; owned by the thread that does not wait */
@@ -305,7 +326,6 @@ struct bolt_tx {
     bool is_no_wait;
     bool is_shrinking;      /* its commit lowers the high-water mark over free pages */
     struct bolt_scan *scan; /* in the arena, once it has scanned */
-    bool is_scrub;          /* looks at the checksum of every page, again */
     enum err err;           /* the first that makes a commit impossible */
     struct bolt_meta meta;  /* the state it makes, or the view's */
     struct arena arena;
@@ -320,6 +340,11 @@ struct bolt_tx {
     struct bolt_chunk *chunks; /* newest first */
     struct errbuf why;         /* of the last call that left one */
     struct errbuf damage;      /* behind err */
+
+    uint64_t epoch;             /* bolt_tx_set_epoch() */
+    struct bolt_recent *recent; /* in the arena, once a block has been verified in an epoch */
+    struct bolt_export *export; /* in the arena, from the first bolt_tx_read_at() on */
+    struct buf loading;         /* the copy of a page from which a node is being loaded */
 
     const struct bolt_progress *progress; /* of a check; NULL: it is not shown */
 };
@@ -342,10 +367,16 @@ void bolt__views_reclaim(struct bolt *db);
 
 /* Pages of the state that the transaction reads. */
 FALLIBLE bolt__page_bytes(struct bolt_tx *tx, uint64_t pgno, struct slice *out);
-FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, struct bolt_page *out);
+FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, enum bolt_extent extent,
+                        struct bolt_page *out);
+FALLIBLE bolt__check_bounds(struct bolt_tx *tx, uint64_t pgno);
+/* The length of a page, overflow included, from its header; checks the header against the state. */
+FALLIBLE bolt__page_length(struct bolt_tx *tx, uint64_t pgno, const uint8_t *header,
+                           size_t *len_out);
 void bolt__pages_drop(struct bolt_tx *tx);
 /* The page, read into *buffer of *cap bytes, which grows; one that is longer than BOLT_COPY_MAX is
- * taken from the map, if there is one. `guess` is its probable length in bytes, or 0. */
+ * taken from the map, if there is one, with EXTENT_ELEMENTS. `guess` is its probable length in bytes,
+ * or 0. */
 #define BOLT_COPY_MAX ((size_t)64 << 10)
 FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, size_t guess, uint8_t **buffer,
                          size_t *cap, struct bolt_page *out);
@@ -443,6 +474,9 @@ FALLIBLE bolt__spill_tree(struct bolt_bucket *bucket, uint64_t *root_out);
 /* Writes `count` inodes as a page image, with `gap` bytes before the first key. */
 void bolt__page_render(uint8_t *page, uint64_t pgno, uint32_t overflow, bool is_leaf,
                        const struct bolt_inode *inodes, uint32_t count, size_t gap);
+/* Verifies the keys and values that such an image has got from the map; `data` is its first key. */
+FALLIBLE bolt__rendered_verify(struct bolt_tx *tx, const uint8_t *data, bool is_leaf,
+                               const struct bolt_inode *inodes, uint32_t count);
 
 /* ---- buckets ------------------------------------------------------------------------------- */
 

@@ -257,7 +257,7 @@ FALLIBLE bolt_scrub_step(struct bolt_scrub *scrub, struct bolt_tx *tx, uint64_t 
                          bool *is_done_out, struct errbuf *why)
 {
     ASSERT(!tx->is_writable);
-    tx->is_scrub = true;
+    ASSERT(tx->epoch == 0);
     scrub->tx = tx;
     enum err err = walk(scrub, pages);
     scrub->tx = NULL;
@@ -266,6 +266,61 @@ FALLIBLE bolt_scrub_step(struct bolt_scrub *scrub, struct bolt_tx *tx, uint64_t 
     }
     *is_done_out = scrub->inner == NULL;
     return ERR_OK;
+}
+
+/* ---- saved positions: docs/formats/README.md --------------------------------------------------- */
+
+static void key_save(const struct buf *key, struct buf *out)
+{
+    put_le32(buf_extend(out, 4), (uint32_t)key->len);
+    buf_append_slice(out, buf_slice(key));
+}
+
+static void frame_save(const struct frame *frame, struct buf *out)
+{
+    if (frame != NULL) {
+        frame_save(frame->outer, out);
+        buf_append_byte(out, frame->depth > 0);
+        key_save(&frame->name, out);
+        key_save(&frame->next, out);
+        key_save(&frame->last, out);
+    }
+}
+
+void bolt_scrub_save(const struct bolt_scrub *scrub, struct buf *out)
+{
+    ASSERT(scrub->tx == NULL);
+    put_le64(buf_extend(out, 8), scrub->stats.pages);
+    put_le64(buf_extend(out, 8), scrub->stats.unsealed);
+    frame_save(scrub->inner, out);
+}
+
+static void key_load(struct reader *in, struct buf *key)
+{
+    uint32_t len = reader_le32(in);
+    buf_append_slice(key, reader_bytes(in, len));
+}
+
+struct bolt_scrub *bolt_scrub_load(struct slice saved)
+{
+    struct reader in = reader_init(saved);
+    struct bolt_scrub *scrub = bolt_scrub_new();
+    scrub->stats.pages = reader_le64(&in);
+    scrub->stats.unsealed = reader_le64(&in);
+    for (unsigned i = 0; i <= BOLT_NEST_MAX && reader_left(&in) > 0; i++) {
+        struct frame *frame = NEW(struct frame);
+        frame->outer = scrub->inner;
+        scrub->inner = frame;
+        frame->depth = reader_u8(&in) != 0; /* frame_resume() rebuilds the path */
+        key_load(&in, &frame->name);
+        key_load(&in, &frame->next);
+        key_load(&in, &frame->last);
+    }
+    scrub->is_begun = scrub->inner != NULL;
+    if (reader_finish(&in) != ERR_OK) {
+        bolt_scrub_free(&scrub);
+    }
+    return scrub;
 }
 
 void bolt_scrub_stats(const struct bolt_scrub *scrub, struct bolt_scrub_stats *out)

@@ -24,6 +24,12 @@ void bolt_scrub_free(struct bolt_scrub **scrub); /* NULLs; safe on NULL */
 FALLIBLE bolt_scrub_step(struct bolt_scrub *scrub, struct bolt_tx *tx, uint64_t pages,
                          bool *is_done_out, struct errbuf *why);
 
+/* Appends the position of a pass, between two steps. It consists of keys, so it is valid in any later
+ * state, also of another file. */
+void bolt_scrub_save(const struct bolt_scrub *scrub, struct buf *out);
+/* Returns a pass that continues from a saved position, or NULL if the bytes are none. */
+struct bolt_scrub *bolt_scrub_load(struct slice saved);
+
 struct bolt_scrub_stats {
     uint64_t pages;    /* looked at, overflow pages included */
     uint64_t unsealed; /* of those, without a checksum: written by others */

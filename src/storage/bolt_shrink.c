@@ -169,12 +169,13 @@ static FALLIBLE parent_load(struct bolt_bucket *bucket, struct slice key, uint64
     return bolt__tx_page_error(bucket->tx, pgno, "is in a tree with keys out of order");
 }
 
-/* A checksum is made anew, so the old one must be right whenever the page was looked at last. */
+/* The page gets a new checksum, so the copy that it is computed from is verified first. */
 static FALLIBLE page_copy(struct mover *mover, const struct bolt_page *page, uint64_t from,
                           uint64_t to)
 {
     struct bolt_tx *tx = mover->tx;
     const char *problem = NULL;
+    TRY(bolt__verify_page(tx, from, page, EXTENT_PAGE));
     enum bolt_checksum checksum = bolt__checksum_check(page, tx->view->meta.txid, &problem);
     if (checksum == CHECKSUM_BROKEN) {
         return bolt__tx_page_error(tx, from, problem);

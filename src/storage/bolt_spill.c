@@ -164,6 +164,28 @@ void bolt__page_render(uint8_t *page, uint64_t pgno, uint32_t overflow, bool is_
     }
 }
 
+/* Neighbours in the source are verified together, so that an unchanged block costs one CRC. */
+FALLIBLE bolt__rendered_verify(struct bolt_tx *tx, const uint8_t *data, bool is_leaf,
+                               const struct bolt_inode *inodes, uint32_t count)
+{
+    struct slice run = SLICE_EMPTY;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct slice parts[] = {
+            bolt__inode_key(&inodes[i]),
+            is_leaf ? slice_of(inodes[i].value, inodes[i].value_len) : SLICE_EMPTY,
+        };
+        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
+            if (parts[k].len > 0 && (uintptr_t)parts[k].data != (uintptr_t)run.data + run.len) {
+                TRY(bolt__verify_copy(tx, run, data));
+                data += run.len;
+                run = slice_of(parts[k].data, 0);
+            }
+            run.len += parts[k].len;
+        }
+    }
+    return bolt__verify_copy(tx, run, data);
+}
+
 /* How many of `inodes` go to the next page, and the bytes they take there, the seal's included. */
 static uint32_t part_length(const struct bolt_bucket *bucket, bool is_leaf,
                             const struct bolt_inode *inodes, uint32_t count, uint64_t left_size,
@@ -193,8 +215,8 @@ static uint32_t part_length(const struct bolt_bucket *bucket, bool is_leaf,
 }
 
 /* Writes the node's inodes to new pages and appends an entry for each to `parent`. */
-static void spill_parts(struct bolt_bucket *bucket, const struct bolt_node *node,
-                        struct bolt_node *parent)
+static FALLIBLE spill_parts(struct bolt_bucket *bucket, const struct bolt_node *node,
+                            struct bolt_node *parent)
 {
     struct bolt_tx *tx = bucket->tx;
     uint32_t page_size = tx->db->page_size;
@@ -210,6 +232,8 @@ static void spill_parts(struct bolt_bucket *bucket, const struct bolt_node *node
         uint64_t pgno = 0;
         uint8_t *data = bolt__page_allocate(tx, pages, &pgno);
         bolt__page_render(data, pgno, (uint32_t)(pages - 1), node->is_leaf, part, count, seal_len);
+        TRY(bolt__rendered_verify(tx, data + PAGE_HEADER_LEN + (size_t)count * ELEM_LEN + seal_len,
+                                  node->is_leaf, part, count));
         /* What is behind the last byte would carry old memory to the disk. */
         memset(data + size, 0, pages * page_size - size);
         if (seal_len > 0) {
@@ -226,6 +250,7 @@ static void spill_parts(struct bolt_bucket *bucket, const struct bolt_node *node
         }
         done += count;
     } while (done < node->count);
+    return ERR_OK;
 }
 
 /* Checks the keys of a branch: in a damaged file a child's keys may lie outside of what its branch
@@ -249,8 +274,7 @@ static FALLIBLE spill_node(struct bolt_bucket *bucket, const struct bolt_node *n
                            struct bolt_node *parent)
 {
     if (node->is_leaf) {
-        spill_parts(bucket, node, parent);
-        return ERR_OK;
+        return spill_parts(bucket, node, parent);
     }
     struct bolt_node *spilled = bolt__node_new(bucket->tx, false, node->count + 8);
     for (uint32_t i = 0; i < node->count; i++) {
@@ -262,8 +286,7 @@ static FALLIBLE spill_node(struct bolt_bucket *bucket, const struct bolt_node *n
         }
     }
     TRY(entries_check(bucket, spilled));
-    spill_parts(bucket, spilled, parent);
-    return ERR_OK;
+    return spill_parts(bucket, spilled, parent);
 }
 
 FALLIBLE bolt__spill_tree(struct bolt_bucket *bucket, uint64_t *root_out)
@@ -273,7 +296,7 @@ FALLIBLE bolt__spill_tree(struct bolt_bucket *bucket, uint64_t *root_out)
     while (entries->count > 1) {
         TRY(entries_check(bucket, entries));
         struct bolt_node *above = bolt__node_new(bucket->tx, false, 8);
-        spill_parts(bucket, entries, above);
+        TRY(spill_parts(bucket, entries, above));
         ASSERT(above->count < entries->count);
         entries = above;
     }

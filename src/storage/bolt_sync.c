@@ -10,6 +10,7 @@
  *   row of `from` only       deleted          row of both, different   put
  *   row of `to` only         put              bucket of both           walked, one level further in
  *
+ * The rows get new checksums in the target, so a side reads them from verified copies of its pages.
  * Between two steps nothing of the target is held: a step opens the bucket anew by its path. */
 #include "storage/bolt_sync.h"
 
@@ -19,15 +20,16 @@ struct side {
     struct bolt_bucket *bucket; /* NULL: nothing here */
     unsigned depth;             /* levels on the stack; 0: past the end */
     unsigned height;            /* levels of the whole tree */
-    struct slice last;          /* the key passed last */
+    struct buf last;            /* the key passed last */
     bool has_last;
     struct bolt_level level[BOLT_DEPTH_MAX];
+    struct buf page[BOLT_DEPTH_MAX]; /* of each level; kept until another page is entered there */
 };
 
 /* One bucket of both, or of `to` only. */
 struct frame {
     struct frame *outer;
-    struct slice name; /* in the transaction `to` */
+    struct slice name; /* in a page of the outer frame */
     struct side from;
     struct side to;
 };
@@ -100,6 +102,25 @@ static void settle(struct side *side)
     }
 }
 
+/* Replaces the page of a level that has just been read with a copy. */
+static FALLIBLE level_keep(struct side *side, unsigned depth)
+{
+    struct bolt_level *level = &side->level[depth];
+    struct slice source = slice_of(level->page, level->len);
+    buf_reset(&side->page[depth]);
+    uint8_t *copy = buf_extend(&side->page[depth], source.len);
+    level->page = copy;
+    return bolt__copy_verified(side->bucket->tx, source, copy);
+}
+
+static void side_fini(struct side *side)
+{
+    buf_fini(&side->last);
+    for (size_t i = 0; i < BOLT_DEPTH_MAX; i++) {
+        buf_fini(&side->page[i]);
+    }
+}
+
 static FALLIBLE side_open(struct side *side, struct bolt_bucket *bucket)
 {
     side->bucket = bucket;
@@ -108,6 +129,7 @@ static FALLIBLE side_open(struct side *side, struct bolt_bucket *bucket)
         return ERR_OK;
     }
     TRY(bolt__level_root(bucket, &side->level[0]));
+    TRY(level_keep(side, 0));
     side->level[0].index = 0;
     side->depth = 1;
     TRY(find_height(side));
@@ -128,6 +150,7 @@ static FALLIBLE side_enter(struct side *side)
     }
     struct bolt_level *level = &side->level[side->depth];
     TRY(bolt__level_child(side->bucket, side_top(side), level));
+    TRY(level_keep(side, side->depth));
     level->index = 0;
     side->depth++;
     settle(side);
@@ -139,13 +162,14 @@ static FALLIBLE side_pass(struct side *side, struct slice key)
 {
     if (stands_on_row(side)) {
         struct bolt_tx *tx = side->bucket->tx;
-        if (side->has_last && slice_cmp(side->last, key) >= 0) {
+        if (side->has_last && slice_cmp(buf_slice(&side->last), key) >= 0) {
             return bolt__tx_error(
                 tx, ERR_CORRUPT,
                 "%s: the database is corrupt: its B+tree pages have keys out of order",
                 tx->db->path);
         }
-        side->last = key;
+        buf_reset(&side->last);
+        buf_append_slice(&side->last, key);
         side->has_last = true;
     }
     side_top(side)->index++;
@@ -206,11 +230,18 @@ static FALLIBLE open_path(struct bolt_sync *sync, const struct frame *frame,
     return ERR_OK;
 }
 
-static FALLIBLE leave_bucket(struct bolt_sync *sync)
+static void frame_pop(struct bolt_sync *sync)
 {
     struct frame *frame = sync->inner;
     sync->inner = frame->outer;
+    side_fini(&frame->from);
+    side_fini(&frame->to);
     mem_free(frame);
+}
+
+static FALLIBLE leave_bucket(struct bolt_sync *sync)
+{
+    frame_pop(sync);
     if (sync->inner == NULL) {
         sync->is_done = true;
         return ERR_OK;
@@ -385,9 +416,7 @@ void bolt_sync_free(struct bolt_sync **sync)
         return;
     }
     while (done->inner != NULL) {
-        struct frame *frame = done->inner;
-        done->inner = frame->outer;
-        mem_free(frame);
+        frame_pop(done);
     }
     mem_free(done);
 }

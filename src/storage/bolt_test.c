@@ -680,14 +680,14 @@ TEST(bolt, the_last_page_of_a_split_has_two_rows_at_least)
     commit(&tx);
     tx = bolt_read_begin(db);
     struct bolt_page branch;
-    assert_int_equal(bolt__page_get(tx, bucket_of(tx, "b")->root, &branch), ERR_OK);
+    assert_int_equal(bolt__page_get(tx, bucket_of(tx, "b")->root, EXTENT_PAGE, &branch), ERR_OK);
     assert_int_equal(branch.count, 3);
     static const uint32_t counts[] = {4, 3, 2};
     for (uint32_t i = 0; i < 3; i++) {
         struct bolt_elem elem;
         struct bolt_page leaf;
         assert_true(bolt__page_elem(&branch, i, &elem));
-        assert_int_equal(bolt__page_get(tx, elem.pgno, &leaf), ERR_OK);
+        assert_int_equal(bolt__page_get(tx, elem.pgno, EXTENT_PAGE, &leaf), ERR_OK);
         assert_int_equal(leaf.count, counts[i]);
     }
     bolt_read_end(&tx);
@@ -710,7 +710,7 @@ TEST(bolt, no_old_memory_reaches_the_file)
     tx = bolt_read_begin(db);
     struct bolt_page page;
     struct bolt_elem elem;
-    assert_int_equal(bolt__page_get(tx, tx->meta.root, &page), ERR_OK);
+    assert_int_equal(bolt__page_get(tx, tx->meta.root, EXTENT_PAGE, &page), ERR_OK);
     assert_true(bolt__page_elem(&page, page.count - 1, &elem));
     const uint8_t *end = elem.value.data + elem.value.len;
     assert_true(end < page.data + page.len);

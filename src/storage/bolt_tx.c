@@ -1,4 +1,4 @@
-/* Transactions: pinning and publishing committed states, the order of a commit, and copies.
+/* Transactions: pinning and publishing committed states, and the order of a commit.
  *
  * A commit:
  *   1. rebalance and spill every changed bucket: page images in memory, the new root known
@@ -151,6 +151,7 @@ static void tx_free(struct bolt_tx *tx)
     bolt__scan_forget(tx);
     bolt__dirty_drop(tx);
     bolt__pages_drop(tx);
+    buf_fini(&tx->loading);
     map_fini(&tx->buckets);
     arena_fini(&tx->arena);
     mem_free(tx);
@@ -234,7 +235,8 @@ static FALLIBLE freelist_spill(struct bolt_tx *tx)
     }
     /* Allocating takes from the list, so this is enough, and perhaps a page too many. */
     uint64_t ids_max = bolt__free_count(&db->free) + 1;
-    uint64_t pages = (PAGE_HEADER_LEN + ids_max * 8 + db->page_size - 1) >> db->page_shift;
+    uint64_t len = PAGE_HEADER_LEN + ids_max * 8 + FREELIST_CHECKSUM_LEN;
+    uint64_t pages = (len + db->page_size - 1) >> db->page_shift;
     uint8_t *page = bolt__page_allocate(tx, pages, &tx->meta.freelist);
     memset(page, 0, pages << db->page_shift);
     bolt__hwm_lower(tx);
@@ -248,6 +250,9 @@ static FALLIBLE freelist_spill(struct bolt_tx *tx)
         ids += 8;
     }
     bolt__free_write(&db->free, ids);
+    if (!db->options.no_checksums) {
+        bolt__freelist_checksum_put(page, pages << db->page_shift);
+    }
     return ERR_OK;
 }
 
@@ -349,6 +354,11 @@ const char *bolt_tx_why(const struct bolt_tx *tx)
     return tx->why.text;
 }
 
+FALLIBLE bolt_tx_failure(const struct bolt_tx *tx, struct errbuf *why)
+{
+    return tx->err == ERR_OK ? ERR_OK : errf(why, tx->err, "%s", tx->damage.text);
+}
+
 struct bolt_bucket *bolt_root(struct bolt_tx *tx)
 {
     return tx->root;
@@ -367,71 +377,4 @@ uint64_t bolt_tx_size(const struct bolt_tx *tx)
 uint64_t bolt_tx_size_in_use(const struct bolt_tx *tx)
 {
     return (tx->meta.hwm - tx->view->free_pages) << tx->db->page_shift;
-}
-
-/* ---- copies -------------------------------------------------------------------------------- */
-
-/* The two meta pages of a copy: this state, and under it one with an older txid. */
-static void copy_metas(const struct bolt_tx *tx, uint64_t offset, uint8_t *out, size_t len)
-{
-    uint32_t page_size = tx->db->page_size;
-    uint8_t *pages = mem_zalloc((size_t)page_size * 2);
-    struct bolt_meta meta = tx->meta;
-    bolt__meta_encode(&meta, 0, pages);
-    meta.txid--;
-    bolt__meta_encode(&meta, 1, pages + page_size);
-    memcpy(out, pages + offset, len);
-    mem_free(pages);
-}
-
-FALLIBLE bolt_tx_read_at(struct bolt_tx *tx, uint64_t offset, void *out, size_t len,
-                         struct errbuf *why)
-{
-    ASSERT(!tx->is_writable);
-    ASSERT(offset <= bolt_tx_size(tx));
-    ASSERT(len <= bolt_tx_size(tx) - offset);
-    uint8_t *to = out;
-    uint64_t metas_len = (uint64_t)tx->db->page_size * 2;
-    if (offset < metas_len) {
-        size_t part = len < metas_len - offset ? len : (size_t)(metas_len - offset);
-        copy_metas(tx, offset, to, part);
-        offset += part;
-        to += part;
-        len -= part;
-    }
-    if (len == 0) {
-        return ERR_OK;
-    }
-    /* Not from the map: that would make the whole file resident. */
-    return file_pread_all(tx->db->file, to, len, offset, why);
-}
-
-static FALLIBLE copy_to(struct bolt_tx *tx, struct file *file, struct errbuf *why)
-{
-    const size_t step = (size_t)1 << 20;
-    uint8_t *data = mem_alloc(step);
-    enum err err = ERR_OK;
-    for (uint64_t at = 0; at < bolt_tx_size(tx) && err == ERR_OK; at += step) {
-        uint64_t left = bolt_tx_size(tx) - at;
-        size_t len = left < step ? (size_t)left : step;
-        err = bolt_tx_read_at(tx, at, data, len, why);
-        if (err == ERR_OK) {
-            err = file_pwrite(file, data, len, at, why);
-        }
-    }
-    mem_free(data);
-    return err == ERR_OK ? file_sync(file, why) : err;
-}
-
-FALLIBLE bolt_tx_write_file(struct bolt_tx *tx, const char *path, struct errbuf *why)
-{
-    struct file *file = NULL;
-    TRY(disk_open(tx->db->disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &file, why));
-    enum err err = copy_to(tx, file, why);
-    file_close(&file);
-    if (err != ERR_OK) {
-        struct errbuf ignored;
-        (void)!disk_unlink(tx->db->disk, path, &ignored);
-    }
-    return err;
 }

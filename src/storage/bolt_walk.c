@@ -2,8 +2,8 @@
  *
  * A level of the way is a page and the element taken in it. A find first looks at the element
  * behind the last one; then it leaves the levels that do not span the key, and goes down from the
- * one that does, or from the root. Within a state pages never change, so what was right stays
- * right.
+ * one that does, or from the root. Within a state pages never change, but the file can become corrupt
+ * under the map: a find verifies its row, and the way is dropped when the transaction's epoch ends.
  *
  * In a short walk the pages are the transaction's, as for a cursor. In a long one they are read
  * into memory of the walk's own: into the slots of two caches, one for branches, which are met
@@ -52,6 +52,7 @@ struct bolt_walk {
     bool is_cache_used; /* since that state was entered */
     size_t leaf_guess;  /* bytes; 0: one page */
     uint64_t pages_read;
+    uint64_t epoch; /* of the transaction, when the levels were verified */
 };
 
 struct bolt_walk *bolt_walk_new(void)
@@ -216,7 +217,7 @@ static FALLIBLE push(struct bolt_walk *walk, uint64_t pgno, bool is_long)
     if (is_long) {
         TRY(read_page(walk, level, pgno));
     } else {
-        TRY(bolt__page_get(tx, pgno, &level->page));
+        TRY(bolt__page_get(tx, pgno, EXTENT_ELEMENTS, &level->page));
     }
     walk->depth++;
     return ERR_OK;
@@ -304,6 +305,8 @@ static FALLIBLE find_from_top(struct bolt_walk *walk, struct slice key, bool is_
         TRY(push(walk, out->pgno, is_long));
     }
     if (!is_exact) {
+        const struct bolt_page *leaf = &top(walk)->page;
+        TRY(bolt__verify_mapped(walk->bucket->tx, slice_of(leaf->data, leaf->len)));
         return ERR_NOT_FOUND;
     }
     return bolt__page_elem(&top(walk)->page, top(walk)->index, out) ? ERR_OK
@@ -312,6 +315,10 @@ static FALLIBLE find_from_top(struct bolt_walk *walk, struct slice key, bool is_
 
 static FALLIBLE find(struct bolt_walk *walk, struct slice key, bool is_long, struct bolt_elem *out)
 {
+    if (walk->epoch != walk->bucket->tx->epoch) {
+        walk->epoch = walk->bucket->tx->epoch;
+        leave_all(walk);
+    }
     if (walk->depth == 0) {
         TRY(push_root(walk, is_long));
         return find_from_top(walk, key, is_long, out);
@@ -324,18 +331,39 @@ static FALLIBLE find(struct bolt_walk *walk, struct slice key, bool is_long, str
     return find_from_top(walk, key, is_long, out);
 }
 
-FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, struct slice *out)
+/* Finds a row, and verifies nothing of its key and value. */
+static FALLIBLE find_row(struct bolt_walk *walk, struct slice key, bool is_long,
+                         struct bolt_elem *out)
 {
-    struct bolt_elem elem = {0};
-    enum err err = find(walk, key, is_long, &elem);
+    enum err err = find(walk, key, is_long, out);
     if (err != ERR_OK) {
         leave_all(walk); /* the way may have ended anywhere */
         return err;
     }
-    if ((elem.flags & ELEM_IS_BUCKET) != 0) {
-        return ERR_NOT_FOUND;
-    }
+    return (out->flags & ELEM_IS_BUCKET) != 0 ? ERR_NOT_FOUND : ERR_OK;
+}
+
+FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, struct slice *out)
+{
+    struct bolt_elem elem = {0};
+    TRY(find_row(walk, key, is_long, &elem));
+    TRY(bolt__verify_mapped(walk->bucket->tx,
+                            slice_of(elem.key.data, elem.key.len + elem.value.len)));
     *out = elem.value;
+    return ERR_OK;
+}
+
+FALLIBLE bolt_walk_copy(struct bolt_walk *walk, struct slice key, size_t skip, size_t len,
+                        uint8_t *to, size_t *value_len_out)
+{
+    struct bolt_tx *tx = walk->bucket->tx;
+    struct bolt_elem elem = {0};
+    TRY(find_row(walk, key, true, &elem));
+    TRY(bolt__verify_mapped(tx, elem.key));
+    if (skip <= elem.value.len && len <= elem.value.len - skip) {
+        TRY(bolt__copy_verified(tx, slice_of(elem.value.data + skip, len), to));
+    }
+    *value_len_out = elem.value.len;
     return ERR_OK;
 }
 

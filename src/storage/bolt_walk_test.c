@@ -162,7 +162,7 @@ TEST(bolt_walk, damage_is_named_and_walked_around)
     struct bolt_elem second;
     struct bolt_bucket *bucket = NULL;
     assert_int_equal(bolt_bucket(bolt_root(tx), NAME, &bucket), ERR_OK);
-    assert_int_equal(bolt__page_get(tx, bucket->root, &branch), ERR_OK);
+    assert_int_equal(bolt__page_get(tx, bucket->root, EXTENT_PAGE, &branch), ERR_OK);
     assert_true(bolt__page_elem(&branch, 1, &second));
     put_le64(d->live.data + second.pgno * 1024, 77);
     unsigned failed = 0;
