@@ -12,7 +12,11 @@
  *  - After a restart the database is ahead for a moment, until raft knows again how far the log is
  *    committed. Then nothing is sent, and raft asks again.
  *
- * Compatibility: as etcd, whose Go members can be at the other end. */
+ * A corrupt page ends the transfer and then this member (backend_snapshot_end), so that a sound one
+ * leads. Any other failure may repeat as well, and each try reads the whole database: from the second
+ * failure in a row, Raft learns of it only after a growing delay.
+ *
+ * Compatibility: as etcd, whose Go members can be at the other end. Upstream retries without delay. */
 #include "server/server_priv.h"
 
 #include "base/planted.h"
@@ -21,6 +25,12 @@
 
 /* The log is no longer kept for a member that has its snapshot and makes no progress for so long. */
 #define KEPT_NS (30 * NS_PER_SEC)
+/* The delay after the second failed transfer in a row. It doubles up to the maximum, which is how
+ * long a member may wait after the cause is gone. */
+#define BACKOFF_MIN_NS (250 * NS_PER_MS)
+#define BACKOFF_MAX_NS (8 * NS_PER_SEC)
+/* Failures are forgotten if no transfer follows for this long. */
+#define FAILURES_KEPT_NS (60 * NS_PER_SEC)
 
 struct delivery {
     struct list link; /* server->deliveries */
@@ -33,32 +43,88 @@ struct delivery {
     struct raft_payload *document;
     raft_index needs_after; /* the member needs the entries after this one */
     mono_ns progressed_at;  /* when the transfer ended, or the member was last seen to advance */
+    unsigned failures;      /* of transfers to this member in a row */
+    bool has_failed;        /* it is over, and only remembers `failures` */
+    struct timer backoff;   /* reports the failure to Raft */
 };
 
 static void delivery_free(struct delivery *delivery)
 {
     list_del(&delivery->link);
+    timer_stop(delivery->server->loop, &delivery->backoff);
     server_pin_end(&delivery->pin);
     machine_document_free(&delivery->copy);
     raft_snapshot_unref(&delivery->message.snapshot);
     mem_free(delivery);
 }
 
+static void report_failure(struct timer *timer)
+{
+    const struct delivery *delivery = CONTAINER_OF(timer, struct delivery, backoff);
+    struct server *server = delivery->server;
+    if (!server->is_stopping) {
+        raft_report_snapshot(node_raft(server->node), delivery->message.to, false);
+        server__kick(server);
+    }
+}
+
+static uint64_t backoff_ns(unsigned failures)
+{
+    uint64_t ns = failures < 2 ? 0 : BACKOFF_MIN_NS;
+    for (unsigned i = 2; i < failures && ns < BACKOFF_MAX_NS; i++) {
+        ns *= 2;
+    }
+    return ns < BACKOFF_MAX_NS ? ns : BACKOFF_MAX_NS;
+}
+
+static void end_failed(struct delivery *delivery, uint64_t delay_ns)
+{
+    struct server *server = delivery->server;
+    server_pin_end(&delivery->pin);
+    raft_snapshot_unref(&delivery->message.snapshot);
+    delivery->has_failed = true;
+    delivery->progressed_at = loop_now(server->loop);
+    if (delay_ns == 0) {
+        raft_report_snapshot(node_raft(server->node), delivery->message.to, false);
+    } else if (!server->is_stopping) {
+        LOG_WARN(&server->log, "delaying the next database snapshot after repeated failures",
+                 log_hex("remote-peer-id", delivery->message.to),
+                 log_u64("failures", delivery->failures), log_duration("delay", (int64_t)delay_ns));
+        timer_start(server->loop, &delivery->backoff, loop_now(server->loop) + delay_ns);
+    }
+}
+
 static void on_sent(void *ctx, bool is_sent)
 {
     struct delivery *delivery = ctx;
     struct server *server = delivery->server;
-    struct raft *raft = node_raft(server->node);
-    if (is_sent) {
-        raft_report_snapshot_at(raft, delivery->message.to, delivery->message.snapshot->index);
-    } else {
-        raft_report_snapshot(raft, delivery->message.to, false);
+    if (!is_sent) {
+        end_failed(delivery, backoff_ns(++delivery->failures));
+        return;
     }
+    raft_report_snapshot_at(node_raft(server->node), delivery->message.to,
+                            delivery->message.snapshot->index);
     server_pin_end(&delivery->pin);
     delivery->progressed_at = loop_now(server->loop);
-    if (!is_sent) {
-        delivery_free(delivery);
+}
+
+static bool are_failures_stale(const struct delivery *delivery)
+{
+    return loop_now(delivery->server->loop) - delivery->progressed_at >= FAILURES_KEPT_NS;
+}
+
+/* Frees the failed deliveries to a member, and returns their count of failures. */
+static unsigned take_failures(struct server *server, raft_id to)
+{
+    unsigned failures = 0;
+    LIST_FOR_EACH (&server->deliveries, link) {
+        struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
+        if (delivery->has_failed && delivery->message.to == to) {
+            failures = are_failures_stale(delivery) ? 0 : delivery->failures;
+            delivery_free(delivery);
+        }
     }
+    return failures;
 }
 
 static void advance_message(struct delivery *delivery, raft_index index)
@@ -83,12 +149,12 @@ static void send_if_ready(struct delivery *delivery)
     }
     raft_index index = backend_snapshot_index(delivery->tx);
     if (index > server->machine->applied) {
-        on_sent(delivery, false);
+        end_failed(delivery, 0);
         return;
     }
     advance_message(delivery, index);
     if (!peers_send_snapshot(server->peers, &delivery->message, delivery->tx, on_sent, delivery)) {
-        on_sent(delivery, false);
+        end_failed(delivery, 0);
     } else if (server->observer.sending_snapshot != NULL) {
         server->observer.sending_snapshot(server->observer.ctx, delivery->message.to,
                                           bolt_tx_size(delivery->tx));
@@ -142,6 +208,8 @@ void server__deliver(struct server *server, const struct raft_message *message)
     }
     struct delivery *delivery = NEW(struct delivery);
     delivery->server = server;
+    delivery->failures = take_failures(server, message->to);
+    timer_init(&delivery->backoff, report_failure);
     delivery->message = *message;
     delivery->message.snapshot =
         raft_snapshot_new(machine->applied, machine->applied_term, &machine->conf_state, NULL);
@@ -200,7 +268,11 @@ raft_index server__delivered_from(struct server *server, raft_index wanted, bool
     raft_index from = UINT64_MAX;
     LIST_FOR_EACH (&server->deliveries, link) {
         struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
-        if (delivery->pin == NULL && !track_catch_up(delivery, wanted)) {
+        if (delivery->has_failed) {
+            if (are_failures_stale(delivery)) {
+                delivery_free(delivery);
+            }
+        } else if (delivery->pin == NULL && !track_catch_up(delivery, wanted)) {
             delivery_free(delivery);
         } else if (delivery->needs_after < from &&
                    (with_replicas || !server__is_replica(server, delivery->message.to))) {
