@@ -375,7 +375,12 @@ static FALLIBLE change_database(struct restore *r)
     struct bolt *db = NULL;
     struct bolt_tx *tx = NULL;
     TRY(bolt_open(r->disk, r->temporary, &options, &db, r->why));
-    enum err err = bolt_write_begin(db, &tx, r->why);
+    /* Opening has verified every page, unless the file lists its free pages. */
+    enum err err =
+        bolt_head(db).freelist == BOLT_NO_FREELIST ? ERR_OK : bolt_verify_pages(db, r->why);
+    if (err == ERR_OK) {
+        err = bolt_write_begin(db, &tx, r->why);
+    }
     if (err == ERR_OK) {
         r->why->text[0] = '\0';
         err = change_rows(r, tx);

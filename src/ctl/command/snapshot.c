@@ -5,6 +5,7 @@
 #include "cli/humanize.h"
 #include "ctl/download.h"
 #include "ctl/utl/utl_priv.h"
+#include "storage/bolt.h"
 
 #include <inttypes.h>
 
@@ -65,6 +66,14 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
     file_close(&download->file);
     if (download->has_failed) {
         return save_failed(ctl, part, &download->why);
+    }
+    /* The digest only covers the transfer, and not every server verifies the pages that it sends. */
+    struct errbuf problem;
+    if (bolt_check_file(disk, part, &problem) != ERR_OK) {
+        errf(&why, ERR_CORRUPT,
+             "the snapshot from %s failed verification: %s; save a snapshot from another member",
+             endpoint, problem.text);
+        return save_failed(ctl, part, &why);
     }
     humanize_bytes(download->digest.size, &size);
     LOG_INFO(&ctl->log, "fetched snapshot", log_str("endpoint", endpoint),

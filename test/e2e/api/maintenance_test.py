@@ -267,6 +267,52 @@ def a_page_that_rots_while_the_server_runs_is_found_by_the_scrub():
     equal(server.process.wait(60), 1)  # nor does it start with it
 
 
+def flip_a_value_that_has_been_read(server):
+    client = Client(server)
+    client.put_all((b"key/%06d" % i, b"%06d" % i * 80) for i in range(100))
+    snapshot(server)  # This commits and reads all of it.
+    must(client.kv("Range", range_request(b"key/000050")))
+    client.close()
+    with open(db(server), "r+b") as file:
+        for found in re.finditer(b"000050" * 80, file.read()):
+            os.pwrite(file.fileno(), b"9", found.start())
+
+
+@test
+def a_page_that_rots_after_it_was_read_is_neither_served_nor_copied():
+    saved = os.path.join(scratch("rot"), "saved.db")
+    for command in (["get", "key/000050"], ["defrag"], ["snapshot", "save", saved]):
+        server = Server().start()
+        flip_a_value_that_has_been_read(server)
+        server.process.expect_exit(1)
+        status, out, err = tool(ETCDCTL, "--endpoints", server.url, "--command-timeout=1s", *command, check=False)
+        assert status != 0 and "900050" not in out, (command, out, err)
+        equal(server.process.wait(60), 1)
+        contains(server.logged(), f"the database {db(server)} is corrupt")
+    equal(os.listdir(os.path.dirname(saved)), [])
+
+
+@test
+def snapshot_save_refuses_a_corrupt_page_under_a_valid_digest():
+    server = Server().start()
+    client = Client(server)
+    must(client.kv("Put", put_request(b"account", b"balance=1")))
+    client.close()
+    data = snapshot(server)[0].replace(b"balance=1", b"balance=9")
+    parts = [message(f3=data), message(f3=hashlib.sha256(data).digest())]
+    handler = grpc.unary_stream_rpc_method_handler(lambda request, context: iter(parts))
+    unverifying = grpc.server(concurrent.futures.ThreadPoolExecutor(1),
+                              [grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", {"Snapshot": handler})])
+    port = unverifying.add_insecure_port("127.0.0.1:0")
+    unverifying.start()
+    folder = scratch("unverified")
+    status, _, err = tool(ETCDCTL, f"--endpoints=127.0.0.1:{port}", "snapshot", "save", f"{folder}/saved.db", check=False)
+    unverifying.stop(None)
+    assert status != 0, err
+    contains(err, "has a checksum mismatch")
+    equal(os.listdir(folder), [])
+
+
 # ---- snapshots ---------------------------------------------------------------------------------------
 
 

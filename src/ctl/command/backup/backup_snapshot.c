@@ -4,6 +4,7 @@
 #include "backup/store.h"
 #include "client/client_rpc.h"
 #include "ctl/download.h"
+#include "storage/bolt.h"
 
 /* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
 #define AGAIN_MIN_POLLS 2
@@ -120,6 +121,7 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
         (snapshots->is_repair || !is_same_auth(&snapshots->info.auth, &snapshots->previous_auth))) {
         file->ms = next_second;
     }
+    TRY(bolt_check_file(disk, snapshots->part, why));
     TRY(backup_snapshot_label(disk, snapshots->part, file, why));
     buf_printf(&path, "%s/", snapshots->backup->path);
     backup_file_name(file, &path);
