@@ -41,6 +41,7 @@ if cmocka_dep.found()
     ['join', files('join_test.c'), sim_dep],
     ['bootstrap', files('bootstrap_test.c', 'cluster_fixture.c'), sim_dep],
     ['identity', files('identity_test.c', 'cluster_fixture.c'), sim_dep],
+    ['corruption', files('corruption_test.c', 'cluster_fixture.c'), sim_dep],
     ['roster', files('roster_test.c', 'cluster_fixture.c'), sim_dep],
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
