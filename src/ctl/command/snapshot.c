@@ -69,11 +69,16 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
     }
     /* The digest only covers the transfer, and not every server verifies the pages that it sends. */
     struct errbuf problem;
-    if (bolt_check_file(disk, part, &problem) != ERR_OK) {
+    enum err err = bolt_check_file(disk, part, &problem);
+    if (err == ERR_CORRUPT) {
         errf(&why, ERR_CORRUPT,
              "the snapshot from %s failed verification: %s; save a snapshot from another member",
              endpoint, problem.text);
         return save_failed(ctl, part, &why);
+    }
+    if (err != ERR_OK) { /* Some network file systems cannot lock or map a file. */
+        LOG_WARN(&ctl->log, "cannot verify the pages of the snapshot; only its digest was verified",
+                 log_str("path", part), log_error(problem.text));
     }
     humanize_bytes(download->digest.size, &size);
     LOG_INFO(&ctl->log, "fetched snapshot", log_str("endpoint", endpoint),
