@@ -27,8 +27,10 @@
 /* A block that loses its slot is verified once more in the same epoch. */
 #define RECENT_SLOTS 512
 
+typedef _Atomic(uint32_t) sum_cell;
+
 struct bolt_sums {
-    _Atomic(_Atomic(uint32_t) *) chunk[CHUNKS];
+    _Atomic(sum_cell *) chunk[CHUNKS];
 };
 
 /* Blocks of the map that have been verified, each with the epoch in which that was. */
@@ -60,19 +62,19 @@ void bolt__sums_free(struct bolt_sums **sums)
 }
 
 /* Returns NULL if the block has no entry yet. */
-static _Atomic(uint32_t) *sum_entry(const struct bolt_sums *sums, uint64_t pgno)
+static sum_cell *sum_entry(const struct bolt_sums *sums, uint64_t pgno)
 {
     uint64_t at = pgno / CHUNK_BLOCKS;
     if (at >= CHUNKS) {
         return NULL;
     }
-    _Atomic(uint32_t) *chunk = atomic_load_explicit(&sums->chunk[at], memory_order_acquire);
+    sum_cell *chunk = atomic_load_explicit(&sums->chunk[at], memory_order_acquire);
     return chunk == NULL ? NULL : &chunk[pgno % CHUNK_BLOCKS];
 }
 
 uint32_t bolt__sums_get(const struct bolt_sums *sums, uint64_t pgno)
 {
-    _Atomic(uint32_t) *entry = sum_entry(sums, pgno);
+    sum_cell *entry = sum_entry(sums, pgno);
     return entry == NULL ? 0 : atomic_load_explicit(entry, memory_order_acquire);
 }
 
@@ -82,8 +84,8 @@ static void sum_store(struct bolt_sums *sums, uint64_t pgno, uint32_t sum)
         return;
     }
     if (sum_entry(sums, pgno) == NULL) {
-        _Atomic(uint32_t) *none = NULL;
-        _Atomic(uint32_t) *added = mem_array(CHUNK_BLOCKS, sizeof(added[0]));
+        sum_cell *none = NULL;
+        sum_cell *added = mem_array(CHUNK_BLOCKS, sizeof(added[0]));
         if (!atomic_compare_exchange_strong(&sums->chunk[pgno / CHUNK_BLOCKS], &none, added)) {
             mem_free(added);
         }
@@ -93,7 +95,7 @@ static void sum_store(struct bolt_sums *sums, uint64_t pgno, uint32_t sum)
 
 void bolt__sums_clear(struct bolt_sums *sums, uint64_t pgno)
 {
-    _Atomic(uint32_t) *entry = sum_entry(sums, pgno);
+    sum_cell *entry = sum_entry(sums, pgno);
     if (entry != NULL) {
         atomic_store_explicit(entry, 0, memory_order_relaxed);
     }
