@@ -657,7 +657,7 @@ TEST(corruption, a_flipped_bit_is_never_served_laundered_or_spread)
     unsigned failures = 0;
     const char *bug = getenv("SIM_BUG");
     assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && failures < (bug == NULL ? 10 : 1); seed++) {
+    for (uint64_t seed = first; seed < first + count && failures < (bug == NULL ? 10 : 2); seed++) {
         struct run *run = run_new(seed, &totals);
         for (unsigned i = 0; i < EPISODES && !has_failed(run); i++) {
             run_episode(run);

@@ -22,6 +22,8 @@ PLACEMENT_BUGS = ["priority_no_backoff", "priority_ignores_links", "hold_not_sha
 SIMULATION_BUGS = {
     "bootstrap": {"silence_is_empty": "different clusters", "plan_unconfirmed": "different clusters",
                   "rollback_ignored": "does not become whole"},
+    "corruption": {"rewrite_unverified": "a wrong", "read_trusts_check": "a client got a wrong value",
+                   "snapshot_unverified": "corrupt"},
     "identity": {"replace_unproven": "has lost its voter", "replace_heard": "has lost its voter",
                  "join_taken_name": "has added itself", "join_ignores_list": "the other cluster",
                  "join_ignores_token": "the other cluster"},
@@ -105,6 +107,11 @@ def check_simulation(name: str, test_name: str, seeds: int, quick_bugs: list[str
 @test
 def bootstraps_go_well_and_their_planted_bugs_are_found() -> None:
     check_simulation("bootstrap", "there_is_one_cluster", 5000 if long_form() else 100, ["silence_is_empty"])
+
+
+@test
+def flipped_bits_do_not_spread_and_their_planted_bugs_are_found() -> None:
+    check_simulation("corruption", "a_flipped_bit", 5000 if long_form() else 0, list(SIMULATION_BUGS["corruption"]))
 
 
 @test
