@@ -23,10 +23,11 @@
 #include "server/duty/divergence.h"
 #include "server/duty/duties.h"
 
-static bool is_etcdc(const struct server *server, raft_id id)
+/* A member that has not connected yet gets messages through the pipeline, and may run either program. */
+static bool is_upstream(const struct server *server, raft_id id)
 {
     struct peer_program program;
-    return peers_program(server->peers, id, &program) && program.is_etcdc;
+    return peers_program(server->peers, id, &program) && !program.is_etcdc;
 }
 
 static bool only_reports(const struct server *server)
@@ -109,15 +110,21 @@ bool comparison_has_doubt(const struct server *server)
 
 /* ---- digests --------------------------------------------------------------------------------- */
 
-/* Starts a new session if the term or the connection has changed. Voters that were reverted can reach the same
- * term again, but they cannot keep a connection. */
+static void begin_session(struct comparison *comparison)
+{
+    struct comparison_follower *follower = &comparison->follower;
+    follower->session_began = loop_now(comparison->server->loop);
+    follower->session_commit = server_commit_index(comparison->server);
+    follower->has_heartbeat = follower->is_verified = follower->has_sample = false;
+}
+
+/* Voters that were reverted can reach the same term again. A new connection usually reveals that before their first
+ * heartbeat does, which a leader that is the only voter need not send for a read. */
 static void track_session(struct comparison *comparison, raft_id leader, raft_term term)
 {
-    const struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
     mono_ns connected_at = 0;
-    struct raft_status raft;
-    (void)peers_active_since(server->peers, leader, &connected_at);
+    (void)peers_active_since(comparison->server->peers, leader, &connected_at);
     if (follower->term == term && follower->connected_at == connected_at) {
         return;
     }
@@ -125,11 +132,8 @@ static void track_session(struct comparison *comparison, raft_id leader, raft_te
         *follower = (struct comparison_follower){.term = term};
         comparison->wants_check |= comparison->standing != STANDING_SOUND;
     }
-    raft_status(node_raft(server->node), &raft);
     follower->connected_at = connected_at;
-    follower->session_began = loop_now(server->loop);
-    follower->session_commit = raft.hard_state.commit;
-    follower->has_heartbeat = follower->is_verified = follower->has_sample = false;
+    begin_session(comparison);
 }
 
 static void set_relation(struct comparison *comparison, enum relation relation)
@@ -202,7 +206,7 @@ bool comparison_holds_reads(struct server *server)
         return true;
     }
     /* A leader that is slow to apply has no sample that is recent enough, and must not stop all reads. */
-    return !follower->is_verified && is_etcdc(server, leader) &&
+    return !follower->is_verified && !is_upstream(server, leader) &&
            loop_now(server->loop) - follower->session_began < server__election_ns(server);
 }
 
@@ -265,6 +269,10 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
     struct comparison_follower *follower = &comparison->follower;
     const struct state_hash *own = digests_state_hash(server->digests);
     comparison__set_disputed(comparison, (notice->flags & NOTICE_DISPUTED) != 0);
+    if (follower->incarnation != 0 && follower->incarnation != notice->incarnation) {
+        begin_session(comparison);
+    }
+    follower->incarnation = notice->incarnation;
     follower->has_heartbeat = (notice->flags & NOTICE_PRESENT) != 0;
     if (!follower->has_heartbeat) {
         follower->is_verified = true;
@@ -336,7 +344,7 @@ struct raft_payload *comparison_payload(struct server *server, const struct raft
 {
     struct comparison *comparison = server->comparison;
     const struct raft *raft = node_raft(server->node);
-    if (!is_etcdc(server, message->to) || message->term != raft_current_term(raft)) {
+    if (is_upstream(server, message->to) || message->term != raft_current_term(raft)) {
         return NULL;
     }
     if (message->type == RAFT_MSG_HEARTBEAT && raft_get_state(raft) == RAFT_LEADER) {
@@ -401,6 +409,7 @@ static void comparison_load(struct server *server)
     struct comparison *comparison = NEW(struct comparison);
     struct metrics *metrics = server->options.metrics;
     comparison->server = server;
+    comparison->incarnation = env_random_u64(server->options.env) | 1;
     comparison->outvoted_metric =
         metrics_gauge(metrics, "etcdc_server_data_inconsistent",
                       "1 if this member's data differs from that of the majority of voters.", "");

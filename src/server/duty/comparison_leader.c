@@ -182,6 +182,7 @@ struct notice comparison__notice(struct comparison *comparison)
     raft_status(node_raft(server->node), &raft);
     struct notice notice = {
         .flags = NOTICE_PRESENT,
+        .incarnation = comparison->incarnation,
         .last_index = raft.last_index,
         .check_id = leader->check_id,
         .check_index = leader->check_index,

@@ -6,7 +6,7 @@
 
 /* A heartbeat and its response each carry one of the following two structures as the payload of a single entry:
  * little-endian 64-bit words, without the zero words at the end. Unknown words and flags are ignored. Upstream
- * members are not sent any, and earlier releases ignore the entry. A state hash of 0 stands for none. */
+ * etcd and earlier releases ignore the entry. A state hash of 0 stands for none. */
 
 enum notice_flag {
     NOTICE_PRESENT = 1 << 0,
@@ -18,7 +18,8 @@ enum notice_flag {
 /* The leader sends this in a heartbeat. */
 struct notice {
     uint64_t flags;
-    uint64_t last_index; /* This is the end of the leader's log. */
+    uint64_t incarnation; /* The leader's process has chosen this random number. */
+    uint64_t last_index;  /* This is the end of the leader's log. */
     uint64_t sample_index;
     uint64_t sample_digest;
     uint64_t check_id; /* The newest state check of this term has this random ID; 0: none. */
@@ -77,7 +78,8 @@ struct comparison_follower {
     bool has_rebased;
     bool is_in_majority;
 
-    /* A session lasts while the term and the connection to the leader stay the same. */
+    /* A session lasts while the term, the leader's process and the connection to it stay the same. */
+    uint64_t incarnation; /* This is 0 until the first heartbeat. */
     mono_ns connected_at;
     mono_ns session_began;
     raft_index session_commit; /* This member had committed this entry before the session. */
@@ -93,6 +95,7 @@ enum standing {
 
 struct comparison {
     struct server *server;
+    uint64_t incarnation;
     enum standing standing;
     bool is_disputed;
     bool wants_check;
