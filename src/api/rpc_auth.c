@@ -197,7 +197,11 @@ void api__password_digest(const struct api *api, struct slice stored, const char
     sha256_free(&sha);
 }
 
-/* What there is to hash; STATUS_OK with *out NULL: nothing. */
+/* Sets *out to the password to hash or compare, or to NULL if there is none.
+ *
+ * Compatibility: the two requests treat an empty password differently. UserAdd hashes it like any
+ * other and ignores hashedPassword. UserChangePassword stores hashedPassword instead, and if that is
+ * empty too, no password matches. test/e2e/auth/password_test.py compares every combination. */
 static enum status password_of(struct api *api, struct server_request *request,
                                struct slice *stored, const char **out)
 {
@@ -211,7 +215,8 @@ static enum status password_of(struct api *api, struct server_request *request,
         const Etcdserverpb__AuthUserAddRequest *add = request->message;
         *out = add->options != NULL && add->options->no_password ? NULL : add->password;
     } else {
-        *out = ((const Etcdserverpb__AuthUserChangePasswordRequest *)request->message)->password;
+        const Etcdserverpb__AuthUserChangePasswordRequest *change = request->message;
+        *out = change->password[0] == 0 ? NULL : change->password;
     }
     return status;
 }
@@ -237,6 +242,10 @@ static bool is_settled(struct password_turn *turn)
     }
     if (status == STATUS_OK && password->password != NULL) {
         return false;
+    }
+    if (status == STATUS_OK && request->kind == REQUEST_USER_ADD) {
+        /* A password that accompanies no_password has no effect, and must not reach the WAL. */
+        replace_password(request, SLICE_EMPTY);
     }
     finish(password, status);
     return true;

@@ -45,16 +45,42 @@ FALLIBLE password_hash(const char *password, unsigned cost, const uint8_t salt[P
     return hashed == NULL ? ERR_INVALID : ERR_OK;
 }
 
+/* A bcrypt text is "$2a$10$", 22 characters of salt and 31 of digest. */
+enum { COST_AND_SALT_LEN = 3 + 22, DIGEST_LEN = 31 };
+
+/* Appends the setting for crypt_r() and finds the digest. Returns false if `hashed` is not bcrypt.
+ *
+ * An administrator can store any bytes as a hash, and crypt_r() alone would also accept DES or MD5.
+ * Compatibility: Go's bcrypt ignores the minor version, the separators after it, and trailing bytes. */
+static bool hash_parse(struct slice hashed, struct buf *setting, struct slice *digest_out)
+{
+    if (hashed.len < 3 || hashed.data[0] != '$' || hashed.data[1] > '2') {
+        return false;
+    }
+    size_t version_len = hashed.data[2] == '$' ? 3 : 4;
+    if (hashed.len < version_len + COST_AND_SALT_LEN + DIGEST_LEN) {
+        return false;
+    }
+    const uint8_t *cost = hashed.data + version_len;
+    buf_append_str(setting, hashed.data[2] == 'a' ? "$2a$" : "$2b$");
+    buf_append(setting, cost, 2);
+    buf_append_byte(setting, '$');
+    buf_append(setting, cost + 3, COST_AND_SALT_LEN - 3);
+    *digest_out = slice_of(cost + COST_AND_SALT_LEN, DIGEST_LEN);
+    return true;
+}
+
 bool password_fits(const char *password, struct slice hashed)
 {
     struct buf setting = {0};
+    struct slice digest = SLICE_EMPTY;
     struct crypt_data *data = NEW(struct crypt_data);
-    buf_append_slice(&setting, hashed);
-    const char *again = run(password, buf_cstr(&setting), data);
-    bool is_long_enough = again != NULL && strlen(again) == hashed.len;
-    unsigned difference = !is_long_enough;
-    for (size_t i = 0; is_long_enough && i < hashed.len; i++) {
-        difference |= (unsigned)((uint8_t)again[i] ^ hashed.data[i]);
+    const char *again =
+        hash_parse(hashed, &setting, &digest) ? run(password, buf_cstr(&setting), data) : NULL;
+    bool is_complete = again != NULL && strlen(again) == setting.len + DIGEST_LEN;
+    unsigned difference = !is_complete;
+    for (size_t i = 0; is_complete && i < digest.len; i++) {
+        difference |= (unsigned)((uint8_t)again[setting.len + i] ^ digest.data[i]);
     }
     buf_fini(&setting);
     mem_free(data);

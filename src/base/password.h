@@ -17,7 +17,8 @@
 /* Appends. ERR_INVALID: the cost makes no sense. */
 FALLIBLE password_hash(const char *password, unsigned cost, const uint8_t salt[PASSWORD_SALT_LEN],
                        struct buf *out);
-/* Is it the one that `hashed` was made from? Compared in constant time. */
+/* Is it the one that `hashed` was made from? Compared in constant time. No password fits a
+ * text that is not bcrypt. */
 bool password_fits(const char *password, struct slice hashed);
 
 #endif

@@ -42,3 +42,15 @@ TEST(password, the_longest_that_etcd_takes_has_a_hash)
     assert_int_equal(out.len, 60);
     buf_fini(&out);
 }
+
+TEST(password, only_bcrypt_hashes_match)
+{
+#define COST_SALT_DIGEST "10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"
+    assert_true(password_fits("allmine", SLICE("$2y$" COST_SALT_DIGEST)));
+    assert_true(password_fits("allmine", SLICE("$2$" COST_SALT_DIGEST)));
+    assert_true(password_fits("allmine", SLICE("$2b$" COST_SALT_DIGEST "\n")));
+    assert_false(password_fits("allmine", SLICE("$3a$" COST_SALT_DIGEST)));
+    assert_false(password_fits("allmine", SLICE("$2a$10$XajjQvNhvvRt5GSeFk1xFe")));
+    assert_false(password_fits("allmine", SLICE("ab2fQOvPRo9Uk")));
+    assert_false(password_fits("allmine", SLICE("$1$salt$ZhKNmpuu18KqvThGHA0y41")));
+}

@@ -421,6 +421,16 @@ TEST(ctl, a_password_that_is_not_there_is_asked_for)
     fini(&terminal);
 }
 
+TEST(ctl, an_empty_new_password_is_refused_at_the_prompt)
+{
+    struct screen terminal = {.password = ""};
+    run(&terminal, "user|add|ann|--endpoints=127.0.0.1:1");
+    assert_string_equal(buf_cstr(&terminal.err), "Error: empty password\n");
+    run(&terminal, "user|passwd|ann|--endpoints=127.0.0.1:1");
+    assert_string_equal(buf_cstr(&terminal.err), "Error: empty password\n");
+    fini(&terminal);
+}
+
 /* ---- transactions ------------------------------------------------------------------------ */
 
 TEST(ctl, a_transaction_that_cannot_be_read_is_code_3)

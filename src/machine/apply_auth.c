@@ -79,6 +79,20 @@ enum status machine__apply_auth_disable(struct machine *machine, const void *mes
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
+/* Compatibility: Go's decoder skips line breaks, which base64(1) puts into a hash. */
+static FALLIBLE decode_base64_lines(const char *text, struct buf *out)
+{
+    struct buf joined = {0};
+    for (; *text != 0; text++) {
+        if (*text != '\r' && *text != '\n') {
+            buf_append_byte(&joined, (uint8_t)*text);
+        }
+    }
+    enum err err = base64_decode(buf_slice(&joined), out);
+    buf_fini(&joined);
+    return err;
+}
+
 /* The bcrypt text, which travels in base64. Members of 3.4 put the password itself into the log, and
  * each makes a salt of its own. Ours make the same one: of what no other entry has. */
 static bool decode_hash(const struct machine *machine, const char *hashed, const char *password,
@@ -91,7 +105,7 @@ static bool decode_hash(const struct machine *machine, const char *hashed, const
            salt);
     bool is_good = hashed[0] == 0 && password[0] != 0
                        ? password_hash(password, PLAINTEXT_BCRYPT_COST, salt, &bytes) == ERR_OK
-                       : base64_decode(slice_str(hashed), &bytes) == ERR_OK;
+                       : decode_base64_lines(hashed, &bytes) == ERR_OK;
     out->data = arena_dup(arena, bytes.data, bytes.len);
     out->len = bytes.len;
     buf_fini(&bytes);

@@ -85,12 +85,15 @@ static int new_password(const struct command_call *call, const char *user, char 
         return password_line(ctl, out);
     }
     int code = ask_once(ctl, arena_printf(&ctl->arena, "Password of %s: ", user), out);
+    if (code == CTL_OK && (*out)[0] == 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "empty password");
+    }
     if (code == CTL_OK) {
         code = ask_once(
             ctl, arena_printf(&ctl->arena, "Type password of %s again for confirmation: ", user),
             &again);
     }
-    if (code == CTL_OK && again[0] == 0 && (*out)[0] != 0) {
+    if (code == CTL_OK && again[0] == 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "the password was not entered a second time; to read it once from "
                          "standard input, use --interactive=false");
