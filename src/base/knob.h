@@ -26,6 +26,7 @@ struct knobs {
     uint64_t compaction_debt;
     uint64_t retained_bytes;
     uint64_t read_ahead_bytes;
+    uint64_t watch_window_rows;
 };
 
 #ifdef PLANTED_BUGS
