@@ -261,7 +261,11 @@ static void expect_events(const char *const *told, size_t count, const char *wro
 TEST(check_watch, all_events_in_order_are_right)
 {
     expect_events((const char *[]){"a1", "b1", "a2", "b"}, 4, NULL);
-    expect_events((const char *[]){"a1", "b1"}, 2, NULL); /* the others may follow */
+    struct world world;
+    open_world(&world);
+    struct check_watch watch = watch_all(&world);
+    check_events(&world, &watch, (const char *[]){"a1", "b1"}, 2, 2); /* the others may follow */
+    expect_and_close(&world, NULL);
 }
 
 TEST(check_watch, what_is_left_out_doubled_torn_or_late_is_found)
@@ -270,6 +274,8 @@ TEST(check_watch, what_is_left_out_doubled_torn_or_late_is_found)
     expect_events((const char *[]){"a1", "b1", "a2", "a2"}, 4, "the next event is delete b");
     expect_events((const char *[]){"b1", "a1"}, 2, "the next event is put a=1");
     expect_events((const char *[]){"a1"}, 1, "is told a part of revision 2");
+    expect_events((const char *[]){"a1", "b1"}, 2,
+                  "it knows all up to revision 4, but not of a at 3");
     expect_events(NULL, 0, "it knows all up to revision 4, but not of a at 2");
     struct world world;
     open_world(&world);

@@ -93,7 +93,7 @@ void check_watch_response(struct check_watch *watch, const Etcdserverpb__WatchRe
         verdict_fail(watch->verdict, "%s is told a part of revision %lld", watch->who,
                      (long long)next->revision);
     }
-    if (response->n_events == 0 && next->revision <= revision) {
+    if (next->revision <= revision) {
         verdict_fail(watch->verdict,
                      "%s is told that it knows all up to revision %lld, but not of %.*s at %lld",
                      watch->who, (long long)revision, SHOWN(next->key), (long long)next->revision);

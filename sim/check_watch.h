@@ -4,7 +4,8 @@
  *   ordered       by revision and place in it
  *   unique        nothing twice
  *   atomic        a revision at once
- *   bookmarkable  behind a progress notification comes nothing that is older
+ *   bookmarkable  no event at or below the revision in a response's header follows that response;
+ *                 upstream promises this only for progress notifications
  *   resumable     a lost connection makes no difference
  *   reliable      nothing is left out
  *   prev_kv       what was there before

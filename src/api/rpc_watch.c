@@ -8,6 +8,10 @@
  * The order on a stream: "created" comes before any event of its watcher, and after "canceled"
  * comes nothing; the hub calls nobody from inside watch_create().
  *
+ * A client may resume after the header's revision of any response but "created". That one names the
+ * store's revision even for a start in the past, as in upstream etcd, because clients compare the two
+ * to detect a start in the future. The fragments of a response share its header.
+ *
  * A call ends when the client leaves, when a member without a leader may not serve it (hasleader),
  * or when the process stops. That the client has closed its side does not end it, as in etcd. */
 #include "api/rpc_priv.h"
@@ -421,11 +425,14 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     send_timed(w, &reply, w->watch->times.control);
 }
 
+/* Compatibility: upstream names the current revision even if the watcher lags, and a client that resumes
+ * after it would lose the undelivered events. */
 static void cancel(struct watch_call *w, const Etcdserverpb__WatchCancelRequest *message)
 {
+    int64_t delivered = watch_delivered_revision(w->stream, message->watch_id);
     if (watch_cancel(w->stream, message->watch_id)) {
         struct watch_reply reply = {
-            .header = server_header(w->watch->api->server),
+            .header = header_at(w->watch, delivered),
             .id = message->watch_id,
             .canceled = true,
         };

@@ -100,6 +100,7 @@
     X(hasty_election, "followers campaign as soon as connections to the leader break")             \
     /* Watches and clients. */                                                                     \
     X(progress_early, "a progress notification overtakes events")                                  \
+    X(watch_header_ahead, "a partial batch of events names the current revision")                  \
     X(watch_resumes_early, "a watch that goes on is told its last revision again")                 \
     X(resend_writes, "a client sends a write again that may have been done")                       \
     X(lock_unasked, "who waits for a lock takes it when the one before it gives up waiting")

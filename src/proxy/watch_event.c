@@ -17,6 +17,9 @@ enum {
  * request, and 512 KiB around it. */
 #define FRAGMENT_MAX ((size_t)2 * 1024 * 1024)
 #define HEAD_MAX ((size_t)128) /* of a message before its events */
+/* Upstream etcd cuts a response at this many revisions (watchBatchMaxRevs), but still names its current
+ * revision in the header. A client that resumed after that revision would lose the remaining events. */
+#define UPSTREAM_BATCH_REVISIONS 1000
 
 /* Events, encoded; shared by those who are being sent them. */
 struct news_body {
@@ -61,17 +64,31 @@ static struct news_body *body_new(const struct watch_news *news, unsigned flags,
     return body;
 }
 
+static size_t count_revisions(const Etcdserverpb__WatchResponse *response)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < response->n_events; i++) {
+        count += i == 0 ||
+                 response->events[i]->kv->mod_revision != response->events[i - 1]->kv->mod_revision;
+    }
+    return count;
+}
+
 void watch_news_init(struct watch_news *news, const Etcdserverpb__WatchResponse *response)
 {
     *news = (struct watch_news){.response = response};
-    if (response->header != NULL) {
-        size_t size = pb_size(response->header);
-        uint8_t *at = buf_extend(&news->header, pbwire_bytes_size(RESPONSE_HEADER, size));
-        pb_put(pbwire_put_head(at, RESPONSE_HEADER, size), size, response->header);
-    }
     if (response->n_events > 0) {
         news->first = response->events[0]->kv->mod_revision;
         news->last = response->events[response->n_events - 1]->kv->mod_revision;
+    }
+    if (response->header != NULL) {
+        Etcdserverpb__ResponseHeader header = *response->header;
+        if (count_revisions(response) == UPSTREAM_BATCH_REVISIONS) {
+            header.revision = news->last;
+        }
+        size_t size = pb_size(&header);
+        uint8_t *at = buf_extend(&news->header, pbwire_bytes_size(RESPONSE_HEADER, size));
+        pb_put(pbwire_put_head(at, RESPONSE_HEADER, size), size, &header);
     }
 }
 

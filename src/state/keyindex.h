@@ -132,6 +132,11 @@ typedef bool keyindex_rev_fn(void *ctx, struct revision rev, bool is_tombstone);
 void keyindex_revisions(const struct keyindex *index, struct slice key, int64_t from,
                         keyindex_rev_fn *each, void *ctx);
 
+/* Returns false only if the index has no revision above `since` of any key in `range`. The search is
+ * bounded, so true may be a guess. */
+bool keyindex_may_have_changed(const struct keyindex *index, const struct key_range *range,
+                               int64_t since);
+
 /* A walk that forgets what compaction at main revision `compact` does not keep. It keeps of each key
  * the newest revision <= compact when that is a put, or a tombstone exactly at it. Embed it, set the
  * first two; it may be kept over changes of the index that are above `compact`. */

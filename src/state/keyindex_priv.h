@@ -1,6 +1,6 @@
 /* Inside the key index: records and nodes. Shared by keyindex.c (the tree), keyindex_node.c (one
- * node of it), keyindex_record.c (the revisions of one key), keyindex_compact.c and keyindex_image.c
- * only. */
+ * node of it), keyindex_record.c (the revisions of one key), keyindex_changed.c,
+ * keyindex_compact.c and keyindex_image.c only. */
 #ifndef STATE_KEYINDEX_PRIV_H
 #define STATE_KEYINDEX_PRIV_H
 

@@ -381,3 +381,27 @@ TEST(keyindex, random_operations_equal_the_model)
     }
     mem_free(data);
 }
+
+TEST(keyindex, a_range_has_changed_if_one_of_its_keys_has)
+{
+    enum { KEYS = 20000, STRIDE = 7919 };
+    struct keyindex *index = keyindex_new();
+    const struct key_range before = key_range_of(SLICE("a"), SLICE("k12345"));
+    const struct key_range after = key_range_of(SLICE("k12346"), slice_of("", 1));
+    const struct key_range around = key_range_of(SLICE("k0"), SLICE("k2"));
+    const struct key_range exact = key_range_of(SLICE("k12345"), SLICE_EMPTY);
+    assert_false(keyindex_may_have_changed(index, &around, 0));
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "k%05u", i * STRIDE % KEYS);
+        put(index, key, 2);
+    }
+    delete (index, "k12345", 3);
+    assert_true(keyindex_may_have_changed(index, &before, 1));
+    assert_false(keyindex_may_have_changed(index, &before, 2));
+    assert_false(keyindex_may_have_changed(index, &after, 2));
+    assert_true(keyindex_may_have_changed(index, &around, 2));
+    assert_true(keyindex_may_have_changed(index, &exact, 2));
+    assert_false(keyindex_may_have_changed(index, &around, 3));
+    keyindex_free(&index);
+}

@@ -1,6 +1,7 @@
 state_lib = static_library('state', files(
   'auth.c',
   'keyindex.c',
+  'keyindex_changed.c',
   'keyindex_compact.c',
   'keyindex_image.c',
   'keyindex_node.c',

@@ -248,6 +248,10 @@ void mvcc_history_from(struct mvcc *store, struct revision from, mvcc_history_fn
 void mvcc_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_history_fn *each,
                       void *ctx);
 
+/* Returns false only if no key of `range` was put or deleted after revision `since`. It reads no rows,
+ * and true may be a guess. */
+bool mvcc_may_have_changed(const struct mvcc *store, const struct key_range *range, int64_t since);
+
 /* These two stop at a row that is not in memory, and add what to prefetch to `cold`. */
 void mvcc_try_history(struct mvcc *store, struct revision from, mvcc_history_fn *each, void *ctx,
                       struct read_list *cold);

@@ -52,6 +52,13 @@ void mvcc_try_history(struct mvcc *store, struct revision from, mvcc_history_fn 
     }
 }
 
+bool mvcc_may_have_changed(const struct mvcc *store, const struct key_range *range, int64_t since)
+{
+    /* Compaction removes deleted keys from the index. */
+    return since < mvcc_compact_revision(store) ||
+           keyindex_may_have_changed(store->index, range, since);
+}
+
 /* ---- one key --------------------------------------------------------------------------------- */
 
 static void prefetch_revision(struct history *history, struct revision rev)

@@ -322,6 +322,19 @@ FALLIBLE watch_create(struct watch_stream *stream, const struct watch_request *r
     return ERR_OK;
 }
 
+int64_t watch_delivered_revision(const struct watch_stream *stream, watch_id id)
+{
+    const struct watcher *watcher = watcher_find(stream, id);
+    if (watcher == NULL) {
+        return 0;
+    }
+    int64_t revision = watcher->next - 1;
+    if (watcher->state == WATCHER_SYNCED && revision < stream->hub->flushed) {
+        revision = stream->hub->flushed;
+    }
+    return watch__complete_through(watcher, revision);
+}
+
 bool watch_cancel(struct watch_stream *stream, watch_id id)
 {
     struct watcher *watcher = watcher_find(stream, id);

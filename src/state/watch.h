@@ -11,8 +11,9 @@
  *   - every event of its keys from its start revision on, each once, in the order of revisions;
  *   - all events of one revision in one batch;
  *   - a batch's or a progress note's `revision` R says that all its events up to R have been
- *     delivered, or are in this very batch (for a batch of one that is behind: that R is the
- *     store's, which etcd tells there, too);
+ *     delivered, or are in this very batch, so a client can resume at R + 1. R is the store's
+ *     revision, as in upstream etcd, unless the watcher's range may have changes that are still
+ *     to be delivered;
  *   - when compaction takes what it has not seen, it ends with canceled(), and never skips. At the
  *     compact revision itself deletes are still there; of a key that one transaction changed twice
  *     only the later change is, as in etcd.
@@ -196,6 +197,9 @@ struct watch_request {
  * ERR_TOO_LARGE   over a limit of the stream, or of all */
 FALLIBLE watch_create(struct watch_stream *stream, const struct watch_request *request,
                       watch_id *id_out, const char **why_out);
+/* Returns the revision up to which the watcher has been sent all its events, in the sense of a batch's
+ * `revision`; 0 if the stream has no such watcher. */
+int64_t watch_delivered_revision(const struct watch_stream *stream, watch_id id);
 /* False when the stream has no such watcher. */
 bool watch_cancel(struct watch_stream *stream, watch_id id);
 /* Call it when there is room again, after writable() has said no. */

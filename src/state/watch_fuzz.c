@@ -4,8 +4,9 @@
  * The first byte says how small a slice is, so that windows of history are cut everywhere, and how
  * few changes are too much for a turn; then come operations of three bytes. Whatever a watcher is
  * told is looked up in the log: the next events of its keys behind what it was told before, each
- * once, whole revisions only, with the right values, versions and previous values. A progress note
- * must not skip an event of the log. A watcher may be canceled only when compaction has passed it.
+ * once, whole revisions only, with the right values, versions and previous values. The revision of a
+ * batch, a progress note or a cancellation must not skip an event of the log.
+ * A watcher may be canceled only when compaction has passed it.
  * In the end everybody reads, and nothing may be left to tell. */
 #include "base/mem.h"
 #include "state/watch_fixture.h"
@@ -176,6 +177,26 @@ static bool on_writable(void *ctx)
     return !((struct stream_model *)ctx)->is_full;
 }
 
+/* A client that resumes after `revision` misses no event. */
+static void check_resumable(const struct model *m, const struct seen *seen, int64_t revision)
+{
+    ASSERT(revision <= m->revision);
+    for (size_t at = 0; next_wanted(m, seen, &at) != NULL; at++) {
+        ASSERT(m->log[at].rev.main > revision || may_be_gone(m, &m->log[at]));
+    }
+}
+
+/* The revision is the store's unless a key of the range has changed since, or compaction hides that. */
+static void check_newest_if_safe(const struct model *m, const struct seen *seen, int64_t revision)
+{
+    struct seen unfiltered = *seen;
+    size_t at = 0;
+    unfiltered.flags = 0;
+    unfiltered.next = revision + 1;
+    ASSERT(revision == m->revision || revision < m->compact ||
+           next_wanted(m, &unfiltered, &at) != NULL);
+}
+
 static void on_events(void *ctx, const struct watch_batch *batch)
 {
     struct stream_model *stream = ctx;
@@ -203,6 +224,8 @@ static void on_events(void *ctx, const struct watch_batch *batch)
     const struct entry *rest = next_wanted(m, seen, &at);
     ASSERT(rest == NULL || rest->rev.main > last || may_be_gone(m, rest));
     seen->next = last + 1;
+    check_resumable(m, seen, batch->revision);
+    check_newest_if_safe(m, seen, batch->revision);
 }
 
 static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
@@ -371,6 +394,9 @@ static void do_cancel(struct model *m, uint8_t a)
 {
     struct seen *seen = &m->seen[a % WATCHERS_MAX];
     if (seen->is_used) {
+        int64_t delivered = watch_delivered_revision(m->streams[seen->stream].stream, seen->id);
+        check_resumable(m, seen, delivered);
+        check_newest_if_safe(m, seen, delivered);
         bool was_there = watch_cancel(m->streams[seen->stream].stream, seen->id);
         ASSERT(was_there);
         seen->is_used = false;

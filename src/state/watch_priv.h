@@ -39,6 +39,7 @@
 
 #include "base/coll.h"
 #include "base/itree.h"
+#include "base/knob.h"
 #include "base/linmap.h"
 #include "base/mem.h"
 #include "base/slab.h"
@@ -58,8 +59,9 @@
 #define ROW_COST 16   /* a row of one key, found through the index */
 #define SCAN_COST 4   /* a row that comes behind the one before */
 #define ENCODE_COST 2 /* an event; one that looks for what was there before costs a ROW_COST */
+#define INDEX_SEARCH_COST 32 /* a search of the key index for later changes of a range */
 /* A window of history ends with the first whole revision behind either of these. */
-#define WINDOW_ROWS 1024
+#define WINDOW_ROWS ((int64_t)KNOB(watch_window_rows, 1024))
 #define WINDOW_BYTES ((size_t)512 * 1024)
 /* Watchers that one window of history serves, and how far down the queue they are looked for. */
 #define WINDOW_MEMBERS 256
@@ -285,6 +287,9 @@ bool watch__prefetch_prev(struct watch_hub *hub);
 bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group);
 
 /* watch_step.c */
+/* For a watcher that has all its events up to `revision`: returns the newest revision of which the
+ * same is known. */
+int64_t watch__complete_through(const struct watcher *watcher, int64_t revision);
 /* A watcher of the stream has caught up, or gone: answers a progress request that waits. */
 void watch__settled(struct watch_stream *stream);
 /* Starts in the future that are now here. */

@@ -58,10 +58,19 @@ static bool still_may(struct watcher *watcher)
     return true;
 }
 
-/* What the window has for the watcher. Afterwards it belongs where `state` says, and has been told
- * of everything below `next`. */
-static void deliver(struct watcher *watcher, const struct watch_window *window, int64_t next,
-                    enum watch_state state)
+int64_t watch__complete_through(const struct watcher *watcher, int64_t revision)
+{
+    const struct watch_hub *hub = watcher->stream->hub;
+    if (revision >= hub->revision) {
+        return hub->revision;
+    }
+    struct key_range range = watch__group_range(watcher->group);
+    return mvcc_may_have_changed(hub->store, &range, revision) ? revision : hub->revision;
+}
+
+/* Sends the watcher its events of a window that ends at revision `last`. The batch's revision and the
+ * watcher's cursor are one value, so a client that resumes after the former misses nothing. */
+static void deliver(struct watcher *watcher, const struct watch_window *window, int64_t last)
 {
     struct watch_stream *stream = watcher->stream;
     struct watch_hub *hub = stream->hub;
@@ -70,14 +79,18 @@ static void deliver(struct watcher *watcher, const struct watch_window *window, 
         watch_body_unref(body);
         return;
     }
+    if (body != NULL && last < hub->revision) {
+        hub->cost_left -= INDEX_SEARCH_COST;
+        last = watch__complete_through(watcher, last);
+    }
     struct watch_batch batch = {
         .id = watcher->id,
-        .revision = hub->revision,
+        .revision = PLANTED(watch_header_ahead) ? hub->revision : last,
         .may_fragment = (watcher->flags & WATCH_FRAGMENT) != 0,
         .body = body,
     };
-    watcher->next = next;
-    watch__set_state(watcher, state);
+    watcher->next = last + 1;
+    watch__set_state(watcher, last < hub->revision ? WATCHER_BEHIND : WATCHER_SYNCED);
     watch__settled(stream);
     if (body != NULL) {
         watcher->flags &= (uint16_t)~WATCHER_IS_QUIET;
@@ -221,7 +234,7 @@ static void flush_group(struct watch_hub *hub, struct watch_group *group)
         if (hub->cost_left <= 0 || !is_writable(watcher->stream) || (wants_prev && is_prev_cold)) {
             fall_behind(watcher, hub->turn.first);
         } else {
-            deliver(watcher, &hub->turn, watcher->next, WATCHER_SYNCED);
+            deliver(watcher, &hub->turn, hub->revision);
         }
     }
 }
@@ -375,10 +388,8 @@ static bool serve_member(struct watch_hub *hub, struct watcher *watcher)
         watch__set_state(watcher, WATCHER_BLOCKED);
     } else if (!watch__body_prepare(hub, &hub->history, watcher)) {
         return false;
-    } else if (last < hub->revision) {
-        deliver(watcher, &hub->history, last + 1, WATCHER_BEHIND);
     } else {
-        deliver(watcher, &hub->history, last + 1, WATCHER_SYNCED);
+        deliver(watcher, &hub->history, last);
     }
     return true;
 }
