@@ -1,7 +1,10 @@
 /* Clusters that are offered several times what their links or disks can carry, by clients that time
  * out and retry: useful throughput stays near the hardware's limit, memory stays level, no election
- * happens, and service is normal within seconds after the load drops. All limits are the product's. */
+ * happens, and service is normal within seconds after the load drops. All limits are the product's.
+ *
+ * Meanwhile, a write that its client has given up is never applied after that client's next one. */
 #include "cluster_fixture.h"
+#include "order_fixture.h"
 
 #include "unit.h"
 
@@ -29,6 +32,7 @@ struct overload {
     struct tally puts[MEMBERS];
     unsigned next_key;
     size_t heap_max; /* of any member */
+    struct writers writers;
 };
 
 static void overload_open(struct overload *o, uint64_t capacity)
@@ -38,6 +42,7 @@ static void overload_open(struct overload *o, uint64_t capacity)
                                         NULL};
     *o = (struct overload){.capacity = capacity};
     cluster_open(&o->cluster, 1, MEMBERS, flags);
+    writers_init(&o->writers, &o->cluster, 2 * NS_PER_SEC);
 }
 
 static unsigned client_count(const struct overload *o)
@@ -90,6 +95,7 @@ static uint64_t run_clients(struct overload *o, unsigned seconds)
                 cancel_late_puts(&o->cluster, at);
                 offer_puts(o, at);
             }
+            writers_step(&o->writers);
             cluster_run(&o->cluster, STEP_NS);
         }
         for (unsigned at = 0; at < MEMBERS; at++) {
@@ -109,6 +115,14 @@ static void expect_service_within(struct overload *o, uint64_t ns)
     }
     cluster_wait_ok(&o->cluster, &calls);
     assert_in_range(calls.slowest_ns, 0, ns);
+}
+
+static void expect_writes_in_order(struct overload *o)
+{
+    struct errbuf why;
+    if (!writers_finish(&o->writers, &why)) {
+        fail_msg("%s", why.text);
+    }
 }
 
 static void expect_graceful_overload(struct overload *o)
@@ -135,6 +149,7 @@ static void expect_graceful_overload(struct overload *o)
     expect_service_within(o, NS_PER_SEC);
     assert_int_equal(cluster_raft(c, c->leader).hard_state.term, term);
     assert_int_equal(c->transfers + c->snapshots + c->dropped, 0);
+    expect_writes_in_order(o);
     cluster_close(c);
 }
 
@@ -203,6 +218,7 @@ TEST(overload, is_not_assumed_because_one_client_gives_up)
     assert_int_equal(o.puts[c->leader].failed, 0);
     o.clients[c->leader] = 0;
     (void)run_clients(&o, CLIENT_TIMEOUT_S);
+    expect_writes_in_order(&o);
     cluster_close(c);
 }
 

@@ -98,6 +98,9 @@
     X(reader_holds_history, "compaction waits for a slow client")                                  \
     X(busy_is_hung, "a leader hands over although all disks are equally busy")                     \
     X(hasty_election, "followers campaign as soon as connections to the leader break")             \
+    /* The order of a client's writes: sim/write_order_test.c finds these. */                      \
+    X(stale_served_late, "under overload, stale proposals are served after newer ones")            \
+    X(forward_unstamped, "a forwarded proposal is appended in any term and in any order")          \
     /* Watches and clients. */                                                                     \
     X(progress_early, "a progress notification overtakes events")                                  \
     X(watch_header_ahead, "a partial batch of events names the current revision")                  \

@@ -1,7 +1,9 @@
 server_lib = static_library('server', files(
+  'forwarding.c',
   'node.c',
   'observer.c',
   'pacer.c',
+  'proposal_queue.c',
   'received_index.c',
   'replaced_database.c',
   'request.c',
@@ -71,6 +73,7 @@ server_dep = declare_dependency(link_with: server_lib,
   dependencies: [machine_dep, peer_dep, founding_dep])
 
 units += [
+  ['forwarding', files('forwarding_test.c'), server_dep],
   ['node', files('node_test.c'), server_dep],
   ['node_cluster', files('node_cluster_test.c'), server_dep],
   ['pacer', files('pacer_test.c'), server_dep],

@@ -5,7 +5,9 @@
 #include "base/knob.h"
 #include "base/mem.h"
 #include "base/planted.h"
+#include "server/forwarding.h"
 #include "server/pacer.h"
+#include "server/proposal_queue.h"
 
 /* Memory of waiting proposals beyond which those of other members are dropped, and their clients
  * time out. The protocol cannot slow a forwarding member, so this has to absorb its bursts. */
@@ -15,8 +17,6 @@
 /* The least that a leader may have unapplied, whatever its throughput: an idle one starts from here
  * and doubles it with every commit. */
 #define WINDOW_BYTES_MIN (2 * BATCH_BYTES)
-/* Under overload, a client's proposal that has waited this long yields to newer ones. */
-#define STALE_NS (500 * NS_PER_MS)
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
 #define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
@@ -42,29 +42,11 @@ struct slot {
     mono_ns began;
 };
 
-struct proposal {
-    struct raft_payload *payload;
-    bool is_wanted;
-    bool is_deferred;   /* by defer_stale() */
-    bool is_abandoned;  /* node->outflow has counted it */
-    raft_term term;     /* 0: any */
-    mono_ns expires_at; /* of another member's proposal; 0: never */
-    mono_ns queued_at;
-};
-
 /* Payload that this member has applied as the leader, in periods of one election timeout. */
 struct throughput {
     mono_ns period_began;
     uint64_t bytes;
     uint64_t bytes_before; /* in the previous period */
-};
-
-/* Payload that has left the proposal queue since it was last empty. Clients time out in waves, so
- * the sums decay slowly: by one part in OUTFLOW_PERIODS per election timeout. */
-#define OUTFLOW_PERIODS 8
-struct outflow {
-    uint64_t served;    /* raft has taken it */
-    uint64_t abandoned; /* it has timed out after a long wait */
 };
 
 struct node {
@@ -82,13 +64,13 @@ struct node {
     struct list free_slots;
     mono_ns written_at; /* when the WAL last finished a write */
 
-    struct proposal *proposals; /* not seen by raft yet; oldest first unless overloaded */
-    size_t proposal_count;
-    size_t proposal_cap;
-    struct outflow outflow;
+    struct proposal_queue queue;
+    struct forward_order forward_order;
+    uint64_t forward_sequence; /* of the last message that this member has stamped */
+    raft_term served_term;     /* in which a client's proposal last left the queue */
+    raft_term refused_term;    /* whose leader has returned proposals since the last tick, or 0 */
     struct throughput throughput;
     struct pacer pacer;
-    struct node_stats stats;
     struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
     size_t change_count;
     struct raft_payload **batch; /* scratch: the payloads of one raft_propose() */
@@ -284,9 +266,41 @@ static void advance_throughput(struct node *node)
     mono_ns now = loop_now(node->options.loop);
     if (now - throughput->period_began >= node->options.stall_ns) {
         *throughput = (struct throughput){.period_began = now, .bytes_before = throughput->bytes};
-        node->outflow.served -= node->outflow.served / OUTFLOW_PERIODS;
-        node->outflow.abandoned -= node->outflow.abandoned / OUTFLOW_PERIODS;
+        proposal_queue_decay(&node->queue);
     }
+}
+
+static raft_term leading_term(const struct node *node)
+{
+    return raft_get_state(node->raft) == RAFT_LEADER ? raft_current_term(node->raft) : 0;
+}
+
+static void send_stamped(const struct node *node, raft_id to, const struct forward_stamp *stamp,
+                         struct raft_entry *entries, size_t count)
+{
+    uint8_t context[FORWARD_STAMP_LEN];
+    const struct raft_message message = {
+        .type = RAFT_MSG_PROP,
+        .to = to,
+        .from = node->id,
+        .entries = entries,
+        .entry_count = count,
+        .context = forward_stamp_encode(stamp, context),
+    };
+    node->options.hooks.send(node->options.hooks.ctx, &message, 1);
+}
+
+static void return_to_origin(void *ctx, const struct proposal *proposal)
+{
+    const struct forward_stamp stamp = {
+        .kind = FORWARD_NOT_LEADER, .origin = proposal->origin, .term = proposal->term};
+    send_stamped(ctx, stamp.origin, &stamp, &(struct raft_entry){.payload = proposal->payload}, 1);
+}
+
+static void prune_proposals(struct node *node)
+{
+    proposal_queue_prune(&node->queue, loop_now(node->options.loop), leading_term(node),
+                         return_to_origin, node);
 }
 
 static void drive(struct node *node)
@@ -297,6 +311,7 @@ static void drive(struct node *node)
         raft_ready(node->raft, ready);
         if (ready->has_soft_state) {
             node->options.hooks.changed(node->options.hooks.ctx, &ready->soft_state);
+            prune_proposals(node); /* returns proposals before their origins know the next leader */
         }
         FAILPOINT_IF(raft_leader(node->raft) == node->id, raftBeforeLeaderSend);
         if (ready->message_count > 0) {
@@ -317,18 +332,6 @@ static void drive(struct node *node)
     }
 }
 
-/* What this member proposes as the leader of a term is worth nothing later. */
-static bool is_out_of_term(const struct proposal *proposal, const struct raft_status *raft)
-{
-    return proposal->term != 0 &&
-           (raft->state != RAFT_LEADER || raft->hard_state.term != proposal->term);
-}
-
-static bool is_unwanted(const struct proposal *proposal)
-{
-    return proposal->is_wanted && proposal->payload->attached == NULL;
-}
-
 static void report_taken(const struct node *node, const struct proposal *proposal)
 {
     const struct node_hooks *hooks = &node->options.hooks;
@@ -343,8 +346,9 @@ static void propose_changes(struct node *node)
 {
     while (node->change_count > 0 && raft_takes_conf_change(node->raft)) {
         struct proposal *first = &node->changes[0];
-        if (!is_unwanted(first) && raft_propose_conf_change_data(node->raft, RAFT_ENTRY_CONF_CHANGE,
-                                                                 first->payload) == ERR_AGAIN) {
+        if (!proposal_is_unwanted(first) &&
+            raft_propose_conf_change_data(node->raft, RAFT_ENTRY_CONF_CHANGE, first->payload) ==
+                ERR_AGAIN) {
             return;
         }
         report_taken(node, first);
@@ -352,92 +356,6 @@ static void propose_changes(struct node *node)
         node->change_count--;
         memmove(node->changes, node->changes + 1, node->change_count * sizeof(node->changes[0]));
     }
-}
-
-static uint64_t memory_of(const struct proposal *proposal)
-{
-    return sizeof(*proposal) + sizeof(*proposal->payload) + proposal->payload->len;
-}
-
-static void release_proposal(struct node *node, struct proposal *proposal)
-{
-    node->stats.waiting_bytes -= memory_of(proposal);
-    raft_payload_unref(&proposal->payload);
-}
-
-/* The member's own background tasks have no client that times out, so theirs never become stale. */
-static bool is_stale(const struct proposal *proposal, mono_ns now)
-{
-    return (proposal->is_wanted || proposal->expires_at != 0) &&
-           now - proposal->queued_at >= STALE_NS;
-}
-
-/* The leader is not notified when the client of another member gives up. Most do before the server's
- * request timeout, which also has to cover the replication. */
-static bool seems_abandoned(const struct proposal *proposal, mono_ns now)
-{
-    if (proposal->expires_at == 0) {
-        return is_unwanted(proposal) && is_stale(proposal, now);
-    }
-    return now - proposal->queued_at >= (proposal->expires_at - proposal->queued_at) / 3 * 2;
-}
-
-/* A few impatient clients are no overload: reordering for them would make the patient ones time out. */
-static bool is_overloaded(const struct node *node)
-{
-    return node->proposal_count > 0 && 2 * node->outflow.abandoned > node->outflow.served;
-}
-
-/* Moves the stale proposals after the others, the newest of them first.
- *
- * Once the queue is longer than its clients wait, the oldest proposal is always about to time out.
- * Serving in order would then spend all the hardware on writes that nobody sees acknowledged. Otherwise
- * the order stays, because it gives a burst the shortest worst-case latency. */
-static void defer_stale(struct node *node)
-{
-    mono_ns now = loop_now(node->options.loop);
-    struct proposal *stale = mem_array(node->proposal_count, sizeof(*stale));
-    size_t stale_count = 0;
-    size_t count = 0;
-    for (size_t i = node->proposal_count; i-- > 0;) {
-        if (!node->proposals[i].is_deferred && is_stale(&node->proposals[i], now)) {
-            stale[stale_count] = node->proposals[i];
-            stale[stale_count++].is_deferred = true;
-        }
-    }
-    for (size_t i = 0; i < node->proposal_count; i++) {
-        if (node->proposals[i].is_deferred) {
-            stale[stale_count++] = node->proposals[i];
-        } else if (!is_stale(&node->proposals[i], now)) {
-            node->proposals[count++] = node->proposals[i];
-        }
-    }
-    memcpy(node->proposals + count, stale, stale_count * sizeof(*stale));
-    mem_free(stale);
-}
-
-/* Drops the waiting proposals that nobody needs any more. */
-static void prune_proposals(struct node *node)
-{
-    size_t count = 0;
-    mono_ns now = loop_now(node->options.loop);
-    struct raft_status raft;
-    raft_status(node->raft, &raft);
-    for (size_t i = 0; i < node->proposal_count; i++) {
-        struct proposal *proposal = &node->proposals[i];
-        bool is_expired = proposal->expires_at != 0 && proposal->expires_at <= now;
-        node->stats.forwarded_dropped += is_expired;
-        if (!proposal->is_abandoned && seems_abandoned(proposal, now)) {
-            proposal->is_abandoned = true;
-            node->outflow.abandoned += proposal->payload->len;
-        }
-        if (is_expired || is_unwanted(proposal) || is_out_of_term(proposal, &raft)) {
-            release_proposal(node, proposal);
-        } else {
-            node->proposals[count++] = *proposal;
-        }
-    }
-    node->proposal_count = count;
 }
 
 /* The limit of unapplied payload: about what the cluster commits in an election timeout. An appended
@@ -466,64 +384,77 @@ static bool has_room(const struct node *node)
     if (leader == node->id) {
         return !is_log_full(node);
     }
-    return leader != RAFT_NONE &&
+    return leader != RAFT_NONE && node->refused_term != raft_current_term(node->raft) &&
            (hooks->may_forward == NULL || hooks->may_forward(hooks->ctx, leader));
 }
 
-/* Gives raft one batch of the waiting proposals, from number `first` on. Returns how many it took. */
+/* Sends the first `count` payloads of node->batch to the leader. */
+static void forward_stamped(struct node *node, size_t count)
+{
+    const struct forward_stamp stamp = {.kind = FORWARD_PROPOSED,
+                                        .origin = node->id,
+                                        .term = raft_current_term(node->raft),
+                                        .sequence = ++node->forward_sequence};
+    struct raft_entry *entries = mem_array(count, sizeof(*entries));
+    for (size_t i = 0; i < count; i++) {
+        entries[i] = (struct raft_entry){.payload = node->batch[i]};
+    }
+    send_stamped(node, raft_leader(node->raft), &stamp, entries, count);
+    mem_free(entries);
+}
+
+/* Appends or forwards one batch of the waiting proposals, from number `first` on, and returns its size.
+ * Only proposals of this member's requests are stamped, because no others could be proposed again. */
 static size_t propose_batch(struct node *node, size_t first)
 {
+    const struct proposal *batch = node->queue.items + first;
+    bool is_leader = leading_term(node) != 0;
     size_t count = 0;
-    for (uint64_t bytes = 0; first + count < node->proposal_count && bytes < BATCH_BYTES; count++) {
-        node->batch[count] = node->proposals[first + count].payload;
+    for (uint64_t bytes = 0; first + count < node->queue.count && bytes < BATCH_BYTES &&
+                             (is_leader || batch[count].is_wanted == batch[0].is_wanted);
+         count++) {
+        node->batch[count] = batch[count].payload;
         bytes += node->batch[count]->len;
     }
-    if (count == 0 || raft_propose(node->raft, node->batch, count) != ERR_OK) {
+    if (!is_leader && batch[0].is_wanted && !PLANTED(forward_unstamped)) {
+        forward_stamped(node, count);
+    } else if (raft_propose(node->raft, node->batch, count) != ERR_OK) {
         return 0;
     }
     for (size_t i = 0; i < count; i++) {
-        node->outflow.served += node->batch[i]->len;
-        report_taken(node, &node->proposals[first + i]);
-        release_proposal(node, &node->proposals[first + i]);
+        report_taken(node, &batch[i]);
     }
+    node->served_term = raft_current_term(node->raft);
     return count;
 }
 
-/* Gives raft as much of what waits as there is room for. A follower forwards one batch: the
- * connection's room is known again only when that has been sent. Returns false if raft took none. */
+/* Serves as much of what waits as there is room for. A follower forwards one batch: the connection's
+ * room is known again only when that has been sent. Returns false if nothing was served. */
 static bool propose_all(struct node *node)
 {
     size_t changes = node->change_count;
     size_t taken = 0;
-    size_t count = 0;
     propose_changes(node);
     prune_proposals(node);
-    if (is_overloaded(node)) {
-        defer_stale(node);
-    }
-    if (node->batch_cap < node->proposal_count) {
-        node->batch_cap = node->proposal_cap;
+    proposal_queue_shed(&node->queue, loop_now(node->options.loop), BATCH_BYTES);
+    if (node->batch_cap < node->queue.count) {
+        node->batch_cap = node->queue.cap;
         node->batch = mem_realloc(node->batch, node->batch_cap * sizeof(struct raft_payload *));
     }
-    do {
-        count = propose_batch(node, taken);
+    while (taken < node->queue.count) {
+        size_t count = propose_batch(node, taken);
         taken += count;
-    } while (count > 0 && taken < node->proposal_count && raft_leader(node->raft) == node->id &&
-             !is_log_full(node));
-    node->proposal_count -= taken;
-    if (taken > 0 && node->proposal_count > 0) {
-        memmove(node->proposals, node->proposals + taken,
-                node->proposal_count * sizeof(node->proposals[0]));
+        if (count == 0 || leading_term(node) == 0 || is_log_full(node)) {
+            break;
+        }
     }
-    if (node->proposal_count == 0) {
-        node->outflow = (struct outflow){0};
-    }
+    proposal_queue_served(&node->queue, taken, loop_now(node->options.loop));
     return taken > 0 || node->change_count < changes;
 }
 
 static bool may_propose(const struct node *node)
 {
-    return node->proposal_count + node->change_count > 0 && has_room(node);
+    return node->queue.count + node->change_count > 0 && has_room(node);
 }
 
 static void on_step(struct hook *hook)
@@ -576,7 +507,8 @@ static void on_tick(struct timer *timer)
     tick(node);
     advance_throughput(node);
     pacer_tick(&node->pacer, node->raft, node->options.tick_ms * NS_PER_MS, node->options.stall_ns,
-               node->proposal_count > 0);
+               node->queue.count > 0);
+    node->refused_term = 0;
     prune_proposals(node); /* also while there is no leader or no room */
     /* A process that was stopped for a while does not make up for the ticks it missed: they would
      * come in one burst and look like an election timeout. */
@@ -600,6 +532,7 @@ struct node *node_new(const struct node_options *options)
     raft_status(node->raft, &status);
     node->id = status.id;
     node->wal = options->wal;
+    node->forward_sequence = options->forward_sequence;
     list_init(&node->free_slots);
     list_init(&node->in_flight);
     loop_hook_add(options->loop, LOOP_STEP, &node->step_hook, on_step);
@@ -613,10 +546,7 @@ void node_stop(struct node *node)
 {
     node->is_stopping = true;
     timer_stop(node->options.loop, &node->tick);
-    for (size_t i = 0; i < node->proposal_count; i++) {
-        release_proposal(node, &node->proposals[i]);
-    }
-    node->proposal_count = 0;
+    proposal_queue_fini(&node->queue);
     while (node->change_count > 0) {
         raft_payload_unref(&node->changes[--node->change_count].payload);
     }
@@ -691,7 +621,6 @@ void node_free(struct node **node)
     }
     wal_close(&n->wal);
     raft_free(&n->raft);
-    mem_free(n->proposals);
     mem_free(n->batch);
     mem_free(n);
     *node = NULL;
@@ -701,24 +630,26 @@ void node_free(struct node **node)
 
 static void queue(struct node *node, struct proposal proposal)
 {
-    ASSERT(proposal.payload != NULL);
-    if (node->is_stopping) {
-        return;
+    if (!proposal.is_returned) {
+        proposal.queued_at = loop_now(node->options.loop);
     }
-    if (node->proposal_count == node->proposal_cap) {
-        node->proposal_cap = node->proposal_cap == 0 ? 256 : node->proposal_cap * 2;
-        node->proposals =
-            mem_realloc(node->proposals, node->proposal_cap * sizeof(struct proposal));
+    if (!node->is_stopping) {
+        proposal_queue_push(&node->queue, &proposal);
     }
-    raft_payload_ref(proposal.payload);
-    proposal.queued_at = loop_now(node->options.loop);
-    node->stats.waiting_bytes += memory_of(&proposal);
-    node->proposals[node->proposal_count++] = proposal;
 }
 
 void node_propose(struct node *node, struct raft_payload *payload, bool is_wanted)
 {
     queue(node, (struct proposal){.payload = payload, .is_wanted = is_wanted});
+}
+
+void node_propose_again(struct node *node, struct raft_payload *payload, mono_ns started)
+{
+    mono_ns now = loop_now(node->options.loop);
+    queue(node, (struct proposal){.payload = payload,
+                                  .is_wanted = true,
+                                  .is_returned = true,
+                                  .queued_at = started < now ? started : now});
 }
 
 void node_propose_leading(struct node *node, struct raft_payload *payload, raft_term term)
@@ -740,39 +671,83 @@ void node_propose_change(struct node *node, struct raft_payload *payload)
     queue_change(node, payload, true);
 }
 
-static void queue_forwarded(struct node *node, struct raft_payload *payload)
+/* Compatibility: etcd's leader drops what is forwarded to it during a transfer, and a change of the
+ * members that comes too early, and the client learns nothing until it gives up. */
+static void keep_forwarded(struct node *node, const struct raft_message *message,
+                           const struct forward_stamp *stamp)
 {
     uint64_t lifetime_ns = node->options.forwarded_ns;
     struct proposal proposal = {
-        .payload = payload,
+        .term = stamp->term,
+        .origin = stamp->origin,
         .expires_at = lifetime_ns == 0 ? 0 : loop_now(node->options.loop) + lifetime_ns,
     };
-    if (node->stats.waiting_bytes < FORWARDED_BYTES_MAX) {
-        queue(node, proposal);
-    } else {
-        node->stats.forwarded_dropped++;
-    }
-}
-
-/* Compatibility: etcd's leader drops what is forwarded to it during a transfer, and a change of the
- * members that comes too early, and the client learns nothing until it gives up. */
-static void keep_forwarded(struct node *node, const struct raft_message *message)
-{
     for (size_t i = 0; i < message->entry_count; i++) {
         const struct raft_entry *entry = &message->entries[i];
-        if (entry->payload != NULL && entry->type == RAFT_ENTRY_CONF_CHANGE) {
+        proposal.payload = entry->payload;
+        if (entry->payload == NULL || entry->type == RAFT_ENTRY_CONF_CHANGE_V2) {
+            continue;
+        }
+        if (entry->type == RAFT_ENTRY_CONF_CHANGE) {
             queue_change(node, entry->payload, false);
-        } else if (entry->payload != NULL && entry->type == RAFT_ENTRY_NORMAL) {
-            queue_forwarded(node, entry->payload);
+        } else if (entry->type == RAFT_ENTRY_NORMAL && node->queue.bytes < FORWARDED_BYTES_MAX) {
+            queue(node, proposal);
+        } else {
+            node->queue.forwarded_dropped++;
         }
     }
 }
 
-static bool is_early_change(const struct node *node, const struct raft_message *message)
+/* A forwarded proposal never overtakes one of its kind that waits, even if there is room now. */
+static bool must_wait(const struct node *node, const struct raft_message *message)
 {
-    return message->type == RAFT_MSG_PROP && message->entry_count == 1 &&
-           message->entries[0].type == RAFT_ENTRY_CONF_CHANGE &&
-           !raft_takes_conf_change(node->raft);
+    if (message->entry_count == 1 && message->entries[0].type == RAFT_ENTRY_CONF_CHANGE) {
+        return node->change_count > 0 || !raft_takes_conf_change(node->raft) || is_log_full(node);
+    }
+    return node->queue.count > 0 || is_log_full(node);
+}
+
+/* Handles proposals of this member that another one has not appended and never will. */
+static void take_back(struct node *node, const struct raft_message *message,
+                      const struct forward_stamp *stamp)
+{
+    const struct node_hooks *hooks = &node->options.hooks;
+    bool is_overtaken = stamp->kind == FORWARD_OVERTAKEN || node->served_term > stamp->term;
+    if (stamp->sequence > node->forward_sequence) {
+        node->forward_sequence = stamp->sequence; /* the clock went back during a restart */
+    }
+    if (stamp->term == raft_current_term(node->raft)) {
+        node->refused_term = stamp->term; /* or they would bounce until the next leader is known */
+    }
+    for (size_t i = 0; i < message->entry_count && hooks->returned != NULL; i++) {
+        hooks->returned(hooks->ctx, &message->entries[i], is_overtaken);
+    }
+}
+
+static FALLIBLE step_proposal(struct node *node, const struct raft_message *message)
+{
+    struct forward_stamp stamp = {0};
+    bool is_stamped = forward_stamp_decode(message->context, &stamp);
+    if (is_stamped && stamp.kind != FORWARD_PROPOSED) {
+        if (stamp.origin == node->id) {
+            take_back(node, message, &stamp);
+        }
+        return ERR_AGAIN;
+    }
+    if (is_stamped && !forward_order_admit(&node->forward_order, leading_term(node), &stamp)) {
+        if (stamp.origin == node->id) { /* an upstream member has relayed it */
+            take_back(node, message, &stamp);
+        } else {
+            send_stamped(node, stamp.origin, &stamp, message->entries, message->entry_count);
+        }
+        return ERR_AGAIN;
+    }
+    pacer_forwarded(&node->pacer, message->from);
+    enum err err = must_wait(node, message) ? ERR_AGAIN : raft_step(node->raft, message);
+    if (err == ERR_AGAIN) {
+        keep_forwarded(node, message, &stamp);
+    }
+    return err;
 }
 
 FALLIBLE node_step(struct node *node, const struct raft_message *message)
@@ -786,16 +761,8 @@ FALLIBLE node_step(struct node *node, const struct raft_message *message)
     if (message->type == RAFT_MSG_TIMEOUT_NOW && is_stalled(node)) {
         return ERR_AGAIN; /* it is to lead, and cannot */
     }
-    if (message->type == RAFT_MSG_PROP) {
-        pacer_forwarded(&node->pacer, message->from);
-    }
-    bool must_wait =
-        is_early_change(node, message) || (message->type == RAFT_MSG_PROP && is_log_full(node));
-    enum err err = must_wait ? ERR_AGAIN : raft_step(node->raft, message);
-    if (err == ERR_AGAIN && message->type == RAFT_MSG_PROP) {
-        keep_forwarded(node, message);
-    }
-    return err;
+    return message->type == RAFT_MSG_PROP ? step_proposal(node, message)
+                                          : raft_step(node->raft, message);
 }
 
 void node_read_index(struct node *node, struct slice context)
@@ -890,10 +857,11 @@ struct wal *node_wal(struct node *node)
 
 size_t node_pending(const struct node *node)
 {
-    return node->proposal_count;
+    return node->queue.count;
 }
 
 struct node_stats node_stats(const struct node *node)
 {
-    return node->stats;
+    return (struct node_stats){.waiting_bytes = node->queue.bytes,
+                               .forwarded_dropped = node->queue.forwarded_dropped};
 }

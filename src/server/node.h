@@ -13,8 +13,9 @@
  *
  * Backpressure: proposals wait here, in order, while the leader has too much unapplied or the
  * connection to it is full. One whose request has timed out meanwhile is dropped and costs no
- * bandwidth. This member's own are bounded by admission control (net/admission.h). Once clients give
- * up while they wait, recent proposals overtake old ones, until the queue is empty again.
+ * bandwidth. This member's own are bounded by admission control (net/admission.h). Under overload,
+ * stale proposals are dropped (server/proposal_queue.h). A write whose request has ended is never
+ * appended after a later write of the same member (server/forwarding.h).
  *
  * Ticks never wait for the disk, so a leader whose disk hangs goes on sending heartbeats. Whoever
  * notices that with node_stalled_ns() may hand leadership over; a stalled node does not campaign:
@@ -50,6 +51,10 @@ struct node_hooks {
     /* Raft has appended or forwarded an `is_wanted` proposal; `attached` is its payload's. Called
      * in the step phase, too. May be NULL. */
     void (*taken)(void *ctx, void *attached);
+    /* A forwarded `is_wanted` proposal has come back unappended, and may be given to
+     * node_propose_again(). `is_overtaken`: newer ones may have been appended. Called from
+     * node_step(). May be NULL. */
+    void (*returned)(void *ctx, const struct raft_entry *entry, bool is_overtaken);
     /* The node calls this hook, outside the persist phase, when `entries` are on disk. They were
      * queued for the WAL at `began`. The hook may be NULL. */
     void (*written)(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);
@@ -62,8 +67,8 @@ struct node_hooks {
     bool (*reaches)(void *ctx, raft_id member);
     /* Ranks a voter for node_successor(), which prefers higher ranks. NULL ranks all equally. */
     uint64_t (*rank)(void *ctx, raft_id member);
-    /* Sends messages to other members, in order; they are borrowed until it returns. NULL: there
-     * are none. */
+    /* Sends messages to other members, in order; they are borrowed until it returns. Proposals are
+     * sent in any phase. NULL: there are no other members. */
     void (*send)(void *ctx, const struct raft_message *messages, size_t count);
 };
 
@@ -79,6 +84,9 @@ struct node_options {
     /* How long a proposal of another member may wait here: until its client has been told of a
      * timeout. 0: no limit. */
     uint64_t forwarded_ns;
+    /* Forwarded messages are numbered from here. The wall clock in ns keeps them in order across a
+     * restart. */
+    uint64_t forward_sequence;
     bool is_held; /* until node_release() it takes part in nothing and writes nothing */
     struct node_hooks hooks;
 };
@@ -100,6 +108,8 @@ uint64_t node_stalled_ns(const struct node *node);
 /* Queues a proposal; takes its own reference. While no leader is there and reached it waits. Dropped when
  * `payload->attached` has become NULL before raft has seen it and `is_wanted` was given. */
 void node_propose(struct node *node, struct raft_payload *payload, bool is_wanted);
+/* Queues a returned proposal before all that were queued after its request `started`. */
+void node_propose_again(struct node *node, struct raft_payload *payload, mono_ns started);
 /* Queues a proposal that only the leader of `term` may make: dropped when this member does not lead
  * in that term at the moment when raft gets it. It is never forwarded to another leader. */
 void node_propose_leading(struct node *node, struct raft_payload *payload, raft_term term);

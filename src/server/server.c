@@ -209,6 +209,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .written = is_traced ? server__time_written : NULL,
         .read_index = server__on_read_index,
         .taken = on_proposal_taken,
+        .returned = server__on_proposal_returned,
         .changed = on_changed,
         .reaches = server__reaches,
         .rank = rank_successor,

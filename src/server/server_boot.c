@@ -659,6 +659,7 @@ static FALLIBLE boot_member(struct boot *boot)
         .stall_ns = server__election_ns(boot->server),
         .unapplied_bytes_max = 2 * SERVER_INFLIGHT_BYTES_MAX,
         .forwarded_ns = (uint64_t)config_request_timeout_ns(boot->config),
+        .forward_sequence = (uint64_t)env_now_wall(boot->server->options.env),
         .is_held = boot->server->founders != NULL && member_set_count(boot->server->founders) > 1,
         .hooks = server__node_hooks(boot->server),
     };

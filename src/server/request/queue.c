@@ -11,6 +11,8 @@
  * leaves, and never from inside another function. */
 #include "server/server_priv.h"
 
+#include "server/proposal_queue.h"
+
 #define BIT(state) (1U << (state))
 
 /* Who may follow whom. */
@@ -99,6 +101,24 @@ struct server_request *server__proposer(struct server *server, const struct raft
     bool is_same =
         slice_eq(raft_payload_slice(entry->payload), raft_payload_slice(request->attachment));
     return is_same ? request : NULL;
+}
+
+/* While a request waits, its client has not moved on, so its place among newer writes does not matter.
+ * But a client can give up without canceling, so a stale request does not follow newer ones. */
+void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, bool is_overtaken)
+{
+    struct server *server = ctx;
+    struct server_request *request =
+        entry->type == RAFT_ENTRY_NORMAL ? server__proposer(server, entry) : NULL;
+    if (request == NULL || request->state != REQUEST_PROPOSED || request->handed_at == 0) {
+        return;
+    }
+    if (is_overtaken && loop_now(server->loop) - request->started >= PROPOSAL_STALE_NS) {
+        server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
+        return;
+    }
+    request->handed_at = 0;
+    node_propose_again(server->node, request->attachment, request->started);
 }
 
 /* ---- ends ------------------------------------------------------------------------------------- */

@@ -35,6 +35,8 @@ void server__attach(struct server *server, struct server_request *request,
 void server__detach(struct server *server, struct server_request *request);
 /* The request that waits for this entry, or NULL. */
 struct server_request *server__proposer(struct server *server, const struct raft_entry *entry);
+/* node_hooks.returned: proposes the entry again if its request still waits. */
+void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, bool is_overtaken);
 void server__finish(struct server *server, struct server_request *request, enum status status);
 void server__finish_all(struct server *server, enum request_state state, enum status status);
 /* Ends all waiting requests, except those that wait for the lessor or for a job. */

@@ -44,10 +44,12 @@ static void give_up_lost(struct server *server)
                       loop_now(server->loop) - elected >= server__election_ns(server);
     LIST_FOR_EACH (&server->requests[REQUEST_PROPOSED], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (!is_settled || request->handed_at == 0 || request->handed_at >= elected) {
+        if (!is_settled || request->started >= elected) {
             return;
         }
-        server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
+        if (request->handed_at != 0 && request->handed_at < elected) {
+            server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
+        }
     }
 }
 
