@@ -70,16 +70,10 @@ static void replace(struct server_request *request, const void *message)
 }
 
 /* Compatibility: the letters of etcd's simple tokens. */
-static void replace_login(struct api *api, struct server_request *request)
+static char *draw_letters(struct api *api, struct arena *arena)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-    const Etcdserverpb__AuthenticateRequest *login = request->message;
-    Etcdserverpb__InternalAuthenticateRequest *out =
-        pb_new(request->arena, &etcdserverpb__internal_authenticate_request__descriptor);
-    out->name = login->name;
-    LOG_DEBUG(server_log(api->server), "password accepted; issuing a token",
-              log_str("user", login->name));
-    char *drawn = arena_zalloc(request->arena, LETTERS + 1);
+    char *drawn = arena_zalloc(arena, LETTERS + 1);
     for (size_t i = 0; i < LETTERS;) {
         uint8_t byte;
         env_random(api->options.env, &byte, 1);
@@ -87,6 +81,18 @@ static void replace_login(struct api *api, struct server_request *request)
             drawn[i++] = letters[byte % (sizeof(letters) - 1)];
         }
     }
+    return drawn;
+}
+
+static void replace_login(struct api *api, struct server_request *request)
+{
+    const Etcdserverpb__AuthenticateRequest *login = request->message;
+    Etcdserverpb__InternalAuthenticateRequest *out =
+        pb_new(request->arena, &etcdserverpb__internal_authenticate_request__descriptor);
+    out->name = login->name;
+    LOG_DEBUG(server_log(api->server), "password accepted; issuing a token",
+              log_str("user", login->name));
+    char *drawn = draw_letters(api, request->arena);
     out->simple_token = drawn;
     request->letters = NULL;
     if (server_hides_tokens(api->server)) {
@@ -97,23 +103,26 @@ static void replace_login(struct api *api, struct server_request *request)
     replace(request, out);
 }
 
-static void replace_password(struct server_request *request, struct slice hashed)
+/* Replaces the client's password with `hashed`, a hash in base64.
+ *
+ * Compatibility: etcd 3.4 ignores hashedPassword and hashes the field `password`, so an empty one would
+ * open the account on a 3.4 member. A random one locks it there. Later versions ignore that field if
+ * hashedPassword is set, so a missing hash becomes one that no password matches. */
+static void replace_password(struct api *api, struct server_request *request, const char *hashed)
 {
-    static char none[] = "";
-    struct buf text = {0};
-    base64_encode(hashed, &text);
-    char *copy = arena_strndup(request->arena, buf_cstr(&text), text.len);
-    buf_fini(&text);
+    static const char no_hash[] = "Kg=="; /* "*" */
+    hashed = hashed[0] == 0 ? no_hash : hashed;
+    char *copy = arena_strndup(request->arena, hashed, strlen(hashed));
     if (request->kind == REQUEST_USER_ADD) {
         Etcdserverpb__AuthUserAddRequest *out =
             arena_dup(request->arena, request->message, sizeof(*out));
-        out->password = none;
+        out->password = draw_letters(api, request->arena);
         out->hashedpassword = copy;
         replace(request, out);
     } else {
         Etcdserverpb__AuthUserChangePasswordRequest *out =
             arena_dup(request->arena, request->message, sizeof(*out));
-        out->password = none;
+        out->password = draw_letters(api, request->arena);
         out->hashedpassword = copy;
         replace(request, out);
     }
@@ -179,7 +188,10 @@ static void on_done(struct password_turn *turn)
         api__password_remember(api, password->digest);
         replace_login(api, password->request);
     } else {
-        replace_password(password->request, buf_slice(&password->hashed));
+        struct buf text = {0};
+        base64_encode(buf_slice(&password->hashed), &text);
+        replace_password(api, password->request, buf_cstr(&text));
+        buf_fini(&text);
     }
     buf_fini(&password->hashed);
     finish(password, status);
@@ -245,7 +257,10 @@ static bool is_settled(struct password_turn *turn)
     }
     if (status == STATUS_OK && request->kind == REQUEST_USER_ADD) {
         /* A password that accompanies no_password has no effect, and must not reach the WAL. */
-        replace_password(request, SLICE_EMPTY);
+        replace_password(api, request, "");
+    } else if (status == STATUS_OK && request->kind == REQUEST_USER_PASSWORD) {
+        const Etcdserverpb__AuthUserChangePasswordRequest *change = request->message;
+        replace_password(api, request, change->hashedpassword);
     }
     finish(password, status);
     return true;

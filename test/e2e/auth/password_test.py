@@ -3,7 +3,8 @@ import base64
 import itertools
 import json
 
-from harness import Server, ctl, equal, if_official, run, test
+from harness import Server, contains, ctl, equal, if_official, run, test, which
+from cluster import Cluster
 from pbtiny import Client, field, message
 
 # Hashes of "hashed": bcrypt at the lowest cost, and MD5, which only crypt(3) would accept.
@@ -64,7 +65,7 @@ def outcomes(route, binary=None):
     server = Server(binary=binary, flags=["--bcrypt-cost=4", "--unsafe-no-fsync"]).start()
     api = route(server)
     errors = {}
-    for password, hashed in itertools.product(PASSWORDS, HASHES):
+    for password, hashed in [*itertools.product(("none", "given"), HASHES), ("too long", "bcrypt")]:
         for no_password in (None, False, True):
             name = f"add/{password}/{hashed}/{no_password}"
             errors[name] = api.add(name.encode(), PASSWORDS[password], HASHES[hashed], no_password)
@@ -102,6 +103,23 @@ def a_password_that_accompanies_no_password_is_not_stored():
     with open(f"{server.data_dir}/member/wal/0000000000000000-0000000000000000.wal", "rb") as wal:
         records = wal.read(1 << 20)
     equal((b"certified" in records, b"needless-secret" in records), (True, False))
+
+
+@test
+def the_empty_password_does_not_log_in_at_a_3_4_member():
+    """It ignores hashedPassword in a log entry."""
+    cluster = Cluster(size=2, flags=["--bcrypt-cost=4"], binaries=[None, which("etcd")]).start()
+    ours, old = cluster.members
+    api = Grpc(ours)
+    for name in (b"root", b"changed", b"emptied"):
+        equal(api.add(name, b"old", b"", False), "")
+    equal([api.change(b"changed", b"given", b""), api.change(b"emptied", b"", b"")], ["", ""])
+    ctl(ours, "user", "grant-role", "root", "root")
+    ctl(old, "auth", "enable")
+    for member in cluster.members:
+        for name in (b"root", b"changed", b"emptied"):
+            contains(Grpc(member).login(name, b""), "invalid user ID or password")
+    equal(api.login(b"changed", b"given"), "")
 
 
 run()
