@@ -46,6 +46,26 @@ static void find_ages(const struct retention *retention, const struct backup_fil
     }
 }
 
+/* Spares the newest snapshot, and the changes after it, of the newest timelines. */
+static void keep_last_states(const struct backup_file *files, size_t count, bool *drops)
+{
+    unsigned kept = 0;
+    for (size_t end = count; end > 0 && kept <= RETENTION_ENDED_TIMELINES;) {
+        const struct backup_file *snapshot = NULL;
+        size_t begin = end;
+        for (; begin > 0 && files[begin - 1].timeline == files[end - 1].timeline; begin--) {
+            if (snapshot == NULL && files[begin - 1].is_snapshot) {
+                snapshot = &files[begin - 1];
+            }
+        }
+        for (size_t i = begin; i < end && snapshot != NULL; i++) {
+            drops[i] = drops[i] && &files[i] != snapshot && files[i].last <= snapshot->last;
+        }
+        kept += snapshot != NULL;
+        end = begin;
+    }
+}
+
 void retention_choose(const struct retention *retention, const struct backup_file *files,
                       size_t count, size_t protected, struct retention_clock clock, bool *drops_out)
 {
@@ -75,5 +95,6 @@ void retention_choose(const struct retention *retention, const struct backup_fil
         day = file->ms / DAY_MS;
         drops_out[i] = !is_of_hour && !is_of_day;
     }
+    keep_last_states(files, count, drops_out);
     mem_free(ages);
 }

@@ -3,6 +3,9 @@
  * Every revision of the recent past can be restored. Before that, one snapshot per hour remains, and then one per
  * day. All timelines age together, as one sequence.
  *
+ * A timeline ends when the endpoints serve another history: after a restore, perhaps of the wrong snapshot, or from
+ * another cluster. No later snapshot contains its writes, so its last state does not expire with age.
+ *
  * A wrong clock must not expire the backup. The age of a snapshot is therefore not the clock minus its timestamp,
  * but the sum of the intervals between all later snapshots, and an interval that is far longer than the schedule
  * counts as zero. Time during which the service did not run is not counted either.
@@ -12,6 +15,10 @@
 #define BACKUP_RETENTION_H
 
 #include "backup/folder.h"
+
+/* The last state of this many ended timelines is kept. Each costs a snapshot and the changes after it. Older
+ * timelines expire by age, so a service that starts timelines repeatedly does not fill the disk. */
+#define RETENTION_ENDED_TIMELINES 8
 
 struct retention {
     int64_t all_ms;      /* every revision is kept this long; 0: forever */

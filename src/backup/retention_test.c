@@ -172,15 +172,40 @@ TEST(retention, an_older_timeline_keeps_its_changes_until_they_expire)
     struct backup_file files[] = {
         {.timeline = 1, .is_snapshot = true, .after = 10, .last = 10, .ms = NOW - 2 * HOUR},
         {.timeline = 1, .after = 10, .last = 90, .ms = NOW - HOUR},
+        {.timeline = 1, .is_snapshot = true, .after = 90, .last = 90, .ms = NOW - HOUR},
         {.timeline = 2, .is_snapshot = true, .after = 15, .last = 15, .ms = NOW - HOUR},
     };
     struct retention retention = usual;
-    bool drops[3];
+    bool drops[4];
     retention.all_ms = 2 * HOUR;
-    choose(&retention, files, 3, NOW, drops);
-    assert_int_equal(count_drops(drops, 3), 0);
+    choose(&retention, files, 4, NOW, drops);
+    assert_int_equal(count_drops(drops, 4), 0);
     retention.all_ms = HOUR;
-    choose(&retention, files, 3, NOW, drops);
+    choose(&retention, files, 4, NOW, drops);
     assert_true(drops[1]);
-    assert_int_equal(count_drops(drops, 3), 1);
+    assert_int_equal(count_drops(drops, 4), 1);
+}
+
+TEST(retention, the_last_state_of_the_newest_ended_timelines_never_expires)
+{
+    enum { TIMELINES = RETENTION_ENDED_TIMELINES + 3, EACH = 5 };
+    static const struct backup_file history[EACH] = {
+        {.is_snapshot = true, .after = 10, .last = 10},
+        {.after = 10, .last = 15},
+        {.after = 15, .last = 25},
+        {.is_snapshot = true, .after = 20, .last = 20},
+        {.after = 25, .last = 30},
+    };
+    const struct retention shortest = {.all_ms = 1, .interval_ms = HOUR};
+    struct backup_file files[TIMELINES * EACH];
+    bool drops[ARRAY_LEN(files)];
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        files[i] = history[i % EACH];
+        files[i].timeline = 1 + i / EACH;
+        files[i].ms = NOW - (int64_t)(ARRAY_LEN(files) - i) * HOUR / 4;
+    }
+    choose(&shortest, files, ARRAY_LEN(files), NOW, drops);
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        assert_int_equal(drops[i], files[i].timeline <= 2 || i % EACH < 2);
+    }
 }

@@ -106,25 +106,27 @@ def file_name(days_ago, timeline, last, first=None):
 @test
 def retention_keeps_a_snapshot_and_all_that_follows_it():
     folder = with_scripts()
-    files = [file_name(40, "", 900), file_name(39, "", 950, 901),
+    files = [file_name(42, "", 800), file_name(41, "", 900, 801), file_name(40, "", 900), file_name(39, "", 950, 901),
              file_name(30, FIRST, 100), file_name(29, FIRST, 200, 101),
              file_name(20, FIRST, 250), file_name(19, FIRST, 300, 201),  # this change file spans the snapshot
              file_name(10, SECOND, 5), file_name(400, SECOND, 9, 6),  # the clock was behind
              file_name(9, SECOND, 20) + ".part"]
+    last_states = files[2:4] + files[6:8]  # of the two ended timelines
     for name in files + ["notes.txt"]:
         write(f"{folder}/remote/etcd/{name}", "x")
 
     def prune(days, count, first_kept, status=0):
         done = script(folder, "./etcd-prune", "offsite:etcd", days, count)
         equal(done.returncode, status, done.stderr)
-        equal(remote(folder), sorted(files[first_kept:] + ["notes.txt"]))
+        equal(remote(folder), sorted({*files[first_kept:], *last_states, "notes.txt"}))
 
     prune("7", "0", 0, status=2)
     prune("", "1", 0, status=2)
     prune("7", "168", 0)
-    prune("25", "1", 2)  # the state of 25 days ago needs the snapshot of 30 days ago
-    prune("7", "2", 4)
-    prune("7", "1", 6)  # the service has been down for longer than the retention
+    prune("25", "1", 4)  # the state of 25 days ago needs the snapshot of 30 days ago
+    prune("7", "3", 4)
+    prune("7", "2", 6)
+    prune("7", "1", 8)  # the service has been down for longer than the retention
 
 
 if __name__ == "__main__":

@@ -75,6 +75,7 @@ struct backup {
     char *troubles[TROUBLE_COUNT]; /* an error message, or NULL */
     uint64_t hook_failures;
     uint64_t timelines_started;
+    uint64_t files_deleted;   /* by retention and --delete-sent */
     uint64_t connects;        /* counts the watches that the cluster has created */
     int64_t compact_revision; /* a lower bound of the cluster's */
     int64_t filed_compaction; /* The files record a compaction at this revision. */

@@ -22,6 +22,7 @@ struct reporter {
     struct metric *unsent;
     struct metric *hook_failures;
     struct metric *timelines;
+    struct metric *deleted;
     struct metric *timeline;    /* This is NULL until the directory has a timeline. */
     struct metric *uploaded;    /* NULL without --exec */
     struct http_server *server; /* for --listen-metrics; else NULL */
@@ -162,6 +163,7 @@ static void collect(void *ctx)
         metric_set(reporter->timeline, (double)backup_timeline_ms(status->timeline) / 1000);
     }
     metric_set(reporter->timelines, (double)reporter->backup->timelines_started);
+    metric_set(reporter->deleted, (double)reporter->backup->files_deleted);
     metric_set(reporter->covered, (double)status->covered.ms / 1000);
     metric_set(reporter->revision, (double)status->covered.revision);
     metric_set(reporter->snapshot, (double)status->snapshot.ms / 1000);
@@ -186,6 +188,8 @@ static void make_metrics(struct reporter *reporter)
     reporter->hook_failures =
         metrics_counter(metrics, "etcdc_backup_exec_failures_total",
                         "Total number of failures of the --exec command.", "");
+    reporter->deleted = metrics_counter(metrics, "etcdc_backup_deleted_files_total",
+                                        "Backup files deleted by retention or --delete-sent.", "");
     reporter->timelines = metrics_counter(metrics, "etcdc_backup_timelines_started_total",
                                           "New timelines, started because the cluster did not "
                                           "provably continue the recorded history.",

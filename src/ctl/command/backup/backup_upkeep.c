@@ -33,6 +33,7 @@ struct upkeep {
     struct changefile_point snapshot; /* its newest one */
     int64_t joined;                   /* its newest change files were merged up to this revision */
     struct backup_folder folder;
+    uint64_t deleted; /* files that this job has deleted, other than by merging */
     bool is_listed;
     bool has_merge_failed;
     enum err err;
@@ -66,8 +67,7 @@ static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folde
     }
 }
 
-static FALLIBLE delete_some(const struct upkeep *upkeep, struct backup_folder *folder,
-                            struct errbuf *why)
+static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder, struct errbuf *why)
 {
     bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
     size_t protected =
@@ -100,6 +100,7 @@ static FALLIBLE delete_some(const struct upkeep *upkeep, struct backup_folder *f
                       : disk_unlink(folder->disk, backup_folder_path(folder, file), why);
         }
         drops[i] = drops[i] && !is_in_use && (err == ERR_OK || err == ERR_NOT_FOUND);
+        upkeep->deleted += drops[i];
         result = err == ERR_OK || err == ERR_NOT_FOUND ? result : err;
     }
     backup_folder_forget(folder, drops);
@@ -258,6 +259,8 @@ static void on_done(struct job *job)
     struct backup *backup = upkeep->backup;
     struct loop *loop = backup->ctl->loop;
     upkeep->is_running = false;
+    backup->files_deleted += upkeep->deleted;
+    upkeep->deleted = 0;
     if (upkeep->err != ERR_OK || upkeep->may_merge) {
         backup__trouble(backup, TROUBLE_FOLDER, upkeep->err == ERR_OK ? NULL : upkeep->why.text);
     }
