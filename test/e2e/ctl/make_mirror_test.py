@@ -210,6 +210,39 @@ def after_a_compaction_everything_is_copied_again():
 
 
 @test
+def a_source_with_another_history_does_not_overwrite_the_destination():
+    source, target = pair()
+    fill(source, 10)
+    wanted = keys(source)
+
+    def rebuild(name, *flags):
+        source.stop()
+        source.data_dir, source.flags = f"{source.dir}/{name}", list(flags)
+        source.start()
+
+    def expect_refusal(mirror):
+        status, said = mirror.ended()
+        contains(said, "the source was restored or replaced")
+        equal((status, keys(target)), (1, wanted))
+
+    with with_checkpoint(source, target, "--prune") as mirror:
+        await_checkpoint(source, target, mirror)
+        last = revision(source)
+        rebuild("other", "--initial-cluster-token=other")
+        while revision(source) <= last:
+            ctl(source, "put", "a/00001", "of another cluster")
+        expect_refusal(mirror)
+    with with_checkpoint(source, target, "--prune") as mirror:
+        expect_refusal(mirror)
+    rebuild("empty")  # the original flags give the original cluster ID
+    with with_checkpoint(source, target, "--prune") as mirror:
+        expect_refusal(mirror)
+    ctl(target, "del", CHECKPOINT)
+    with with_checkpoint(source, target, "--prune") as mirror:
+        until(lambda: keys(target), {}, mirror)
+
+
+@test
 def what_others_write_does_not_cost_a_copy():
     source, target = Server(flags=["--experimental-watch-progress-notify-interval=200ms"]).start(), Server().start()
     ctl(source, "put", "k/1", "1")

@@ -98,6 +98,27 @@ static int range(struct mirror *mirror, struct client *client, struct arena *are
     return CTL_OK;
 }
 
+/* The client reconnects silently, so any response can come from a cluster that has replaced the source. */
+static bool is_from_other_cluster(const struct mirror *mirror,
+                                  const Etcdserverpb__ResponseHeader *header)
+{
+    return mirror->checkpoint_key.len > 0 && header != NULL && header->cluster_id != 0 &&
+           header->cluster_id != mirror->done.cluster_id;
+}
+
+/* Another history may be empty or stale, and the destination then has the only copy of the data. */
+static int refuse_source(const struct mirror *mirror, const Etcdserverpb__ResponseHeader *header)
+{
+    return ctl__fail(
+        mirror->ctl, CTL_ERROR,
+        "mirroring stopped: the source was restored or replaced (it is cluster %llx at revision "
+        "%lld, but the destination has cluster %llx up to revision %lld); to overwrite the "
+        "destination with this source, delete the destination's checkpoint key \"%.*s\"",
+        (unsigned long long)header->cluster_id, (long long)header->revision,
+        (unsigned long long)mirror->done.cluster_id, (long long)mirror->done.revision,
+        (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data);
+}
+
 /* ---- the copy -------------------------------------------------------------------------------- */
 
 struct copy {
@@ -200,6 +221,9 @@ static int copy_page(struct copy *copy, bool *has_more_out)
     int code = range(mirror, mirror->source, &copy->arena, &request, &page);
     if (code != CTL_OK) {
         return code;
+    }
+    if (is_from_other_cluster(mirror, page->header)) {
+        return refuse_source(mirror, page->header);
     }
     *has_more_out = page->more && page->n_kvs > 0;
     struct slice next = SLICE_EMPTY;
@@ -349,6 +373,9 @@ static void update_free(struct follow *follow, struct update *update)
 static int apply(struct mirror *mirror, const Etcdserverpb__WatchResponse *response)
 {
     int code = CTL_OK;
+    if (is_from_other_cluster(mirror, response->header)) {
+        return refuse_source(mirror, response->header);
+    }
     if (response->n_events == 0 && response->header != NULL &&
         response->header->revision > mirror->done.revision) {
         code = mirror__flush(mirror);
@@ -448,13 +475,6 @@ static int copy_key(struct mirror *mirror, struct slice key)
     return code;
 }
 
-/* Is there a way from the checkpoint to the source as it is now? */
-static bool is_resumable(const struct mirror *mirror, const struct mirror_checkpoint *now)
-{
-    return !mirror->must_copy && mirror->done.cluster_id == now->cluster_id &&
-           mirror->done.revision <= now->revision;
-}
-
 /* From the checkpoint, or from --rev, or from a copy of everything, on to the end. */
 static int mirror_from(struct mirror *mirror, int64_t start_revision, struct arena *arena)
 {
@@ -472,7 +492,12 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
     if (code != CTL_OK) {
         return code;
     }
-    if (has_checkpoint && is_resumable(mirror, &now)) {
+    if (has_checkpoint &&
+        (now.cluster_id != mirror->done.cluster_id || now.revision < mirror->done.revision)) {
+        return refuse_source(mirror, &(Etcdserverpb__ResponseHeader){.cluster_id = now.cluster_id,
+                                                                     .revision = now.revision});
+    }
+    if (has_checkpoint && !mirror->must_copy) {
         must_copy = mirror->done.after.len > 0;
     } else if (has_checkpoint) {
         LOG_WARN(&ctl->log,
