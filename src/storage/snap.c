@@ -349,12 +349,40 @@ static bool is_leftover(const char *name, void *ctx)
     return parse_snap_db_name(name, &db_index) && db_index < index;
 }
 
+static bool is_snap_at(const char *name, void *ctx)
+{
+    struct wal_position at;
+    return parse_snap_name(name, &at) && at.index == *(raft_index *)ctx;
+}
+
+/* Without a file that the WAL vouches for, the newest other one may be the only copy of the v2 keys:
+ * the WAL may be lost, or in another --wal-dir. */
+static FALLIBLE keep_last_orphan(struct disk *disk, const char *dir, raft_index index,
+                                 struct names *leftovers, struct errbuf *why)
+{
+    struct names current;
+    struct wal_position at;
+    size_t moved = 0;
+    enum err err = names_list(disk, dir, is_snap_at, &index, &current, why);
+    for (size_t i = leftovers->count; err == ERR_OK && current.count + moved == 0 && i-- > 0;) {
+        if (parse_snap_name(leftovers->list[i], &at)) {
+            err = set_aside(disk, name_path(leftovers, dir, i), &moved, why);
+            leftovers->list[i] = leftovers->list[--leftovers->count];
+        }
+    }
+    names_fini(&current);
+    return err;
+}
+
 FALLIBLE snap_clean(struct disk *disk, const char *dir, raft_index index, size_t *removed_out,
                     struct errbuf *why)
 {
     struct names names;
     *removed_out = 0;
     enum err err = names_list(disk, dir, is_leftover, &index, &names, why);
+    if (err == ERR_OK) {
+        err = keep_last_orphan(disk, dir, index, &names, why);
+    }
     if (err == ERR_OK) {
         err = names_remove(disk, dir, &names, names.count, removed_out, why);
     }

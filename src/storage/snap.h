@@ -62,7 +62,8 @@ FALLIBLE snap_db_clean(struct disk *disk, const char *dir, raft_index index, str
 
 /* At start: removes .snap files newer than the newest snapshot that the log knows (a crash came
  * between file and record), .snap.db files below `index` (applied long ago; the one at `index` may
- * still have to become the database), and what unfinished work left behind: tmp*, db.tmp*. */
+ * still have to become the database), and what unfinished work left behind: tmp*, db.tmp*.
+ * If there is no .snap file for `index`, the newest one is renamed to .broken instead. */
 FALLIBLE snap_clean(struct disk *disk, const char *dir, raft_index index, size_t *removed_out,
                     struct errbuf *why);
 

@@ -276,3 +276,17 @@ TEST(snap, cleaning_removes_orphans_and_unfinished_work_only)
     assert_true(has_file("notes"));
     end();
 }
+
+TEST(snap, cleaning_keeps_the_newest_file_if_the_log_knows_none)
+{
+    size_t removed;
+    begin();
+    save(1, 3);
+    save(2, 5);
+    put_file("tmp123", SLICE(""));
+    assert_int_equal(snap_clean(disk, dir, 0, &removed, NULL), ERR_OK);
+    assert_int_equal(removed, 2);
+    assert_false(has_file(SNAP_2_5));
+    assert_true(has_file(SNAP_2_5 ".broken"));
+    end();
+}
