@@ -6,6 +6,7 @@
 #include "order_fixture.h"
 
 #include "base/planted.h"
+#include "server/forwarding.h"
 
 #include "unit.h"
 
@@ -161,4 +162,33 @@ TEST(write_order, a_leadership_transfer_fails_no_write_between_distant_members)
         assert_int_equal(run.writers.all[i].tally.failed, 0);
     }
     cluster_close(&run.cluster);
+}
+
+/* The leader has admitted a message of the follower's previous process, whose clock was far ahead. */
+TEST(write_order, a_follower_whose_clock_went_back_can_still_write)
+{
+    struct cluster cluster;
+    struct tally puts = {0};
+    uint8_t context[FORWARD_STAMP_LEN];
+    struct raft_entry empty = {0};
+    cluster_open(&cluster, 1, MEMBERS, NULL);
+    struct raft_status leader = cluster_raft(&cluster, cluster.leader);
+    const struct forward_stamp stamp = {.kind = FORWARD_PROPOSED,
+                                        .origin = cluster_raft(&cluster, cluster.followers[0]).id,
+                                        .term = leader.hard_state.term,
+                                        .sequence = INT64_MAX};
+    const struct raft_message message = {.type = RAFT_MSG_PROP,
+                                         .to = leader.id,
+                                         .from = stamp.origin,
+                                         .entries = &empty,
+                                         .entry_count = 1,
+                                         .context = forward_stamp_encode(&stamp, context)};
+    sim_enter(cluster.members[cluster.leader].host);
+    enum err err = node_step(cluster_server(&cluster, cluster.leader)->node, &message);
+    sim_leave(cluster.members[cluster.leader].host);
+    assert_int_equal(err, ERR_OK);
+    cluster_put(&cluster, cluster.followers[0], "k", 1, 0, &puts);
+    cluster_wait_ok(&cluster, &puts);
+    assert_int_equal(mvcc_revision(cluster_server(&cluster, cluster.leader)->machine->mvcc), 2);
+    cluster_close(&cluster);
 }

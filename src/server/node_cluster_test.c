@@ -427,6 +427,26 @@ TEST(node_cluster, forwarded_proposals_beyond_256_mib_are_dropped_and_counted)
     cluster_close(&cluster);
 }
 
+TEST(node_cluster, a_forwarded_proposal_does_not_overtake_one_that_waits)
+{
+    struct cluster cluster;
+    cluster_open(&cluster);
+    struct member *leader = wait_for_leader(&cluster);
+    struct raft_entry entry = {.payload = raft_payload_copy(SLICE("later"))};
+    const struct raft_message forwarded = {.type = RAFT_MSG_PROP,
+                                           .to = leader->id,
+                                           .from = follower_of(&cluster, leader)->id,
+                                           .entries = &entry,
+                                           .entry_count = 1};
+    propose(leader, "earlier");
+    assert_int_equal(node_step(leader->node, &forwarded), ERR_AGAIN);
+    assert_int_equal(node_pending(leader->node), 2);
+    raft_payload_unref(&entry.payload);
+    run_for(&cluster, NS_PER_SEC);
+    assert_int_equal(leader->applied_count, 2);
+    cluster_close(&cluster);
+}
+
 /* etcd's leader puts an empty entry in the place of each but the first. */
 TEST(node_cluster, changes_of_the_members_at_the_same_time_are_all_made)
 {

@@ -141,8 +141,8 @@ static void tick(struct server *server)
 
 /* ---- before a stop --------------------------------------------------------------------------- */
 
-/* Others may not know the new leader yet, and what they forward here meanwhile goes on to it: so this
- * member stays for some ticks more. */
+/* Others may not know the new leader yet, and what they forward here meanwhile is returned or relayed: so
+ * this member stays for some ticks more. */
 #define LINGER_TICKS 3
 
 static bool has_handed_over(struct server *server)
