@@ -98,7 +98,7 @@ failpoints: deps ## the server with failpoints, for crash tests, in build/failpo
 
 sim-build: deps-test
 	$(call configure,sim)
-	@$(NINJA) -C build/sim sim/sim test/week_test $(patsubst %,test/%_test,bootstrap corruption identity operator replay)
+	@$(NINJA) -C build/sim sim/sim test/week_test $(patsubst %,test/%_test,bootstrap corruption identity operator replay write_order)
 
 sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for a thousand; BUG=name plants a bug
 	@tools/sim --seed $(or $(SEED),1) --count $(or $(N),$(if $(SEED),1,300)) $(if $(BUG),--bug $(BUG))

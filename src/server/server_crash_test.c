@@ -193,7 +193,7 @@ static uint64_t rnd(struct crash *c, uint64_t below)
 /* One key is put, all are deleted, and one is put again: in a transaction in the transaction. */
 static struct call *make_nested(int64_t revision, struct model *next, unsigned k)
 {
-    char value[16];
+    char value[24];
     char name[8];
     char other[8];
     Etcdserverpb__PutRequest put[2] = {ETCDSERVERPB__PUT_REQUEST__INIT,
@@ -238,7 +238,7 @@ static struct call *make_nested(int64_t revision, struct model *next, unsigned k
 /* Two puts and a delete in one revision, or a put of its key where there is nothing to delete. */
 static struct call *make_txn(int64_t revision, struct model *next, unsigned k)
 {
-    char value[16];
+    char value[24];
     char names[2][8];
     unsigned other = (k + 1) % KEYS;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -266,7 +266,7 @@ static struct call *make_txn(int64_t revision, struct model *next, unsigned k)
 
 static struct call *make_write(struct crash *c)
 {
-    char value[16];
+    char value[24];
     int64_t revision = ++c->submitted;
     struct model *next = &c->at[revision];
     unsigned k = (unsigned)rnd(c, KEYS);

@@ -34,6 +34,7 @@ SIMULATION_BUGS = {
     "replay": {"learner_limit_local": "members at entry", "replay_ignores_database": "members at entry",
                "checkpoint_not_stored": "leases at entry", "checkpoint_reset_not_stored": "leases at entry",
                "checkpoint_overtaken": "too early"},
+    "write_order": {"stale_served_late": "was applied after write", "forward_unstamped": "was applied after write"},
 }
 BUG_SEEDS = 2000
 
@@ -128,6 +129,11 @@ def restores_and_disk_images_go_well_and_their_planted_bugs_are_found() -> None:
 def replays_give_the_same_state_and_their_planted_bugs_are_found() -> None:
     check_simulation("replay", "a_replay_with_any_other_flags", 500 if long_form() else 0,
                      ["learner_limit_local", "replay_ignores_database", "checkpoint_reset_not_stored"])
+
+
+@test
+def writes_keep_their_order_and_their_planted_bugs_are_found() -> None:
+    check_simulation("write_order", "an_abandoned_write", 500 if long_form() else 0, list(SIMULATION_BUGS["write_order"]))
 
 
 run()
