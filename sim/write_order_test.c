@@ -130,7 +130,7 @@ TEST(write_order, an_abandoned_write_never_follows_a_later_one)
     const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
     assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count; seed++) {
+    for (uint64_t seed = first; seed < first + count && (bug == NULL || failures == 0); seed++) {
         struct errbuf why;
         if (!run_seed(seed, &why)) {
             fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, why.text);
