@@ -153,7 +153,7 @@ struct server_leadership {
     uint64_t unsupported_by;
 };
 struct server_leadership server_leadership(const struct server *server);
-/* Returns true while this member rejects clients, because its data is inconsistent (duty/resync.c). */
+/* Returns true while this member rejects clients, because its data is inconsistent (src/server/duty/resync.c). */
 bool server_is_fenced(const struct server *server);
 /* Has `fenced` called whenever the member becomes fenced. There is one listener, and `ctx` must stay valid until
  * the server has stopped. */
