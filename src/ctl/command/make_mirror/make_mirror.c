@@ -494,8 +494,10 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
     }
     if (has_checkpoint &&
         (now.cluster_id != mirror->done.cluster_id || now.revision < mirror->done.revision)) {
-        return refuse_source(mirror, &(Etcdserverpb__ResponseHeader){.cluster_id = now.cluster_id,
-                                                                     .revision = now.revision});
+        Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+        header.cluster_id = now.cluster_id;
+        header.revision = now.revision;
+        return refuse_source(mirror, &header);
     }
     if (has_checkpoint && !mirror->must_copy) {
         must_copy = mirror->done.after.len > 0;
