@@ -318,10 +318,18 @@ def the_shortest_lease_is_the_one_of_go():
 
     directory, _ = only_in_the_log(fill, "--heartbeat-interval", "500", "--election-timeout", "3000")
     ours = twin(directory)
-    directory.start("go").stop()
-    ours.start("ours").stop()
-    theirs = rows(directory.db(), "lease")
-    equal((len(theirs), rows(ours.db(), "lease")), (4, theirs))
+
+    def granted(server):
+        answers = [stock(server, "lease", "timetolive", str(ident)) for ident in (1, 2, 3, 4)]
+        server.stop()
+        return [answer.split("granted with ")[1].split(",")[0] for answer in answers]
+
+    expected = granted(directory.start("go"))
+    equal(expected, ["TTL(5s)", "TTL(5s)", "TTL(5s)", "TTL(60s)"])
+    equal(granted(ours.start("ours")), expected)
+    # The minimum is a local setting, so our rows keep the requested TTL of shorter leases.
+    equal(sorted(rows(ours.db(), "lease").items())[2:], sorted(rows(directory.db(), "lease").items())[2:])
+    equal(granted(ours.start("go")), expected, "Go after ours")
 
 
 def refused(directory, *parts):
