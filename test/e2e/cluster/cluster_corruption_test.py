@@ -21,8 +21,8 @@ def snapshots():
 
 
 def differing(*flags):
-    """A cluster whose third member has another value than the two."""
-    cluster = Cluster(flags=flags)
+    """A cluster whose third member has another value than the two. A resynchronization would repair it before the checks run."""
+    cluster = Cluster(flags=[*flags, "--on-inconsistency=report"])
     for member, snapshot in zip(cluster.members, [snapshots()[0]] * 2 + [snapshots()[1]]):
         subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", snapshot, "--name", member.name, "--data-dir",
                         member.data_dir, "--initial-cluster", member.flags[1], "--initial-advertise-peer-urls",
