@@ -17,7 +17,7 @@
 #include "founding/discovery_v3.h"
 #include "founding/join_cluster.h"
 #include "proxy/proxy.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #include "etcd_check.h"
 #include "etcd_shell.h"

@@ -15,7 +15,7 @@
 
 #include "base/planted.h"
 #include "codec/pb.h"
-#include "storage/bolt_priv.h"
+#include "storage/bolt/bolt_priv.h"
 
 #include "rpc.pb-c.h"
 #include "unit.h"

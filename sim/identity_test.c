@@ -20,7 +20,7 @@
 
 #include "base/planted.h"
 #include "server/duty/duty.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 #include "unit.h"
 

@@ -22,8 +22,8 @@
 #include "base/planted.h"
 #include "offline/restore.h"
 #include "server/replaced_database.h"
-#include "state/mvcc.h"
-#include "storage/bolt.h"
+#include "state/mvcc/mvcc.h"
+#include "storage/bolt/bolt.h"
 
 #include "unit.h"
 

@@ -1,7 +1,7 @@
 #include "sim_member.h"
 
 #include "env/resolver.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #include <stdio.h>
 

@@ -5,8 +5,8 @@
  * usage: mvcc_hash COPY_OF_DB [REV ...]
  *
  * The file is opened for writing: give it a copy. */
-#include "state/mvcc.h"
-#include "storage/manual_env.h"
+#include "state/mvcc/mvcc.h"
+#include "storage/backend/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

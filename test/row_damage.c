@@ -3,7 +3,7 @@
  *
  * usage: row_damage DATABASE FROM TO     (of equal length) */
 #include "env/posix.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "env/loop.h"
 #include "env/posix.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 #include <stdio.h>
 #include <stdlib.h>

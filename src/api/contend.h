@@ -33,7 +33,7 @@
 #include "api/rpc_priv.h"
 
 #include "rpc.pb-c.h"
-#include "state/watch.h"
+#include "state/watch/watch.h"
 
 /* One request after the other on behalf of a call. */
 struct errand {

@@ -50,11 +50,11 @@ units += [
   ['password_turn', files('password_turn_test.c'), api_dep],
   ['rpc_lease', files('rpc_lease_test.c', 'member_fixture.c'), api_dep],
   ['rpc_watch', files('rpc_watch_test.c', 'member_fixture.c'), api_dep],
-  ['watch_reply', files('watch_reply_test.c', '../state/watch_fixture.c', '../storage/manual_env.c'), api_dep],
+  ['watch_reply', files('watch_reply_test.c', '../state/watch/watch_fixture.c', '../storage/backend/manual_env.c'), api_dep],
 ]
 
 benches += [['lease', files('lease_bench.c', 'member_fixture.c', '../net/net_fixture.c'), api_dep]]
 
 fuzzers += [
-  ['rpc', files('rpc_fuzz.c', '../storage/manual_env.c'), api_dep],
+  ['rpc', files('rpc_fuzz.c', '../storage/backend/manual_env.c'), api_dep],
 ]

@@ -5,7 +5,7 @@
  * is. */
 #include "api/api_priv.h"
 
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #include "rpc.pb-c.h"
 

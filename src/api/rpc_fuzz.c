@@ -12,8 +12,8 @@
 #include "codec/pb.h"
 #include "machine/apply.h"
 #include "machine/txn_exec.h"
-#include "state/lease.h"
-#include "storage/manual_env.h"
+#include "state/lease/lease.h"
+#include "storage/backend/manual_env.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

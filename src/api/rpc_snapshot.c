@@ -16,7 +16,7 @@
 
 #include "base/digest.h"
 #include "codec/pbwire.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include "rpc.pb-c.h"
 

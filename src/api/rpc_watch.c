@@ -1,6 +1,6 @@
 /* etcdserverpb.Watch: one stream, many watchers.
  *
- * The stream's requests make and cancel watchers of the server's hub (state/watch.h); this is their
+ * The stream's requests make and cancel watchers of the server's hub (state/watch/watch.h); this is their
  * sink. Answers to requests go out at once, events when the hub has them and the stream has room.
  * While it has none, its requests are not read either: so a client that asks and does not read is
  * held, and what a stream can cost is bounded by GRPC_SEND_HIGH and one batch.

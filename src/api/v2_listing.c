@@ -3,7 +3,7 @@
  *
  *   copied -> piece -> sent -> piece -> sent … -> end
  *
- * What it costs is the image (state/v2store.h), and that until the client has it all or has left. */
+ * What it costs is the image (state/v2store/v2store.h), and that until the client has it all or has left. */
 #include "api/v2_priv.h"
 
 #define PIECE_BYTES ((size_t)128 << 10)

@@ -1,11 +1,11 @@
-/* WatchResponses: everything but the events is encoded here; events come encoded (state/watch.h).
+/* WatchResponses: everything but the events is encoded here; events come encoded (state/watch/watch.h).
  *
  * Threads: pure functions. */
 #ifndef API_WATCH_REPLY_H
 #define API_WATCH_REPLY_H
 
 #include "machine/reply.h"
-#include "state/watch.h"
+#include "state/watch/watch.h"
 
 struct watch_reply {
     struct reply_header header;

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "codec/pb.h"
-#include "state/watch_fixture.h"
+#include "state/watch/watch_fixture.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"

@@ -6,8 +6,8 @@
 #ifndef BACKUP_BATCH_H
 #define BACKUP_BATCH_H
 
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 
 struct batch {
     const char *path; /* borrowed */

@@ -7,7 +7,7 @@
 #include "base/digest.h"
 #include "codec/pbwire.h"
 #include "env/posix.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 #include "unit.h"
 
 #define SEC INT64_C(1000)

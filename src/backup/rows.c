@@ -2,8 +2,8 @@
 
 #include "base/digest.h"
 #include "codec/pbwire.h"
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
 

@@ -61,7 +61,7 @@ struct backup_hash {
     uint32_t own;
 };
 
-/* Computes HashKV at `revision` for a store that is compacted at `compact_revision` (state/mvcc_hash.c has the
+/* Computes HashKV at `revision` for a store that is compacted at `compact_revision` (state/mvcc/mvcc_hash.c has the
  * definition). The database must not be compacted further than that. */
 FALLIBLE backup_rows_hash(const struct backup_rows *rows, int64_t revision,
                           int64_t compact_revision, struct backup_hash *out, struct errbuf *why);

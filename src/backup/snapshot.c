@@ -2,8 +2,8 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 
 #define STEP ((size_t)1 << 20)
 #define SECTOR 512 /* pages are multiples of it, so a digest behind them shows in the size */

@@ -3,7 +3,7 @@
 #include "backup/folder.h"
 #include "backup/snapshot.h"
 #include "base/digest.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 #include "founding/tls_settings.h"
 #include "net/http_fetch.h"
 #include "raft/types.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #include "etcdc.pb-c.h"
 

@@ -15,7 +15,7 @@
 #include "config/config.h"
 #include "peer/peers.h"
 #include "raft/types.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #define ANSWER_NS NS_PER_SEC
 #define ANSWER_MAX ((size_t)1 << 20)

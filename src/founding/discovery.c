@@ -13,7 +13,7 @@
 #include "client2/keys2.h"
 #include "founding/founding.h"
 #include "raft/types.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -10,7 +10,7 @@
 
 #include "base/url.h"
 #include "raft/types.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 struct founding {
     struct member_set *members; /* with names and peer URLs */

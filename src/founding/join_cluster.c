@@ -20,9 +20,9 @@
 #include "founding/own_host.h"
 #include "founding/rollback.h"
 #include "raft/types.h"
-#include "state/member.h"
-#include "storage/bolt.h"
-#include "storage/wal.h"
+#include "state/membership/member.h"
+#include "storage/bolt/bolt.h"
+#include "storage/wal/wal.h"
 
 #include "rpc.pb-c.h"
 

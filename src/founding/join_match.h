@@ -21,7 +21,7 @@
 #define FOUNDING_JOIN_MATCH_H
 
 #include "config/config.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #include "etcdc.pb-c.h"
 

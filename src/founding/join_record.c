@@ -1,10 +1,10 @@
 /* Format: the line "<member ID> <cluster ID> founder|joiner", with hexadecimal IDs, and then one line for each
- * member, with its JSON row (state/member.h). */
+ * member, with its JSON row (state/membership/member.h). */
 #include "founding/join_record.h"
 
 #include "base/mem.h"
-#include "state/member.h"
-#include "storage/wal.h"
+#include "state/membership/member.h"
+#include "storage/wal/wal.h"
 
 #include <inttypes.h>
 

@@ -10,8 +10,8 @@
 #include "founding/tls_settings.h"
 #include "net/http_fetch.h"
 #include "raft/types.h"
-#include "state/member.h"
-#include "storage/wal.h"
+#include "state/membership/member.h"
+#include "storage/wal/wal.h"
 
 #include <stdlib.h>
 

@@ -12,9 +12,9 @@
 #include "codec/raftpb.h"
 #include "config/config.h"
 #include "raft/confchange.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 #include "storage/snap.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 struct forced {
     const struct new_cluster_options *options;

@@ -5,8 +5,8 @@
 #include "config/join.h"
 #include "env/resolver.h"
 #include "founding/join_record.h"
-#include "state/member.h"
-#include "storage/bolt.h"
+#include "state/membership/member.h"
+#include "storage/bolt/bolt.h"
 
 #define HOST_LEN_MAX 64
 

@@ -5,7 +5,7 @@
 #ifndef MACHINE_ALARM_H
 #define MACHINE_ALARM_H
 
-#include "storage/backend.h"
+#include "storage/backend/backend.h"
 
 enum alarm_type {
     ALARM_NONE = 0,

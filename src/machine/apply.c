@@ -3,7 +3,7 @@
 #include "machine/apply_priv.h"
 
 #include "codec/pbwire.h"
-#include "state/lease.h"
+#include "state/lease/lease.h"
 
 /* Bytes a key costs beside itself and its value: etcd's estimate, part of the protocol because all
  * members must agree on what fits. */

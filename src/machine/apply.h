@@ -18,7 +18,7 @@
 #include "machine/range.h"
 #include "machine/reply.h"
 #include "machine/status.h"
-#include "state/mvcc.h"
+#include "state/mvcc/mvcc.h"
 
 #include "raft_internal.pb-c.h"
 #include "rpc.pb-c.h"

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/password.h"
 #include "codec/pb.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include "auth.pb-c.h"
 

@@ -6,7 +6,7 @@
 #include "machine/apply.h"
 
 #include "base/mem.h"
-#include "storage/manual_env.h"
+#include "storage/backend/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

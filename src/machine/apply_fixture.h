@@ -18,8 +18,8 @@
 #include "machine/apply.h"
 
 #include "codec/pb.h"
-#include "state/lease.h"
-#include "storage/manual_env.h"
+#include "state/lease/lease.h"
+#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <inttypes.h>

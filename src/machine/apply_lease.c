@@ -1,7 +1,7 @@
 /* Leases: what entries of the log do to them and to their keys. */
 #include "machine/apply_priv.h"
 
-#include "state/lease.h"
+#include "state/lease/lease.h"
 
 enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGrantRequest *request,
                               struct arena *arena, struct slice *reply_out)

@@ -1,4 +1,4 @@
-/* What the v2 API asks for, done to the v2 store (state/v2store.h).
+/* What the v2 API asks for, done to the v2 store (state/v2store/v2store.h).
  *
  * A request is an etcdserverpb.Request: a PUT, POST or DELETE, a GET that is to wait for all entries
  * before it (QGET), or a SYNC, with which the leader tells what has expired. It stands in the log as
@@ -10,7 +10,7 @@
 #define MACHINE_APPLY_V2_H
 
 #include "machine/status.h"
-#include "state/v2store.h"
+#include "state/v2store/v2store.h"
 
 #include "etcdserver.pb-c.h"
 

@@ -12,7 +12,7 @@
  *
  *   kind     ...
  *   state    the fingerprint, the newest revision (8): first in the file
- *   keys     a part of the index (state/keyindex_image.c)
+ *   keys     a part of the index (state/mvcc/keyindex_image.c)
  *   leases   of each key that has one, the lease (8; 0: one that does not exist), length of the key
  *            (4), key
  *   end      nothing: last in the file

@@ -1,6 +1,6 @@
 #include "machine/machine_priv.h"
 
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 struct machine *machine_new(const struct machine_options *options)
 {

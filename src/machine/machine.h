@@ -7,7 +7,7 @@
  * The same entries in the same order give every member the same state. Entries up to the database's
  * consistent index have done their work on it already; of them only what lives in memory (the
  * membership) is repeated. Everything an entry does to the database, and its index, go to disk in
- * one transaction (storage/backend.h).
+ * one transaction (storage/backend/backend.h).
  *
  * It is not the member: it knows no raft driver, no request queue and no timer. What an entry means
  * to those is told through hooks.
@@ -29,11 +29,11 @@
 #include "machine/request_kind.h"
 #include "machine/txn_exec.h"
 #include "raft/raft.h"
-#include "state/auth.h"
-#include "state/lease.h"
-#include "state/member.h"
-#include "state/v2store.h"
-#include "state/watch.h"
+#include "state/auth/auth.h"
+#include "state/lease/lease.h"
+#include "state/membership/member.h"
+#include "state/v2store/v2store.h"
+#include "state/watch/watch.h"
 
 /* A request as its proposer decoded it. */
 struct machine_request {

@@ -4,8 +4,8 @@
 #include "base/chunk.h"
 #include "codec/pb.h"
 #include "env/env.h"
-#include "storage/bolt.h"
-#include "storage/manual_env.h"
+#include "storage/backend/manual_env.h"
+#include "storage/bolt/bolt.h"
 #include "unit.h"
 
 #include "raft_internal.pb-c.h"

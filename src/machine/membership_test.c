@@ -2,7 +2,7 @@
 #include "machine/machine.h"
 
 #include "codec/pb.h"
-#include "storage/manual_env.h"
+#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -10,7 +10,7 @@
 #define MACHINE_PERMIT_H
 
 #include "machine/request_kind.h"
-#include "state/auth.h"
+#include "state/auth/auth.h"
 
 struct machine;
 

@@ -1,5 +1,5 @@
 /* The rights that random trees of transactions take, against a list that is made while a tree grows. That
- * a right covers a range is state/auth_test.c's.
+ * a right covers a range is state/auth/auth_test.c's.
  *
  * CVE-2026-33343, CVE-2026-44283 (GHSA-rfx7, GHSA-x35m): nested operations, previous values and leases were
  * not looked at. */
@@ -7,8 +7,8 @@
 
 #include "codec/pb.h"
 #include "machine/machine.h"
-#include "storage/backend.h"
-#include "storage/manual_env.h"
+#include "storage/backend/backend.h"
+#include "storage/backend/manual_env.h"
 
 #include "unit.h"
 

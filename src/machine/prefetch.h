@@ -4,7 +4,7 @@
  * It is a guess from the current state, and a wrong one costs only time. It is seldom wrong: a row that
  * is written between the guess and the request is in memory anyway. Left out are the rows of responses
  * that the reader threads copy themselves (machine/range.h), and the prev_kvs of large deletions
- * (state/watch_prefetch.c).
+ * (state/watch/watch_prefetch.c).
  *
  * Threads: loop thread only. */
 #ifndef MACHINE_PREFETCH_H

@@ -23,7 +23,7 @@
 #include "base/mem.h"
 #include "machine/reply.h"
 #include "machine/status.h"
-#include "state/mvcc.h"
+#include "state/mvcc/mvcc.h"
 
 #include "rpc.pb-c.h"
 

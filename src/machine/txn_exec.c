@@ -20,7 +20,7 @@
 
 #include "base/planted.h"
 #include "codec/pb.h"
-#include "state/lease.h"
+#include "state/lease/lease.h"
 
 typedef Etcdserverpb__TxnRequest TxnRequest;
 typedef Etcdserverpb__RequestOp RequestOp;

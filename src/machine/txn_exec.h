@@ -8,7 +8,7 @@
  * Then the list is walked: checked, done, and the reply laid out. Every walk can be left after any
  * step and taken up in a later turn of the loop.
  *
- * What writes is one transaction of the store (state/mvcc.h): suspended between two steps, so that
+ * What writes is one transaction of the store (state/mvcc/mvcc.h): suspended between two steps, so that
  * nobody sees any of it, and ended by txn_exec_end(). Nothing else is applied meanwhile; that is
  * for the caller to see to. What only reads is as of the revision at which it was opened, whatever
  * is written or compacted between its steps.

@@ -4,8 +4,8 @@
 #include "codec/pbwire.h"
 #include "codec/raftpb.h"
 #include "founding/ids.h"
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 #include "storage/snap.h"
 
 #include <inttypes.h>

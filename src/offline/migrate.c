@@ -11,7 +11,7 @@
 #include "config/config.h"
 #include "machine/apply_v2.h"
 #include "machine/machine.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 #include "storage/snap.h"
 
 #include <inttypes.h>

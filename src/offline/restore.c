@@ -21,12 +21,12 @@
 #include "config/config.h"
 #include "founding/founding.h"
 #include "machine/machine.h"
-#include "state/member.h"
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "state/membership/member.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 #include "storage/revision.h"
 #include "storage/snap.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 #include <inttypes.h>
 #include <stdio.h>

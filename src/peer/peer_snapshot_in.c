@@ -14,8 +14,8 @@
  * Source: rafthttp's snapshotHandler and snap's SaveDBFrom: order, statuses, texts. */
 #include "peer/peers_priv.h"
 
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 #include "storage/snap.h"
 
 #include <inttypes.h>

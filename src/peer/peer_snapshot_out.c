@@ -21,7 +21,7 @@
 #include "peer/peers_priv.h"
 
 #include "codec/http1.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,7 +5,7 @@
 #include "net/http_client.h"
 #include "peer/peer_codec.h"
 #include "peer/peers_priv.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include "unit.h"
 

@@ -30,7 +30,7 @@
 
 #include "env/loop.h"
 #include "raft/raft.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 struct node;
 

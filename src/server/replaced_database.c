@@ -1,8 +1,8 @@
 #include "server/replaced_database.h"
 
 #include "base/mem.h"
-#include "storage/backend.h"
-#include "storage/bolt.h"
+#include "storage/backend/backend.h"
+#include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
 

@@ -22,7 +22,7 @@
 #include "env/loop.h"
 #include "machine/reply.h"
 #include "server/request.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 struct admission;
 struct joined;
@@ -95,11 +95,11 @@ void server_pin_end(struct server_pin **pin);
 /* Whether the database is being defragmented. */
 bool server_is_defragmenting(const struct server *server);
 
-/* The hub where streams of watchers are opened (state/watch.h): by the Watch service, and by others
+/* The hub where streams of watchers are opened (state/watch/watch.h): by the Watch service, and by others
  * that have to wait for a key. They are closed before server_free(). */
 struct watch_hub *server_watch_hub(struct server *server);
 
-/* The v2 store, to look at and to watch (state/v2store.h); REQUEST_V2 changes it. Another one takes
+/* The v2 store, to look at and to watch (state/v2store/v2store.h); REQUEST_V2 changes it. Another one takes
  * its place with another member's state, and has its watchers: ask again in each turn. */
 struct v2store *server_v2store(struct server *server);
 

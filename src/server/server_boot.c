@@ -22,7 +22,7 @@
 #include "founding/rollback.h"
 #include "server/received_index.h"
 #include "server/server_recover.h"
-#include "storage/bolt_sync.h"
+#include "storage/bolt/bolt_sync.h"
 
 #include <inttypes.h>
 

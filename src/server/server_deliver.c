@@ -21,7 +21,7 @@
 
 #include "base/planted.h"
 #include "server/duty/replicas.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 /* The log is no longer kept for a member that has its snapshot and makes no progress for so long. */
 #define KEPT_NS (30 * NS_PER_SEC)

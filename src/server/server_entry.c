@@ -2,8 +2,8 @@
  * member does about it: server_applied.c.
  *
  * A turn applies as much as it has units and time for. A Txn, a DeleteRange or a LeaseRevoke may
- * take several turns: between two of them the store's transaction is suspended (state/mvcc.h),
- * reads are answered as of the revision before, and nothing is sealed (storage/backend.h), so a
+ * take several turns: between two of them the store's transaction is suspended (state/mvcc/mvcc.h),
+ * reads are answered as of the revision before, and nothing is sealed (storage/backend/backend.h), so a
  * crash finds all of it on disk or nothing, and the log has it still. Entries behind it wait in the
  * backlog. */
 #include "server/server_priv.h"

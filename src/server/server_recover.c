@@ -6,7 +6,7 @@
 #include "server/server_recover.h"
 
 #include "raft/confchange.h"
-#include "state/member.h"
+#include "state/membership/member.h"
 
 #include <inttypes.h>
 

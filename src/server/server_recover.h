@@ -4,7 +4,7 @@
 #ifndef SERVER_SERVER_RECOVER_H
 #define SERVER_SERVER_RECOVER_H
 
-#include "storage/backend.h"
+#include "storage/backend/backend.h"
 #include "storage/snap.h"
 
 /* Reports whether the WAL has every entry from the first one to its newest snapshot record, whose

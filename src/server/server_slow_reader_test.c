@@ -1,7 +1,7 @@
 /* Large responses that a client reads slowly, while the keys change and history is compacted. */
 #include "server/server_fixture.h"
 
-#include "state/mvcc_priv.h"
+#include "state/mvcc/mvcc_priv.h"
 
 #define KEYS 200
 #define VALUE_BYTES 1000

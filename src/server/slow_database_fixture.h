@@ -5,7 +5,7 @@
 #include "server/server_priv.h"
 
 #include "env/sim.h"
-#include "storage/backend_priv.h"
+#include "storage/backend/backend_priv.h"
 
 /* Set the first three. It must outlive the member. */
 struct slow_database {

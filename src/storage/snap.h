@@ -14,7 +14,7 @@
 #include "base/mem.h"
 #include "env/env.h"
 #include "raft/types.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 /* The v2 store in JSON is all a .snap holds; the keys live in the database. */
 #define SNAP_BYTES_MAX ((size_t)512 << 20)

@@ -5,7 +5,7 @@
 #include "cli/humanize.h"
 #include "ctl/download.h"
 #include "ctl/utl/utl_priv.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
 

@@ -3,8 +3,8 @@
 #include "base/coll.h"
 #include "base/digest.h"
 #include "base/mem.h"
-#include "state/mvcc.h"
-#include "storage/bolt.h"
+#include "state/mvcc/mvcc.h"
+#include "storage/bolt/bolt.h"
 #include "storage/revision.h"
 
 #include <stdio.h>

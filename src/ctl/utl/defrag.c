@@ -2,7 +2,7 @@
 #include "ctl/utl/utl_priv.h"
 
 #include "ctl/output/progress.h"
-#include "storage/bolt_sync.h"
+#include "storage/bolt/bolt_sync.h"
 
 #include <inttypes.h>
 

@@ -2,7 +2,7 @@
 #include "ctl/utl/utl_priv.h"
 
 #include "ctl/output/table.h"
-#include "state/mvcc.h"
+#include "state/mvcc/mvcc.h"
 
 #include <inttypes.h>
 

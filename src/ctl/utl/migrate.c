@@ -9,8 +9,8 @@
 #include "base/version.h"
 #include "codec/pb.h"
 #include "raft_internal.pb-c.h"
-#include "storage/bolt.h"
-#include "storage/wal.h"
+#include "storage/bolt/bolt.h"
+#include "storage/wal/wal.h"
 
 static const struct pflag_spec migrate_flags[] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},

@@ -16,11 +16,11 @@
 #include "codec/pb.h"
 #include "ctl/output/progress.h"
 #include "raft_internal.pb-c.h"
-#include "state/mvcc.h"
-#include "storage/bolt.h"
+#include "state/mvcc/mvcc.h"
+#include "storage/bolt/bolt.h"
 #include "storage/revision.h"
 #include "storage/snap.h"
-#include "storage/wal.h"
+#include "storage/wal/wal.h"
 
 #include <inttypes.h>
 #include <stdio.h>

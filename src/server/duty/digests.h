@@ -1,6 +1,6 @@
 /* What this member's keys were at recent entries, in two forms.
  *
- *   digest       a running sum over the rows that entries have written (storage/backend.h). It costs almost
+ *   digest       a running sum over the rows that entries have written (storage/backend/backend.h). It costs almost
  *                nothing, but it describes a history: members with equal keys can have different digests, and a
  *                restored or migrated database has none.
  *   state hash   HashKV, the revision and the compact revision, as of one entry. It describes the keys and

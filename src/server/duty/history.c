@@ -2,7 +2,7 @@
  * Clients that have asked for a physical compaction are answered when the rows are gone and the
  * database has committed that.
  *
- * The removal keeps pace with the writes (state/mvcc_compact.c): while it lags it gets more of each
+ * The removal keeps pace with the writes (state/mvcc/mvcc_compact.c): while it lags it gets more of each
  * turn, and if that is not enough, applying pauses for some turns. */
 #include "server/duty/duties.h"
 

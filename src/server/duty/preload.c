@@ -1,6 +1,6 @@
 /* Reads the database file into the page cache after it was opened.
  *
- * Opening a database drops its cached pages (storage/bolt.c), and loading the key index from its image reads no rows.
+ * Opening a database drops its cached pages (storage/bolt/bolt.c), and loading the key index from its image reads no rows.
  * Without this duty, the first large Range would wait for one random disk read per key. Upstream etcd reads the whole
  * file before it serves; here the member serves meanwhile, and the file is read sequentially on a thread of its own. */
 #include "server/duty/duties.h"

@@ -18,7 +18,7 @@
 #include "base/planted.h"
 #include "server/received_index.h"
 #include "server/replaced_database.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 /* What raft wants. */
 struct installer {

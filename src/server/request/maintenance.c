@@ -1,7 +1,7 @@
 /* Work on the database as a file: defragmenting it, and pinning it while a client reads it all. */
 #include "server/server_priv.h"
 
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 /* ---- defragmentation ------------------------------------------------------------------------ */
 

@@ -15,7 +15,7 @@
 
 #include "base/knob.h"
 #include "server/request.h"
-#include "storage/backend_read.h"
+#include "storage/backend/backend_read.h"
 
 #define READ_AHEAD_BYTES_MAX KNOB(read_ahead_bytes, (uint64_t)16 << 20)
 

@@ -3,7 +3,7 @@
  * The reader threads copy the rows (server/request/read_ahead.h). A source costs its read-ahead and what
  * its socket's window holds, however large the reply is, and a client may take
  * its time: compaction does not wait for it, but copies the rows that it still needs into memory
- * (state/mvcc_retain.c). Only when that memory is used up does compaction wait. Then a source that
+ * (state/mvcc/mvcc_retain.c). Only when that memory is used up does compaction wait. Then a source that
  * has not moved for SOURCE_STALL_NS, or is not finished after SOURCE_HOLD_NS, is given up, and the
  * stream is reset when it is asked next.
  *

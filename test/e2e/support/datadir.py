@@ -24,7 +24,7 @@ def note(text):
 # ---- database files ------------------------------------------------------------------------------
 
 def bolt_dump():
-    for path in (os.environ.get("BOLT_DUMP", ""), os.path.join(BUILD, "src/storage/bolt_dump"),
+    for path in (os.environ.get("BOLT_DUMP", ""), os.path.join(BUILD, "src/storage/bolt/bolt_dump"),
                  os.path.join(ROOT, "build/asan/src/storage/bolt_dump")):
         if path and os.access(path, os.X_OK):
             return path

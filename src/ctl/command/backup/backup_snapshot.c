@@ -4,7 +4,7 @@
 #include "backup/store.h"
 #include "client/client_rpc.h"
 #include "ctl/download.h"
-#include "storage/bolt.h"
+#include "storage/bolt/bolt.h"
 
 /* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
 #define AGAIN_MIN_POLLS 2

@@ -22,7 +22,7 @@
 #include "ctl/output/progress.h"
 #include "ctl/scratch.h"
 #include "ctl/utl/utl_priv.h"
-#include "state/mvcc.h"
+#include "state/mvcc/mvcc.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

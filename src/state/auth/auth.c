@@ -1,0 +1,384 @@
+#include "state/auth/auth.h"
+
+#include "base/coll.h"
+#include "base/digest.h"
+#include "base/mem.h"
+#include "codec/pb.h"
+#include "storage/backend/backend.h"
+
+#include <stdlib.h>
+
+/* Keys from `from` up to before `to`, or to the last. */
+struct span {
+    struct slice from;
+    struct slice to;
+    bool is_open;
+};
+
+/* A user or a role: one is looked up, kept and replaced as the other is. */
+struct entry {
+    struct map_node node;
+    struct arena arena; /* of the row */
+    struct slice name;
+    void *row; /* Authpb__User, Authpb__Role */
+    /* Only for users: what their roles allow, worked out when it is first needed. */
+    struct arena span_arena;
+    struct span *spans[AUTH_RIGHT_COUNT];
+    size_t span_count[AUTH_RIGHT_COUNT];
+    uint64_t spans_as_of; /* auth->changes */
+};
+
+enum kind {
+    USERS,
+    ROLES,
+    KIND_COUNT,
+};
+
+struct auth {
+    struct backend *backend;
+    struct map all[KIND_COUNT];
+    uint64_t revision;
+    uint64_t changes;
+    bool is_enabled;
+};
+
+static const enum backend_bucket buckets[KIND_COUNT] = {BUCKET_AUTH_USERS, BUCKET_AUTH_ROLES};
+
+static const ProtobufCMessageDescriptor *type_of(enum kind kind)
+{
+    return kind == USERS ? &authpb__user__descriptor : &authpb__role__descriptor;
+}
+
+/* ---- rows in memory -------------------------------------------------------------------------- */
+
+static uint64_t hash_of(struct slice name)
+{
+    return hash64(0, name); /* administrators choose the names */
+}
+
+static bool has_name(const struct map_node *node, const void *key)
+{
+    const struct entry *entry = (const void *)node;
+    return slice_eq(entry->name, *(const struct slice *)key);
+}
+
+static struct entry *find(const struct auth *auth, enum kind kind, struct slice name)
+{
+    struct map_node *node = map_find(&auth->all[kind], hash_of(name), has_name, &name);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct entry, node);
+}
+
+static void drop(struct auth *auth, enum kind kind, struct entry *entry)
+{
+    if (entry != NULL) {
+        map_remove(&auth->all[kind], &entry->node);
+        arena_fini(&entry->arena);
+        arena_fini(&entry->span_arena);
+        mem_free(entry);
+        auth->changes++;
+    }
+}
+
+static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struct slice bytes,
+                     struct errbuf *why)
+{
+    struct entry *entry = NEW(struct entry);
+    arena_init(&entry->arena);
+    arena_init(&entry->span_arena);
+    entry->name = slice_of(arena_dup(&entry->arena, name.data, name.len), name.len);
+    bytes = slice_of(arena_dup(&entry->arena, bytes.data, bytes.len), bytes.len);
+    enum err err =
+        pb_decode_limits(&entry->arena, type_of(kind), bytes, PB_LIMITS_NONE, &entry->row, why);
+    if (err != ERR_OK) {
+        arena_fini(&entry->arena);
+        mem_free(entry);
+        return err;
+    }
+    drop(auth, kind, find(auth, kind, entry->name));
+    map_insert(&auth->all[kind], &entry->node, hash_of(entry->name));
+    auth->changes++;
+    return ERR_OK;
+}
+
+/* ---- opening ---------------------------------------------------------------------------------- */
+
+struct loading {
+    struct auth *auth;
+    enum kind kind;
+    enum err err;
+    struct errbuf *why;
+};
+
+static bool load_row(void *ctx, struct slice key, struct slice value)
+{
+    struct loading *loading = ctx;
+    loading->err = keep(loading->auth, loading->kind, key, value, loading->why);
+    return loading->err == ERR_OK;
+}
+
+FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *why)
+{
+    struct auth *auth = NEW(struct auth);
+    struct slice stored;
+    auth->backend = backend;
+    auth->revision = 1; /* as etcd counts: the first change makes 2 of it */
+    if (backend_get(backend, BUCKET_AUTH, SLICE("authRevision"), &stored) &&
+        stored.len == sizeof(uint64_t)) {
+        auth->revision = get_be64(stored.data);
+    }
+    auth->is_enabled = backend_get(backend, BUCKET_AUTH, SLICE("authEnabled"), &stored) &&
+                       slice_eq(stored, SLICE("\x01"));
+    for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
+        struct loading loading = {.auth = auth, .kind = (enum kind)kind, .why = why};
+        map_init(&auth->all[kind]);
+        backend_scan(backend, buckets[kind], SLICE_EMPTY, SLICE_EMPTY, load_row, &loading);
+        if (loading.err != ERR_OK) {
+            auth_close(&auth);
+            return err_wrap(why, ERR_CORRUPT,
+                            "the database is corrupt: bucket %s has an invalid record",
+                            backend_bucket_name(buckets[kind]));
+        }
+    }
+    *out = auth;
+    return ERR_OK;
+}
+
+void auth_close(struct auth **out)
+{
+    struct auth *auth = *out;
+    if (auth == NULL) {
+        return;
+    }
+    for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
+        for (struct map_node *node = map_any(&auth->all[kind]); node != NULL;
+             node = map_any(&auth->all[kind])) {
+            drop(auth, (enum kind)kind, CONTAINER_OF(node, struct entry, node));
+        }
+        map_fini(&auth->all[kind]);
+    }
+    mem_free(auth);
+    *out = NULL;
+}
+
+/* ---- reading ---------------------------------------------------------------------------------- */
+
+bool auth_is_enabled(const struct auth *auth)
+{
+    return auth->is_enabled;
+}
+
+uint64_t auth_revision(const struct auth *auth)
+{
+    return auth->revision;
+}
+
+const Authpb__User *auth_user(const struct auth *auth, struct slice name)
+{
+    struct entry *entry = find(auth, USERS, name);
+    return entry == NULL ? NULL : entry->row;
+}
+
+const Authpb__Role *auth_role(const struct auth *auth, struct slice name)
+{
+    struct entry *entry = find(auth, ROLES, name);
+    return entry == NULL ? NULL : entry->row;
+}
+
+struct naming {
+    auth_name_fn *each;
+    void *ctx;
+};
+
+static bool tell_name(void *ctx, struct slice key, struct slice value)
+{
+    struct naming *naming = ctx;
+    UNUSED(value);
+    naming->each(naming->ctx, key);
+    return true;
+}
+
+void auth_users(const struct auth *auth, auth_name_fn *each, void *ctx)
+{
+    struct naming naming = {.each = each, .ctx = ctx};
+    backend_scan(auth->backend, BUCKET_AUTH_USERS, SLICE_EMPTY, SLICE_EMPTY, tell_name, &naming);
+}
+
+void auth_roles(const struct auth *auth, auth_name_fn *each, void *ctx)
+{
+    struct naming naming = {.each = each, .ctx = ctx};
+    backend_scan(auth->backend, BUCKET_AUTH_ROLES, SLICE_EMPTY, SLICE_EMPTY, tell_name, &naming);
+}
+
+/* ---- changes ---------------------------------------------------------------------------------- */
+
+static void put(struct auth *auth, enum kind kind, ProtobufCBinaryData name, const void *row)
+{
+    struct buf bytes = {0};
+    struct errbuf why;
+    struct slice key = slice_of(name.data, name.len);
+    pb_encode(row, &bytes);
+    backend_put(auth->backend, buckets[kind], key, buf_slice(&bytes));
+    enum err err = keep(auth, kind, key, buf_slice(&bytes), &why);
+    ASSERT(err == ERR_OK); /* it was encoded here */
+    buf_fini(&bytes);
+}
+
+void auth_put_user(struct auth *auth, const Authpb__User *user)
+{
+    put(auth, USERS, user->name, user);
+}
+
+void auth_put_role(struct auth *auth, const Authpb__Role *role)
+{
+    put(auth, ROLES, role->name, role);
+}
+
+void auth_delete_user(struct auth *auth, struct slice name)
+{
+    backend_delete(auth->backend, BUCKET_AUTH_USERS, name);
+    drop(auth, USERS, find(auth, USERS, name));
+}
+
+void auth_delete_role(struct auth *auth, struct slice name)
+{
+    backend_delete(auth->backend, BUCKET_AUTH_ROLES, name);
+    drop(auth, ROLES, find(auth, ROLES, name));
+}
+
+void auth_enable(struct auth *auth, bool is_enabled)
+{
+    auth->is_enabled = is_enabled;
+    backend_put(auth->backend, BUCKET_AUTH, SLICE("authEnabled"),
+                is_enabled ? SLICE("\x01") : slice_of("", 1));
+}
+
+void auth_count_change(struct auth *auth)
+{
+    uint8_t stored[sizeof(uint64_t)];
+    auth->revision++;
+    put_be64(stored, auth->revision);
+    backend_put(auth->backend, BUCKET_AUTH, SLICE("authRevision"),
+                slice_of(stored, sizeof(stored)));
+}
+
+/* ---- rights ----------------------------------------------------------------------------------- */
+
+bool auth_has_role(const Authpb__User *user, const char *role)
+{
+    for (size_t i = 0; i < user->n_roles; i++) {
+        if (strcmp(user->roles[i], role) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* etcd's forms of a range. One that ends before it begins is taken for its first key. */
+static struct span span_of(struct arena *arena, struct slice key, struct slice range_end)
+{
+    if (slice_eq(range_end, slice_of("", 1))) {
+        return (struct span){.from = key, .is_open = true};
+    }
+    if (slice_cmp(key, range_end) < 0) {
+        return (struct span){.from = key, .to = range_end};
+    }
+    uint8_t *next = arena_alloc(arena, key.len + 1); /* the key behind this one */
+    if (key.len > 0) {
+        memcpy(next, key.data, key.len);
+    }
+    next[key.len] = 0;
+    return (struct span){.from = key, .to = slice_of(next, key.len + 1)};
+}
+
+static int compare_spans(const void *a, const void *b)
+{
+    return slice_cmp(((const struct span *)a)->from, ((const struct span *)b)->from);
+}
+
+static bool ends_before(const struct span *span, const struct span *other)
+{
+    return !span->is_open && (other->is_open || slice_cmp(span->to, other->to) < 0);
+}
+
+/* Joins those that overlap or touch; returns how many are left. */
+static size_t join(struct span *spans, size_t count)
+{
+    size_t last = 0;
+    if (count > 0) {
+        qsort(spans, count, sizeof(*spans), compare_spans);
+    }
+    for (size_t i = 1; i < count; i++) {
+        if (!spans[last].is_open && slice_cmp(spans[last].to, spans[i].from) < 0) {
+            spans[++last] = spans[i];
+        } else if (ends_before(&spans[last], &spans[i])) {
+            spans[last].to = spans[i].to;
+            spans[last].is_open = spans[i].is_open;
+        }
+    }
+    return count == 0 ? 0 : last + 1;
+}
+
+static bool allows(const Authpb__Permission *permission, enum auth_right right)
+{
+    return permission->permtype == AUTHPB__PERMISSION__TYPE__READWRITE ||
+           permission->permtype == (right == AUTH_READ ? AUTHPB__PERMISSION__TYPE__READ
+                                                       : AUTHPB__PERMISSION__TYPE__WRITE);
+}
+
+static void find_spans(const struct auth *auth, struct entry *entry)
+{
+    const Authpb__User *user = entry->row;
+    size_t cap = 0;
+    arena_reset(&entry->span_arena);
+    for (size_t i = 0; i < user->n_roles; i++) {
+        const Authpb__Role *role = auth_role(auth, slice_str(user->roles[i]));
+        cap += role == NULL ? 0 : role->n_keypermission;
+    }
+    for (unsigned right = 0; right < AUTH_RIGHT_COUNT; right++) {
+        struct span *spans = arena_alloc(&entry->span_arena, (cap + 1) * sizeof(*spans));
+        size_t count = 0;
+        for (size_t i = 0; i < user->n_roles; i++) {
+            const Authpb__Role *role = auth_role(auth, slice_str(user->roles[i]));
+            for (size_t k = 0; role != NULL && k < role->n_keypermission; k++) {
+                const Authpb__Permission *one = role->keypermission[k];
+                if (allows(one, (enum auth_right)right)) {
+                    spans[count++] =
+                        span_of(&entry->span_arena, slice_of(one->key.data, one->key.len),
+                                slice_of(one->range_end.data, one->range_end.len));
+                }
+            }
+        }
+        entry->spans[right] = spans;
+        entry->span_count[right] = join(spans, count);
+    }
+    entry->spans_as_of = auth->changes;
+}
+
+bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_right right, struct slice key,
+              struct slice range_end)
+{
+    if (auth_has_role(user, AUTH_ROOT)) {
+        return true;
+    }
+    struct entry *entry = find(auth, USERS, slice_of(user->name.data, user->name.len));
+    ASSERT(entry != NULL);
+    if (entry->spans_as_of != auth->changes) {
+        find_spans(auth, entry);
+    }
+    struct arena arena;
+    arena_init(&arena);
+    struct span wanted = span_of(&arena, key, range_end);
+    size_t low = 0; /* the first span that begins behind `wanted` */
+    size_t high = entry->span_count[right];
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (slice_cmp(entry->spans[right][middle].from, wanted.from) <= 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    bool may = low > 0 && !ends_before(&entry->spans[right][low - 1], &wanted);
+    arena_fini(&arena);
+    return may;
+}

@@ -1,0 +1,109 @@
+/* The index as bytes, key by key in ascending order:
+ *
+ *   length of the key, key, create, version, count of revisions, and of each, oldest first:
+ *   main less that of the one before, sub, length of the row
+ *
+ * All numbers are protobuf's varints; create and version are the newest revision's. */
+#include "state/mvcc/keyindex_priv.h"
+
+#include "codec/pbwire.h"
+
+#define NUMBERS_MAX 4 /* before the revisions; each of these has three */
+
+static void write_record(const struct keyindex_record *record, struct buf *out)
+{
+    uint32_t count = keyindex__record_revs(record);
+    int64_t before = 0;
+    size_t len_max = record->key_len + (NUMBERS_MAX + 3 * (size_t)count) * PBWIRE_VARINT_MAX;
+    uint8_t *at = buf_reserve(out, len_max);
+    at = pbwire_put_varint(at, record->key_len);
+    memcpy(at, record->key, record->key_len);
+    at = pbwire_put_varint(at + record->key_len, (uint64_t)record_create(record));
+    at = pbwire_put_varint(at, (uint64_t)record_version(record));
+    at = pbwire_put_varint(at, count);
+    for (uint32_t i = 0; i < count; i++) {
+        struct keyindex_old rev = keyindex__record_rev(record, i);
+        at = pbwire_put_varint(at, (uint64_t)(rev.main - before));
+        at = pbwire_put_varint(at, rev.sub);
+        at = pbwire_put_varint(at, rev.row_len);
+        before = rev.main;
+    }
+    out->len = (size_t)(at - out->data);
+}
+
+bool keyindex_write_image(const struct keyindex *index, struct buf *last, size_t enough,
+                          struct buf *out)
+{
+    struct keyindex_place place;
+    keyindex__place_seek(index, buf_slice(last), &place);
+    if (place.is_found) {
+        place.slot[place.depth - 1]++;
+    }
+    while (keyindex__place_settle(&place)) {
+        const struct keyindex_record *record = keyindex__place_record(&place);
+        write_record(record, out);
+        if (out->len >= enough) {
+            buf_reset(last);
+            buf_append_slice(last, record_key(record));
+            return true;
+        }
+        place.slot[place.depth - 1]++;
+    }
+    return false;
+}
+
+/* Is `key` behind all that are there? */
+static bool is_behind_all(const struct keyindex *index, struct slice key)
+{
+    const struct keyindex_node *node = index->root;
+    while (!node->is_leaf) {
+        node = inner_of_const(node)->child[node->count - 1];
+    }
+    return node->count == 0 || slice_cmp(record_key(node->record[node->count - 1]), key) < 0;
+}
+
+/* Below is what keyindex_restore() takes for granted. */
+static FALLIBLE read_record(struct keyindex *index, struct reader *reader)
+{
+    struct slice key = reader_bytes(reader, reader_varint(reader));
+    uint64_t create = reader_varint(reader);
+    uint64_t version = reader_varint(reader);
+    uint64_t count = reader_varint(reader);
+    struct revision rev = {0};
+    if (key.len == 0 || key.len > UINT32_MAX || count == 0 || !is_behind_all(index, key)) {
+        return ERR_CORRUPT;
+    }
+    for (; count > 0; count--) {
+        uint64_t more = reader_varint(reader);
+        uint64_t sub = reader_varint(reader);
+        uint64_t row_len = reader_varint(reader);
+        bool is_newest = count == 1;
+        if (reader->err != ERR_OK || more > (uint64_t)(REVISION_MAIN_MAX - rev.main) ||
+            sub >= UINT32_MAX || row_len > UINT32_MAX || (more == 0 && sub <= rev.sub)) {
+            return ERR_CORRUPT;
+        }
+        rev = (struct revision){.main = rev.main + (int64_t)more, .sub = (uint32_t)sub};
+        bool is_live = row_len > 0;
+        bool is_possible = is_live ? create > 0 && create <= (uint64_t)rev.main && version > 0 &&
+                                         version <= INT64_MAX
+                                   : create == 0 && version == 0;
+        if (is_newest && !is_possible) {
+            return ERR_CORRUPT;
+        }
+        int64_t created = is_newest ? (int64_t)create : (is_live ? rev.main : 0);
+        int64_t versions = is_newest ? (int64_t)version : is_live;
+        if (!keyindex_restore(index, key, rev, created, versions, (uint32_t)row_len)) {
+            return ERR_CORRUPT;
+        }
+    }
+    return ERR_OK;
+}
+
+FALLIBLE keyindex_read_image(struct keyindex *index, struct slice part)
+{
+    struct reader reader = reader_init(part);
+    while (reader_left(&reader) > 0) {
+        TRY(read_record(index, &reader));
+    }
+    return reader_finish(&reader);
+}

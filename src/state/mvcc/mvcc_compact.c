@@ -1,0 +1,324 @@
+/* Compaction: the readable past goes at once, its rows in slices.
+ *
+ * A walk over the index forgets the revisions that nobody can read any more and notes them as
+ * orphans; then their rows are removed, in the order of revisions, so that those of a page go
+ * together. Very many take several rounds. So the cost follows what is removed: the walk reads no
+ * rows and passes over what has not changed since the last compaction.
+ *
+ * Of one key the older revision is forgotten first and removed first, over all rounds. That
+ * matters: a tombstone goes after the rows that it covers, so a crash can never leave a row that
+ * has lost its tombstone. A restart in the middle just begins again: what is left tells what still
+ * has to go.
+ *
+ * Pace. On its own the removal is gentle: compact_batch_limit rows between two sleeps, and AHEAD_MAX
+ * rows per commit. Writes can be faster than that, so each change made during a removal adds to a
+ * debt, and while there is debt neither limit applies. If the debt keeps growing, the owner pauses
+ * the writes (mvcc_compact_debt()).
+ *
+ * Where we differ from etcd: it looks at every row of the database and keeps those of a set made
+ * from its index. What is left at the end is the same. */
+#include "state/mvcc/mvcc_priv.h"
+
+#include "base/failpoint.h"
+#include "storage/backend/backend_fetch.h"
+
+/* Keys looked at in one step: some 0.05 ms. */
+#define SLICE_KEYS 256
+/* Rows removed in one step. Several steps make a batch, and then comes the sleep. */
+#define SLICE_ROWS 32
+/* Rows removed ahead of the commit that takes them out of the file, unless there is debt: it reads the
+ * page of each, and small commits disturb the WAL's syncs least. */
+#define AHEAD_MAX 1000
+/* Rows of debt for each change. With compaction at regular intervals, a removal then ends within about
+ * half an interval. */
+#define DEBT_PER_CHANGE 3
+/* One huge transaction is not to stop the writes after it for long: some 10 ms of steps. */
+#define DEBT_MAX 32768
+#define WALK_STEP_ROWS 16 /* what a step of the walk pays off */
+/* Orphans of one round: 16 MB. Fewer where tests are to see several rounds. */
+#ifdef SLOW_CHECKS
+#define ORPHANS_MAX 50
+#else
+#define ORPHANS_MAX ((size_t)1 << 20)
+#endif
+#define ORPHANS_CAP_MIN 64
+
+/* ---- orphans --------------------------------------------------------------------------------- */
+
+static struct revision orphan_revision(const struct orphan *row)
+{
+    return (struct revision){.main = row->main, .sub = row->sub};
+}
+
+static bool is_before(const struct orphan *a, const struct orphan *b)
+{
+    return revision_cmp(orphan_revision(a), orphan_revision(b)) < 0;
+}
+
+static void orphans_resize(struct orphans *orphans, size_t cap)
+{
+    orphans->rows = mem_resize(orphans->rows, orphans->cap * sizeof(orphans->rows[0]),
+                               cap * sizeof(orphans->rows[0]));
+    orphans->cap = cap;
+}
+
+void mvcc__orphan_add(void *ctx, struct revision rev, bool is_tombstone)
+{
+    struct orphans *orphans = &((struct mvcc *)ctx)->orphans;
+    struct orphan row = {.main = rev.main, .sub = rev.sub, .is_tombstone = is_tombstone};
+    if (orphans->count == orphans->cap) {
+        orphans_resize(orphans, orphans->cap == 0 ? ORPHANS_CAP_MIN : 2 * orphans->cap);
+    }
+    size_t at = orphans->count++;
+    for (; at > 0 && is_before(&row, &orphans->rows[(at - 1) / 2]); at = (at - 1) / 2) {
+        orphans->rows[at] = orphans->rows[(at - 1) / 2];
+    }
+    orphans->rows[at] = row;
+}
+
+static struct orphan orphans_pop(struct orphans *orphans)
+{
+    ASSERT(orphans->count > 0);
+    struct orphan first = orphans->rows[0];
+    struct orphan last = orphans->rows[--orphans->count];
+    size_t at = 0;
+    for (size_t child = 1; child < orphans->count; child = 2 * at + 1) {
+        child += child + 1 < orphans->count &&
+                 is_before(&orphans->rows[child + 1], &orphans->rows[child]);
+        if (!is_before(&orphans->rows[child], &last)) {
+            break;
+        }
+        orphans->rows[at] = orphans->rows[child];
+        at = child;
+    }
+    orphans->rows[at] = last;
+    if (orphans->count == 0) {
+        orphans_resize(orphans, 0);
+    }
+    return first;
+}
+
+bool mvcc__is_orphan(const struct mvcc *store, struct revision rev)
+{
+    for (size_t i = 0; i < store->orphans.count; i++) {
+        if (revision_cmp(orphan_revision(&store->orphans.rows[i]), rev) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void mvcc__compact_fini(struct mvcc *store)
+{
+    orphans_resize(&store->orphans, 0);
+    keyindex_compaction_fini(&store->walk);
+}
+
+/* ---- scheduling ------------------------------------------------------------------------------ */
+
+static void write_marker(struct mvcc *store, struct slice key, int64_t revision)
+{
+    uint8_t bytes[TOMBSTONE_LEN];
+    struct revision rev = {.main = revision};
+    backend_put(store->backend, BUCKET_META, key, revision_encode(rev, false, bytes));
+}
+
+static void removal_begin(struct mvcc *store, int64_t target)
+{
+    ASSERT(store->target == -1);
+    ASSERT(target > store->finished);
+    store->target = target;
+    store->is_removing = false;
+    store->walk = (struct keyindex_compaction){
+        .compact = target,
+        .clean = store->walk.is_done ? store->walk.compact : 0,
+        .next = store->walk.next,
+    };
+    buf_reset(&store->walk.next);
+}
+
+void mvcc__compact_resume(struct mvcc *store, int64_t scheduled)
+{
+    removal_begin(store, scheduled);
+}
+
+FALLIBLE mvcc_compact(struct mvcc *store, int64_t revision)
+{
+    ASSERT(!store->is_writing);
+    if (revision <= store->compact) {
+        return ERR_COMPACTED;
+    }
+    if (revision > store->revision) {
+        return ERR_FUTURE;
+    }
+    if (!store->is_compaction_hash_due) {
+        store->is_compaction_hash_due = store->finished == store->compact;
+        store->compact_before = store->compact;
+    }
+    store->compact = revision;
+    FAILPOINT(compactBeforeCommitScheduledCompact);
+    write_marker(store, SCHEDULED_COMPACT, revision);
+    FAILPOINT(compactAfterCommitScheduledCompact);
+    if (store->target == -1) {
+        removal_begin(store, revision);
+    }
+    return ERR_OK;
+}
+
+bool mvcc_is_compacted(const struct mvcc *store, int64_t revision)
+{
+    return store->finished >= revision;
+}
+
+void mvcc__compact_note_changes(struct mvcc *store, size_t count)
+{
+    if (store->target != -1) {
+        int64_t debt = store->debt + DEBT_PER_CHANGE * (int64_t)count;
+        store->debt = debt < DEBT_MAX ? debt : DEBT_MAX;
+    }
+}
+
+uint64_t mvcc_compact_debt(const struct mvcc *store)
+{
+    bool can_pay =
+        store->debt > 0 && !store->waits_for_reads && !backend_is_congested(store->backend);
+    return can_pay ? (uint64_t)store->debt : 0;
+}
+
+/* ---- removing -------------------------------------------------------------------------------- */
+
+/* Is there a row left that the removal under way takes? */
+static bool has_orphan(const struct mvcc *store)
+{
+    return store->orphans.count > 0 && store->orphans.rows[0].main <= store->target;
+}
+
+static bool is_ahead(struct mvcc *store)
+{
+    struct backend_stats stats;
+    backend_stats(store->backend, &stats);
+    if (stats.commits != store->commits) {
+        store->commits = stats.commits;
+        store->ahead = 0;
+    }
+    if (backend_is_congested(store->backend)) {
+        return true;
+    }
+    /* On a full disk a commit may need these very rows to go. */
+    if (store->ahead < AHEAD_MAX || store->debt > 0 ||
+        backend_space(store->backend) == BACKEND_SPACE_OUT) {
+        return false;
+    }
+    backend_retry(store->backend);
+    return true;
+}
+
+static void remove_rows(struct mvcc *store, uint32_t limit)
+{
+    struct orphan rows[SLICE_ROWS];
+    struct revision revs[SLICE_ROWS];
+    size_t count = 0;
+    ASSERT(limit <= SLICE_ROWS);
+    for (; count < limit && has_orphan(store); count++) {
+        rows[count] = orphans_pop(&store->orphans);
+        revs[count] = orphan_revision(&rows[count]);
+    }
+    if (count == 0) {
+        return;
+    }
+    FAILPOINT(compactBeforeCommitBatch);
+    backend_fetch_rows(store->backend, revs, count);
+    for (size_t i = 0; i < count; i++) {
+        backend_delete_row(store->backend, revs[i], rows[i].is_tombstone);
+    }
+    FAILPOINT(compactAfterCommitBatch);
+    store->batch_rows += (uint32_t)count;
+    store->ahead += (uint32_t)count;
+    store->debt -= (int64_t)count;
+    store->stats.compacted_rows += count;
+}
+
+static void removal_end(struct mvcc *store)
+{
+    int64_t revision = store->target;
+    FAILPOINT(compactBeforeSetFinishedCompact);
+    write_marker(store, FINISHED_COMPACT, revision);
+    FAILPOINT(compactAfterSetFinishedCompact);
+    store->finished = revision;
+    store->target = -1;
+    store->debt = 0;
+    if (store->compact > revision) {
+        removal_begin(store, store->compact);
+    }
+    if (store->options.hooks.compacted != NULL) {
+        store->options.hooks.compacted(store->options.hooks.ctx, revision);
+    }
+}
+
+bool mvcc__read_is_compacted(const struct mvcc_read *read)
+{
+    /* Inside a revision it reads what a later change of the same may have replaced. */
+    int64_t whole = read->sub == UINT32_MAX ? read->at : read->at - 1;
+    return whole < read->store->target;
+}
+
+bool mvcc_read_is_waited_for(const struct mvcc_read *read)
+{
+    bool holds = read->need == MVCC_NEED_ALL ||
+                 (read->need != MVCC_NEED_NOTHING && read->store->retention.was_full);
+    return holds && mvcc__read_is_compacted(read);
+}
+
+/* True while a read that is not detached may still want what the removal would take. Those are paced
+ * by the member, not by a client, and end soon. */
+static bool is_held_back(const struct mvcc *store)
+{
+    LIST_FOR_EACH (&store->reads, link) {
+        const struct mvcc_read *read = CONTAINER_OF(link, struct mvcc_read, link);
+        if (read->need == MVCC_NEED_ALL && mvcc__read_is_compacted(read)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int mvcc_compact_step(struct mvcc *store)
+{
+    ASSERT(!store->is_writing);
+    ASSERT(!backend_is_applying(store->backend));
+    store->is_compaction_hash_due = false;
+    if (store->target == -1) {
+        return -1;
+    }
+    store->waits_for_reads = is_held_back(store);
+    if (store->waits_for_reads || is_ahead(store)) {
+        return (int)store->options.compact_sleep_ms;
+    }
+    FAILPOINT(compactAfterAcquiredBatchTxLock);
+    if (!store->is_removing) {
+        bool is_stuck = !mvcc__walk_retaining(store, SLICE_KEYS);
+        store->debt -= is_stuck ? 0 : WALK_STEP_ROWS;
+        if (is_stuck && !has_orphan(store)) {
+            store->waits_for_reads = true;
+            return (int)store->options.compact_sleep_ms;
+        }
+        store->is_removing = is_stuck || store->walk.is_done || store->orphans.count >= ORPHANS_MAX;
+    } else {
+        uint32_t left = store->options.compact_batch_limit - store->batch_rows;
+        remove_rows(store, left < SLICE_ROWS ? left : SLICE_ROWS);
+    }
+    bool is_batch_full = store->batch_rows == store->options.compact_batch_limit;
+    if (is_batch_full) {
+        store->batch_rows = 0;
+    }
+    if (store->is_removing && !has_orphan(store)) {
+        store->is_removing = false;
+        if (store->walk.is_done) {
+            removal_end(store);
+        }
+    }
+    if (store->target == -1) {
+        return -1;
+    }
+    return is_batch_full && store->debt <= 0 ? (int)store->options.compact_sleep_ms : 0;
+}

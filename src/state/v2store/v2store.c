@@ -1,0 +1,782 @@
+/* The tree and its changes. What happened: v2store_history.c. Texts: v2store_text.c, v2store_read.c.
+ *
+ * Compatibility: where etcd 3.4 does something odd, the comment begins with "As etcd". */
+#include "state/v2store/v2store_priv.h"
+
+#include "base/budget.h"
+#include "base/digest.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define NS_PER_SECOND ((int64_t)1000000000)
+/* Expiry times before this one mean that a node does not expire, as in etcd: 2000-01-01. */
+#define EXPIRY_MIN (946684800 * NS_PER_SECOND)
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+struct node_key {
+    const struct v2_node *parent;
+    struct slice name;
+};
+
+static struct slice name_of(const struct v2_node *node)
+{
+    return slice_of(node->name, node->name_len);
+}
+
+static uint64_t hash_of(uint64_t seed, const struct v2_node *parent, struct slice name)
+{
+    return hash64(seed ^ (uint64_t)(uintptr_t)parent, name);
+}
+
+static uint64_t hash_node(const void *store, const struct linmap_node *link)
+{
+    const struct v2_node *node = CONTAINER_OF_CONST(link, struct v2_node, by_name);
+    return hash_of(((const struct v2store *)store)->seed, node->parent, name_of(node));
+}
+
+static bool is_node(const struct linmap_node *link, const void *key)
+{
+    const struct v2_node *node = CONTAINER_OF_CONST(link, struct v2_node, by_name);
+    const struct node_key *wanted = key;
+    return node->parent == wanted->parent && slice_eq(name_of(node), wanted->name);
+}
+
+struct v2_node *v2_node__child(const struct v2store *store, const struct v2_node *parent,
+                               struct slice name)
+{
+    struct node_key key = {.parent = parent, .name = name};
+    struct linmap_node *link =
+        linmap_find(&store->by_name, hash_of(store->seed, parent, name), is_node, &key);
+    return link == NULL ? NULL : CONTAINER_OF(link, struct v2_node, by_name);
+}
+
+struct v2_node *v2_node__new(struct v2store *store, struct v2_node *parent, struct slice name,
+                             uint64_t index)
+{
+    struct v2_node *node = mem_zalloc(sizeof(*node) + name.len + 1);
+    node->parent = parent;
+    node->created = node->modified = index;
+    node->expires_at = V2_PERMANENT;
+    node->name_len = (uint32_t)name.len;
+    if (name.len > 0) {
+        memcpy(node->name, name.data, name.len);
+    }
+    list_init(&node->siblings);
+    if (parent != NULL) {
+        list_add_tail(&parent->children, &node->siblings);
+        parent->child_count++;
+        linmap_insert(&store->by_name, &node->by_name);
+    }
+    return node;
+}
+
+struct v2_value *v2_value__new(struct slice bytes)
+{
+    if (bytes.len == 0) {
+        return NULL;
+    }
+    struct v2_value *value = mem_alloc(sizeof(*value) + bytes.len);
+    value->refs = 1;
+    value->len = bytes.len;
+    memcpy(value->bytes, bytes.data, bytes.len);
+    return value;
+}
+
+struct v2_value *v2_value__ref(struct v2_value *value)
+{
+    if (value != NULL) {
+        atomic_fetch_add(&value->refs, 1);
+    }
+    return value;
+}
+
+void v2_value__unref(struct v2_value **value)
+{
+    if (*value != NULL && atomic_fetch_sub(&(*value)->refs, 1) == 1) {
+        mem_free(*value);
+    }
+    *value = NULL;
+}
+
+void v2_node__make_dir(struct v2_node *node)
+{
+    if (!node->is_dir) {
+        v2_value__unref(&node->value);
+        list_init(&node->children);
+        node->is_dir = true;
+    }
+}
+
+void v2_node__set_value(struct v2_node *node, struct slice value)
+{
+    ASSERT(!node->is_dir);
+    struct v2_value *copy = v2_value__new(value);
+    v2_value__unref(&node->value);
+    node->value = copy;
+}
+
+void v2_node__set_expiry(struct v2store *store, struct v2_node *node, int64_t expires_at)
+{
+    heap_remove(&store->due, &node->due);
+    node->expires_at = expires_at;
+    if (expires_at != V2_PERMANENT) {
+        heap_push(&store->due, &node->due);
+    }
+}
+
+static void free_node(struct v2store *store, struct v2_node *node)
+{
+    ASSERT(!node->is_dir || node->child_count == 0);
+    heap_remove(&store->due, &node->due);
+    list_del(&node->siblings);
+    if (node->parent != NULL) {
+        linmap_remove(&store->by_name, &node->by_name);
+        node->parent->child_count--;
+    }
+    if (!node->is_dir) {
+        v2_value__unref(&node->value);
+    }
+    mem_free(node);
+}
+
+static bool has_children(const struct v2_node *node)
+{
+    return node->is_dir && node->child_count > 0;
+}
+
+/* Children first: a parent's address is not used again while it has some. */
+static bool free_removed(struct v2store *store, uint64_t *budget)
+{
+    while (!list_empty(&store->removed)) {
+        struct v2_node *node = store->freed_next;
+        if (*budget == 0) {
+            return true;
+        }
+        --*budget;
+        if (node == NULL) {
+            node = CONTAINER_OF(store->removed.next, struct v2_node, siblings);
+        }
+        while (has_children(node)) {
+            node = CONTAINER_OF(node->children.next, struct v2_node, siblings);
+        }
+        store->freed_next = node->parent; /* NULL: it is the last of its tree */
+        free_node(store, node);
+    }
+    return false;
+}
+
+/* Neither it nor what is below it can be found from here on, but what is not freed yet may still come to
+ * expire. */
+void v2_node__remove(struct v2store *store, struct v2_node *node)
+{
+    uint64_t at_once = 100;
+    if (!has_children(node)) {
+        free_node(store, node);
+        return;
+    }
+    if (node->parent != NULL) {
+        linmap_remove(&store->by_name, &node->by_name);
+        list_del(&node->siblings);
+        node->parent->child_count--;
+        node->parent = NULL;
+    }
+    list_add_tail(&store->removed, &node->siblings);
+    (void)free_removed(store, &at_once);
+}
+
+static bool is_removed(const struct v2store *store, const struct v2_node *node)
+{
+    while (node->parent != NULL) {
+        node = node->parent;
+    }
+    return node != store->root;
+}
+
+void v2_node__path(const struct v2_node *node, struct buf *out)
+{
+    size_t len = 0;
+    for (const struct v2_node *at = node; at->parent != NULL; at = at->parent) {
+        len += at->name_len + (size_t)1;
+    }
+    if (len == 0) {
+        buf_append_byte(out, '/');
+        return;
+    }
+    uint8_t *end = buf_extend(out, len) + len;
+    for (const struct v2_node *at = node; at->parent != NULL; at = at->parent) {
+        end -= at->name_len;
+        memcpy(end, at->name, at->name_len);
+        *--end = '/';
+    }
+}
+
+int64_t v2_ttl(int64_t expires_at, int64_t now)
+{
+    int64_t left;
+    if (expires_at == V2_PERMANENT) {
+        return 0;
+    }
+    if (__builtin_sub_overflow(expires_at, now, &left)) {
+        left = expires_at > now ? INT64_MAX : INT64_MIN;
+    }
+    return left / NS_PER_SECOND + (left % NS_PER_SECOND > 0);
+}
+
+static struct v2_view view_of(const struct v2_node *node, int64_t now)
+{
+    return (struct v2_view){
+        .value = node->is_dir ? SLICE_EMPTY : v2_value__slice(node->value),
+        .has_value = !node->is_dir,
+        .is_dir = node->is_dir,
+        .expires_at = node->expires_at,
+        .ttl = v2_ttl(node->expires_at, now),
+        .modified = node->modified,
+        .created = node->created,
+    };
+}
+
+/* ---- paths ----------------------------------------------------------------------------------- */
+
+/* Go's path.Clean() of an absolute path: the path itself, or in *out. */
+static struct slice clean(struct slice path, struct buf *out)
+{
+    struct slice rest = path;
+    bool is_clean =
+        path.len > 0 && path.data[0] == '/' && (path.len == 1 || path.data[path.len - 1] != '/');
+    rest = path.len > 0 && path.data[0] == '/' ? slice_skip(path, 1) : path;
+    while (rest.len > 0) {
+        struct slice part;
+        rest = slice_split(rest, '/', &part);
+        if (slice_eq_str(part, "..")) {
+            is_clean = false;
+            while (out->len > 0 && out->data[--out->len] != '/') {
+            }
+        } else if (part.len == 0 || slice_eq_str(part, ".")) {
+            is_clean = false;
+        } else {
+            buf_append_byte(out, '/');
+            buf_append_slice(out, part);
+        }
+    }
+    if (out->len == 0) {
+        buf_append_byte(out, '/');
+    }
+    return is_clean ? path : buf_slice(out);
+}
+
+static bool is_read_only(struct slice path)
+{
+    return slice_eq_str(path, "/") || slice_eq_str(path, "/0") || slice_eq_str(path, "/1");
+}
+
+static void refuse(const struct v2store *store, struct v2_outcome *out, enum v2_error error,
+                   struct slice cause)
+{
+    out->error = error;
+    out->index = store->index;
+    buf_reset(&out->cause);
+    buf_append_slice(&out->cause, cause);
+}
+
+/* The part of the path that begins at `*at`, behind a slash, and *at behind it. False: none. */
+static bool next_part(struct slice path, size_t *at, struct slice *part)
+{
+    if (*at + 1 >= path.len) {
+        return false;
+    }
+    slice_split(slice_skip(path, *at + 1), '/', part);
+    *at += 1 + part->len;
+    return true;
+}
+
+/* The node at a clean path. NULL: *out, which may be NULL, says what is missing. */
+static struct v2_node *find(const struct v2store *store, struct slice path, struct v2_outcome *out)
+{
+    struct v2_node *node = store->root;
+    struct slice part;
+    for (size_t at = 0; next_part(path, &at, &part);) {
+        struct v2_node *child = node->is_dir ? v2_node__child(store, node, part) : NULL;
+        if (child == NULL && out != NULL) {
+            /* The causes are the paths of the file, and of the missing node. */
+            size_t len = node->is_dir ? at : at - part.len - 1;
+            refuse(store, out, node->is_dir ? V2_KEY_NOT_FOUND : V2_NOT_A_DIRECTORY,
+                   slice_of(path.data, len));
+        }
+        if (child == NULL) {
+            return NULL;
+        }
+        node = child;
+    }
+    return node;
+}
+
+const struct v2_node *v2store__find(const struct v2store *store, struct slice path)
+{
+    return find(store, path, NULL);
+}
+
+/* The directory that the last part of a clean path is in, made with all above it if need be. */
+static struct v2_node *make_parents(struct v2store *store, struct slice path, struct slice *name,
+                                    struct v2_outcome *out)
+{
+    struct v2_node *node = store->root;
+    size_t at = 0;
+    while (next_part(path, &at, name) && at < path.len) {
+        struct v2_node *child = v2_node__child(store, node, *name);
+        if (child != NULL && !child->is_dir) {
+            refuse(store, out, V2_NOT_A_DIRECTORY, slice_of(path.data, at));
+            return NULL;
+        }
+        if (child == NULL) {
+            child = v2_node__new(store, node, *name, store->index + 1);
+            v2_node__make_dir(child);
+        }
+        node = child;
+    }
+    return node;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void count(struct v2store *store, enum v2_stat stat, bool is_good)
+{
+    store->stats[stat][is_good ? 0 : 1]++;
+}
+
+/* Puts the event into the history, and tells those who wait for it. Takes the reference. */
+static void publish(struct v2store *store, struct v2_event *event, bool is_refresh,
+                    struct v2_outcome *out)
+{
+    event->is_refresh = is_refresh;
+    v2_history__add(&store->history, event);
+    if (!is_refresh) {
+        v2_hub__notify(store, event);
+    }
+    out->index = store->index;
+    out->event = event;
+}
+
+/* The event of a node that has taken the place of `prev`, which may be NULL. */
+static struct v2_event *event_of(enum v2_action action, struct slice path,
+                                 const struct v2_node *node, const struct v2_view *prev,
+                                 int64_t now)
+{
+    struct v2_view view = view_of(node, now);
+    return v2_event__new(action, path, &view, prev);
+}
+
+/* create and set. False: *out says why not. */
+static bool put(struct v2store *store, const struct v2_change *change, struct slice path,
+                enum v2_action action, struct v2_outcome *out)
+{
+    struct slice name = SLICE_EMPTY;
+    v2store__end_copies(store);
+    if (is_read_only(path)) {
+        refuse(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
+        return false;
+    }
+    struct v2_node *parent = make_parents(store, path, &name, out);
+    if (parent == NULL) {
+        count(store, V2_STAT_SET, false); /* As etcd: besides what the caller counts. */
+        return false;
+    }
+    struct v2_node *old = v2_node__child(store, parent, name);
+    if (old != NULL && (action == V2_CREATE || old->is_dir)) {
+        refuse(store, out, action == V2_CREATE ? V2_KEY_EXISTS : V2_NOT_A_FILE, path);
+        return false;
+    }
+    struct v2_view prev = {0};
+    struct v2_node *node = v2_node__new(store, parent, name, ++store->index);
+    if (change->is_dir) {
+        v2_node__make_dir(node);
+    } else {
+        bool keeps = change->is_refresh && old != NULL;
+        node->value = keeps ? v2_value__ref(old->value) : v2_value__new(change->value);
+    }
+    v2_node__set_expiry(store, node,
+                        change->expires_at < EXPIRY_MIN ? V2_PERMANENT : change->expires_at);
+    if (old != NULL) {
+        prev = view_of(old, change->now);
+    }
+    struct v2_event *event = event_of(action, path, node, old == NULL ? NULL : &prev, change->now);
+    if (old != NULL) {
+        v2_node__remove(store, old);
+    }
+    publish(store, event, change->is_refresh && action == V2_SET, out);
+    return true;
+}
+
+void v2store_create(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
+{
+    struct buf path = {0};
+    struct buf cleaned = {0};
+    buf_append_slice(&path, change->path);
+    if (change->is_in_order) {
+        buf_printf(&path, "/%020" PRIu64, store->index + 1);
+    }
+    count(store, V2_STAT_CREATE,
+          put(store, change, clean(buf_slice(&path), &cleaned), V2_CREATE, out));
+    buf_fini(&cleaned);
+    buf_fini(&path);
+}
+
+void v2store_set(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
+{
+    struct buf cleaned = {0};
+    struct slice path = clean(change->path, &cleaned);
+    const struct v2_node *old = find(store, path, out);
+    bool is_good = old != NULL || (out->error == V2_KEY_NOT_FOUND && !change->is_refresh);
+    if (is_good) {
+        out->error = V2_OK;
+        is_good = put(store, change, path, V2_SET, out);
+    }
+    count(store, V2_STAT_SET, is_good);
+    buf_fini(&cleaned);
+}
+
+/* The node that a change is about; NULL: *out says why there is none. As etcd: a change of what is
+ * read-only counts as a success. */
+static struct v2_node *find_to_change(struct v2store *store, struct slice path, enum v2_stat stat,
+                                      struct v2_outcome *out)
+{
+    v2store__end_copies(store);
+    if (is_read_only(path)) {
+        refuse(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
+        count(store, stat, true);
+        return NULL;
+    }
+    struct v2_node *node = find(store, path, out);
+    if (node == NULL) {
+        count(store, stat, false);
+    }
+    return node;
+}
+
+static void update(struct v2store *store, const struct v2_change *change, struct slice path,
+                   struct v2_node *node, struct v2_outcome *out)
+{
+    struct v2_view prev = view_of(node, change->now);
+    struct v2_view view;
+    struct v2_value *old_value =
+        node->is_dir ? NULL : v2_value__ref(node->value); /* `prev` has it */
+    store->index++;
+    if (!node->is_dir) {
+        node->modified = store->index; /* As etcd: a directory keeps its own. */
+        if (!change->is_refresh) {
+            v2_node__set_value(node, change->value);
+        }
+    }
+    v2_node__set_expiry(store, node, change->expires_at);
+    view = view_of(node, change->now);
+    view.modified = store->index;
+    struct v2_event *event = v2_event__new(V2_UPDATE, path, &view, &prev);
+    v2_value__unref(&old_value);
+    publish(store, event, change->is_refresh, out);
+}
+
+void v2store_update(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
+{
+    struct buf cleaned = {0};
+    struct slice path = clean(change->path, &cleaned);
+    struct v2_node *node = find_to_change(store, path, V2_STAT_UPDATE, out);
+    if (node != NULL) {
+        count(store, V2_STAT_UPDATE, true); /* As etcd: that of a directory's value, too. */
+        if (node->is_dir && change->value.len > 0) {
+            refuse(store, out, V2_NOT_A_FILE, path);
+        } else {
+            update(store, change, path, node, out);
+        }
+    }
+    buf_fini(&cleaned);
+}
+
+/* False: *out says what differs. */
+static bool matches(const struct v2store *store, const struct v2_change *change,
+                    const struct v2_node *node, struct v2_outcome *out)
+{
+    struct slice value = v2_value__slice(node->value);
+    bool has_index = change->prev_index == 0 || change->prev_index == node->modified;
+    bool has_value = change->prev_value.len == 0 || slice_eq(change->prev_value, value);
+    if (has_index && has_value) {
+        return true;
+    }
+    refuse(store, out, V2_COMPARE_FAILED, SLICE_EMPTY);
+    if (!has_value) {
+        buf_append_byte(&out->cause, '[');
+        buf_append_slice(&out->cause, change->prev_value);
+        buf_append_str(&out->cause, " != ");
+        buf_append_slice(&out->cause, value);
+        buf_append_str(&out->cause, has_index ? "]" : "] ");
+    }
+    if (!has_index) {
+        buf_printf(&out->cause, "[%" PRIu64 " != %" PRIu64 "]", change->prev_index, node->modified);
+    }
+    return false;
+}
+
+static void swap(struct v2store *store, const struct v2_change *change, struct slice path,
+                 struct v2_node *node, struct v2_outcome *out)
+{
+    struct v2_view prev = view_of(node, change->now);
+    struct v2_value *old_value = v2_value__ref(node->value); /* `prev` has it */
+    node->modified = ++store->index;
+    if (!change->is_refresh) {
+        v2_node__set_value(node, change->value);
+    }
+    v2_node__set_expiry(store, node, change->expires_at);
+    struct v2_event *event = event_of(V2_COMPARE_AND_SWAP, path, node, &prev, change->now);
+    v2_value__unref(&old_value);
+    publish(store, event, change->is_refresh, out);
+}
+
+void v2store_compare_and_swap(struct v2store *store, const struct v2_change *change,
+                              struct v2_outcome *out)
+{
+    struct buf cleaned = {0};
+    struct slice path = clean(change->path, &cleaned);
+    struct v2_node *node = find_to_change(store, path, V2_STAT_SWAP, out);
+    if (node != NULL && node->is_dir) {
+        refuse(store, out, V2_NOT_A_FILE, path);
+    } else if (node != NULL && matches(store, change, node, out)) {
+        swap(store, change, path, node, out);
+    }
+    if (node != NULL) {
+        count(store, V2_STAT_SWAP, out->error == V2_OK);
+    }
+    buf_fini(&cleaned);
+}
+
+/* A file, or a directory with all that is in it. */
+static void take_away(struct v2store *store, struct v2_node *node, enum v2_action action,
+                      struct slice path, int64_t now, struct v2_outcome *out)
+{
+    struct v2_view prev = view_of(node, now);
+    struct v2_view view = {
+        .is_dir = node->is_dir,
+        .expires_at = V2_PERMANENT,
+        .modified = ++store->index,
+        .created = node->created,
+    };
+    struct v2_event *event = v2_event__new(action, path, &view, &prev);
+    v2_hub__notify_gone(store, event, node);
+    v2_node__remove(store, node);
+    publish(store, event, false, out);
+}
+
+void v2store_delete(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
+{
+    struct buf cleaned = {0};
+    struct slice path = clean(change->path, &cleaned);
+    struct v2_node *node = find_to_change(store, path, V2_STAT_DELETE, out);
+    if (node != NULL && node->is_dir && !change->is_dir && !change->is_recursive) {
+        refuse(store, out, V2_NOT_A_FILE, path);
+    } else if (node != NULL && has_children(node) && !change->is_recursive) {
+        refuse(store, out, V2_DIRECTORY_NOT_EMPTY, path);
+    } else if (node != NULL) {
+        take_away(store, node, V2_DELETE, path, change->now, out);
+    }
+    if (node != NULL) {
+        count(store, V2_STAT_DELETE, out->error == V2_OK);
+    }
+    buf_fini(&cleaned);
+}
+
+void v2store_compare_and_delete(struct v2store *store, const struct v2_change *change,
+                                struct v2_outcome *out)
+{
+    struct buf cleaned = {0};
+    struct slice path = clean(change->path, &cleaned);
+    v2store__end_copies(store);
+    struct v2_node *node = find(store, path, out);
+    count(store, V2_STAT_COMPARE_DELETE, node != NULL); /* As etcd: whatever comes of it. */
+    if (node != NULL && node->is_dir) {
+        refuse(store, out, V2_NOT_A_FILE, path);
+    } else if (node != NULL && matches(store, change, node, out)) {
+        take_away(store, node, V2_COMPARE_AND_DELETE, path, change->now, out);
+    }
+    buf_fini(&cleaned);
+}
+
+/* What one costs, in units of work, most of it for its event. */
+#define EXPIRY_UNITS ((uint64_t)10)
+
+static bool has_due(const struct v2store *store, int64_t cutoff)
+{
+    return store->due.count > 0 && v2store_next_expiry(store) <= cutoff;
+}
+
+bool v2store_expire(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget)
+{
+    return v2store_expire_each(store, cutoff, now, budget, NULL, NULL);
+}
+
+bool v2store_expire_each(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget,
+                         v2_expiry_fn *each, void *ctx)
+{
+    struct buf path = {0};
+    v2store__end_copies(store);
+    while (*budget > 0 && has_due(store, cutoff)) {
+        struct v2_node *node = CONTAINER_OF(heap_min(&store->due), struct v2_node, due);
+        struct v2_outcome out = {0};
+        budget_spend(budget, EXPIRY_UNITS);
+        if (is_removed(store, node)) {
+            heap_remove(&store->due, &node->due);
+            continue;
+        }
+        buf_reset(&path);
+        v2_node__path(node, &path);
+        if (each != NULL) {
+            each(ctx, buf_slice(&path));
+        }
+        store->expired++;
+        take_away(store, node, V2_EXPIRE, buf_slice(&path), now, &out);
+        v2_outcome_fini(&out);
+    }
+    buf_fini(&path);
+    return !has_due(store, cutoff);
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+struct v2_node *v2store__find_to_read(struct v2store *store, struct slice path,
+                                      struct v2_outcome *out)
+{
+    struct buf cleaned = {0};
+    struct v2_node *node = find(store, clean(path, &cleaned), out);
+    count(store, V2_STAT_GET, node != NULL);
+    out->index = store->index;
+    buf_fini(&cleaned);
+    return node;
+}
+
+bool v2store_value(const struct v2store *store, struct slice path, struct slice *value_out)
+{
+    struct buf cleaned = {0};
+    const struct v2_node *node = find(store, clean(path, &cleaned), NULL);
+    buf_fini(&cleaned);
+    if (node == NULL || node->is_dir) {
+        return false;
+    }
+    *value_out = v2_value__slice(node->value);
+    return true;
+}
+
+bool v2store_read_value(struct v2store *store, struct slice path, struct slice *value_out)
+{
+    struct v2_outcome outcome = {0};
+    const struct v2_node *node = v2store__find_to_read(store, path, &outcome);
+    v2_outcome_fini(&outcome);
+    return node != NULL && v2store_value(store, path, value_out);
+}
+
+struct slice *v2store_names(const struct v2store *store, struct slice path, size_t *count_out)
+{
+    struct buf cleaned = {0};
+    struct v2_walk walk = {.is_sorted = true};
+    const struct v2_node *dir = find(store, clean(path, &cleaned), NULL);
+    buf_fini(&cleaned);
+    *count_out = 0;
+    if (dir == NULL || !v2_walk__enter(&walk, dir)) {
+        return NULL;
+    }
+    struct slice *names = mem_array(dir->child_count, sizeof(names[0]));
+    bool is_first;
+    for (const struct v2_node *node = v2_walk__next(&walk, &is_first); node != NULL;
+         node = v2_walk__next(&walk, &is_first)) {
+        names[(*count_out)++] = name_of(node);
+    }
+    v2_walk__fini(&walk);
+    return names;
+}
+
+uint64_t v2store_index(const struct v2store *store)
+{
+    return store->index;
+}
+
+int64_t v2store_next_expiry(const struct v2store *store)
+{
+    const struct heap_node *first = heap_min(&store->due);
+    return first == NULL ? INT64_MAX : CONTAINER_OF_CONST(first, struct v2_node, due)->expires_at;
+}
+
+bool v2store_step(struct v2store *store, uint64_t *budget)
+{
+    bool has_copies = v2store__continue_copies(store, budget);
+    return free_removed(store, budget) || has_copies;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static bool is_due_before(const struct heap_node *a, const struct heap_node *b)
+{
+    const struct v2_node *first = CONTAINER_OF_CONST(a, struct v2_node, due);
+    const struct v2_node *second = CONTAINER_OF_CONST(b, struct v2_node, due);
+    return first->expires_at != second->expires_at ? first->expires_at < second->expires_at
+                                                   : first->created < second->created;
+}
+
+struct v2store *v2store_new(uint64_t hash_seed)
+{
+    struct v2store *store = NEW(struct v2store);
+    store->seed = hash_seed;
+    linmap_init(&store->by_name, hash_node, store);
+    heap_init(&store->due, is_due_before);
+    v2_hub__init(store);
+    list_init(&store->images);
+    list_init(&store->removed);
+    store->root = v2_node__new(store, NULL, SLICE_EMPTY, 0);
+    v2_node__make_dir(store->root);
+    v2_node__make_dir(v2_node__new(store, store->root, SLICE("0"), 0));
+    v2_node__make_dir(v2_node__new(store, store->root, SLICE("1"), 0));
+    return store;
+}
+
+void v2store_free(struct v2store **store)
+{
+    struct v2store *s = *store;
+    if (s == NULL) {
+        return;
+    }
+    uint64_t budget = UINT64_MAX;
+    ASSERT(list_empty(&s->images));
+    v2_hub__fini(s);
+    v2_history__fini(&s->history);
+    v2_node__remove(s, s->root);
+    (void)free_removed(s, &budget);
+    linmap_fini(&s->by_name);
+    heap_fini(&s->due);
+    mem_free(s);
+    *store = NULL;
+}
+
+void v2store_check(const struct v2store *store)
+{
+    struct v2_walk walk = {.has_hidden = true};
+    size_t nodes = 0;
+    size_t due = 0;
+    bool is_first;
+    linmap_check(&store->by_name);
+    heap_check(&store->due);
+    bool has_any = v2_walk__enter(&walk, store->root);
+    ASSERT(has_any);
+    while (walk.depth > 0) {
+        const struct v2_node *node = v2_walk__next(&walk, &is_first);
+        if (node == NULL) {
+            continue;
+        }
+        nodes++;
+        due += heap_has(&node->due);
+        ASSERT(heap_has(&node->due) == (node->expires_at != V2_PERMANENT));
+        ASSERT(v2_node__child(store, node->parent, name_of(node)) == node);
+        (void)v2_walk__enter(&walk, node);
+    }
+    v2_walk__fini(&walk);
+    if (list_empty(&store->removed)) {
+        ASSERT(nodes == store->by_name.count);
+        ASSERT(due == store->due.count);
+    }
+    ASSERT(store->history.count <= V2_HISTORY);
+}

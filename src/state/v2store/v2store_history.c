@@ -1,0 +1,408 @@
+/* What has happened, and who wants to know.
+ *
+ * An event is told to who watches its key; to who watches a directory that it is in, and everything
+ * below it; and, when something goes, to who watches what goes with it. What is hidden (a part of the
+ * path begins with '_') is not told to who watches a directory above it.
+ *
+ * A watcher's events queue until v2store_tell(), which is called between two turns' work: nobody is
+ * called back from inside a change. */
+#include "state/v2store/v2store_priv.h"
+
+#include "base/digest.h"
+
+#include <inttypes.h>
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static uint8_t *keep(uint8_t *at, struct slice *bytes)
+{
+    if (bytes->len > 0) {
+        memcpy(at, bytes->data, bytes->len);
+    }
+    bytes->data = at;
+    return at + bytes->len;
+}
+
+/* One allocation, with all bytes behind it. */
+struct v2_event *v2_event__new(enum v2_action action, struct slice key, const struct v2_view *node,
+                               const struct v2_view *prev)
+{
+    size_t bytes = key.len + node->value.len + (prev == NULL ? 0 : prev->value.len);
+    struct v2_event *event = mem_alloc(sizeof(*event) + bytes);
+    *event = (struct v2_event){.refs = 1, .action = action, .key = key, .node = *node};
+    uint8_t *at = (uint8_t *)(event + 1);
+    at = keep(at, &event->key);
+    at = keep(at, &event->node.value);
+    if (prev != NULL) {
+        event->has_prev = true;
+        event->prev = *prev;
+        keep(at, &event->prev.value);
+    }
+    return event;
+}
+
+struct v2_event *v2_event_ref(struct v2_event *event)
+{
+    atomic_fetch_add(&event->refs, 1);
+    return event;
+}
+
+void v2_event_unref(struct v2_event **event)
+{
+    if (*event != NULL && atomic_fetch_sub(&(*event)->refs, 1) == 1) {
+        mem_free(*event);
+    }
+    *event = NULL;
+}
+
+bool v2_event_creates(const struct v2_event *event)
+{
+    return event->action == V2_CREATE || (event->action == V2_SET && !event->has_prev);
+}
+
+void v2_outcome_fini(struct v2_outcome *outcome)
+{
+    buf_fini(&outcome->cause);
+    v2_event_unref(&outcome->event);
+}
+
+/* ---- the history ----------------------------------------------------------------------------- */
+
+static struct v2_event *event_at(const struct v2_history *history, size_t at)
+{
+    return history->events[(history->first + at) % V2_HISTORY];
+}
+
+void v2_history__add(struct v2_history *history, struct v2_event *event)
+{
+    if (history->count == V2_HISTORY) {
+        v2_event_unref(&history->events[history->first]);
+        history->first = (history->first + 1) % V2_HISTORY;
+        history->count--;
+    }
+    history->events[(history->first + history->count) % V2_HISTORY] = v2_event_ref(event);
+    history->count++;
+    history->start_index = event_at(history, 0)->node.modified;
+    history->last_index = event->node.modified;
+}
+
+void v2_history__fini(struct v2_history *history)
+{
+    for (size_t i = 0; i < V2_HISTORY; i++) {
+        v2_event_unref(&history->events[i]);
+    }
+    *history = (struct v2_history){0};
+}
+
+/* Is `path` in the directory `dir`? */
+static bool is_inside(struct slice path, struct slice dir)
+{
+    return slice_starts(path, dir) &&
+           (slice_eq_str(dir, "/") || (path.len > dir.len && path.data[dir.len] == '/'));
+}
+
+static bool concerns(const struct v2_event *event, struct slice path, bool is_recursive)
+{
+    bool removes = event->action == V2_DELETE || event->action == V2_EXPIRE;
+    return slice_eq(event->key, path) || (is_recursive && is_inside(event->key, path)) ||
+           /* As etcd: "/foobar" goes with "/foo" here. */
+           (removes && event->has_prev && event->prev.is_dir && slice_starts(path, event->key));
+}
+
+/* The first event from `index` on that concerns the path, or NULL. */
+static struct v2_event *look_back(const struct v2_history *history, struct slice path,
+                                  bool is_recursive, uint64_t index)
+{
+    uint64_t at = index - history->start_index;
+    /* Each event has the next index, but for a document that says otherwise. */
+    if (at >= history->count || event_at(history, (size_t)at)->node.modified != index) {
+        at = 0;
+    }
+    for (; at < history->count; at++) {
+        struct v2_event *event = event_at(history, (size_t)at);
+        if (!event->is_refresh && event->node.modified >= index &&
+            concerns(event, path, is_recursive)) {
+            return event;
+        }
+    }
+    return NULL;
+}
+
+/* ---- watchers -------------------------------------------------------------------------------- */
+
+static struct slice path_of(const struct v2_watched *watched)
+{
+    return slice_of(watched->path, watched->len);
+}
+
+static uint64_t hash_watched(const void *store, const struct linmap_node *link)
+{
+    const struct v2_watched *watched = CONTAINER_OF_CONST(link, struct v2_watched, by_path);
+    return hash64(((const struct v2store *)store)->seed, path_of(watched));
+}
+
+static bool is_watched(const struct linmap_node *link, const void *path)
+{
+    const struct v2_watched *watched = CONTAINER_OF_CONST(link, struct v2_watched, by_path);
+    return slice_eq(path_of(watched), *(const struct slice *)path);
+}
+
+static struct v2_watched *find_watched(const struct v2store *store, struct slice path)
+{
+    struct linmap_node *link =
+        linmap_find(&store->hub.paths, hash64(store->seed, path), is_watched, &path);
+    return link == NULL ? NULL : CONTAINER_OF(link, struct v2_watched, by_path);
+}
+
+static void watched_add(struct v2store *store, struct slice path, struct v2_watcher *watcher)
+{
+    struct v2_watched *watched = find_watched(store, path);
+    if (watched == NULL) {
+        watched = mem_alloc(sizeof(*watched) + path.len);
+        memcpy(watched->path, path.data, path.len);
+        watched->len = path.len;
+        list_init(&watched->watchers);
+        linmap_insert(&store->hub.paths, &watched->by_path);
+    }
+    list_add_tail(&watched->watchers, &watcher->link);
+    watcher->at = watched;
+    store->hub.count++;
+}
+
+static void watched_remove(struct v2store *store, struct v2_watcher *watcher)
+{
+    struct v2_watched *watched = watcher->at;
+    if (watched == NULL) {
+        return;
+    }
+    list_del(&watcher->link);
+    watcher->at = NULL;
+    store->hub.count--;
+    if (list_empty(&watched->watchers)) {
+        linmap_remove(&store->hub.paths, &watched->by_path);
+        mem_free(watched);
+    }
+}
+
+static void queue(struct v2store *store, struct v2_watcher *watcher, struct v2_event *event)
+{
+    if (watcher->count == watcher->cap) {
+        watcher->cap = watcher->cap == 0 ? 1 : 2 * watcher->cap;
+        watcher->events = mem_realloc(watcher->events, watcher->cap * sizeof(watcher->events[0]));
+    }
+    watcher->events[watcher->count++] = v2_event_ref(event);
+    if (list_empty(&watcher->told)) {
+        list_add_tail(&store->hub.told, &watcher->told);
+    }
+}
+
+/* Is the key hidden from who watches `path`, a directory above it? */
+static bool is_hidden(struct slice path, struct slice key)
+{
+    for (size_t i = path.len; i < key.len; i++) {
+        if (key.data[i] == '_' && key.data[i - 1] == '/') {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void notify(struct v2store *store, struct v2_event *event, struct slice path, bool is_gone)
+{
+    struct v2_watched *watched = find_watched(store, path);
+    bool is_own = slice_eq(event->key, path);
+    if (watched == NULL || (!is_own && is_hidden(path, event->key))) {
+        return;
+    }
+    size_t left = 0;
+    LIST_FOR_EACH (&watched->watchers, link) {
+        left++;
+    }
+    for (struct list *link = watched->watchers.next; left > 0; left--) {
+        struct v2_watcher *watcher = CONTAINER_OF(link, struct v2_watcher, link);
+        link = link->next;
+        if ((watcher->is_recursive || is_own || is_gone) &&
+            event->node.modified >= watcher->since) {
+            queue(store, watcher, event);
+            if (!watcher->is_stream) {
+                watched_remove(store, watcher); /* may free `watched` with its last */
+            }
+        }
+    }
+}
+
+void v2_hub__notify(struct v2store *store, struct v2_event *event)
+{
+    struct slice key = event->key;
+    if (store->hub.count == 0) {
+        return;
+    }
+    notify(store, event, SLICE("/"), false);
+    for (size_t i = 1; i < key.len && store->hub.count > 0; i++) {
+        if (i + 1 == key.len || key.data[i + 1] == '/') {
+            notify(store, event, slice_of(key.data, i + 1), false);
+        }
+    }
+}
+
+/* The next node in or below `top`, parents first; NULL: that was the last. */
+static const struct v2_node *next_below(const struct v2_node *top, const struct v2_node *node)
+{
+    if (node->is_dir && !list_empty(&node->children)) {
+        return CONTAINER_OF_CONST(node->children.next, struct v2_node, siblings);
+    }
+    while (node != top && node->siblings.next == &node->parent->children) {
+        node = node->parent;
+    }
+    return node == top ? NULL : CONTAINER_OF_CONST(node->siblings.next, struct v2_node, siblings);
+}
+
+static bool has_more_nodes(const struct v2_node *top, size_t count)
+{
+    const struct v2_node *node = top;
+    while (node != NULL && count > 0) {
+        node = next_below(top, node);
+        count--;
+    }
+    return node != NULL;
+}
+
+struct search {
+    struct slice dir;
+    struct v2_watched **found;
+    size_t count;
+};
+
+static void add_if_inside(void *ctx, struct linmap_node *link)
+{
+    struct search *search = ctx;
+    struct v2_watched *watched = CONTAINER_OF(link, struct v2_watched, by_path);
+    if (slice_eq(path_of(watched), search->dir) || is_inside(path_of(watched), search->dir)) {
+        search->found[search->count++] = watched;
+    }
+}
+
+/* Tells the watchers at and below a removed directory. Walks over the removed nodes or over the
+ * watched paths, whichever are fewer. */
+void v2_hub__notify_gone(struct v2store *store, struct v2_event *event, const struct v2_node *top)
+{
+    size_t watched = store->hub.paths.count;
+    struct buf path = {0};
+    if (watched == 0) {
+        return;
+    }
+    if (has_more_nodes(top, watched)) {
+        struct search search = {.dir = event->key,
+                                .found = mem_array(watched, sizeof(search.found[0]))};
+        linmap_each(&store->hub.paths, add_if_inside, &search);
+        for (size_t i = 0; i < search.count; i++) {
+            buf_reset(&path); /* its own may go with its last watcher */
+            buf_append_slice(&path, path_of(search.found[i]));
+            if (v2store__find(store, buf_slice(&path)) != NULL) {
+                notify(store, event, buf_slice(&path), true);
+            }
+        }
+        mem_free(search.found);
+    } else {
+        for (const struct v2_node *node = top; node != NULL; node = next_below(top, node)) {
+            buf_reset(&path);
+            v2_node__path(node, &path);
+            notify(store, event, buf_slice(&path), true);
+        }
+    }
+    buf_fini(&path);
+}
+
+void v2store_watch(struct v2store *store, struct slice path, uint64_t since,
+                   struct v2_watcher *watcher, struct v2_outcome *out)
+{
+    struct v2_history *history = &store->history;
+    uint64_t from = since == 0 ? store->index + 1 : since;
+    out->index = store->index;
+    if (from < history->start_index) {
+        out->error = V2_EVENT_CLEARED;
+        buf_printf(&out->cause, "the requested history has been cleared [%" PRIu64 "/%" PRIu64 "]",
+                   history->start_index, from);
+        return;
+    }
+    list_init(&watcher->link);
+    list_init(&watcher->told);
+    watcher->since = from;
+    watcher->at = NULL;
+    watcher->events = NULL;
+    watcher->count = watcher->cap = 0;
+    struct v2_event *event =
+        from > history->last_index ? NULL : look_back(history, path, watcher->is_recursive, from);
+    if (event != NULL) {
+        queue(store, watcher, event);
+    } else {
+        watched_add(store, path, watcher);
+    }
+}
+
+static void drop_events(struct v2_watcher *watcher)
+{
+    for (size_t i = 0; i < watcher->count; i++) {
+        v2_event_unref(&watcher->events[i]);
+    }
+    mem_free(watcher->events);
+    watcher->events = NULL;
+    watcher->count = watcher->cap = 0;
+}
+
+void v2store_unwatch(struct v2store *store, struct v2_watcher *watcher)
+{
+    watched_remove(store, watcher);
+    list_del(&watcher->told);
+    drop_events(watcher);
+}
+
+/* The callee may remove the watcher, and free it: its events are taken from it first. */
+void v2store_tell(struct v2store *store)
+{
+    for (struct list *link = list_pop(&store->hub.told); link != NULL;
+         link = list_pop(&store->hub.told)) {
+        struct v2_watcher *watcher = CONTAINER_OF(link, struct v2_watcher, told);
+        struct v2_event *event = watcher->events[0];
+        v2_watch_fn *on_event = watcher->on_event;
+        watcher->count--;
+        if (watcher->count > 0) {
+            memmove(watcher->events, watcher->events + 1,
+                    watcher->count * sizeof(watcher->events[0]));
+            list_add_tail(&store->hub.told, &watcher->told);
+        } else {
+            drop_events(watcher);
+        }
+        on_event(watcher, event);
+        v2_event_unref(&event);
+    }
+}
+
+void v2store_move_watchers(struct v2store *from, struct v2store *to)
+{
+    size_t below = SIZE_MAX;
+    ASSERT(to->hub.count == 0);
+    v2store__end_copies(from);
+    list_splice(&to->images, &from->images);
+    for (struct linmap_node *link = linmap_any(&from->hub.paths, &below); link != NULL;
+         link = linmap_any(&from->hub.paths, &below)) {
+        linmap_remove(&from->hub.paths, link);
+        linmap_insert(&to->hub.paths, link);
+    }
+    list_splice(&to->hub.told, &from->hub.told);
+    to->hub.count = from->hub.count;
+    from->hub.count = 0;
+}
+
+void v2_hub__init(struct v2store *store)
+{
+    linmap_init(&store->hub.paths, hash_watched, store);
+    list_init(&store->hub.told);
+}
+
+void v2_hub__fini(struct v2store *store)
+{
+    ASSERT(store->hub.count == 0);
+    ASSERT(list_empty(&store->hub.told));
+    linmap_fini(&store->hub.paths);
+}

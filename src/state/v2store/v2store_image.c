@@ -1,0 +1,224 @@
+/* An image: the store as of one moment, or a directory of it. Its texts: v2store_image_text.c.
+ *
+ * It has a row for each node: first the top, then what is in each directory, in the order of the
+ * directories' rows. To copy a row takes a fifth of the time that its text takes, and the text can be
+ * made on another thread.
+ *
+ * Rows are copied in steps. The store has to stay as it is until the last one: a change that comes
+ * before copies the rest at once (v2store__end_copies()), so an image is right even where a caller
+ * does not hold changes back. */
+#include "state/v2store/v2store_priv.h"
+
+/* Copied when the image is made: most images are no larger. */
+#define FIRST_ROWS ((uint64_t)1000)
+/* Up to FIRST_ROWS rows and this number of bytes, an answer is made at once: some 0.3 ms. */
+#define SMALL_BYTES ((size_t)64 << 10)
+
+/* ---- copying --------------------------------------------------------------------------------- */
+
+static void add_row(struct v2_image *image, const struct v2_node *node)
+{
+    if (image->count == image->cap) {
+        image->cap = image->cap == 0 ? 8 : 2 * image->cap;
+        image->rows = mem_realloc(image->rows, image->cap * sizeof(image->rows[0]));
+    }
+    struct v2_row *row = &image->rows[image->count++];
+    *row = (struct v2_row){
+        .created = node->created,
+        .modified = node->modified,
+        .expires_at = node->expires_at,
+        .name_at = image->names.len,
+        .name_len = node->name_len,
+        .is_dir = node->is_dir,
+    };
+    if (node->is_dir) {
+        row->source = node;
+    } else {
+        row->value = v2_value__ref(node->value);
+        image->value_bytes += v2_value__slice(node->value).len;
+    }
+    buf_append(&image->names, node->name, node->name_len);
+}
+
+static bool is_entered(const struct v2_image *image, size_t at)
+{
+    return image->rows[at].is_dir && (at == 0 || image->is_recursive);
+}
+
+/* The children of row `copied`, from `next_child` on. False: the budget ends. */
+static bool copy_children(struct v2_image *image, uint64_t *budget)
+{
+    size_t parent = image->copied;
+    const struct list *children = &image->rows[parent].source->children;
+    if (image->next_child == NULL) {
+        image->rows[parent].first = image->count;
+        image->next_child = children->next;
+    }
+    while (image->next_child != children) {
+        const struct v2_node *node =
+            CONTAINER_OF_CONST(image->next_child, struct v2_node, siblings);
+        if (*budget == 0) {
+            return false;
+        }
+        --*budget;
+        image->next_child = image->next_child->next;
+        if (image->is_document || node->name[0] != '_') {
+            add_row(image, node);
+            image->rows[parent].child_count++;
+        }
+    }
+    image->next_child = NULL;
+    return true;
+}
+
+/* True: the image is whole. */
+static bool copy(struct v2_image *image, uint64_t *budget)
+{
+    while (image->copied < image->count) {
+        if (is_entered(image, image->copied) && !copy_children(image, budget)) {
+            return false;
+        }
+        image->copied++;
+    }
+    if (!image->is_whole) {
+        image->is_whole = true;
+        image->store->copies--;
+    }
+    return true;
+}
+
+static struct v2_image *begin(struct v2store *store, const struct v2_node *top)
+{
+    struct v2_image *image = NEW(struct v2_image);
+    image->store = store;
+    list_init(&image->link);
+    store->copies++;
+    add_row(image, top);
+    return image;
+}
+
+/* The first step, and a place among those that go on. */
+static void copy_first(struct v2_image *image)
+{
+    uint64_t budget = FIRST_ROWS;
+    if (!copy(image, &budget)) {
+        list_add_tail(&image->store->images, &image->link);
+    }
+}
+
+struct v2_image *v2store_image(struct v2store *store)
+{
+    struct v2_image *image = begin(store, store->root);
+    image->is_document = image->is_recursive = image->is_sorted = true;
+    image->history = NEW(struct v2_history);
+    *image->history = store->history;
+    for (size_t i = 0; i < V2_HISTORY; i++) {
+        if (image->history->events[i] != NULL) {
+            v2_event_ref(image->history->events[i]);
+        }
+    }
+    image->index = store->index;
+    v2store_write_stats(store, &image->stats);
+    copy_first(image);
+    return image;
+}
+
+struct v2_image *v2store_list(struct v2store *store, const struct v2_read *read,
+                              struct v2_outcome *out)
+{
+    const struct v2_node *top = v2store__find_to_read(store, read->path, out);
+    if (top == NULL) {
+        return NULL;
+    }
+    struct v2_image *image = begin(store, top);
+    image->is_recursive = read->is_recursive;
+    image->is_sorted = read->is_sorted;
+    image->prefix = read->prefix;
+    image->now = read->now;
+    if (top->parent != NULL) {
+        v2_node__path(top, &image->path);
+    }
+    copy_first(image);
+    if (read->is_hasty && !image->is_whole) {
+        store->stats[V2_STAT_GET][0]--; /* it is counted when it comes again */
+        v2_image_free(&image);
+    }
+    return image;
+}
+
+void v2store_when_whole(struct v2store *store, struct v2_image *image, v2_image_fn *whole,
+                        void *ctx)
+{
+    image->whole = whole;
+    image->ctx = ctx;
+    if (list_empty(&image->link)) {
+        list_add_tail(&store->images, &image->link);
+    }
+}
+
+bool v2_image_is_small(const struct v2_image *image)
+{
+    return image->is_whole &&
+           (image->count == 1 ||
+            (image->count <= FIRST_ROWS && image->value_bytes + image->names.len <= SMALL_BYTES));
+}
+
+bool v2store_is_copied(const struct v2store *store)
+{
+    return store->copies > 0;
+}
+
+void v2store__end_copies(struct v2store *store)
+{
+    uint64_t budget = UINT64_MAX;
+    if (store->copies > 0) {
+        LIST_FOR_EACH (&store->images, link) {
+            (void)copy(CONTAINER_OF(link, struct v2_image, link), &budget);
+        }
+    }
+}
+
+bool v2store__continue_copies(struct v2store *store, uint64_t *budget)
+{
+    while (!list_empty(&store->images)) {
+        struct v2_image *image = CONTAINER_OF(store->images.next, struct v2_image, link);
+        if (!copy(image, budget)) {
+            return true;
+        }
+        list_del(&image->link);
+        if (image->whole != NULL) {
+            image->whole(image->ctx); /* may free it */
+        }
+    }
+    return false;
+}
+
+/* ---- ends ------------------------------------------------------------------------------------ */
+
+void v2_image_free(struct v2_image **image)
+{
+    struct v2_image *i = *image;
+    if (i == NULL) {
+        return;
+    }
+    if (!i->is_whole) {
+        i->store->copies--;
+    }
+    list_del(&i->link);
+    for (size_t at = 0; at < i->count; at++) {
+        if (!i->rows[at].is_dir) {
+            v2_value__unref(&i->rows[at].value);
+        }
+    }
+    if (i->history != NULL) {
+        v2_history__fini(i->history);
+        mem_free(i->history);
+    }
+    v2_image__end_text(i);
+    mem_free(i->rows);
+    buf_fini(&i->names);
+    buf_fini(&i->path);
+    buf_fini(&i->stats);
+    mem_free(i);
+    *image = NULL;
+}

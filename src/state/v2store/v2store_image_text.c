@@ -1,0 +1,231 @@
+/* What is written of an image, in pieces: the answer to a client, or the document of a .snap file:
+ *
+ *   {"Root": node, "WatcherHub": {"EventHistory": {"Queue": {"Events": [1000], "Size", "Front",
+ *    "Back", "Capacity"}, "StartIndex", "LastIndex"}}, "CurrentIndex": n, "Stats": …,
+ *    "CurrentVersion": 2}
+ *   node: {"Path", "CreatedIndex", "ModifiedIndex", "ExpireTime", "Value", "Children"}
+ *
+ * There a file has no children (null); a directory has an object of them, sorted by their names. */
+#include "state/v2store/v2store_priv.h"
+
+#include "base/gotime.h"
+#include "codec/json.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+struct child {
+    struct slice name;
+    const struct v2_row *row;
+};
+
+struct v2_written {
+    const struct v2_row *dir;
+    struct child *children;
+    size_t count;
+    size_t next;
+    size_t path_len; /* of its path */
+};
+
+/* ---- one node -------------------------------------------------------------------------------- */
+
+static struct slice path_of(const struct v2_image *image)
+{
+    return image->path.len == 0 ? SLICE("/") : buf_slice(&image->path);
+}
+
+/* Up to where the children of a directory begin. */
+static void write_saved(const struct v2_image *image, const struct v2_row *row, struct buf *out)
+{
+    buf_append_str(out, "{\"Path\":");
+    json_append_string(out, path_of(image));
+    buf_printf(out, ",\"CreatedIndex\":%" PRIu64 ",\"ModifiedIndex\":%" PRIu64, row->created,
+               row->modified);
+    buf_append_str(out, ",\"ExpireTime\":\"");
+    if (row->expires_at == V2_PERMANENT) {
+        buf_append_str(out, "0001-01-01T00:00:00Z");
+    } else {
+        go_format_time(row->expires_at, out);
+    }
+    buf_append_str(out, "\",\"Value\":");
+    json_append_string(out, row->is_dir ? SLICE_EMPTY : v2_value__slice(row->value));
+    buf_append_str(out, row->is_dir ? ",\"Children\":{" : ",\"Children\":null}");
+}
+
+static void write_told(const struct v2_image *image, const struct v2_row *row, struct buf *out)
+{
+    struct v2_view view = {
+        .value = row->is_dir ? SLICE_EMPTY : v2_value__slice(row->value),
+        .has_value = !row->is_dir,
+        .is_dir = row->is_dir,
+        .expires_at = row->expires_at,
+        .ttl = v2_ttl(row->expires_at, image->now),
+    };
+    v2_view__write_head(out, v2_without(path_of(image), image->prefix), &view);
+}
+
+static void end_told(const struct v2_row *row, struct buf *out)
+{
+    struct v2_view view = {.modified = row->modified, .created = row->created};
+    v2_view__write_tail(out, &view);
+}
+
+/* ---- the tree -------------------------------------------------------------------------------- */
+
+static int by_name(const void *a, const void *b)
+{
+    return slice_cmp(((const struct child *)a)->name, ((const struct child *)b)->name);
+}
+
+static void enter(struct v2_image *image, const struct v2_row *dir)
+{
+    struct v2_written level = {.dir = dir, .count = dir->child_count, .path_len = image->path.len};
+    if (image->depth == image->level_cap) {
+        image->level_cap = image->level_cap == 0 ? 8 : 2 * image->level_cap;
+        image->levels = mem_realloc(image->levels, image->level_cap * sizeof(image->levels[0]));
+    }
+    level.children = mem_array(level.count + 1, sizeof(level.children[0]));
+    for (size_t i = 0; i < level.count; i++) {
+        const struct v2_row *row = &image->rows[dir->first + i];
+        level.children[i].row = row;
+        level.children[i].name = slice_of(image->names.data + row->name_at, row->name_len);
+    }
+    if (image->is_sorted) {
+        qsort(level.children, level.count, sizeof(level.children[0]), by_name);
+    }
+    image->levels[image->depth++] = level;
+}
+
+/* The node whose path is image->path; of a directory with children, all before them. */
+static void write_row(struct v2_image *image, const struct v2_row *row, struct buf *out)
+{
+    if (image->is_document) {
+        write_saved(image, row, out);
+        if (row->is_dir) {
+            enter(image, row);
+        }
+        return;
+    }
+    write_told(image, row, out);
+    if (row->child_count > 0) {
+        buf_append_str(out, ",\"nodes\":[");
+        enter(image, row);
+    } else {
+        end_told(row, out);
+    }
+}
+
+static void leave(struct v2_image *image, struct buf *out)
+{
+    struct v2_written *level = &image->levels[--image->depth];
+    if (image->is_document) {
+        buf_append_str(out, "}}");
+    } else {
+        buf_append_byte(out, ']');
+        end_told(level->dir, out);
+    }
+    mem_free(level->children);
+}
+
+static void write_next(struct v2_image *image, struct buf *out)
+{
+    struct v2_written *level = &image->levels[image->depth - 1];
+    image->path.len = level->path_len;
+    if (level->next == level->count) {
+        leave(image, out);
+        return;
+    }
+    const struct child *child = &level->children[level->next++];
+    buf_append_str(out, level->next == 1 ? "" : ",");
+    if (image->is_document) {
+        json_append_string(out, child->name);
+        buf_append_byte(out, ':');
+    }
+    buf_append_byte(&image->path, '/');
+    buf_append_slice(&image->path, child->name);
+    write_row(image, child->row, out);
+}
+
+/* ---- the rest of a document ------------------------------------------------------------------ */
+
+static void write_history(const struct v2_history *history, struct buf *out)
+{
+    buf_append_str(out, "{\"Queue\":{\"Events\":[");
+    for (size_t i = 0; i < V2_HISTORY; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        if (history->events[i] == NULL) {
+            buf_append_str(out, "null");
+        } else {
+            v2_event__save(history->events[i], out);
+        }
+    }
+    buf_printf(out, "],\"Size\":%zu,\"Front\":%zu,\"Back\":%zu,\"Capacity\":%d}", history->count,
+               history->first, (history->first + history->count) % V2_HISTORY, V2_HISTORY);
+    buf_printf(out, ",\"StartIndex\":%" PRIu64 ",\"LastIndex\":%" PRIu64 "}", history->start_index,
+               history->last_index);
+}
+
+static void write_rest(const struct v2_image *image, struct buf *out)
+{
+    buf_append_str(out, ",\"WatcherHub\":{\"EventHistory\":");
+    write_history(image->history, out);
+    buf_printf(out, "},\"CurrentIndex\":%" PRIu64 ",\"Stats\":", image->index);
+    buf_append_slice(out, buf_slice(&image->stats));
+    buf_append_str(out, ",\"CurrentVersion\":2}");
+}
+
+/* ---- pieces ---------------------------------------------------------------------------------- */
+
+bool v2_image_write(struct v2_image *image, size_t len, struct buf *out)
+{
+    size_t before = out->len;
+    ASSERT(image->is_whole);
+    if (!image->has_begun) {
+        image->has_begun = true;
+        buf_append_str(out, image->is_document ? "{\"Root\":" : "{\"action\":\"get\",\"node\":");
+        write_row(image, &image->rows[0], out);
+    }
+    while (image->depth > 0) {
+        if (out->len - before >= len) {
+            return false;
+        }
+        write_next(image, out);
+    }
+    if (image->is_document) {
+        write_rest(image, out);
+    } else {
+        buf_append_byte(out, '}');
+    }
+    return true;
+}
+
+void v2_image__end_text(struct v2_image *image)
+{
+    while (image->depth > 0) {
+        mem_free(image->levels[--image->depth].children);
+    }
+    mem_free(image->levels);
+}
+
+void v2store_save(struct v2store *store, struct buf *out)
+{
+    struct v2_image *image = v2store_image(store);
+    v2store__end_copies(store);
+    (void)v2_image_write(image, SIZE_MAX, out);
+    v2_image_free(&image);
+}
+
+void v2store_get(struct v2store *store, const struct v2_read *read, struct v2_outcome *out,
+                 struct buf *text)
+{
+    if (text == NULL) {
+        (void)v2store__find_to_read(store, read->path, out);
+        return;
+    }
+    struct v2_image *image = v2store_list(store, read, out);
+    if (image != NULL) {
+        v2store__end_copies(store);
+        (void)v2_image_write(image, SIZE_MAX, text);
+        v2_image_free(&image);
+    }
+}

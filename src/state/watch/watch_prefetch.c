@@ -1,0 +1,93 @@
+/* Watchers never make the loop wait for the disk.
+ *
+ * The prev_kv of a put is fetched before its entry is applied (machine/prefetch.h). If an event's is missing
+ * all the same, as after a large deletion, the watcher falls behind. A window of history then waits while
+ * the reader threads fetch its rows, and again while they fetch all its prev_kvs in parallel. */
+#include "state/watch/watch_priv.h"
+
+/* Events of one step of looking ahead, about 1 ms of work. */
+#define STEP_EVENTS 1024
+/* While no row has been missing from memory, only one event in this many is looked at. That notices a cold
+ * database before the loop has waited for a whole window. */
+#define SAMPLE_EVENTS 16
+/* More rows than this would delay entries. */
+#define URGENT_ROWS_MAX 64
+
+static void on_prefetched(void *ctx)
+{
+    struct watch_hub *hub = ctx;
+    hub->prefetch = NULL;
+    watch__wake(hub);
+}
+
+bool watch__prefetch(struct watch_hub *hub, struct read_list *cold)
+{
+    ASSERT(hub->prefetch == NULL);
+    if (read_list_is_empty(cold)) {
+        return false;
+    }
+    cold->is_urgent = cold->count > 0 && cold->count <= URGENT_ROWS_MAX;
+    hub->prefetch = backend_read_start(cold, on_prefetched, hub);
+    return true;
+}
+
+static void add_prev(struct watch_hub *hub, const struct window_event *event,
+                     struct read_list *cold)
+{
+    const struct mvcc_prefetch prev = {.range = {.kind = KEY_ONE, .from = event->key},
+                                       .revision = event->rev.main - 1,
+                                       .limit = 1};
+    uint64_t budget = UINT64_MAX;
+    if (!event->is_create) {
+        mvcc_prefetch(hub->store, &prev, &budget, cold);
+    }
+}
+
+/* A miss makes the store cold, so the events after it are all looked at. */
+static bool is_looked_at(const struct watch_hub *hub, size_t number)
+{
+    return number % SAMPLE_EVENTS == SAMPLE_EVENTS - 1 || mvcc_is_cold(hub->store);
+}
+
+static bool wants_prev(const struct watch_hub *hub)
+{
+    LIST_FOR_EACH (&hub->members, link) {
+        if ((CONTAINER_OF(link, struct watcher, link)->flags & WATCH_PREV_KV) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool watch__prefetch_prev(struct watch_hub *hub)
+{
+    struct read_list cold = {0};
+    size_t count = hub->history.event_count;
+    if (hub->prev_prefetched == count || !wants_prev(hub)) {
+        return false;
+    }
+    size_t end =
+        count - hub->prev_prefetched < STEP_EVENTS ? count : hub->prev_prefetched + STEP_EVENTS;
+    for (; hub->prev_prefetched < end; hub->prev_prefetched++) {
+        if (is_looked_at(hub, hub->prev_prefetched)) {
+            add_prev(hub, &hub->history.events[hub->prev_prefetched], &cold);
+            hub->cost_left -= ROW_COST;
+        }
+    }
+    return watch__prefetch(hub, &cold) || end < count;
+}
+
+bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group)
+{
+    struct read_list cold = {0};
+    const struct window_group *hits = watch__window_find(&hub->turn, group);
+    uint32_t hit = hits == NULL ? NO_HIT : hits->first;
+    for (size_t i = 0; hit != NO_HIT && cold.count == 0; i++, hit = hub->turn.hits[hit].next) {
+        if (is_looked_at(hub, i)) {
+            add_prev(hub, &hub->turn.events[hub->turn.hits[hit].event], &cold);
+        }
+    }
+    bool is_cold = cold.count > 0;
+    read_list_fini(&cold);
+    return is_cold;
+}

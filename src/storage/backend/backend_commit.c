@@ -1,0 +1,413 @@
+/* The backend's states, seen from the loop:
+ *
+ *   gathering   nothing in flight; the open batch gathers until the interval has passed, it is
+ *               full, or someone asks
+ *   committing  every sealed batch is on its way; the next open batch gathers. When the commit is
+ *               heard of, its batches leave the pending set and the pinned tree moves to a state
+ *               that has them, in the same breath: a read never misses a row or sees two.
+ *
+ *   waiting     the last commit met a full disk and has changed nothing; its batches are still
+ *               pending, and after a while they are tried again, with what has come since
+ *
+ * Between backend_begin() and backend_end() neither a seal nor a commit starts; what asks for one
+ * then is served by backend_end(). */
+#include "storage/backend/backend_priv.h"
+
+#include "base/failpoint.h"
+
+/* Without space each try seals what has come since, as long as there are fewer batches than this: rows
+ * that a compaction deletes need none when they come with it. */
+#define BATCHES_WAITING 100
+/* Mapped pages are released after this time, or after this number of committed rows, which map some
+ * 4 MB. */
+#define FORGET_NS (10 * NS_PER_SEC)
+#define FORGET_ROWS 200000
+#define RETRY_MS 1000 /* between two tries of a commit that met a full disk */
+
+static FALLIBLE write_rows(const struct batch *batch, struct bolt_bucket *bucket)
+{
+    uint8_t key[TOMBSTONE_LEN];
+    for (size_t i = 0; i < batch->gone_count; i++) {
+        const struct row_name *name = &batch->gone[i];
+        enum err err = bolt_delete(bucket, revision_encode(name->rev, name->is_tombstone, key));
+        ASSERT(err != ERR_NOT_FOUND);
+        TRY(err);
+    }
+    for (size_t i = 0; i < batch->row_count; i++) {
+        const struct pending_kv *row = &batch->rows[i];
+        if (!row->is_dead) {
+            TRY(bolt_put(bucket, revision_encode(row->rev, row->is_tombstone, key),
+                         slice_of(row->data, row->len)));
+        }
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE write_map(const struct pending_map *map, struct bolt_bucket *bucket)
+{
+    for (const struct pending_row *row = map->head[0]; row != NULL; row = row->next[0]) {
+        if (!row->is_delete) {
+            TRY(bolt_put(bucket, row->key, row->value));
+            continue;
+        }
+        enum err err = bolt_delete(bucket, row->key);
+        if (err != ERR_NOT_FOUND) {
+            TRY(err);
+        }
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE write_batch(const struct batch *batch, struct bolt_tx *tx)
+{
+    for (unsigned i = 0; i < BUCKET_COUNT; i++) {
+        bool is_key = i == BUCKET_KEY;
+        if (is_key ? batch->row_count + batch->gone_count == 0 : batch->map[i].count == 0) {
+            continue;
+        }
+        struct bolt_bucket *bucket;
+        TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(i)), &bucket));
+        if (is_key) {
+            bolt_bucket_set_fill(bucket, BACKEND_FILL_ASCENDING);
+            TRY(write_rows(batch, bucket));
+        } else {
+            TRY(write_map(&batch->map[i], bucket));
+        }
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE commit_batches(struct backend *backend, size_t count, struct errbuf *why)
+{
+    struct bolt_tx *tx;
+    FAILPOINT(beforeStartDBTxn);
+    TRY(bolt_write_begin(backend->db, &tx, why));
+    FAILPOINT(afterStartDBTxn);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = write_batch(backend->commit_batch[i], tx);
+    }
+    if (err == ERR_OK) {
+        err = backend__shrink_move(backend, tx);
+    }
+    if (err != ERR_OK) {
+        errf(why, err, "%s", bolt_tx_why(tx));
+        bolt_rollback(&tx);
+        return err;
+    }
+    FAILPOINT(beforeCommit);
+    TRY(bolt_commit(&tx, why));
+    FAILPOINT(afterCommit);
+    return ERR_OK;
+}
+
+/* Each commit reads a few pages of the tree, and the kernel maps their neighbours with them: they
+ * would add up to the whole file. The same goes for what compaction looks through on the loop. On
+ * the executor, because letting go of pages has to interrupt every other processor, which in a
+ * virtual machine takes milliseconds at times, and more the more pages they are; seldom, because a
+ * busy reader has to map its pages again. */
+static void forget_maybe(struct backend *backend)
+{
+    mono_ns now = env_now_mono(backend->options.env);
+    for (size_t i = 0; i < backend->commit_batch_count; i++) {
+        backend->rows_since_forgotten += backend->commit_batch[i]->row_count;
+    }
+    if (!backend->commit_forgets && now - backend->forgotten_at < FORGET_NS &&
+        backend->rows_since_forgotten < FORGET_ROWS) {
+        return;
+    }
+    backend->forgotten_at = now;
+    backend->rows_since_forgotten = 0;
+    struct bolt_tx *tx = bolt_read_begin(backend->db);
+    bolt_tx_forget_pages(tx);
+    bolt_read_end(&tx);
+}
+
+/* Commits on the executor. Batches that do not fit at once may fit in parts: pages that the first
+ * part frees take the second. */
+static void commit_run(struct job *job)
+{
+    struct backend *backend = CONTAINER_OF(job, struct backend, job);
+    struct bolt_stats stats;
+    backend->commit_err = ERR_OK;
+    if (backend->commit_batch_count == 0 && backend__shrink_commits(backend)) {
+        backend->commit_err = commit_batches(backend, 0, &backend->commit_why);
+    }
+    for (size_t count = backend->commit_batch_count; count > 0; count /= 2) {
+        backend->commit_err = commit_batches(backend, count, &backend->commit_why);
+        if (backend->commit_err != ERR_NOSPACE) {
+            backend->commit_batch_count = count;
+            forget_maybe(backend);
+            break;
+        }
+    }
+    if (backend->commit_err == ERR_OK) {
+        backend->commit_err = bolt_restore_reserve(backend->db, &backend->commit_why);
+    }
+    if (backend->commit_err == ERR_OK) {
+        backend->commit_err = backend__shrink_truncate(backend, &backend->commit_why);
+    }
+    bolt_stats(backend->db, &stats);
+    backend->commit_is_short = stats.is_short;
+}
+
+/* An answer may ask for the next commit, which then is in flight already. */
+static void call_waiters(struct backend *backend, uint64_t committed)
+{
+    while (!list_empty(&backend->waiters)) {
+        struct commit_waiter *waiter =
+            CONTAINER_OF(backend->waiters.next, struct commit_waiter, link);
+        if (waiter->sequence > committed) {
+            return;
+        }
+        list_del(&waiter->link);
+        waiter->done(waiter->ctx);
+        mem_free(waiter);
+    }
+}
+
+static void drop_committed(struct backend *backend)
+{
+    backend->commit_ops = 0;
+    for (size_t i = 0; i < backend->commit_batch_count; i++) {
+        struct batch *batch = backend->commit_batch[i];
+        backend->commit_ops += batch->ops;
+        backend->sealed_weight -= batch->weight;
+        backend->committed_bytes += batch->bytes;
+        backend->commit_sequence = batch->sequence;
+        list_del(&batch->link);
+        backend->batch_count--;
+        backend__unref_batch(backend, batch);
+    }
+    backend->commit_batch_count = 0;
+    /* Batches that did not fit into this commit are as due as those that did. */
+    backend->is_due = backend->is_due || backend->batch_count > 1;
+}
+
+static void tell_space(struct backend *backend)
+{
+    enum backend_space space = backend->commit_err == ERR_NOSPACE ? BACKEND_SPACE_OUT
+                               : backend->commit_is_short         ? BACKEND_SPACE_LOW
+                                                                  : BACKEND_SPACE_OK;
+    if (space == backend->space) {
+        return;
+    }
+    backend->space = space;
+    if (backend->options.on_space != NULL && !backend->is_closing) {
+        const char *why =
+            space == BACKEND_SPACE_OUT ? backend->commit_why.text : backend->options.path;
+        backend->options.on_space(backend->options.ctx, space, why);
+    }
+}
+
+/* The batches of a commit that did not fit are as pending as before. Without a loop, who next asks
+ * for a commit tries again. */
+static void commit_put_off(struct backend *backend)
+{
+    struct loop *loop = backend->options.loop;
+    backend->is_committing = false;
+    backend->is_due = true;
+    backend->is_waiting = !backend->is_closing;
+    tell_space(backend);
+    if (loop != NULL && backend->is_waiting) {
+        timer_start(loop, &backend->timer, loop_now(loop) + RETRY_MS * NS_PER_MS);
+    }
+}
+
+/* Ends a commit on the loop, after commit_run(). */
+static void commit_finish(struct backend *backend)
+{
+    if (backend->commit_err == ERR_NOSPACE) {
+        commit_put_off(backend);
+        return;
+    }
+    if (backend->commit_err == ERR_CORRUPT) {
+        backend_damaged(backend, "%s", backend->commit_why.text);
+    }
+    if (backend->commit_err != ERR_OK) {
+        fatal("the database cannot be written: %s; the unwritten changes are in the WAL and are "
+              "replayed at the next start; repair the disk or free space, then restart",
+              backend->commit_why.text);
+    }
+    backend->is_due = backend->is_due || backend->space == BACKEND_SPACE_OUT; /* what waited */
+    if (backend->commit_batch_count > 0 || backend__shrink_commits(backend)) {
+        backend__tree_pin(backend);
+    }
+    if (backend->commit_batch_count > 0) {
+        drop_committed(backend);
+        backend->commit_count++;
+        if (backend->options.on_commit != NULL) {
+            struct backend_commit commit = {
+                .ops = backend->commit_ops,
+                .total_ns = env_now_mono(backend->options.env) - backend->commit_start,
+            };
+            backend->options.on_commit(backend->options.ctx, &commit);
+        }
+    }
+    /* Free for the next commit, which the callbacks below may start. */
+    uint64_t committed = backend->commit_sequence;
+    backend->is_committing = false;
+    backend__shrink_finish(backend);
+    tell_space(backend);
+    call_waiters(backend, committed);
+}
+
+/* Fills the commit's own fields with all that is sealed, and seals what is open first. */
+static void commit_prepare(struct backend *backend)
+{
+    ASSERT(!backend->is_committing);
+    ASSERT(!backend->is_applying);
+    if (backend->space != BACKEND_SPACE_OUT || backend->batch_count < BATCHES_WAITING) {
+        backend__seal(backend);
+    }
+    backend->is_committing = true;
+    backend->commit_forgets = backend->is_scan_mapped;
+    backend->is_scan_mapped = false;
+    backend->is_due = false;
+    backend->commit_batch_count = 0;
+    backend->commit_ops = 0;
+    backend->commit_sequence = backend->open->sequence - 1;
+    LIST_FOR_EACH (&backend->batches, link) {
+        struct batch *batch = CONTAINER_OF(link, struct batch, link);
+        if (!batch->is_sealed) {
+            break;
+        }
+        if (backend->commit_batch_count == BATCHES_MAX) {
+            backend->commit_sequence = batch->sequence - 1;
+            backend->is_due = true;
+            break;
+        }
+        backend->commit_batch[backend->commit_batch_count++] = batch;
+        backend->commit_ops += batch->ops;
+    }
+    backend__shrink_prepare(backend);
+    backend->commit_start = env_now_mono(backend->options.env);
+}
+
+static bool is_full(const struct backend *backend)
+{
+    return backend->open->ops >= backend->options.batch_limit || backend_is_congested(backend);
+}
+
+static bool wants_commit(const struct backend *backend)
+{
+    return backend->is_due || !list_empty(&backend->waiters) || is_full(backend);
+}
+
+void backend__commit_maybe(struct backend *backend)
+{
+    bool is_barred = backend->is_committing || backend->is_applying || backend->is_closing ||
+                     backend->is_waiting;
+    if (is_barred || !wants_commit(backend) || backend__defrag_turn(backend)) {
+        return;
+    }
+    commit_prepare(backend);
+    if (backend->options.loop != NULL) {
+        timer_stop(backend->options.loop, &backend->timer);
+    }
+    executor_submit(backend->executor, &backend->job);
+}
+
+void backend__commit_later(struct backend *backend)
+{
+    struct loop *loop = backend->options.loop;
+    if (loop != NULL && !backend->is_due && !timer_running(&backend->timer)) {
+        timer_start(loop, &backend->timer,
+                    loop_now(loop) + backend->options.batch_interval_ms * NS_PER_MS);
+    }
+}
+
+static void commit_done(struct job *job)
+{
+    struct backend *backend = CONTAINER_OF(job, struct backend, job);
+    commit_finish(backend);
+    backend__defrag_turn(backend);
+    backend__defrag_tidy(backend);
+    backend__commit_maybe(backend);
+}
+
+static void interval_passed(struct timer *timer)
+{
+    struct backend *backend = CONTAINER_OF(timer, struct backend, timer);
+    backend->is_waiting = false;
+    backend->is_due = true;
+    backend__commit_maybe(backend);
+}
+
+void backend__commit_init(struct backend *backend)
+{
+    timer_init(&backend->timer, interval_passed);
+    backend->job = (struct job){.run = commit_run, .done = commit_done};
+}
+
+FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why)
+{
+    return commit_batches(backend, 0, why);
+}
+
+void backend__wrote(struct backend *backend)
+{
+    backend__commit_later(backend);
+    if (is_full(backend)) {
+        backend__commit_maybe(backend);
+    }
+}
+
+uint64_t backend__newest_batch(const struct backend *backend)
+{
+    bool is_dirty = backend->open->ops > 0 || backend->is_index_dirty || backend->is_conf_dirty ||
+                    backend->is_applying;
+    return backend->open->sequence - !is_dirty;
+}
+
+bool backend__has_committed(const struct backend *backend, uint64_t sequence)
+{
+    const struct batch *oldest = CONTAINER_OF(backend->batches.next, struct batch, link);
+    return oldest->sequence > sequence || backend->space == BACKEND_SPACE_OUT;
+}
+
+void backend_force_commit(struct backend *backend, backend_done_fn *done, void *ctx)
+{
+    struct commit_waiter *waiter = NEW(struct commit_waiter);
+    waiter->sequence = backend__newest_batch(backend);
+    waiter->done = done;
+    waiter->ctx = ctx;
+    list_add_tail(&backend->waiters, &waiter->link);
+    backend->is_waiting = backend->is_waiting && backend->options.loop != NULL;
+    backend__commit_maybe(backend);
+}
+
+void backend_retry(struct backend *backend)
+{
+    backend->is_due = true;
+    backend__commit_maybe(backend);
+}
+
+void backend_forget_waiters(struct backend *backend)
+{
+    LIST_FOR_EACH (&backend->waiters, link) {
+        list_del(link);
+        mem_free(CONTAINER_OF(link, struct commit_waiter, link));
+    }
+}
+
+void backend__commit_rest(struct backend *backend)
+{
+    ASSERT(!backend->is_applying);
+    ASSERT(backend->view_count == 0);
+    if (backend->options.loop != NULL) {
+        timer_stop(backend->options.loop, &backend->timer);
+    }
+    backend->is_closing = true;
+    backend__readers_close(backend);
+    backend__scrub_stop(backend);
+    backend__shrink_stop(backend);
+    executor_close(&backend->executor);
+    ASSERT(!backend->is_committing);
+    backend->space = BACKEND_SPACE_OK; /* one last try, with everything */
+    do {
+        commit_prepare(backend);
+        commit_run(&backend->job);
+        commit_finish(backend);
+    } while (wants_commit(backend) && backend->space != BACKEND_SPACE_OUT);
+}

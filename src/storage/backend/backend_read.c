@@ -1,0 +1,382 @@
+/* A read is split into parts, each of which is a job with a read transaction of its own.
+ *
+ * The transactions begin together with the read. A row that the loop could read at that moment and that
+ * was not pending is in every committed state since the loop's own, so compaction may delete it while a
+ * job still waits for a thread.
+ *
+ * Rows are read with pread() and not through the map: a fault would read 128 KiB around a cold row, and
+ * leave them in the process's resident memory. */
+#include "storage/backend/backend_read.h"
+
+#include "base/budget.h"
+#include "storage/backend/backend_priv.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+
+/* Each lane has a queue and threads of its own, so that a backlog of cold lists delays neither the
+ * applying of entries nor lists that are in memory. Threads start on demand. */
+enum lane { LANE_URGENT, LANE_WARM, LANE_COLD, LANE_COUNT };
+#define URGENT_THREADS 16
+#define WARM_THREADS 8
+#define COLD_THREADS 32 /* 32,000 reads per second on a disk with a latency of 1 ms */
+#define THREADS (URGENT_THREADS + WARM_THREADS + COLD_THREADS)
+/* Parts of a read that is expected to wait for the disk. Others are not split, because waking a thread
+ * costs the loop as much as several rows. */
+#define COLD_PARTS 16
+/* A part that takes longer than this for each row may have waited for the disk. Lists are then
+ * sampled for SLOW_NS. */
+#define SLOW_ROW_NS (100 * NS_PER_US)
+#define SLOW_ROWS_MIN 8
+#define SLOW_NS NS_PER_SEC
+#define SCAN_BYTES ((size_t)512 << 10)
+
+/* What a job needs while it runs. Whoever sets is_taken owns the rest. */
+struct reader_slot {
+    atomic_bool is_taken;
+    bool is_used; /* since the last backend__readers_trim() */
+    struct bolt_walk *walk;
+    uint64_t pin_count; /* with txid, the state whose pages the walk has cached */
+    uint64_t txid;
+};
+
+struct readers {
+    struct executor *lanes[LANE_COUNT];
+    mono_ns slow_until;
+    struct reader_slot slots[THREADS + 1]; /* the loop takes one at a time, too */
+};
+
+struct read_part {
+    struct job job;
+    struct backend_read *read;
+    struct bolt_tx *tx;
+    struct row_read *rows; /* in the read's list */
+    size_t count;          /* 0: the part is the scan */
+    size_t read_count;     /* fewer if the read was abandoned */
+    uint64_t took_ns;
+    enum err err;
+    struct errbuf why;
+};
+
+struct backend_read {
+    struct read_list list;
+    struct readers *readers;
+    uint64_t pin_count;
+    backend_done_fn *done; /* NULL: canceled */
+    void *ctx;
+    atomic_bool is_abandoned;
+    size_t parts_left;
+    struct read_part parts[];
+};
+
+/* ---- lists ----------------------------------------------------------------------------------- */
+
+static void list_append(struct read_list *list, struct backend *backend, const struct row_read *row)
+{
+    ASSERT(list->backend == NULL || list->backend == backend);
+    list->backend = backend;
+    if (list->count == list->cap) {
+        list->cap = list->cap == 0 ? 16 : 4 * list->cap;
+        list->rows = mem_realloc(list->rows, list->cap * sizeof(list->rows[0]));
+    }
+    list->rows[list->count++] = *row;
+}
+
+void read_list_copy(struct read_list *list, struct backend *backend, const struct row_read *row)
+{
+    struct slice pending;
+    bool is_found = false;
+    ASSERT(row->to != NULL);
+    ASSERT(row->skip <= row->row_len);
+    ASSERT(row->len <= row->row_len - row->skip);
+    if (!backend__pending_row(backend, row->rev, &pending, &is_found)) {
+        list_append(list, backend, row);
+        return;
+    }
+    ASSERT(is_found);
+    ASSERT(pending.len == row->row_len);
+    memcpy(row->to, pending.data + row->skip, row->len);
+}
+
+void read_list_prefetch(struct read_list *list, struct backend *backend, struct revision rev,
+                        uint32_t row_len)
+{
+    struct slice unused;
+    if (backend_try_row(backend, rev, &unused) == ERR_AGAIN) {
+        list_append(list, backend, &(struct row_read){.rev = rev, .row_len = row_len});
+        list->is_cold = true;
+    }
+}
+
+void read_list_scan(struct read_list *list, struct backend *backend, struct revision from)
+{
+    ASSERT(list->backend == NULL || list->backend == backend);
+    list->backend = backend;
+    list->scan_from = from.main > 0 ? from : (struct revision){.main = 1};
+}
+
+bool read_list_is_empty(const struct read_list *list)
+{
+    return list->count == 0 && list->scan_from.main == 0;
+}
+
+void read_list_fini(struct read_list *list)
+{
+    mem_free(list->rows);
+    *list = (struct read_list){0};
+}
+
+/* ---- on a reader thread ---------------------------------------------------------------------- */
+
+static bool slot_try(struct reader_slot *slot)
+{
+    return !atomic_load_explicit(&slot->is_taken, memory_order_relaxed) &&
+           !atomic_exchange_explicit(&slot->is_taken, true, memory_order_acquire);
+}
+
+static void slot_release(struct reader_slot *slot)
+{
+    atomic_store_explicit(&slot->is_taken, false, memory_order_release);
+}
+
+/* The lowest free one, whose cache is the most likely to be warm. There is always one. */
+static struct reader_slot *slot_take(struct readers *readers)
+{
+    size_t i = 0;
+    while (!slot_try(&readers->slots[i])) {
+        i = (i + 1) % ARRAY_LEN(readers->slots);
+    }
+    return &readers->slots[i];
+}
+
+static int by_revision(const void *a, const void *b)
+{
+    return revision_cmp(((const struct row_read *)a)->rev, ((const struct row_read *)b)->rev);
+}
+
+/* In the order of the file, rows that share a page are found with one read. */
+static void sort_rows(struct row_read *rows, size_t count)
+{
+    for (size_t i = 1; i < count; i++) {
+        if (by_revision(&rows[i - 1], &rows[i]) > 0) {
+            qsort(rows, count, sizeof(rows[0]), by_revision);
+            return;
+        }
+    }
+}
+
+static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const struct row_read *row)
+{
+    uint8_t key[TOMBSTONE_LEN];
+    size_t len = 0;
+    bolt_walk_expect(walk, row->row_len);
+    enum err err = bolt_walk_copy(walk, revision_encode(row->rev, false, key), row->skip, row->len,
+                                  row->to, &len);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return errf(&part->why, err, "%s", bolt_tx_why(part->tx));
+    }
+    if (err == ERR_NOT_FOUND || len != row->row_len) {
+        return errf(&part->why, ERR_CORRUPT,
+                    "cannot read revision %lld.%u from the database: its record %s",
+                    (long long)row->rev.main, row->rev.sub,
+                    err == ERR_OK ? "has a different length than the key index expects"
+                                  : "is missing");
+    }
+    if (row->to == NULL) {
+        bolt_walk_touch(walk);
+    }
+    return ERR_OK;
+}
+
+static bool is_abandoned(const struct read_part *part)
+{
+    return atomic_load_explicit(&part->read->is_abandoned, memory_order_relaxed);
+}
+
+static FALLIBLE read_rows(struct read_part *part, struct bolt_bucket *bucket)
+{
+    struct reader_slot *slot = slot_take(part->read->readers);
+    enum err err = ERR_OK;
+    if (slot->walk == NULL) {
+        slot->walk = bolt_walk_new_ascending();
+    }
+    /* A prefetch has to read the branches as well: the loop gets them from the page cache. */
+    if (part->rows[0].to != NULL && slot->pin_count == part->read->pin_count &&
+        slot->txid == bolt_tx_id(part->tx)) {
+        bolt_walk_resume(slot->walk, bucket);
+    } else {
+        bolt_walk_enter(slot->walk, bucket);
+    }
+    slot->pin_count = part->read->pin_count;
+    slot->txid = bolt_tx_id(part->tx);
+    slot->is_used = true;
+    sort_rows(part->rows, part->count);
+    while (part->read_count < part->count && err == ERR_OK && !is_abandoned(part)) {
+        err = read_row(part, slot->walk, &part->rows[part->read_count++]);
+    }
+    bolt_walk_enter(slot->walk, NULL);
+    slot_release(slot);
+    return err;
+}
+
+/* Through the map, as the loop will: history is mostly sequential, so reading around a page helps. */
+static FALLIBLE scan_rows(struct read_part *part, struct bolt_bucket *bucket)
+{
+    uint8_t key[TOMBSTONE_LEN];
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    bolt_cursor_init(&cursor, bucket);
+    enum err err =
+        bolt_cursor_seek(&cursor, revision_encode(part->read->list.scan_from, false, key), &item);
+    /* The loop needs whole leaves, and the one after the last row that it takes. */
+    for (size_t bytes = 0, rows = 0; err == ERR_OK && (bytes < SCAN_BYTES || rows < 8); rows++) {
+        bolt_touch(item.value);
+        bytes += item.key.len + item.value.len;
+        err = bolt_cursor_next(&cursor, &item);
+    }
+    return err == ERR_OK || err == ERR_NOT_FOUND
+               ? ERR_OK
+               : errf(&part->why, err, "%s", bolt_tx_why(part->tx));
+}
+
+static void part_run(struct job *job)
+{
+    struct read_part *part = CONTAINER_OF(job, struct read_part, job);
+    struct env *env = part->read->list.backend->options.env;
+    mono_ns began = env_now_mono(env);
+    struct bolt_bucket *bucket;
+    enum err err =
+        bolt_bucket(bolt_root(part->tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket);
+    if (err != ERR_OK) {
+        part->err = errf(&part->why, err, "%s", bolt_tx_why(part->tx));
+        return;
+    }
+    part->err = part->count == 0 ? scan_rows(part, bucket) : read_rows(part, bucket);
+    part->took_ns = env_now_mono(env) - began;
+}
+
+/* ---- on the loop ----------------------------------------------------------------------------- */
+
+static void part_done(struct job *job)
+{
+    struct read_part *part = CONTAINER_OF(job, struct read_part, job);
+    struct backend_read *read = part->read;
+    struct backend *backend = read->list.backend;
+    if (part->err != ERR_OK) {
+        backend_read_failed(backend, part->err, part->why.text);
+    }
+    if (read->list.count >= SLOW_ROWS_MIN && part->count > 0 &&
+        part->took_ns > part->count * SLOW_ROW_NS) {
+        read->readers->slow_until = env_now_mono(backend->options.env) + SLOW_NS;
+    }
+    backend->reader_rows += part->read_count;
+    backend_snapshot_end(backend, &part->tx);
+    if (--read->parts_left > 0) {
+        return;
+    }
+    if (read->done != NULL) {
+        read->done(read->ctx);
+    }
+    read_list_fini(&read->list);
+    mem_free(read);
+}
+
+/* A part is slow on a busy processor, too, so a sample has to confirm it. As a long read, the sample
+ * maps no pages. */
+static bool is_likely_cold(const struct read_list *list)
+{
+    struct backend *backend = list->backend;
+    struct slice unused;
+    return env_now_mono(backend->options.env) < backend->readers->slow_until &&
+           backend_try_row_near(backend, list->rows[list->count / 2].rev, true, &unused) ==
+               ERR_AGAIN;
+}
+
+struct backend_read *backend_read_start(struct read_list *list, backend_done_fn *done, void *ctx)
+{
+    static const unsigned threads[LANE_COUNT] = {URGENT_THREADS, WARM_THREADS, COLD_THREADS};
+    struct backend *backend = list->backend;
+    ASSERT(!read_list_is_empty(list));
+    if (backend->readers == NULL) {
+        backend->readers = NEW(struct readers);
+        for (size_t i = 0; i < LANE_COUNT; i++) {
+            backend->readers->lanes[i] =
+                env_executor_new(backend->options.env, "reader", threads[i]);
+        }
+    }
+    bool is_cold = list->is_cold || list->count == 0 || is_likely_cold(list);
+    enum lane lane = list->is_urgent ? LANE_URGENT : (is_cold ? LANE_COLD : LANE_WARM);
+    size_t row_parts = (size_t)budget_least(is_cold ? COLD_PARTS : 1, list->count);
+    size_t parts = row_parts + (list->scan_from.main > 0);
+    struct backend_read *read = mem_zalloc(sizeof(*read) + parts * sizeof(read->parts[0]));
+    *read = (struct backend_read){
+        .list = *list,
+        .readers = backend->readers,
+        .pin_count = backend->pin_count,
+        .done = done,
+        .ctx = ctx,
+        .parts_left = parts,
+    };
+    *list = (struct read_list){0};
+    backend->is_scan_mapped |= parts > row_parts; /* the next commit unmaps what the scan maps */
+    for (size_t i = 0; i < parts; i++) {
+        struct read_part *part = &read->parts[i];
+        if (i < row_parts) {
+            size_t first = read->list.count * i / row_parts;
+            part->rows = read->list.rows + first;
+            part->count = read->list.count * (i + 1) / row_parts - first;
+        }
+        part->job = (struct job){.run = part_run, .done = part_done};
+        part->read = read;
+        part->tx = backend_snapshot_begin(backend);
+        executor_submit(backend->readers->lanes[lane], &part->job);
+    }
+    return read;
+}
+
+void backend_read_abandon(struct backend_read *read)
+{
+    if (read != NULL) {
+        atomic_store_explicit(&read->is_abandoned, true, memory_order_relaxed);
+    }
+}
+
+void backend_read_cancel(struct backend_read **read)
+{
+    backend_read_abandon(*read);
+    if (*read != NULL) {
+        (*read)->done = NULL;
+        *read = NULL;
+    }
+}
+
+void backend__readers_trim(struct backend *backend)
+{
+    for (size_t i = 0; backend->readers != NULL && i < ARRAY_LEN(backend->readers->slots); i++) {
+        struct reader_slot *slot = &backend->readers->slots[i];
+        if (!slot_try(slot)) {
+            continue;
+        }
+        if (!slot->is_used) {
+            bolt_walk_free(&slot->walk);
+        }
+        slot->is_used = false;
+        slot_release(slot);
+    }
+}
+
+void backend__readers_close(struct backend *backend)
+{
+    struct readers *readers = backend->readers;
+    if (readers == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < LANE_COUNT; i++) {
+        executor_close(&readers->lanes[i]);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(readers->slots); i++) {
+        bolt_walk_free(&readers->slots[i].walk);
+    }
+    mem_free(readers);
+    backend->readers = NULL;
+}

@@ -1,0 +1,272 @@
+/* A state as a database file of its own, in pieces: for snapshots and offline copies.
+ *
+ * The pieces follow the order of the file, and each is verified after it has been read, in the
+ * caller's memory. Only pages that the state reaches can be verified, because the writer may be
+ * reusing the others. The first read finds them from the branches alone, which are about a hundredth
+ * of the file: all leaves of a tree are equally deep, so only the first one has to be read. Buckets
+ * inside of top-level buckets, which etcd does not create, are therefore copied unverified. */
+#include "storage/bolt/bolt_priv.h"
+
+#include "base/planted.h"
+
+#define WRITE_STEP ((size_t)1 << 20)
+
+struct bolt_export {
+    uint64_t *starts;    /* a bit for the first block of every page that the state reaches */
+    uint64_t last_start; /* the page that was last measured with measure_page(); 0: none */
+    uint64_t last_end;
+};
+
+/* ---- which pages are in use ------------------------------------------------------------------ */
+
+struct tree {
+    bool has_buckets;
+    unsigned leaf_depth; /* 0: no leaf has been read yet */
+};
+
+static FALLIBLE find_pages(struct bolt_tx *tx, struct tree *tree, uint64_t pgno, unsigned depth);
+
+static FALLIBLE find_in_bucket(struct bolt_tx *tx, struct slice value)
+{
+    struct tree tree = {0};
+    struct bolt_page inline_page;
+    uint64_t root = 0;
+    uint64_t sequence = 0;
+    TRY(bolt__bucket_parse(tx, value, &root, &sequence, &inline_page));
+    return root == 0 ? ERR_OK : find_pages(tx, &tree, root, 1);
+}
+
+static FALLIBLE find_below(struct bolt_tx *tx, struct tree *tree, const struct bolt_page *page,
+                           unsigned depth)
+{
+    if (page->is_leaf && !tree->has_buckets) {
+        tree->leaf_depth = depth;
+        return ERR_OK;
+    }
+    for (uint32_t i = 0; i < page->count; i++) {
+        struct bolt_elem elem;
+        if (!bolt__page_elem(page, i, &elem)) {
+            return bolt__tx_page_error(tx, get_le64(page->data),
+                                       "has an element outside of the page");
+        }
+        if (!page->is_leaf) {
+            TRY(find_pages(tx, tree, elem.pgno, depth + 1));
+        } else if ((elem.flags & ELEM_IS_BUCKET) != 0) {
+            TRY(find_in_bucket(tx, elem.value));
+        }
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE find_pages(struct bolt_tx *tx, struct tree *tree, uint64_t pgno, unsigned depth)
+{
+    TRY(bolt__check_bounds(tx, pgno));
+    if (depth > BOLT_DEPTH_MAX) {
+        return bolt__tx_page_error(tx, pgno, "exceeds the maximum tree depth");
+    }
+    if (bolt__seen_has(tx->export->starts, pgno)) {
+        return bolt__tx_page_error(tx, pgno, "is reached twice");
+    }
+    tx->export->starts[pgno / 64] |= (uint64_t)1 << (pgno % 64);
+    if (depth == tree->leaf_depth) {
+        return ERR_OK;
+    }
+    struct bolt_page page;
+    uint8_t *buffer = NULL;
+    size_t cap = 0;
+    enum err err = bolt__page_copy(tx, pgno, 0, &buffer, &cap, &page);
+    if (err == ERR_OK) {
+        err = find_below(tx, tree, &page, depth);
+    }
+    mem_free(buffer);
+    return err;
+}
+
+static enum err accept_free_page(void *ctx, uint64_t pgno)
+{
+    UNUSED(ctx);
+    UNUSED(pgno);
+    return ERR_OK;
+}
+
+static FALLIBLE export_begin(struct bolt_tx *tx)
+{
+    struct tree top = {.has_buckets = true};
+    tx->export = ARENA_NEW(&tx->arena, struct bolt_export);
+    tx->export->starts = arena_zalloc(&tx->arena, (tx->meta.hwm / 64 + 1) * sizeof(uint64_t));
+    if (tx->meta.freelist != BOLT_NO_FREELIST) {
+        TRY(bolt__freelist_read(tx, accept_free_page, NULL));
+    }
+    return find_pages(tx, &top, tx->meta.root, 1);
+}
+
+/* Returns the last page in use that starts at or before `pgno`, or 0. */
+static uint64_t start_before(const uint64_t *starts, uint64_t pgno)
+{
+    while (pgno > 0 && !bolt__seen_has(starts, pgno)) {
+        pgno -= pgno >= 64 && starts[pgno / 64] == 0 ? pgno % 64 + 1 : 1;
+    }
+    return pgno;
+}
+
+/* ---- pieces ---------------------------------------------------------------------------------- */
+
+/* Blocks [first, end) of the file. */
+struct piece {
+    uint64_t first;
+    uint64_t end;
+    const uint8_t *data;
+};
+
+/* Finds the end of a page that is not wholly in a piece. That also records the sums of its blocks. */
+static FALLIBLE measure_page(struct bolt_tx *tx, uint64_t start)
+{
+    struct bolt_page page;
+    uint8_t *buffer = NULL;
+    size_t cap = 0;
+    if (tx->export->last_start == start) {
+        return ERR_OK;
+    }
+    enum err err = bolt__page_copy(tx, start, 0, &buffer, &cap, &page);
+    if (err == ERR_OK) {
+        tx->export->last_start = start;
+        tx->export->last_end = start + (page.len >> tx->db->page_shift);
+    }
+    if (err == ERR_OK && page.data != buffer) {
+        bolt__page_forget(tx, &page);
+    }
+    mem_free(buffer);
+    return err;
+}
+
+/* Verifies what the piece holds of the page at `start`, which may be nothing. */
+static FALLIBLE verify_part(struct bolt_tx *tx, const struct piece *piece, uint64_t start)
+{
+    uint32_t shift = tx->db->page_shift;
+    uint64_t from = start > piece->first ? start : piece->first;
+    const uint8_t *data = piece->data + ((from - piece->first) << shift);
+    if (start == from) {
+        struct bolt_page page;
+        const char *problem = NULL;
+        size_t len = 0;
+        TRY(bolt__page_length(tx, start, data, &len));
+        if (start + (len >> shift) <= piece->end) {
+            return bolt__page_parse(data, len, &page, &problem)
+                       ? bolt__verify_page(tx, start, &page, EXTENT_PAGE)
+                       : bolt__tx_page_error(tx, start, problem);
+        }
+    }
+    TRY(measure_page(tx, start));
+    uint64_t end = tx->export->last_end < piece->end ? tx->export->last_end : piece->end;
+    return end > from ? bolt__verify_blocks(tx, from, end - from, data) : ERR_OK;
+}
+
+static FALLIBLE verify_piece(struct bolt_tx *tx, const struct piece *piece)
+{
+    if (tx->export == NULL) {
+        TRY(export_begin(tx));
+    }
+    const uint64_t *starts = tx->export->starts;
+    for (uint64_t pgno = piece->first; pgno < piece->end; pgno++) {
+        uint64_t start = pgno == piece->first ? start_before(starts, pgno) : pgno;
+        if (bolt__seen_has(starts, start)) {
+            TRY(verify_part(tx, piece, start));
+        }
+    }
+    return ERR_OK;
+}
+
+/* Reads with pread(), because the map would make the whole file resident. */
+static FALLIBLE read_blocks(struct bolt_tx *tx, uint64_t offset, uint8_t *to, size_t len)
+{
+    uint32_t shift = tx->db->page_shift;
+    const struct piece piece = {
+        .first = offset >> shift, .end = (offset + len) >> shift, .data = to};
+    struct errbuf why = {0};
+    enum err err = file_pread_all(tx->db->file, to, len, offset, &why);
+    if (err != ERR_OK) {
+        return bolt__tx_error(tx, err, "%s", why.text);
+    }
+    return PLANTED(snapshot_unverified) ? ERR_OK : verify_piece(tx, &piece);
+}
+
+static FALLIBLE read_pages(struct bolt_tx *tx, uint64_t offset, uint8_t *to, size_t len)
+{
+    size_t size = tx->db->page_size;
+    size_t before = (size_t)(offset % size);
+    size_t whole_len = (before + len + size - 1) / size * size;
+    if (whole_len == len) {
+        return read_blocks(tx, offset, to, len);
+    }
+    uint8_t *whole = mem_alloc(whole_len);
+    enum err err = read_blocks(tx, offset - before, whole, whole_len);
+    if (err == ERR_OK) {
+        memcpy(to, whole + before, len);
+    }
+    mem_free(whole);
+    return err;
+}
+
+/* The two meta pages of a copy: this state, and under it one with an older txid. */
+static void copy_metas(const struct bolt_tx *tx, uint64_t offset, uint8_t *out, size_t len)
+{
+    uint32_t page_size = tx->db->page_size;
+    uint8_t *pages = mem_zalloc((size_t)page_size * 2);
+    struct bolt_meta meta = tx->meta;
+    bolt__meta_encode(&meta, 0, pages);
+    meta.txid--;
+    bolt__meta_encode(&meta, 1, pages + page_size);
+    memcpy(out, pages + offset, len);
+    mem_free(pages);
+}
+
+FALLIBLE bolt_tx_read_at(struct bolt_tx *tx, uint64_t offset, void *out, size_t len,
+                         struct errbuf *why)
+{
+    ASSERT(!tx->is_writable);
+    ASSERT(offset <= bolt_tx_size(tx));
+    ASSERT(len <= bolt_tx_size(tx) - offset);
+    TRY(bolt_tx_failure(tx, why));
+    uint8_t *to = out;
+    uint64_t metas_len = (uint64_t)tx->db->page_size * 2;
+    if (offset < metas_len) {
+        size_t part = len < metas_len - offset ? len : (size_t)(metas_len - offset);
+        copy_metas(tx, offset, to, part);
+        offset += part;
+        to += part;
+        len -= part;
+    }
+    enum err err = len == 0 ? ERR_OK : read_pages(tx, offset, to, len);
+    return err == ERR_OK ? ERR_OK : errf(why, err, "%s", bolt_tx_why(tx));
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+static FALLIBLE copy_to(struct bolt_tx *tx, struct file *file, struct errbuf *why)
+{
+    uint8_t *data = mem_alloc(WRITE_STEP);
+    enum err err = ERR_OK;
+    for (uint64_t at = 0; at < bolt_tx_size(tx) && err == ERR_OK; at += WRITE_STEP) {
+        uint64_t left = bolt_tx_size(tx) - at;
+        size_t len = left < WRITE_STEP ? (size_t)left : WRITE_STEP;
+        err = bolt_tx_read_at(tx, at, data, len, why);
+        if (err == ERR_OK) {
+            err = file_pwrite(file, data, len, at, why);
+        }
+    }
+    mem_free(data);
+    return err == ERR_OK ? file_sync(file, why) : err;
+}
+
+FALLIBLE bolt_tx_write_file(struct bolt_tx *tx, const char *path, struct errbuf *why)
+{
+    struct file *file = NULL;
+    TRY(disk_open(tx->db->disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &file, why));
+    enum err err = copy_to(tx, file, why);
+    file_close(&file);
+    if (err != ERR_OK) {
+        struct errbuf ignored;
+        (void)!disk_unlink(tx->db->disk, path, &ignored);
+    }
+    return err;
+}

@@ -1,0 +1,349 @@
+/* Space goes back to the file system in place, a few pages a commit.
+ *
+ *   1. move      the last pages in use are copied into the lowest free ones. A page does not say
+ *                who refers to it, but its first key leads to it: from the root of each bucket.
+ *   2. lower     what is free at the end when everything is allocated is given up: the high-water
+ *                mark of the new state lies below it.
+ *   3. truncate  after the next commit both meta pages say so. Then, and when no reader has a state
+ *                that reached further, the file is cut.
+ *
+ * Moving is an ordinary change: new pages are written, and the old ones stay until no state has
+ * them. So a crash leaves the old or the new state here as well, and a meta page that is damaged
+ * does not take the file with it, because the other one's pages are inside of it, too.
+ *
+ * A page is only ever moved towards the front, so that this ends. */
+#include "storage/bolt/bolt_priv.h"
+
+#include <inttypes.h>
+
+/* Pages at the end that cannot be moved, because the free runs are too short for them, before the
+ * search is given up. What lies before them may leave room for them. */
+#define SKIPS_MAX 16
+#define NODES_ABOVE 4 /* a page, as a rule: they take new pages as well */
+/* Bytes cut off at once: truncating holds up page faults of readers. */
+#define CUT_MAX ((uint64_t)64 << 20)
+
+struct mover {
+    struct bolt_tx *tx;
+    struct bolt_bucket *bucket; /* where the last page was found: most are in the same one */
+    uint64_t taken_end;         /* from here on no page is new in this transaction */
+    uint64_t freed_before;      /* pages, by the rest of the transaction */
+    uint8_t *bytes;             /* of the page at hand */
+    size_t cap;
+    struct slice key; /* its first one; empty when it has none */
+};
+
+/* ---- which page is it ------------------------------------------------------------------------ */
+
+static FALLIBLE read_bytes(struct mover *mover, uint64_t pgno, size_t len)
+{
+    struct bolt_tx *tx = mover->tx;
+    struct errbuf why = {0};
+    if (mover->cap < len) {
+        mover->bytes = mem_realloc(mover->bytes, len);
+        mover->cap = len;
+    }
+    enum err err =
+        file_pread_all(tx->db->file, mover->bytes, len, pgno << tx->db->page_shift, &why);
+    return err == ERR_OK ? ERR_OK : bolt__tx_error(tx, err, "%s", why.text);
+}
+
+/* Reads the page that begins at `pgno` if it looks like one that reaches to `last`. It may as well
+ * be part of a long value that looks so: only the tree knows. */
+static FALLIBLE page_guess(struct mover *mover, uint64_t pgno, uint64_t last, struct bolt_page *out,
+                           bool *is_page_out)
+{
+    const struct bolt *db = mover->tx->db;
+    const char *problem = NULL;
+    *is_page_out = false;
+    TRY(read_bytes(mover, pgno, PAGE_HEADER_LEN));
+    uint64_t id = get_le64(mover->bytes);
+    uint64_t count = (uint64_t)get_le32(mover->bytes + 12) + 1;
+    if (id != pgno || pgno + count != last + 1 || count << db->page_shift > BOLT_MOVE_BYTES) {
+        return ERR_OK;
+    }
+    size_t len = (size_t)count << db->page_shift;
+    TRY(read_bytes(mover, pgno, len));
+    mover->key = SLICE_EMPTY;
+    *is_page_out = bolt__page_parse(mover->bytes, len, out, &problem) &&
+                   (out->count == 0 || bolt__page_key(out, 0, &mover->key));
+    return ERR_OK;
+}
+
+/* Whether `key` leads to page `pgno` in the tree of `bucket`. */
+static FALLIBLE leads_to(struct bolt_bucket *bucket, struct slice key, uint64_t pgno,
+                         bool *is_there_out)
+{
+    struct bolt_level level;
+    bool exact = false;
+    *is_there_out = bucket->node == NULL && bucket->root == pgno;
+    if (*is_there_out) {
+        return ERR_OK;
+    }
+    TRY(bolt__level_root(bucket, &level));
+    for (unsigned depth = 1; !level.is_leaf && depth < BOLT_DEPTH_MAX; depth++) {
+        struct bolt_elem elem = {0};
+        TRY(bolt__level_search(bucket, &level, key, &exact));
+        TRY(bolt__level_elem(bucket, &level, &elem));
+        bool is_in_memory = level.node != NULL && level.node->inodes[level.index].child != NULL;
+        *is_there_out = !is_in_memory && elem.pgno == pgno;
+        if (*is_there_out) {
+            return ERR_OK;
+        }
+        TRY(bolt__level_child(bucket, &level, &level));
+    }
+    return ERR_OK;
+}
+
+/* The bucket whose tree has the page; NULL when none has. */
+static FALLIBLE bucket_find(struct mover *mover, uint64_t pgno, struct bolt_bucket **out)
+{
+    struct bolt_bucket *root = mover->tx->root;
+    struct slice key = mover->key;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    bool is_there = false;
+    *out = NULL;
+    if (mover->bucket != NULL) {
+        TRY(leads_to(mover->bucket, key, pgno, &is_there));
+    }
+    if (!is_there) {
+        mover->bucket = root;
+        TRY(leads_to(root, key, pgno, &is_there));
+    }
+    bolt_cursor_init(&cursor, root);
+    enum err err = is_there ? ERR_NOT_FOUND : bolt_cursor_first(&cursor, &item);
+    for (; err == ERR_OK && !is_there; err = bolt_cursor_next(&cursor, &item)) {
+        if (item.is_bucket) {
+            TRY(bolt_bucket(root, item.key, &mover->bucket));
+            TRY(leads_to(mover->bucket, key, pgno, &is_there));
+        }
+    }
+    *out = is_there ? mover->bucket : NULL;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* The page in use that ends with `last`, in mover->bytes; *out is NULL when it is not found. */
+static FALLIBLE page_find(struct mover *mover, uint64_t last, struct bolt_page *page,
+                          uint64_t *pgno_out, struct bolt_bucket **out)
+{
+    const struct bolt *db = mover->tx->db;
+    uint64_t pages_max = BOLT_MOVE_BYTES >> db->page_shift;
+    *out = NULL;
+    for (uint64_t pgno = last; pgno >= 2 && last - pgno < pages_max; pgno--) {
+        bool is_page = false;
+        if (bolt__free_has(&db->free, pgno)) {
+            return ERR_OK;
+        }
+        TRY(page_guess(mover, pgno, last, page, &is_page));
+        if (is_page) {
+            TRY(bucket_find(mover, pgno, out));
+        }
+        if (*out != NULL) {
+            *pgno_out = pgno;
+            return ERR_OK;
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- moving it ------------------------------------------------------------------------------- */
+
+/* Loads the nodes above page `pgno`; the one with the entry for it. */
+static FALLIBLE parent_load(struct bolt_bucket *bucket, struct slice key, uint64_t pgno,
+                            struct bolt_node **out, uint32_t *index_out)
+{
+    TRY(bolt__bucket_load(bucket));
+    struct bolt_node *node = bucket->node;
+    while (!node->is_leaf) {
+        bool exact = false;
+        uint32_t index = bolt__node_search(node, key, &exact);
+        index = bolt__branch_index(index, exact);
+        if (node->inodes[index].child == NULL && node->inodes[index].pgno == pgno) {
+            *out = node;
+            *index_out = index;
+            return ERR_OK;
+        }
+        TRY(bolt__node_child(bucket->tx, node, index, &node));
+    }
+    return bolt__tx_page_error(bucket->tx, pgno, "is in a tree with keys out of order");
+}
+
+/* The page gets a new checksum, so the copy that it is computed from is verified first. */
+static FALLIBLE page_copy(struct mover *mover, const struct bolt_page *page, uint64_t from,
+                          uint64_t to)
+{
+    struct bolt_tx *tx = mover->tx;
+    const char *problem = NULL;
+    TRY(bolt__verify_page(tx, from, page, EXTENT_PAGE));
+    enum bolt_checksum checksum = bolt__checksum_check(page, tx->view->meta.txid, &problem);
+    if (checksum == CHECKSUM_BROKEN) {
+        return bolt__tx_page_error(tx, from, problem);
+    }
+    uint8_t *bytes = bolt__page_buffer(tx, to, page->len >> tx->db->page_shift);
+    tx->moved_count = tx->dirty_count;
+    memcpy(bytes, page->data, page->len);
+    put_le64(bytes, to);
+    if (checksum == CHECKSUM_GOOD) {
+        bolt__checksum_put(bytes, page->len, tx->meta.txid);
+    }
+    return ERR_OK;
+}
+
+static uint64_t freed(const struct mover *mover)
+{
+    return mover->tx->db->free.pending_count - mover->freed_before;
+}
+
+/* Each node in memory takes a page when the transaction is committed, which must not land behind
+ * the pages that are moved. Nodes are among the pending pages; so are pages that wait for a reader,
+ * and while those are many, moving more would give nothing back. */
+static bool has_room(const struct mover *mover, uint64_t count, uint64_t pgno)
+{
+    uint64_t room = bolt__free_count_below(&mover->tx->db->free, pgno);
+    return room > mover->tx->db->free.pending_count + count + NODES_ABOVE;
+}
+
+/* A branch is loaded, and the commit finds a place for it, as for the nodes above: its children are
+ * likely to be moved next. So is a root. */
+static FALLIBLE branch_move(struct mover *mover, struct bolt_bucket *bucket, uint64_t pgno)
+{
+    struct bolt_node *parent = NULL;
+    struct bolt_node *node = NULL;
+    uint32_t index = 0;
+    if (bucket->node == NULL && bucket->root == pgno) {
+        return bolt__bucket_load(bucket);
+    }
+    TRY(parent_load(bucket, mover->key, pgno, &parent, &index));
+    return bolt__node_child(mover->tx, parent, index, &node);
+}
+
+static FALLIBLE leaf_move(struct mover *mover, struct bolt_bucket *bucket,
+                          const struct bolt_page *page, uint64_t from, uint64_t to)
+{
+    struct bolt_node *parent = NULL;
+    uint32_t index = 0;
+    TRY(page_copy(mover, page, from, to));
+    TRY(parent_load(bucket, mover->key, from, &parent, &index));
+    parent->inodes[index].pgno = to;
+    return bolt__page_free(mover->tx, from, page->len);
+}
+
+static FALLIBLE page_move(struct mover *mover, struct bolt_bucket *bucket,
+                          const struct bolt_page *page, uint64_t pgno, bool *has_moved_out)
+{
+    struct bolt_tx *tx = mover->tx;
+    uint64_t count = page->len >> tx->db->page_shift;
+    bool is_root = bucket->node == NULL && bucket->root == pgno;
+    uint64_t to;
+    *has_moved_out = false;
+    if (!has_room(mover, count, pgno)) {
+        return ERR_OK;
+    }
+    if (is_root || !page->is_leaf) {
+        *has_moved_out = count == 1;
+        return count == 1 ? branch_move(mover, bucket, pgno) : ERR_OK;
+    }
+    if (!bolt__free_take_below(&tx->db->free, count, pgno, &to)) {
+        return ERR_OK;
+    }
+    *has_moved_out = true;
+    mover->taken_end = to + count > mover->taken_end ? to + count : mover->taken_end;
+    return leaf_move(mover, bucket, page, pgno, to);
+}
+
+static FALLIBLE move_pages(struct mover *mover, uint64_t budget, uint64_t *moved_out)
+{
+    const struct bolt_free *free = &mover->tx->db->free;
+    uint64_t end = mover->tx->meta.hwm;
+    unsigned skips = 0;
+    while (freed(mover) < budget && skips < SKIPS_MAX) {
+        uint64_t last = bolt__free_used_below(free, end);
+        struct bolt_bucket *bucket = NULL;
+        struct bolt_page page = {0};
+        uint64_t pgno = last;
+        bool has_moved = false;
+        if (last < 2 || last < mover->taken_end) {
+            return ERR_OK;
+        }
+        TRY(page_find(mover, last, &page, &pgno, &bucket));
+        if (bucket != NULL) {
+            TRY(page_move(mover, bucket, &page, pgno, &has_moved));
+        }
+        *moved_out += has_moved ? page.len >> mover->tx->db->page_shift : 0;
+        skips += !has_moved;
+        end = pgno;
+    }
+    return ERR_OK;
+}
+
+FALLIBLE bolt_move_pages(struct bolt_tx *tx, uint64_t budget, uint64_t *moved_out)
+{
+    struct mover mover = {.tx = tx, .freed_before = tx->db->free.pending_count};
+    ASSERT(tx->is_writable);
+    ASSERT(tx->dirty_count == 0);
+    *moved_out = 0;
+    tx->is_shrinking = true;
+    enum err err = move_pages(&mover, budget, moved_out);
+    mem_free(mover.bytes);
+    return err;
+}
+
+void bolt__hwm_lower(struct bolt_tx *tx)
+{
+    if (tx->is_shrinking) {
+        uint64_t hwm = bolt__free_tail(&tx->db->free, tx->meta.hwm);
+        bolt__free_cut(&tx->db->free, hwm, tx->meta.hwm);
+        tx->meta.hwm = hwm;
+    }
+}
+
+/* ---- the end of the file --------------------------------------------------------------------- */
+
+/* The first page that neither a meta page nor a reader can refer to. */
+static uint64_t reached_end(struct bolt *db)
+{
+    uint64_t end = db->meta_hwm[0] > db->meta_hwm[1] ? db->meta_hwm[0] : db->meta_hwm[1];
+    bolt__views_reclaim(db);
+    LIST_FOR_EACH (&db->views, link) {
+        const struct bolt_view *view = CONTAINER_OF(link, struct bolt_view, link);
+        end = view->meta.hwm > end ? view->meta.hwm : end;
+    }
+    return end;
+}
+
+/* How much can be cut when no page from `end` on is needed: nothing, or more than it may grow at once. */
+static uint64_t surplus_behind(const struct bolt *db, uint64_t end)
+{
+    if (end >= db->file_size >> db->page_shift) {
+        return 0;
+    }
+    uint64_t growth = db->options.growth_bytes;
+    uint64_t size = ((end + 1) << db->page_shift) + db->options.reserve_bytes + growth;
+    return db->file_size < size + growth ? 0 : db->file_size - size;
+}
+
+uint64_t bolt__surplus(const struct bolt *db)
+{
+    return surplus_behind(db, atomic_load(&db->current)->meta.hwm);
+}
+
+FALLIBLE bolt_truncate(struct bolt *db, bool *is_shorter_out, struct errbuf *why)
+{
+    ASSERT(db->writer == NULL);
+    *is_shorter_out = false;
+    uint64_t surplus = surplus_behind(db, reached_end(db));
+    if (db->is_broken || surplus == 0) {
+        return ERR_OK;
+    }
+    uint64_t size = db->file_size - (surplus > CUT_MAX ? CUT_MAX : surplus);
+    enum err err = file_truncate(db->file, size, why);
+    if (err == ERR_NOSPACE) {
+        return ERR_OK; /* some file systems need space to give it back */
+    }
+    db->is_broken = err != ERR_OK;
+    TRY(err);
+    db->file_size = size;
+    *is_shorter_out = true;
+    return ERR_OK;
+}

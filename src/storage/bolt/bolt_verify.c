@@ -1,0 +1,246 @@
+/* Verification of pages, every time that they are used.
+ *
+ * The map shows what the file holds now, not what it held when a page was last verified, so no
+ * earlier result is trusted. The first use of a page checks its stored checksum (bolt_checksum.c)
+ * and records the CRC-32C of each of its blocks in memory. A block is page_size bytes: a page with
+ * overflow has several. Every later use compares the blocks that it needs with those sums. So:
+ *
+ *   - a read of one row, or of a piece of one, does not pay for a long value in the same page
+ *   - a copy of any bytes is verified on the copy itself, without a second copy of the page
+ *   - a page without a stored checksum, which upstream wrote, is protected from its first use until
+ *     the file is closed
+ *
+ * Invariants:
+ *  1. A sum is 0, or that of the block as it was when its page passed the first check.
+ *  2. The sum of a page's first block is stored last, so the others are known once it is.
+ *  3. The writer clears the sums of the blocks that it writes; no transaction reads those then.
+ *
+ * The sums take a thousandth of the bytes that have been read. Pages beyond the table, which covers
+ * 1 TiB of 4 KiB pages, get the first check at every use. */
+#include "storage/bolt/bolt_priv.h"
+
+#include "base/digest.h"
+#include "base/planted.h"
+
+#define CHUNK_BLOCKS ((uint64_t)1 << 15)
+#define CHUNKS ((size_t)1 << 13)
+/* A block that loses its slot is verified once more in the same epoch. */
+#define RECENT_SLOTS 512
+
+typedef _Atomic(uint32_t) sum_cell;
+
+struct bolt_sums {
+    _Atomic(sum_cell *) chunk[CHUNKS];
+};
+
+/* Blocks of the map that have been verified, each with the epoch in which that was. */
+struct bolt_recent {
+    struct {
+        uint64_t pgno;
+        uint64_t epoch;
+    } slot[RECENT_SLOTS];
+};
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+struct bolt_sums *bolt__sums_new(void)
+{
+    return NEW(struct bolt_sums);
+}
+
+void bolt__sums_free(struct bolt_sums **sums)
+{
+    struct bolt_sums *done = *sums;
+    *sums = NULL;
+    if (done == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < CHUNKS; i++) {
+        mem_free(atomic_load(&done->chunk[i]));
+    }
+    mem_free(done);
+}
+
+/* Returns NULL if the block has no entry yet. */
+static sum_cell *sum_entry(const struct bolt_sums *sums, uint64_t pgno)
+{
+    uint64_t at = pgno / CHUNK_BLOCKS;
+    if (at >= CHUNKS) {
+        return NULL;
+    }
+    sum_cell *chunk = atomic_load_explicit(&sums->chunk[at], memory_order_acquire);
+    return chunk == NULL ? NULL : &chunk[pgno % CHUNK_BLOCKS];
+}
+
+uint32_t bolt__sums_get(const struct bolt_sums *sums, uint64_t pgno)
+{
+    sum_cell *entry = sum_entry(sums, pgno);
+    return entry == NULL ? 0 : atomic_load_explicit(entry, memory_order_acquire);
+}
+
+static void sum_store(struct bolt_sums *sums, uint64_t pgno, uint32_t sum)
+{
+    if (pgno / CHUNK_BLOCKS >= CHUNKS) {
+        return;
+    }
+    if (sum_entry(sums, pgno) == NULL) {
+        sum_cell *none = NULL;
+        sum_cell *added = mem_array(CHUNK_BLOCKS, sizeof(added[0]));
+        if (!atomic_compare_exchange_strong(&sums->chunk[pgno / CHUNK_BLOCKS], &none, added)) {
+            mem_free(added);
+        }
+    }
+    atomic_store_explicit(sum_entry(sums, pgno), sum, memory_order_release);
+}
+
+void bolt__sums_clear(struct bolt_sums *sums, uint64_t pgno)
+{
+    sum_cell *entry = sum_entry(sums, pgno);
+    if (entry != NULL) {
+        atomic_store_explicit(entry, 0, memory_order_relaxed);
+    }
+}
+
+/* 0 is reserved for "unknown". */
+static uint32_t sum_of(uint32_t crc)
+{
+    return crc == 0 ? 1 : crc;
+}
+
+/* ---- blocks ---------------------------------------------------------------------------------- */
+
+static FALLIBLE block_compare(struct bolt_tx *tx, uint64_t pgno, uint32_t crc)
+{
+    uint32_t sum = bolt__sums_get(tx->db->sums, pgno);
+    bool is_trusted = (PLANTED(rewrite_unverified) && tx->is_writable) ||
+                      (PLANTED(read_trusts_check) && tx->epoch != 0);
+    if (sum == 0 || sum == sum_of(crc) || is_trusted) {
+        return ERR_OK;
+    }
+    return bolt__tx_page_error(tx, pgno, "has a checksum mismatch");
+}
+
+FALLIBLE bolt__verify_blocks(struct bolt_tx *tx, uint64_t pgno, uint64_t count, const uint8_t *data)
+{
+    uint32_t size = tx->db->page_size;
+    for (uint64_t i = 0; i < count; i++) {
+        TRY(block_compare(tx, pgno + i, crc32c(0, data + i * size, size)));
+    }
+    return ERR_OK;
+}
+
+/* Returns false if the bytes are empty or in private memory. */
+static bool find_in_map(const struct bolt_tx *tx, struct slice bytes, uint64_t *offset_out)
+{
+    const struct bolt_map *map = tx->view->map;
+    if (map == NULL || bytes.len == 0) {
+        return false;
+    }
+    *offset_out = (uintptr_t)bytes.data - (uintptr_t)map->base;
+    return *offset_out < map->len;
+}
+
+void bolt_tx_set_epoch(struct bolt_tx *tx, uint64_t epoch)
+{
+    ASSERT(!tx->is_writable);
+    tx->epoch = epoch;
+}
+
+static FALLIBLE mapped_block_verify(struct bolt_tx *tx, uint64_t pgno)
+{
+    const uint8_t *block = tx->view->map->base + (pgno << tx->db->page_shift);
+    size_t at = pgno % RECENT_SLOTS;
+    if (tx->epoch == 0) {
+        return bolt__verify_blocks(tx, pgno, 1, block);
+    }
+    if (tx->recent == NULL) {
+        tx->recent = ARENA_NEW(&tx->arena, struct bolt_recent);
+    }
+    if (tx->recent->slot[at].pgno != pgno || tx->recent->slot[at].epoch != tx->epoch) {
+        TRY(bolt__verify_blocks(tx, pgno, 1, block));
+        tx->recent->slot[at].pgno = pgno;
+        tx->recent->slot[at].epoch = tx->epoch;
+    }
+    return ERR_OK;
+}
+
+FALLIBLE bolt__verify_mapped(struct bolt_tx *tx, struct slice bytes)
+{
+    uint32_t shift = tx->db->page_shift;
+    uint64_t offset = 0;
+    if (!find_in_map(tx, bytes, &offset)) {
+        return ERR_OK;
+    }
+    for (uint64_t pgno = offset >> shift; pgno << shift < offset + bytes.len; pgno++) {
+        TRY(mapped_block_verify(tx, pgno));
+    }
+    return ERR_OK;
+}
+
+/* The CRC of a block is taken over the copy, and over the map for the rest of the block. */
+FALLIBLE bolt__verify_copy(struct bolt_tx *tx, struct slice source, const uint8_t *copy)
+{
+    size_t size = tx->db->page_size;
+    uint64_t offset = 0;
+    if (!find_in_map(tx, source, &offset)) {
+        return ERR_OK;
+    }
+    for (size_t done = 0; done < source.len;) {
+        uint64_t pgno = (offset + done) >> tx->db->page_shift;
+        const uint8_t *block = tx->view->map->base + pgno * size;
+        size_t before = (size_t)(offset + done - pgno * size);
+        size_t len = source.len - done < size - before ? source.len - done : size - before;
+        uint32_t crc = crc32c(crc32c(0, block, before), copy + done, len);
+        TRY(block_compare(tx, pgno, crc32c(crc, block + before + len, size - before - len)));
+        done += len;
+    }
+    return ERR_OK;
+}
+
+FALLIBLE bolt__copy_verified(struct bolt_tx *tx, struct slice source, uint8_t *to)
+{
+    if (source.len > 0) {
+        memcpy(to, source.data, source.len);
+    }
+    return bolt__verify_copy(tx, source, to);
+}
+
+/* ---- pages ----------------------------------------------------------------------------------- */
+
+/* The sums are computed before the stored checksum is checked, so they miss no change in between. */
+static FALLIBLE first_check(struct bolt_tx *tx, uint64_t pgno, const struct bolt_page *page)
+{
+    size_t size = tx->db->page_size;
+    size_t count = page->len / size;
+    const char *problem = NULL;
+    uint32_t one = 0;
+    uint32_t *sums = count == 1 ? &one : mem_array(count, sizeof(sums[0]));
+    for (size_t i = 0; i < count; i++) {
+        sums[i] = sum_of(crc32c(0, page->data + i * size, size));
+    }
+    bool is_broken = bolt__checksum_check(page, tx->view->meta.txid, &problem) == CHECKSUM_BROKEN;
+    for (size_t i = count; !is_broken && i > 0; i--) {
+        sum_store(tx->db->sums, pgno + i - 1, sums[i - 1]);
+    }
+    if (sums != &one) {
+        mem_free(sums);
+    }
+    return is_broken ? bolt__tx_page_error(tx, pgno, problem) : ERR_OK;
+}
+
+FALLIBLE bolt__verify_page(struct bolt_tx *tx, uint64_t pgno, const struct bolt_page *page,
+                           enum bolt_extent extent)
+{
+    struct slice bytes = slice_of(page->data, page->len);
+    uint64_t offset = 0;
+    if (bolt__sums_get(tx->db->sums, pgno) == 0) {
+        return first_check(tx, pgno, page);
+    }
+    if (!find_in_map(tx, bytes, &offset)) {
+        return bolt__verify_blocks(tx, pgno, page->len >> tx->db->page_shift, page->data);
+    }
+    if (extent == EXTENT_ELEMENTS && page->is_leaf) {
+        bytes.len = PAGE_HEADER_LEN + (size_t)page->count * ELEM_LEN;
+    }
+    return bolt__verify_mapped(tx, bytes);
+}

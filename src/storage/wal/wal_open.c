@@ -1,0 +1,237 @@
+/* Opening a log that is there: locks its segments, reads them, cuts a torn end off, and makes durable
+ * what an earlier process may have left in the page cache alone. */
+#include "storage/wal/wal_log.h"
+
+#include "base/mem.h"
+
+#include <inttypes.h>
+
+/* Piece size for reading a segment's unused end, which may be read in whole: 64 MB. */
+#define ZEROS_AT_ONCE ((size_t)256 * 1024)
+
+static FALLIBLE lock_segments(struct wal *wal, const struct wal__segments *segments,
+                              struct errbuf *why)
+{
+    for (size_t i = 0; i < segments->count; i++) {
+        struct wal__open_segment segment = {.segment = segments->list[i]};
+        char *path = wal__path(wal->dir, segment.segment);
+        enum err err = disk_open(wal->env->disk, path, FILE_READ | FILE_WRITE, &segment.file, why);
+        mem_free(path);
+        TRY(err);
+        wal__segments_add(wal, segment); /* before the lock, so that closing finds it */
+        TRY(file_lock(segment.file, FILE_LOCK_OFD_EXCLUSIVE, why));
+    }
+    return ERR_OK;
+}
+
+static size_t without_last_zeros(const uint8_t *data, size_t len)
+{
+    while (len > 0 && data[len - 1] == 0) {
+        len--;
+    }
+    return len;
+}
+
+/* The zeros that a segment ends in become a hole: a disk may be full when it is copied. */
+static FALLIBLE copy_file(struct file *from, struct file *to, uint64_t size, struct errbuf *why)
+{
+    struct buf chunk = {0};
+    enum err err = ERR_OK;
+    for (uint64_t at = 0; at < size && err == ERR_OK;) {
+        size_t want = size - at < WAL_WRITE_BYTES_MAX ? (size_t)(size - at) : WAL_WRITE_BYTES_MAX;
+        size_t got = 0;
+        buf_reset(&chunk);
+        err = file_pread(from, buf_extend(&chunk, want), want, at, &got, why);
+        if (err == ERR_OK && got == 0) {
+            err = errf(why, ERR_IO, "%s: the WAL file was truncated while it was being copied",
+                       from->path);
+        }
+        size_t filled = err == ERR_OK ? without_last_zeros(chunk.data, got) : 0;
+        if (filled > 0) {
+            err = file_pwrite(to, chunk.data, filled, at, why);
+        }
+        at += got;
+    }
+    buf_fini(&chunk);
+    return err == ERR_OK ? file_truncate(to, size, why) : err;
+}
+
+/* Puts a copy of the torn segment aside and cuts the torn record off. */
+static FALLIBLE repair(struct wal *wal, uint64_t offset, char **copy_out, struct errbuf *why)
+{
+    struct file *torn = wal->segments[wal->segment_count - 1].file;
+    struct file *copy = NULL;
+    uint64_t size;
+    TRY(file_size(torn, &size, why));
+    char *path = mem_printf("%s.broken", torn->path);
+    enum err err = disk_open(wal->env->disk, path,
+                             FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &copy, why);
+    if (err == ERR_OK) {
+        err = copy_file(torn, copy, size, why);
+    }
+    if (err == ERR_OK) {
+        err = file_sync(copy, why);
+    }
+    file_close(&copy);
+    if (err == ERR_OK) {
+        err = file_truncate(torn, offset, why);
+    }
+    if (err == ERR_OK) {
+        err = file_sync(torn, why);
+    }
+    if (err != ERR_OK) {
+        mem_free(path);
+        return err;
+    }
+    *copy_out = path;
+    return ERR_OK;
+}
+
+static bool is_zero(const uint8_t *bytes, size_t len)
+{
+    return len == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0);
+}
+
+/* Is all of the tail's file behind its last record zero? What the file system knows to be a hole
+ * need not be read. */
+static FALLIBLE rest_is_zero(const struct wal__open_tail *tail, uint64_t size, bool *out,
+                             struct errbuf *why)
+{
+    uint8_t *bytes = mem_alloc(ZEROS_AT_ONCE);
+    uint64_t at = tail->offset;
+    size_t got = 1;
+    bool is_clean = true;
+    enum err err = ERR_OK;
+    while (is_clean && got > 0) {
+        err = file_next_data(tail->file, at, &at, why);
+        if (err != ERR_OK || at >= size) {
+            break;
+        }
+        err = file_pread(tail->file, bytes, ZEROS_AT_ONCE, at, &got, why);
+        if (err != ERR_OK) {
+            break;
+        }
+        is_clean = is_zero(bytes, got);
+        at += got;
+    }
+    mem_free(bytes);
+    if (err == ERR_OK) {
+        *out = is_clean;
+    }
+    return err;
+}
+
+/* Cutting the rest off and allocating it again costs less than writing zeros. Where somebody else
+ * has taken the space meanwhile, the reserve is enough to serve what is there. */
+static FALLIBLE cut_rest(struct wal *wal, struct errbuf *why)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    TRY(file_truncate(tail->file, tail->offset, why));
+    enum err err = file_preallocate(tail->file, tail->room, why);
+    if (err == ERR_NOSPACE) {
+        TRY(file_truncate(tail->file, tail->offset, why)); /* what it got before it was full */
+        tail->room = tail->offset + wal->segment_bytes / WAL_RESERVE_PART;
+        err = file_preallocate(tail->file, tail->room, why);
+    }
+    return err;
+}
+
+/* Segments that an earlier process held in advance: on a full disk their space is what it takes to go
+ * on. */
+static FALLIBLE remove_spares(struct wal *wal, struct errbuf *why)
+{
+    static const char *const names[] = {"0.tmp", "1.tmp", "cut.tmp"};
+    bool is_removed = false;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        char *path = mem_printf("%s/%s", wal->dir, names[i]);
+        is_removed = disk_unlink(wal->env->disk, path, NULL) == ERR_OK || is_removed;
+        mem_free(path);
+    }
+    return is_removed ? disk_sync_dir(wal->env->disk, wal->dir, why) : ERR_OK;
+}
+
+/* A zero frame ended the log, but parts of a batch that was never acknowledged may follow it:
+ * writing over some of them would leave the others to be taken for records.
+ *
+ * And a process that was killed may have left records, and names, that can be read and are not on
+ * the disk. From here on they count (a vote was given, an entry acknowledged to a leader), so they
+ * have to last before anybody hears of them. */
+static FALLIBLE settle(struct wal *wal, struct errbuf *why)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    uint64_t size;
+    bool is_clean;
+    TRY(remove_spares(wal, why));
+    TRY(file_size(tail->file, &size, why));
+    tail->room = size > wal->segment_bytes ? size : wal->segment_bytes;
+    TRY(rest_is_zero(tail, size, &is_clean, why));
+    if (!is_clean || size < tail->room) {
+        TRY(cut_rest(wal, why));
+    }
+    if (wal->unsafe_no_fsync) {
+        return ERR_OK;
+    }
+    TRY(file_sync(tail->file, why));
+    TRY(disk_sync_dir(wal->env->disk, wal->dir, why));
+    return wal__sync_ancestors(wal->env->disk, wal->dir, why);
+}
+
+static FALLIBLE read_repairing(struct wal *wal, const struct wal__segments *segments,
+                               struct wal_position start_at, raft_index least_index,
+                               struct wal_contents *contents, struct wal__tail *read,
+                               struct errbuf *why)
+{
+    TRY(wal__read_all(wal->env->disk, wal->dir, segments, start_at, contents, read, why));
+    if (read->last_index < least_index) {
+        wal_contents_fini(contents);
+        return errf(why, ERR_EOF,
+                    "%s: the WAL ends at entry %" PRIu64 ", before entry %" PRIu64
+                    ", which the database has already applied",
+                    wal->dir, read->last_index, least_index);
+    }
+    if (!read->is_torn) {
+        return ERR_OK;
+    }
+    char *copy = NULL;
+    wal_contents_fini(contents);
+    TRY(repair(wal, read->offset, &copy, why));
+    enum err err = wal__read_all(wal->env->disk, wal->dir, segments, start_at, contents, read, why);
+    if (err != ERR_OK) {
+        mem_free(copy);
+        return err;
+    }
+    ASSERT(!read->is_torn); /* the file now ends with a whole record */
+    contents->repaired = copy;
+    return ERR_OK;
+}
+
+FALLIBLE wal__open_log(struct wal *wal, struct wal_position start_at, raft_index least_index,
+                       struct wal_contents *contents, struct errbuf *why)
+{
+    struct wal__segments segments;
+    struct wal__tail read;
+    TRY(wal__list(wal->env->disk, wal->dir, &segments, why));
+    enum err err = wal__select(&segments, wal->dir, start_at.index, why);
+    if (err == ERR_OK) {
+        err = lock_segments(wal, &segments, why);
+    }
+    if (err == ERR_OK) {
+        err = read_repairing(wal, &segments, start_at, least_index, contents, &read, why);
+    }
+    if (err == ERR_OK) {
+        const struct wal__open_segment *last = &wal->segments[wal->segment_count - 1];
+        wal->tail.file = last->file;
+        wal->tail.segment = last->segment;
+        wal->tail.offset = read.offset;
+        wal->tail.crc = read.crc;
+        wal->tail.last_index = read.last_index;
+        wal->tail.state = contents->hard_state;
+        buf_append_slice(&wal->metadata, buf_slice(&contents->metadata));
+        err = settle(wal, why);
+        if (err != ERR_OK) {
+            wal_contents_fini(contents);
+        }
+    }
+    wal__segments_fini(&segments);
+    return err;
+}

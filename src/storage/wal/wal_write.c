@@ -1,0 +1,305 @@
+/* What the log's executor does with a batch: encodes, writes and syncs it, and begins the next segment
+ * when one is full. The invariants stand in wal.c. */
+#include "storage/wal/wal_log.h"
+
+#include "base/failpoint.h"
+#include "base/mem.h"
+#include "base/planted.h"
+#include "codec/pbwire.h"
+
+/* Step by which a segment grows that has to hold more than it was made for, if there is room. */
+#define GROW_BYTES ((uint64_t)256 << 10)
+/* A whole segment is not asked for again at every save while the disk is full. */
+#define RETRY_NS NS_PER_SEC
+
+__attribute__((noreturn)) static void die(const struct wal *wal, const struct errbuf *why)
+{
+    fatal("write-ahead log %s: %s: writes are no longer durable; free disk space or repair the "
+          "disk, and restart the member",
+          wal->dir, why->text);
+}
+
+void wal__flush(struct wal *wal)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    struct errbuf why;
+    if (tail->out.len == 0) {
+        return;
+    }
+    ASSERT(tail->offset + tail->out.len <= tail->room);
+    mono_ns begun = env_now_mono(wal->env);
+    if (file_pwrite(tail->file, tail->out.data, tail->out.len, tail->offset, &why) != ERR_OK) {
+        die(wal, &why);
+    }
+    wal->job.write_ns += env_now_mono(wal->env) - begun;
+    tail->offset += tail->out.len;
+    tail->is_dirty = true;
+    wal->job.bytes += tail->out.len;
+    buf_reset(&tail->out);
+}
+
+/* fdatasync is enough: the segment's name, blocks and size became durable when it was made. That
+ * its blocks are written, which ext4 and XFS note apart, is part of the data: else it would read as
+ * zeros. */
+void wal__sync_tail(struct wal *wal)
+{
+    struct errbuf why;
+    if (!wal->tail.is_dirty) {
+        return;
+    }
+    if (!wal->unsafe_no_fsync && !PLANTED(skip_sync)) {
+        mono_ns begun = env_now_mono(wal->env);
+        enum err err = file_sync_data(wal->tail.file, &why);
+        if (err != ERR_OK && PLANTED(retry_sync)) {
+            err = file_sync_data(wal->tail.file, &why);
+        }
+        if (err != ERR_OK) {
+            die(wal, &why);
+        }
+        wal->job.sync_ns += env_now_mono(wal->env) - begun;
+        wal->job.sync_count++;
+    }
+    wal->tail.is_dirty = false;
+}
+
+/* What was allocated before the disk was full goes back: others may need it. */
+static void give_back(struct disk *disk, struct file **file)
+{
+    char *path = mem_strdup((*file)->path);
+    enum err ignored = file_truncate(*file, 0, NULL);
+    file_close(file);
+    ignored = disk_unlink(disk, path, NULL);
+    UNUSED(ignored);
+    mem_free(path);
+}
+
+FALLIBLE wal__make_segment(struct disk *disk, const char *path, uint64_t bytes, struct file **out,
+                           struct errbuf *why)
+{
+    struct file *file = NULL;
+    TRY(disk_open(disk, path, FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &file, why));
+    enum err err = file_lock(file, FILE_LOCK_OFD_EXCLUSIVE, why);
+    if (err == ERR_OK) {
+        err = file_preallocate(file, bytes, why);
+    }
+    if (err == ERR_OK) {
+        err = file_sync(file, why);
+    }
+    if (err != ERR_OK) {
+        give_back(disk, &file);
+        return err;
+    }
+    *out = file;
+    return ERR_OK;
+}
+
+/* Gives the room ahead of the tail back, for wal_give_back(). The tail grows again as it does on
+ * any full disk. */
+static void give_ahead_back(struct wal *wal)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    uint64_t wanted = wal->job.gives_back;
+    uint64_t least = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
+    uint64_t room =
+        wanted < tail->room && tail->room - wanted > least ? tail->room - wanted : least;
+    if (room < tail->room && file_truncate(tail->file, room, NULL) == ERR_OK) {
+        wanted -= tail->room - room;
+        tail->room = room;
+    }
+    if (wanted > 0 && wal->job.spare != NULL) {
+        give_back(wal->env->disk, &wal->job.spare);
+    }
+    wal->job.is_short = wal->job.spare == NULL;
+}
+
+/* NULL: there is no room for it now. */
+static struct file *take_spare(struct wal *wal)
+{
+    struct file *file = wal->job.spare;
+    struct errbuf why;
+    wal->job.spare = NULL;
+    if (file != NULL || env_now_mono(wal->env) < wal->tail.retry_at) {
+        return file;
+    }
+    char *path = mem_printf("%s/cut.tmp", wal->dir);
+    enum err err = wal__make_segment(wal->env->disk, path, wal->segment_bytes, &file, &why);
+    mem_free(path);
+    if (err == ERR_NOSPACE) {
+        wal->job.is_short = true;
+        wal->tail.retry_at = env_now_mono(wal->env) + RETRY_NS;
+        return NULL;
+    }
+    if (err != ERR_OK) {
+        die(wal, &why);
+    }
+    wal->job.unprepared_count++;
+    return file;
+}
+
+/* Gives what was written its final length. */
+static FALLIBLE finish_segment(struct wal *wal, struct errbuf *why)
+{
+    TRY(file_truncate(wal->tail.file, wal->tail.offset, why));
+    if (!wal->unsafe_no_fsync) {
+        TRY(file_sync(wal->tail.file, why));
+    }
+    wal->tail.is_dirty = false;
+    return ERR_OK;
+}
+
+/* The first records of the next segment, durable before it gets its name. */
+static FALLIBLE begin_segment(struct wal *wal, struct file *file, struct wal__segment segment,
+                              struct errbuf *why)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    tail->file = file;
+    tail->segment = segment;
+    tail->offset = 0;
+    TRY(file_size(file, &tail->room, why));
+    tail->retry_at = 0;
+    wal__put_record(&tail->out, &tail->crc, WAL_RECORD_CRC, SLICE_EMPTY, SLICE_EMPTY);
+    wal__put_record(&tail->out, &tail->crc, WAL_RECORD_METADATA, buf_slice(&wal->metadata),
+                    SLICE_EMPTY);
+    if (tail->state.term != 0 || tail->state.vote != 0 || tail->state.commit != 0) {
+        wal__put_state(&tail->out, &tail->crc, &tail->state);
+    }
+    wal__flush(wal);
+    wal__sync_tail(wal);
+    char *path = wal__path(wal->dir, segment);
+    enum err err = disk_rename(wal->env->disk, file->path, path, why);
+    if (err == ERR_OK) {
+        mem_free(file->path);
+        file->path = path;
+        err = PLANTED(skip_dir_sync) ? ERR_OK : disk_sync_dir(wal->env->disk, wal->dir, why);
+    } else {
+        mem_free(path);
+    }
+    return err;
+}
+
+/* False: there is no room for another segment. */
+static bool cut(struct wal *wal)
+{
+    struct errbuf why;
+    struct wal__segment next = {.seq = wal->tail.segment.seq + 1,
+                                .first = wal->tail.last_index + 1};
+    struct file *file = take_spare(wal);
+    if (file == NULL) {
+        return false;
+    }
+    wal__flush(wal);
+    if (finish_segment(wal, &why) != ERR_OK) {
+        die(wal, &why);
+    }
+    if (begin_segment(wal, file, next, &why) != ERR_OK) {
+        die(wal, &why);
+    }
+    struct wal_job *job = &wal->job;
+    job->cuts = mem_realloc(job->cuts, (job->cut_count + 1) * sizeof(job->cuts[0]));
+    job->cuts[job->cut_count++] = (struct wal__open_segment){.segment = next, .file = file};
+    return true;
+}
+
+/* Makes sure that `need` bytes more can be written. A segment is cut behind the save that fills it,
+ * so the last save of each may reach over its end: then the file grows. Where it cannot, what was
+ * saved so far may be finished and the rest go to the next segment. */
+static void make_room(struct wal *wal, size_t need)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    struct errbuf why;
+    uint64_t end = tail->offset + tail->out.len + need;
+    if (end <= tail->room) {
+        return;
+    }
+    uint64_t room = end + GROW_BYTES;
+    enum err err = file_preallocate(tail->file, room, &why);
+    if (err == ERR_NOSPACE) {
+        room = end;
+        err = file_preallocate(tail->file, room, &why);
+    }
+    if (err == ERR_NOSPACE && need < wal->segment_bytes / 2 && cut(wal)) {
+        return;
+    }
+    if (err != ERR_OK) {
+        die(wal, &why);
+    }
+    tail->room = room;
+}
+
+void wal__write_state(struct wal *wal, const struct raft_hard_state *state)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    if (state->term != 0 || state->vote != 0 || state->commit != 0) {
+        make_room(wal, WAL_RECORD_BYTES_SMALL);
+        wal__put_state(&tail->out, &tail->crc, state);
+        tail->state = *state;
+    }
+}
+
+static void put_entries(struct wal *wal, const struct wal_write *write)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    for (size_t i = 0; i < write->entry_count; i++) {
+        const struct raft_payload *payload = write->entries[i].payload;
+        make_room(wal, WAL_RECORD_BYTES_SMALL + (payload == NULL ? 0 : payload->len));
+        wal__put_entry(&tail->out, &tail->crc, &write->entries[i]);
+        tail->last_index = write->entries[i].index;
+        if (tail->out.len >= WAL_WRITE_BYTES_MAX) {
+            wal__flush(wal);
+        }
+    }
+}
+
+/* A bound for the record of a snapshot, whose size is that of its members. */
+static size_t snapshot_bytes_max(const struct wal_snapshot *snapshot)
+{
+    const struct raft_conf_state *conf = &snapshot->conf_state;
+    size_t ids = conf->voters.count + conf->learners.count + conf->voters_outgoing.count +
+                 conf->learners_next.count;
+    return WAL_RECORD_BYTES_SMALL + ids * (1 + PBWIRE_VARINT_MAX);
+}
+
+static void put_write(struct wal *wal, const struct wal_write *write)
+{
+    struct wal__open_tail *tail = &wal->tail;
+    if (write->snapshot != NULL) {
+        const struct wal_snapshot *snapshot = write->snapshot;
+        struct wal_position at = {.index = snapshot->index, .term = snapshot->term};
+        make_room(wal, snapshot_bytes_max(snapshot));
+        wal__put_snapshot(&tail->out, &tail->crc, at, &snapshot->conf_state);
+        if (tail->last_index < snapshot->index) {
+            tail->last_index = snapshot->index;
+        }
+    }
+    put_entries(wal, write);
+    if (write->has_hard_state) {
+        wal__write_state(wal, &write->hard_state);
+    }
+    if (tail->offset + tail->out.len >= wal->segment_bytes) {
+        (void)cut(wal);
+    }
+}
+
+void wal__run(struct job *base)
+{
+    struct wal *wal = CONTAINER_OF(base, struct wal, job.job);
+    bool must_sync = false;
+    ASSERT(wal->magic == WAL_MAGIC);
+    FAILPOINT(raftBeforeSave);
+    LIST_FOR_EACH (&wal->job.writes, node) {
+        const struct wal_write *write = CONTAINER_OF(node, struct wal_write, link);
+        put_write(wal, write);
+        must_sync = must_sync || write->must_sync || write->snapshot != NULL;
+    }
+    wal__flush(wal);
+    if (must_sync) {
+        wal__sync_tail(wal);
+    }
+    if (wal->job.gives_back > 0) {
+        give_ahead_back(wal);
+    }
+    FAILPOINT(raftAfterSave);
+    if (wal->tail.out.cap > 2 * WAL_WRITE_BYTES_MAX) { /* one huge entry: do not keep its room */
+        buf_fini(&wal->tail.out);
+    }
+}
