@@ -66,7 +66,7 @@ if get_option('b_sanitize') != 'none'
 endif
 protobuf_c_dep = dependency('libprotobuf-c', version: '>=1.4')
 # Debian's wslay has no pkg-config file. Of it, of libsystemd and of ISA-L there is no static library: programs
-# that are linked statically do without (src/codec/ws_absent.c, the journal in src/env/posix_notify.c, src/base/crc32c.c).
+# that are linked statically do without (src/codec/http/ws_absent.c, the journal in src/env/posix/posix_notify.c, src/base/crc32c.c).
 wslay_dep = get_option('prefer_static') ? dependency('', required: false) \
   : cc.find_library('wslay', has_headers: ['wslay/wslay.h'], required: get_option('websocket'))
 systemd_dep = dependency(get_option('prefer_static') ? '' : 'libsystemd',

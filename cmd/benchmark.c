@@ -1,8 +1,8 @@
 /* benchmark: joins bench_main() to the process. */
 #include "bench/bench.h"
-#include "env/posix.h"
-#include "env/posix_process.h"
-#include "env/posix_tty.h"
+#include "env/posix/posix.h"
+#include "env/posix/posix_process.h"
+#include "env/posix/posix_tty.h"
 
 #include <stdio.h>
 

@@ -3,11 +3,11 @@
 
 #include "config/startup_log.h"
 #include "embed/embed.h"
-#include "env/posix_process.h"
+#include "env/posix/posix_process.h"
 #include "env/resolver.h"
 #include "founding/discovery.h"
 #include "founding/tls_settings.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 #include "proxy/v2_proxy.h"
 
 #include <signal.h>

@@ -2,8 +2,8 @@
 #include "cli/environment.h"
 #include "ctl/ctl.h"
 #include "ctl2/ctl2.h"
-#include "env/posix_process.h"
-#include "env/posix_tty.h"
+#include "env/posix/posix_process.h"
+#include "env/posix/posix_tty.h"
 #include "env/resolver.h"
 
 #include "etcdctl_member.h"

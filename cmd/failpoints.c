@@ -2,11 +2,11 @@
 
 #include "base/failpoint.h"
 #include "base/mem.h"
-#include "base/url.h"
+#include "base/text/url.h"
 #include "env/loop.h"
-#include "env/posix.h"
-#include "env/posix_thread.h"
-#include "net/http.h"
+#include "env/posix/posix.h"
+#include "env/posix/posix_thread.h"
+#include "net/server/http.h"
 
 #include <stdlib.h>
 

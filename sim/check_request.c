@@ -1,7 +1,7 @@
 #include "check_request.h"
 
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include <stdio.h>
 

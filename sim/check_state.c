@@ -2,7 +2,7 @@
 
 #include "base/digest.h"
 #include "base/mem_scope.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/machine.h"
 
 #include <inttypes.h>

@@ -4,7 +4,7 @@
 #include "check_request.h"
 #include "check_watch.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "unit.h"
 

@@ -1,6 +1,6 @@
 #include "check_watch.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static bool is_wanted(const struct check_watch *watch, const struct history_change *change)
 {

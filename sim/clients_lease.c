@@ -2,8 +2,8 @@
  * it. They renew by themselves instead of by client/keeper, to know exactly when. */
 #include "clients_priv.h"
 
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 
 #include <stdio.h>
 

@@ -3,7 +3,7 @@
  * A missing read replica is added at any time, because some clients have no other endpoint. */
 #include "clients_priv.h"
 
-#include "codec/methods.h"
+#include "codec/proto/methods.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
  * Nothing else does; until then the cluster refuses writes. */
 #include "clients_priv.h"
 
-#include "codec/methods.h"
+#include "codec/proto/methods.h"
 #include "server/server.h"
 
 #define LOOK_NS (500 * NS_PER_MS)

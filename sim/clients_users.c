@@ -6,7 +6,7 @@
  * All other workers are root's. */
 #include "clients_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 #include "cluster_fixture.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 #include "unit.h"

@@ -14,7 +14,7 @@
 #include "cluster_fixture.h"
 
 #include "base/planted.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "storage/bolt/bolt_priv.h"
 
 #include "rpc.pb-c.h"

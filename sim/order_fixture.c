@@ -1,6 +1,6 @@
 #include "order_fixture.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 #include "unit.h"
 

@@ -9,8 +9,8 @@
 
 #include "base/planted.h"
 #include "check_state.h"
-#include "codec/pb.h"
-#include "codec/raftpb.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/raftpb.h"
 #include "unit.h"
 
 #include <inttypes.h>

@@ -19,8 +19,8 @@
 #define SIM_SIM_H
 
 #include "env/loop.h"
-#include "env/sim.h"
-#include "env/sim_net.h"
+#include "env/sim/sim.h"
+#include "env/sim/sim_net.h"
 
 struct sim;
 struct sim_host;

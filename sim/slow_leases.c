@@ -5,7 +5,7 @@
 #include "slow_priv.h"
 
 #include "base/mem.h"
-#include "codec/methods.h"
+#include "codec/proto/methods.h"
 
 #include "rpc.pb-c.h"
 

@@ -7,7 +7,7 @@
 #include "sim_member.h"
 
 #include "client/client_rpc.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 #include "base/mem.h"
 #include "rpc.pb-c.h"

@@ -1,6 +1,6 @@
 #include "world_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "base/mem.h"
 #include "base/mem_scope.h"

@@ -8,7 +8,7 @@
  * The text: "sequence N", then a line a row, "row KEY VALUE" in hexadecimal; a bucket inside is
  * "bucket NAME", its text, "end". KIND is one of model_kinds. */
 #include "base/mem.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/bolt/bolt_model.h"
 
 #include <stdio.h>

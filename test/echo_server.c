@@ -1,4 +1,4 @@
-/* A small server over net/http.h for tests with stock clients and for load: what it gets, it gives
+/* A small server over net/server/http.h for tests with stock clients and for load: what it gets, it gives
  * back. Usage: echo_server HOST PORT [PING_MIN_MS]; port 0 chooses. Prints "listening ADDR".
  *
  *   test.Echo/Unary    replies with the request
@@ -11,8 +11,8 @@
  *
  * HTTP/1: GET /version, POST /echo, GET /chunks?n=N, GET /metadata; anything else is 404. */
 #include "base/mem.h"
-#include "env/posix.h"
-#include "net/http.h"
+#include "env/posix/posix.h"
+#include "net/server/http.h"
 
 #include <signal.h>
 #include <stdio.h>

@@ -10,8 +10,8 @@
  * hands its leadership over on SIGUSR1, and prints at its end, after SIGTERM, `posts N` (messages
  * that came by POST /raft) and its metrics. */
 #include "base/mem.h"
-#include "env/posix.h"
-#include "net/http.h"
+#include "env/posix/posix.h"
+#include "net/server/http.h"
 #include "peer/peers.h"
 #include "raft/raft.h"
 

@@ -2,7 +2,7 @@
  * the store that has FROM in it, TO takes its place.
  *
  * usage: row_damage DATABASE FROM TO     (of equal length) */
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/bolt/bolt.h"
 
 #include <stdio.h>

@@ -8,7 +8,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/wal/wal.h"
 
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #ifndef API_ACTIVITY_H
 #define API_ACTIVITY_H
 
-#include "net/http_use.h"
+#include "net/server/http_use.h"
 #include "server/server.h"
 
 #define ANSWER_BUCKETS (SERVER_ANSWER_BOUNDS + 1)

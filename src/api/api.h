@@ -13,7 +13,7 @@
 #define API_API_H
 
 #include "base/metrics.h"
-#include "net/http.h"
+#include "net/server/http.h"
 #include "server/server.h"
 
 struct api;

@@ -3,8 +3,8 @@
 #define API_API_PRIV_H
 
 #include "api/api.h"
-#include "net/gateway.h"
-#include "net/rpc_metrics.h"
+#include "net/json_gateway/gateway.h"
+#include "net/server/rpc_metrics.h"
 
 struct activity;
 struct http_use;

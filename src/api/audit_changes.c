@@ -1,7 +1,7 @@
 #include "api/audit_changes.h"
 
 #include "base/digest.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "machine/apply_v2.h"
 #include "server/server.h"
 

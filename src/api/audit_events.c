@@ -4,8 +4,8 @@
 #include "api/v2_priv.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
-#include "base/redact.h"
+#include "base/text/gotext.h"
+#include "base/text/redact.h"
 #include "machine/request_text.h"
 
 #include <inttypes.h>

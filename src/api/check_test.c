@@ -1,7 +1,7 @@
 #include "api/check.h"
 
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "unit.h"
 

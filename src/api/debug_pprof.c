@@ -8,7 +8,7 @@
  *
  * Names of functions are read from files, so answers are made on the pool. */
 #include "api/rpc_priv.h"
-#include "codec/pprof.h"
+#include "codec/proto/pprof.h"
 #include "env/profiler.h"
 
 #define RATE_HZ 100

@@ -5,9 +5,9 @@
 #include "api/api_priv.h"
 
 #include "codec/gzip.h"
-#include "codec/json.h"
-#include "codec/pb.h"
-#include "env/posix.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+#include "env/posix/posix.h"
 #include "peer/peers.h"
 
 /* ---- answering ------------------------------------------------------------------------------- */

@@ -5,7 +5,7 @@
  * request's arena and waits there for the server. */
 #include "api/api_priv.h"
 
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "machine/alarm.h"
 
 #include "rpc.pb-c.h"

@@ -6,10 +6,10 @@
 #include "api/member_fixture.h"
 
 #include "base/mem.h"
-#include "codec/grpc.h"
-#include "codec/h2.h"
-#include "codec/pb.h"
-#include "env/posix.h"
+#include "codec/http/h2.h"
+#include "codec/proto/grpc.h"
+#include "codec/proto/pb.h"
+#include "env/posix/posix.h"
 #include "net/net_fixture.h"
 #include "server/server_priv.h"
 

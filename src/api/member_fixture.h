@@ -8,7 +8,7 @@
 #define API_MEMBER_FIXTURE_H
 
 #include "api/api.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 struct member_world {
     struct env *env;

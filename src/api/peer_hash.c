@@ -4,8 +4,8 @@
  * Compatibility: etcd's HashKVRequest and HashKVResponse in JSON, its statuses and words. */
 #include "api/api_priv.h"
 
-#include "codec/json.h"
-#include "codec/pb.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

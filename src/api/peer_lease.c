@@ -7,8 +7,8 @@
  * Compatibility: etcd's statuses and words (leasehttp), because Go members read them. */
 #include "api/api_priv.h"
 
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 #include "lease.pb-c.h"
 

@@ -6,8 +6,8 @@
 #include "api/rpc_priv.h"
 
 #include "api/check.h"
-#include "base/utf8.h"
-#include "net/gateway.h"
+#include "base/text/utf8.h"
+#include "net/json_gateway/gateway.h"
 
 /* One unary call; lives in its arena. */
 struct rpc_call {

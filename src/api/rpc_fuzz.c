@@ -9,7 +9,7 @@
  * encoder makes of it; the store holds together. */
 #include "api/check.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/apply.h"
 #include "machine/txn_exec.h"
 #include "state/lease/lease.h"

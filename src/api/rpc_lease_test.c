@@ -1,8 +1,8 @@
 /* Flow control of LeaseKeepAlive streams on a whole member, while its renewals have to wait. */
 #include "api/member_fixture.h"
 
-#include "codec/pb.h"
-#include "net/grpc_client.h"
+#include "codec/proto/pb.h"
+#include "net/client/grpc_client.h"
 #include "server/server_priv.h"
 #include "unit.h"
 

@@ -10,7 +10,7 @@
 
 #include "api/api_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* One method of etcd: one request to the server, or a call with a handler of its own. */
 struct rpc_method {

@@ -12,7 +12,7 @@
 #include "api/rpc_priv.h"
 
 #include "api/check.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 /* rpc.proto: RangeStreamResponse.range_response, RangeResponse.header */
 #define RANGE_RESPONSE_FIELD 1

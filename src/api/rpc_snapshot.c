@@ -15,7 +15,7 @@
 #include "api/rpc_priv.h"
 
 #include "base/digest.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "storage/bolt/bolt.h"
 
 #include "rpc.pb-c.h"

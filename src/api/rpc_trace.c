@@ -8,7 +8,7 @@
  * Attributes contain keys, but no values, user names, passwords or tokens. */
 #include "api/rpc_priv.h"
 
-#include "base/url.h"
+#include "base/text/url.h"
 #include "trace/tracer.h"
 
 #include "rpc.pb-c.h"

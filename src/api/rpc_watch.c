@@ -18,7 +18,7 @@
 #include "api/watch_reply.h"
 
 #include "base/mem.h"
-#include "net/http_use.h"
+#include "net/server/http_use.h"
 
 #include "rpc.pb-c.h"
 

@@ -3,9 +3,9 @@
  * test/e2e/api/watch*_test.py. */
 #include "api/member_fixture.h"
 
-#include "codec/pb.h"
-#include "env/posix.h"
-#include "net/grpc_client.h"
+#include "codec/proto/pb.h"
+#include "env/posix/posix.h"
+#include "net/client/grpc_client.h"
 #include "server/server_priv.h"
 #include "unit.h"
 

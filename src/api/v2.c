@@ -1,8 +1,8 @@
 /* The v2 API's paths, and how all of it answers. */
 #include "api/v2_priv.h"
 
-#include "codec/json.h"
-#include "codec/pb.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
 
 #include <inttypes.h>
 

@@ -10,7 +10,7 @@
 
 #include "base/digest.h"
 #include "base/password.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #define ROOT "root"
 #define GUEST "guest"

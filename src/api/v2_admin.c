@@ -1,10 +1,10 @@
 /* /v2/members, /v2/machines and /v2/stats. */
 #include "api/v2_priv.h"
 
-#include "base/gotime.h"
-#include "base/url.h"
-#include "codec/json.h"
-#include "codec/pb.h"
+#include "base/text/gotime.h"
+#include "base/text/url.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

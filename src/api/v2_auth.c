@@ -9,7 +9,7 @@
 
 #include "api/v2_record.h"
 #include "base/password.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include <stdio.h>
 

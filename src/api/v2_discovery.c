@@ -7,8 +7,8 @@
  * Source: github.com/coreos/discovery.etcd.io, handlers/new.go. */
 #include "api/v2_priv.h"
 
-#include "base/gotext.h"
-#include "codec/pb.h"
+#include "base/text/gotext.h"
+#include "codec/proto/pb.h"
 #include "raft/types.h"
 
 #include <inttypes.h>

@@ -1,7 +1,7 @@
 /* Source: Go's http.Request.ParseForm and url.ParseQuery, with their sentences. */
 #include "api/v2_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 static const char *const names[V2_PARAM_COUNT] = {
     [V2_PARAM_DIR] = "dir",

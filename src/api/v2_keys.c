@@ -5,8 +5,8 @@
  * 10,000 levels, and each directory takes two of them in a .snap file. */
 #include "api/v2_priv.h"
 
-#include "base/gotext.h"
-#include "codec/pb.h"
+#include "base/text/gotext.h"
+#include "codec/proto/pb.h"
 
 #include <inttypes.h>
 

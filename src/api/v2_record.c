@@ -1,7 +1,7 @@
 #include "api/v2_record.h"
 
-#include "codec/json.h"
-#include "codec/json_reader.h"
+#include "codec/json/json.h"
+#include "codec/json/json_reader.h"
 
 #include <stdlib.h>
 

@@ -1,6 +1,6 @@
 #include "api/watch_reply.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 enum {
     REPLY_HEADER = 1,

@@ -1,7 +1,7 @@
 #include "api/watch_reply.h"
 
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "state/watch/watch_fixture.h"
 #include "unit.h"
 

@@ -8,8 +8,8 @@
 
 #include "base/digest.h"
 #include "codec/gzip.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 #include "backup.pb-c.h"
 

@@ -1,6 +1,6 @@
 #include "backup/changefile.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 #define CLUSTER 0xabcdef

@@ -2,7 +2,7 @@
 
 #include "backup/batch.h"
 #include "backup/snapshot.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 struct extract {
     const struct backup_replay *replay;

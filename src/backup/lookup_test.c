@@ -1,7 +1,7 @@
 #include "backup/lookup.h"
 
 #include "backup/joining.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 #define SEC INT64_C(1000)

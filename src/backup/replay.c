@@ -1,7 +1,7 @@
 #include "backup/replay.h"
 
 #include "backup/batch.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 #include <inttypes.h>
 

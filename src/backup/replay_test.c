@@ -5,8 +5,8 @@
 #include "backup/snapshot.h"
 #include "backup/split.h"
 #include "base/digest.h"
-#include "codec/pbwire.h"
-#include "env/posix.h"
+#include "codec/proto/pbwire.h"
+#include "env/posix/posix.h"
 #include "storage/bolt/bolt.h"
 #include "unit.h"
 

@@ -1,7 +1,7 @@
 #include "backup/rows.h"
 
 #include "base/digest.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 

@@ -1,8 +1,8 @@
 #include "backup/status.h"
 
 #include "backup/snapshot.h"
-#include "base/gotime.h"
-#include "codec/json.h"
+#include "base/text/gotime.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 

@@ -1,6 +1,6 @@
 #include "backup/status.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 static const char *dir;

@@ -2,7 +2,7 @@
  * and never while a point acts, so a thread that sleeps at a point holds nobody up. */
 #include "base/failpoint.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #include <stdatomic.h>
 #include <stdio.h>

@@ -8,10 +8,10 @@
 #include "base/log.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
 #include "base/mem.h"
-#include "base/redact.h"
-#include "base/utf8.h"
+#include "base/text/gotext.h"
+#include "base/text/redact.h"
+#include "base/text/utf8.h"
 
 #include <math.h>
 #include <time.h>

@@ -1,10 +1,10 @@
 /* What happens besides the load: compactions during it, a look at the store's hash behind it. */
 #include "bench/bench_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "cli/humanize.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 /* ---- compaction ----------------------------------------------------------------------------- */

@@ -1,8 +1,8 @@
 /* The commands, their flags, and what they make of them. Names and defaults are etcd's. */
 #include "bench/bench_priv.h"
 
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 #include <math.h>

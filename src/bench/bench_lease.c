@@ -6,8 +6,8 @@
  * Source: etcd 3.6 tools/benchmark: name, flags, defaults. */
 #include "bench/bench_priv.h"
 
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 #define LEASE_TTL_S 100

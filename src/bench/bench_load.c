@@ -10,9 +10,9 @@
 
 #include "base/mem.h"
 #include "client/client.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
-#include "net/grpc_client.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
+#include "net/client/grpc_client.h"
 #include "rpc.pb-c.h"
 
 #define PROGRESS_NS (200 * NS_PER_MS)

@@ -16,7 +16,7 @@
 #include "bench/bench_report.h"
 #include "client/endpoint.h"
 #include "env/loop.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 struct bench_load;
 

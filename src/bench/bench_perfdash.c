@@ -2,10 +2,10 @@
  *
  * Source: etcd 3.7 pkg/report: latencies in milliseconds, the folder of the variable ARTIFACTS or
  *         "_artifacts", and a name with the command and the time. */
-#include "base/gotime.h"
+#include "base/text/gotime.h"
 #include "bench/bench_priv.h"
 #include "cli/environment.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <math.h>
 

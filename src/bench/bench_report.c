@@ -1,8 +1,8 @@
 /* Latencies are kept one by one, as etcd's tool does: eight bytes each. */
 #include "bench/bench_report.h"
 
-#include "base/gotext.h"
 #include "base/mem.h"
+#include "base/text/gotext.h"
 
 #include <math.h>
 #include <stdio.h>

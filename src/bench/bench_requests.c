@@ -8,8 +8,8 @@
  * leaves there what an earlier, longer number had left; here --key-space-size is exact. */
 #include "bench/bench_priv.h"
 
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 #define SIZE_LIMIT ((int64_t)1 << 30)
 

@@ -20,9 +20,9 @@
 
 #include "client/contender.h"
 #include "client/session.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 #include "lock.pb-c.h"
 #include "rpc.pb-c.h"
 

@@ -2,7 +2,7 @@
  * are in test/e2e/ctl/benchmark_test.py.) */
 #include "bench/bench.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 #include "unit.h"
 

@@ -18,9 +18,9 @@
  * Source: etcd 3.6 tools/benchmark: names, flags, defaults, titles. */
 #include "bench/bench_priv.h"
 
-#include "codec/methods.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 #include "rpc.pb-c.h"
 
 #define QUIET_NS (30 * NS_PER_SEC) /* no event for so long: the rest does not come */

@@ -8,8 +8,8 @@
  * The scripts ask the program and hand the answer to their shell. */
 #include "cli/command.h"
 
-#include "base/gotext.h"
 #include "base/mem.h"
+#include "base/text/gotext.h"
 
 #define DIRECTIVE_DEFAULT 0
 #define DIRECTIVE_NO_FILES 4

@@ -17,8 +17,8 @@
  *   Global Flags:           of the commands above; the root's own unless it has a command for them */
 #include "cli/command.h"
 
-#include "base/gotext.h"
 #include "base/mem.h"
+#include "base/text/gotext.h"
 
 #define NAME_WIDTH_MIN 11
 #define FLAG_GAP 3

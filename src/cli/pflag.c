@@ -4,9 +4,9 @@
  * next word; short flags may be run together, and the first that takes a value takes the rest. */
 #include "cli/pflag.h"
 
-#include "base/duration.h"
-#include "base/gotext.h"
 #include "base/mem.h"
+#include "base/text/duration.h"
+#include "base/text/gotext.h"
 
 /* More names than any program here has. */
 #define PFLAG_MAX 192

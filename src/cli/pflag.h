@@ -22,7 +22,7 @@ enum pflag_type {
     PFLAG_UINT64,   /* Go's uint */
     PFLAG_FLOAT64,  /* Go's float64 */
     PFLAG_DURATION, /* nanoseconds; "1m30s" */
-    PFLAG_INTERVAL, /* nanoseconds, above 0; "1d12h" (base/duration.h). Not for upstream's flags */
+    PFLAG_INTERVAL, /* nanoseconds, above 0; "1d12h" (base/text/duration.h). Not for upstream's flags */
     PFLAG_TIME,     /* text that the command parses as a time; "" only if the flag is not given */
     PFLAG_NONEMPTY, /* a string that is "" only if the flag is not given */
     PFLAG_STRINGS,  /* comma separated, CSV quoting; repeats add up */

@@ -33,7 +33,7 @@ struct terminal {
     void (*write)(void *ctx, enum terminal_stream stream, struct slice data);
     /* Up to `len` bytes of standard input; 0 at its end. May block. */
     size_t (*read)(void *ctx, void *data, size_t len);
-    /* Input that may be a pipe and whose read errors matter; env/posix_tty.h describes the four
+    /* Input that may be a pipe and whose read errors matter; env/posix/posix_tty.h describes the four
      * functions. Only `import` needs them. */
     enum err (*open_input)(const char *path, int *handle_out, struct errbuf *why);
     enum err (*read_input)(int handle, void *data, size_t len, size_t *count_out,

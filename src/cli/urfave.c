@@ -5,8 +5,8 @@
  */
 #include "cli/urfave.h"
 
-#include "base/goflag.h"
 #include "base/mem.h"
+#include "base/text/goflag.h"
 
 #define EXIT_NO_TOPIC 3
 

@@ -15,7 +15,7 @@
 #include "client/client_priv.h"
 
 #include "client/namespace_probe.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 #include <stdio.h>

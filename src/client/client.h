@@ -18,9 +18,9 @@
 
 #include "base/log.h"
 #include "client/endpoint.h"
-#include "codec/grpc.h"
+#include "codec/proto/grpc.h"
 #include "env/loop.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 struct client;
 struct client_call;

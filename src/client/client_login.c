@@ -2,7 +2,7 @@
 #include "client/client_priv.h"
 
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

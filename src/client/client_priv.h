@@ -4,7 +4,7 @@
 
 #include "client/client.h"
 #include "client/client_stream.h"
-#include "net/grpc_client.h"
+#include "net/client/grpc_client.h"
 
 /* client_call.state */
 enum call_state {

@@ -10,8 +10,8 @@
 #define CLIENT_CLIENT_RPC_H
 
 #include "client/client.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 
 struct client_rpc;
 

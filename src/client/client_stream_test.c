@@ -1,10 +1,10 @@
 /* Streams of a client against a server in the same loop that echoes what it gets. */
 #include "client/client_stream.h"
 
-#include "codec/pb.h"
-#include "env/posix.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "codec/proto/pb.h"
+#include "env/posix/posix.h"
+#include "net/server/grpc_server.h"
+#include "net/server/http.h"
 #include "rpc.pb-c.h"
 
 #include "unit.h"

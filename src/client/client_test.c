@@ -2,10 +2,10 @@
 #include "client/client_rpc.h"
 
 #include "client/client_priv.h"
-#include "codec/pbwire.h"
-#include "env/posix.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "codec/proto/pbwire.h"
+#include "env/posix/posix.h"
+#include "net/server/grpc_server.h"
+#include "net/server/http.h"
 #include "rpc.pb-c.h"
 
 #include "unit.h"

@@ -25,7 +25,7 @@
 #include "base/planted.h"
 #include "client/client_priv.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #define FAIL_TIMEOUT_NS (2 * NS_PER_SEC) /* a failure waits so long for the deletion of our key */
 #define RETRY_NS (500 * NS_PER_MS)

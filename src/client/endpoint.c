@@ -3,7 +3,7 @@
  * (RFC 3986 section 3.1). */
 #include "client/endpoint.h"
 
-#include "base/redact.h"
+#include "base/text/redact.h"
 
 #include <strings.h>
 

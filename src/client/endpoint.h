@@ -32,7 +32,7 @@ bool endpoint_is_blank(const char *text);
 FALLIBLE endpoint_parse(struct arena *arena, const char *text, struct endpoint *out,
                         struct errbuf *why);
 
-/* Returns the endpoint as a URL for net/http_client.h. `wants_tls` selects a missing scheme. */
+/* Returns the endpoint as a URL for net/client/http_client.h. `wants_tls` selects a missing scheme. */
 const char *endpoint_url(struct arena *arena, struct slice endpoint, bool wants_tls);
 
 #endif

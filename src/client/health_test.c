@@ -1,6 +1,6 @@
 #include "client/health.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "unit.h"
 

@@ -5,8 +5,8 @@
 
 #include "base/mem.h"
 #include "client/client_priv.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 #define FIRST_ANSWER_NS (5 * NS_PER_SEC) /* where the time left is not known */

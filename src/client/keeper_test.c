@@ -1,10 +1,10 @@
 /* Leases kept alive against a server in the same loop that answers what the test says. */
 #include "client/keeper.h"
 
-#include "codec/pb.h"
-#include "env/posix.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "codec/proto/pb.h"
+#include "env/posix/posix.h"
+#include "net/server/grpc_server.h"
+#include "net/server/http.h"
 #include "rpc.pb-c.h"
 
 #include "unit.h"

@@ -1,8 +1,8 @@
 #include "client/namespace_probe.h"
 
 #include "client/client_priv.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "client/client_priv.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 struct client_observer {
     struct client *client;

@@ -1,7 +1,7 @@
 /* How soon a client resumes after an outage of its server, in simulated time. */
 #include "client/watcher.h"
-#include "net/http.h"
 #include "net/link_fixture.h"
+#include "net/server/http.h"
 
 #include "unit.h"
 

@@ -9,7 +9,7 @@
 #include "client/survey.h"
 
 #include "client/poller.h"
-#include "net/http_client.h"
+#include "net/client/http_client.h"
 
 /* A gRPC proxy forwards requests to its members in turn, so this many reach all of a usual cluster. */
 #define PROXY_PROBES 7

@@ -19,8 +19,8 @@
 #include "base/mem.h"
 #include "base/planted.h"
 #include "client/client_priv.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 
 #include <stdio.h>
 

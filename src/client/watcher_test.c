@@ -1,10 +1,10 @@
 /* Watches against a server in the same loop whose answers the test writes. */
 #include "client/watcher.h"
 
-#include "codec/pb.h"
-#include "env/posix.h"
-#include "net/grpc_server.h"
-#include "net/http.h"
+#include "codec/proto/pb.h"
+#include "env/posix/posix.h"
+#include "net/server/grpc_server.h"
+#include "net/server/http.h"
 
 #include "unit.h"
 

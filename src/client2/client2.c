@@ -2,7 +2,7 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
-#include "base/url.h"
+#include "base/text/url.h"
 
 struct endpoint {
     const char *url; /* scheme, host and the rest, as net/url prints it */

@@ -9,7 +9,7 @@
 #ifndef CLIENT2_CLIENT2_H
 #define CLIENT2_CLIENT2_H
 
-#include "net/http_fetch.h"
+#include "net/client/http_fetch.h"
 
 /* One request of a call, as --debug of etcdctl shows it. `body` has data NULL when there is none. */
 typedef void client2_trace_fn(void *ctx, const char *method, const char *url, struct slice body);

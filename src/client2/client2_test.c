@@ -3,8 +3,8 @@
 #include "client2/client2.h"
 
 #include "base/mem.h"
-#include "env/sim.h"
-#include "env/sim_net.h"
+#include "env/sim/sim.h"
+#include "env/sim/sim_net.h"
 
 #include "unit.h"
 

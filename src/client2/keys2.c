@@ -1,7 +1,7 @@
 #include "client2/keys2.h"
 
 #include "base/mem.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 #include <stdio.h>

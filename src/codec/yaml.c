@@ -3,7 +3,7 @@
  * when that is whole: an alias in between would be a cycle and is refused. */
 #include "codec/yaml.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #include <math.h>
 #include <stdlib.h>

@@ -2,10 +2,10 @@
  * which of two mistakes is reported, follow from it. */
 #include "config/config_priv.h"
 
-#include "base/redact.h"
+#include "base/text/redact.h"
 
-#include "base/gotext.h"
-#include "env/posix_log.h"
+#include "base/text/gotext.h"
+#include "env/posix/posix_log.h"
 
 #include <stdio.h>
 

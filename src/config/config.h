@@ -31,7 +31,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/url.h"
+#include "base/text/url.h"
 #include "env/env.h"
 
 /* How we present ourselves to clients that switch features on by version. */

@@ -2,7 +2,7 @@
  * directory is indeed empty. */
 #include "config/config_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "config/same_urls.h"
 
 /* ---- the initial cluster

@@ -3,7 +3,7 @@
 
 #include "config/join.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* Variables ETCD_SOME_FLAG, for flags that the command line does not give. */
 #include "config/config_priv.h"
 
-#include "base/redact.h"
+#include "base/text/redact.h"
 
 #include <stdlib.h>
 

@@ -4,7 +4,7 @@
 
 #include "config/config_priv.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 #include <stdio.h>

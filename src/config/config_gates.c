@@ -3,7 +3,7 @@
  * A group ("AllAlpha") sets the gates of its stage that were not set by name. */
 #include "config/config_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 enum stage {
     STAGE_ALPHA,

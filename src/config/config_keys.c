@@ -5,7 +5,7 @@
 #include "config/config_priv.h"
 
 #include "base/edits.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #include <strings.h>
 

@@ -12,7 +12,7 @@
 #ifndef CONFIG_CONFIG_PRIV_H
 #define CONFIG_CONFIG_PRIV_H
 
-#include "base/goflag.h"
+#include "base/text/goflag.h"
 #include "codec/yaml.h"
 #include "config/config.h"
 #include "config/logging.h"
@@ -48,7 +48,7 @@ struct config_row {
     const char *successor; /* what the flag is called today; NULL: it is no older name */
     const char *warning;   /* logged when it is given; NULL: none */
     enum config_gate gate; /* CONFIG_KIND_GATE */
-    bool is_own; /* CONFIG_KIND_DURATION: not upstream's flag, so base/duration.h parses it */
+    bool is_own; /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
 };
 
 extern const struct config_row config__rows[];

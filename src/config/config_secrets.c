@@ -1,8 +1,8 @@
 /* Secret settings, and the command line without them. Userinfo in a URL is secret in any setting
- * (base/redact.h). */
+ * (base/text/redact.h). */
 #include "config/config_priv.h"
 
-#include "base/redact.h"
+#include "base/text/redact.h"
 
 bool config__is_secret(struct slice flag)
 {

@@ -1,7 +1,7 @@
 /* What happens between the flags and the server: default host, initial cluster, data directory. */
 #include "config/config_priv.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -2,8 +2,8 @@
  * check, so that the warnings of the later ones go where the user wants them. */
 #include "config/config_priv.h"
 
-#include "base/redact.h"
-#include "env/posix_offload.h"
+#include "base/text/redact.h"
+#include "env/posix/posix_offload.h"
 
 #define TRACES_PER_MILLION_MAX 1000000
 

@@ -1,8 +1,8 @@
 /* One value of each kind: from text, from a node of the file, and back to text. */
 #include "config/config_priv.h"
 
-#include "base/gotext.h"
-#include "base/redact.h"
+#include "base/text/gotext.h"
+#include "base/text/redact.h"
 
 #include <stdlib.h>
 #include <strings.h>

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "codec/gzip.h"
-#include "env/posix_thread.h"
+#include "env/posix/posix_thread.h"
 
 #include <stdatomic.h>
 

@@ -1,10 +1,10 @@
 #include "config/logging.h"
 
-#include "base/gotext.h"
-#include "codec/json.h"
+#include "base/text/gotext.h"
+#include "codec/json/json.h"
 #include "config/log_compress.h"
-#include "env/posix.h"
-#include "env/posix_log.h"
+#include "env/posix/posix.h"
+#include "env/posix/posix_log.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -28,8 +28,8 @@ struct logging_options {
     bool needs_directory;      /* a missing directory is an error even with rotation */
     const char *rotation_json; /* --log-rotation-config-json */
     bool is_check;             /* every line goes to standard error; files are judged, not made */
-    bool is_queued;            /* a blocked output does not block the caller (env/posix_log.h) */
-    struct log warnings;       /* takes compression errors; no core: this log, if it is queued */
+    bool is_queued;      /* a blocked output does not block the caller (env/posix/posix_log.h) */
+    struct log warnings; /* takes compression errors; no core: this log, if it is queued */
     struct disk *disk;
     log_clock_fn *clock;
     void *clock_ctx;

@@ -1,6 +1,6 @@
 #include "config/logging.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -12,7 +12,7 @@
 #define CONFIG_SAME_URLS_H
 
 #include "base/log.h"
-#include "base/url.h"
+#include "base/text/url.h"
 
 struct resolver;
 

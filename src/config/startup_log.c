@@ -1,6 +1,6 @@
 #include "config/startup_log.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #include <stdio.h>
 

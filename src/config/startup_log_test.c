@@ -1,6 +1,6 @@
 #include "config/startup_log.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -1,7 +1,7 @@
 #include "ctl/audit_log.h"
 
 #include "codec/gzip.h"
-#include "codec/json_reader.h"
+#include "codec/json/json_reader.h"
 #include "ctl/output/width.h"
 
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #define CTL_CTL_PRIV_H
 
 #include "client/client.h"
-#include "codec/methods.h"
+#include "codec/proto/methods.h"
 #include "ctl/ctl.h"
 #include "ctl/input/kv_op.h"
 #include "ctl/output/print.h"

@@ -4,7 +4,7 @@
  * wrong is refused before a variable that is. */
 #include "ctl/ctl_priv.h"
 
-#include "base/redact.h"
+#include "base/text/redact.h"
 
 #include "cli/srv_endpoints.h"
 

@@ -2,7 +2,7 @@
  * another etcdctl in test/etcdctl_compare_test.py.) */
 #include "ctl/ctl.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 #include "unit.h"
 

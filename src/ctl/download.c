@@ -1,7 +1,7 @@
 #include "ctl/download.h"
 
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
 #include "ctl/guarded.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 void guarded_init(struct guarded *guarded, struct ctl *ctl)
 {

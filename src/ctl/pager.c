@@ -2,7 +2,7 @@
 
 #include "client/client_rpc.h"
 #include "client/paging.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/read_source.h"
 
 /* Larger pages are asked for again with fewer keys. */

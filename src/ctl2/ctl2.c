@@ -2,12 +2,12 @@
  * requests by turning the loop. */
 #include "ctl2/ctl2_priv.h"
 
-#include "base/gotext.h"
-#include "base/redact.h"
-#include "base/url.h"
+#include "base/text/gotext.h"
+#include "base/text/redact.h"
+#include "base/text/url.h"
 #include "cli/environment.h"
 #include "cli/srv_endpoints.h"
-#include "codec/gojson.h"
+#include "codec/json/gojson.h"
 
 #include <stdarg.h>
 #include <stdio.h>

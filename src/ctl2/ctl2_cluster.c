@@ -1,8 +1,8 @@
 /* cluster-health, member. */
 #include "ctl2/ctl2_priv.h"
 
-#include "base/gotext.h"
-#include "base/url.h"
+#include "base/text/gotext.h"
+#include "base/text/url.h"
 
 #define MEMBERS "/v2/members"
 

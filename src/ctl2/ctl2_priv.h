@@ -4,7 +4,7 @@
 
 #include "cli/urfave.h"
 #include "client2/keys2.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "ctl2/ctl2.h"
 
 /* Exit codes. */

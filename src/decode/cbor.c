@@ -4,7 +4,7 @@
  * tag 22 ("convert to base64"). Anything outside that subset fails the parse. */
 #include "decode/tree.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #include <math.h>
 

@@ -1,8 +1,8 @@
 /* Recognizes the kind of a value, and writes the kinds that have no tree. */
 #include "decode/decode_priv.h"
 
-#include "base/gotext.h"
-#include "base/utf8.h"
+#include "base/text/gotext.h"
+#include "base/text/utf8.h"
 
 #define ENCRYPTED_MAGIC SLICE("k8s:enc:")
 #define LABEL_LEN_MAX 128

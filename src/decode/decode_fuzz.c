@@ -3,8 +3,8 @@
  * copy has runs that yield both texts, and a changed line or a note. */
 #include "decode/decode.h"
 
-#include "base/utf8.h"
-#include "codec/gojson.h"
+#include "base/text/utf8.h"
+#include "codec/json/gojson.h"
 #include "codec/yaml.h"
 #include "decode/compare.h"
 

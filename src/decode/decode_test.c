@@ -1,6 +1,6 @@
 #include "decode/decode.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "decode/compare.h"
 
 #include "unit.h"

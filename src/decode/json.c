@@ -1,8 +1,8 @@
 /* Parses JSON into a tree, and indents JSON that is not a Kubernetes object. */
 #include "decode/tree.h"
 
-#include "base/utf8.h"
-#include "codec/json_reader.h"
+#include "base/text/utf8.h"
+#include "codec/json/json_reader.h"
 #include "decode/decode.h"
 
 static struct node *read_json(struct tree *tree, struct json_reader *reader, unsigned depth)

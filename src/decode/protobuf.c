@@ -6,10 +6,10 @@
  * they appear under their field number. */
 #include "decode/tree.h"
 
-#include "base/gotext.h"
-#include "base/gotime.h"
-#include "base/utf8.h"
-#include "codec/pbwire.h"
+#include "base/text/gotext.h"
+#include "base/text/gotime.h"
+#include "base/text/utf8.h"
+#include "codec/proto/pbwire.h"
 #include "decode/schema.h"
 
 #define NS_PER_SECOND 1000000000

@@ -6,7 +6,7 @@
 #include "decode/tree.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 /* Shorter entries, such as "1" or "true", occur in annotations by chance. */
 #define COPY_LEN_MIN 6

@@ -6,8 +6,8 @@
 #include "decode/tree.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
-#include "base/utf8.h"
+#include "base/text/gotext.h"
+#include "base/text/utf8.h"
 #include "decode/decode.h"
 
 #include <strings.h>

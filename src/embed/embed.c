@@ -14,7 +14,7 @@
 #include "api/api.h"
 #include "api/audit_changes.h"
 #include "config/startup_log.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "env/process_metrics.h"
 #include "founding/joining.h"
 #include "founding/tls_settings.h"

@@ -2,7 +2,7 @@
  * of a write and its sync compared with doing the same on the spot. A pause between round trips
  * lets the thread fall asleep, as a lone client does. */
 #include "base/mem.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/sim.h"
+#include "env/sim/sim.h"
 
 #include "unit.h"
 

@@ -5,7 +5,7 @@
 #define ENV_PROCESS_METRICS_H
 
 #include "base/metrics.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 struct process_metrics;
 struct process_metrics *process_metrics_new(struct metrics *metrics,

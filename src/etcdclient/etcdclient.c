@@ -1,7 +1,7 @@
 /* The handle: opening, its thread, closing. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "env/posix_process.h"
+#include "env/posix/posix_process.h"
 
 const char *etcd_client_version(void)
 {

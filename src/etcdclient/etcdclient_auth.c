@@ -1,7 +1,7 @@
 /* Users and roles: requests, and answers as lists. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* ---- requests -------------------------------------------------------------------------------- */
 

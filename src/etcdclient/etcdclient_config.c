@@ -1,7 +1,7 @@
 /* Settings by name. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #define DEFAULT_REQUESTS_MAX 100000
 

@@ -1,7 +1,7 @@
 /* Doing requests: waiting for the answer, or calling back with it. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 struct op_call {
     struct etcd__call call;

@@ -19,9 +19,9 @@
 #include "client/client_rpc.h"
 #include "client/keeper.h"
 #include "client/watcher.h"
-#include "env/posix.h"
-#include "env/posix_gate.h"
-#include "env/posix_thread.h"
+#include "env/posix/posix.h"
+#include "env/posix/posix_gate.h"
+#include "env/posix/posix_thread.h"
 #include "etcdclient/etcdclient.h"
 #include "rpc.pb-c.h"
 

@@ -1,7 +1,7 @@
 /* Requests and transactions: from the public structs to messages. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* ---- requests ---------------------------------------------------------------------------- */
 

@@ -4,7 +4,7 @@
  * the caller, and those that keep it. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 struct kept_result {
     struct etcd_result result;

@@ -2,7 +2,7 @@
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/session.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* How long the caller waits for the end of a lease, which goes on without it. */
 #define REVOKE_TIMEOUT_MS 2000

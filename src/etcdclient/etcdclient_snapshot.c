@@ -10,8 +10,8 @@
 
 #include "client/client_stream.h"
 #include "client/snapshot_digest.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 
 #define QUEUE_HIGH ((size_t)4 * 1024 * 1024)
 

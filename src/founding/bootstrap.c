@@ -4,14 +4,14 @@
 
 #include "base/mem.h"
 #include "base/planted.h"
-#include "codec/json.h"
-#include "codec/pb.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
 #include "config/join.h"
 #include "founding/ids.h"
 #include "founding/join_match.h"
 #include "founding/join_record.h"
 #include "founding/tls_settings.h"
-#include "net/http_fetch.h"
+#include "net/client/http_fetch.h"
 #include "raft/types.h"
 #include "state/membership/member.h"
 

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/planted.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "config/config.h"
 #include "peer/peers.h"
 #include "raft/types.h"

@@ -8,8 +8,8 @@
  * Source: etcd's package v2discovery; its log lines and sentences. */
 #include "founding/discovery.h"
 
-#include "base/gotext.h"
 #include "base/mem.h"
+#include "base/text/gotext.h"
 #include "client2/keys2.h"
 #include "founding/founding.h"
 #include "raft/types.h"

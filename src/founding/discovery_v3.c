@@ -8,11 +8,11 @@
  * Source: etcd's package v3discovery: its keys, sentences and pauses. */
 #include "founding/discovery_v3.h"
 
-#include "base/gotext.h"
 #include "base/mem.h"
+#include "base/text/gotext.h"
 #include "client/client_rpc.h"
 #include "client/watcher.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "founding/founding.h"
 #include "raft/types.h"
 

@@ -1,7 +1,7 @@
 #include "founding/founding.h"
 
 #include "base/mem.h"
-#include "codec/raftpb.h"
+#include "codec/proto/raftpb.h"
 #include "founding/ids.h"
 
 FALLIBLE founding_init(struct founding *out, const struct url_map *map, const char *token,

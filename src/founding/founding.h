@@ -8,7 +8,7 @@
 #ifndef FOUNDING_FOUNDING_H
 #define FOUNDING_FOUNDING_H
 
-#include "base/url.h"
+#include "base/text/url.h"
 #include "raft/types.h"
 #include "state/membership/member.h"
 

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "founding/tls_settings.h"
-#include "net/http.h"
+#include "net/server/http.h"
 #include "raft/types.h"
 
 #include <inttypes.h>

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "founding/bootstrap.h"
-#include "net/grpc_client.h"
+#include "net/client/grpc_client.h"
 
 #define PASSWORD_FILE_MAX ((size_t)64 << 10) /* bytes; a larger file is rejected as a mistake */
 #define RESPONSE_NS (10 * NS_PER_SEC)

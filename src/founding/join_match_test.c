@@ -2,7 +2,7 @@
 #include "founding/join_match.h"
 
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "founding/ids.h"
 
 #include "unit.h"

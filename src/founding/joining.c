@@ -5,10 +5,10 @@
 
 #include "base/mem.h"
 #include "base/version.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "config/same_urls.h"
 #include "founding/tls_settings.h"
-#include "net/http_fetch.h"
+#include "net/client/http_fetch.h"
 #include "raft/types.h"
 #include "state/membership/member.h"
 #include "storage/wal/wal.h"

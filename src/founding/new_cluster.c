@@ -9,7 +9,7 @@
  * behind, and what the cluster has acknowledged may stand beyond it. */
 #include "founding/new_cluster.h"
 
-#include "codec/raftpb.h"
+#include "codec/proto/raftpb.h"
 #include "config/config.h"
 #include "raft/confchange.h"
 #include "state/membership/member.h"

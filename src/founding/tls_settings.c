@@ -3,7 +3,7 @@
 #include "founding/tls_settings.h"
 
 #include "base/mem.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 static bool has(const char *text)
 {

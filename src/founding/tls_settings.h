@@ -10,7 +10,7 @@
 
 #include "config/config.h"
 #include "env/loop.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 struct log;
 

@@ -1,7 +1,7 @@
 #include "machine/alarm.h"
 
 #include "base/mem.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 struct alarms {
     struct backend *backend;

@@ -2,7 +2,7 @@
  * steps (txn_exec.c). */
 #include "machine/apply_priv.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "state/lease/lease.h"
 
 /* Bytes a key costs beside itself and its value: etcd's estimate, part of the protocol because all

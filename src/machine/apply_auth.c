@@ -7,7 +7,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/password.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "storage/bolt/bolt.h"
 
 #include "auth.pb-c.h"

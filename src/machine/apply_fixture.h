@@ -17,7 +17,7 @@
 
 #include "machine/apply.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "state/lease/lease.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"

@@ -4,7 +4,7 @@
 
 #include "machine/apply.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* Transactions inside transactions in an entry of the log: Go's decoder ends there. */
 #define TXN_DEPTH_MAX 10000

@@ -1,7 +1,7 @@
 /* Range as part of apply: with its header, whole or to be streamed; the work is machine/range's. */
 #include "machine/apply_priv.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 static enum status open_range(struct apply *apply, const Etcdserverpb__RangeRequest *request,
                               bool has_header, struct range *range)

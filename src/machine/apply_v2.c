@@ -1,6 +1,6 @@
 #include "machine/apply_v2.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/machine_priv.h"
 
 /* Compatibility: the same choice of operations as etcd's applierV2. */

@@ -2,7 +2,7 @@
  * `downgrade` of the bucket `cluster` (docs/formats/db.md). Who decides them: server/duty/versions.c. */
 #include "machine/machine_priv.h"
 
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <stdio.h>
 

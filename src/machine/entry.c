@@ -12,8 +12,8 @@
 
 #include "base/budget.h"
 #include "base/planted.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 #include "machine/apply_v2.h"
 
 #include <inttypes.h>

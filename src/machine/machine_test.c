@@ -2,7 +2,7 @@
 #include "machine/machine.h"
 
 #include "base/chunk.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "env/env.h"
 #include "storage/backend/manual_env.h"
 #include "storage/bolt/bolt.h"

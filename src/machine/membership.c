@@ -18,7 +18,7 @@
 
 #include "base/failpoint.h"
 #include "base/planted.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include <inttypes.h>
 #include <stdio.h>

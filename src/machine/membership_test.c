@@ -1,7 +1,7 @@
 /* The learner limit: a log gives the same members whatever limit the member that applies it has. */
 #include "machine/machine.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
 

@@ -5,7 +5,7 @@
  * not looked at. */
 #include "machine/permit.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/machine.h"
 #include "storage/backend/backend.h"
 #include "storage/backend/manual_env.h"

@@ -1,6 +1,6 @@
 #include "machine/prefetch.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/txn_exec_priv.h"
 
 typedef Etcdserverpb__TxnRequest TxnRequest;

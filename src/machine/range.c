@@ -19,8 +19,8 @@
 #include "machine/range.h"
 
 #include "base/budget.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 /* rpc.proto: RangeResponse.kvs, DeleteRangeResponse.prev_kvs. Their tags are equally long. */
 #define KVS_FIELD 2

@@ -2,7 +2,7 @@
  * sort, cut, encode. Whatever the slices are, and whatever is written or compacted between them. */
 #include "machine/apply_fixture.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 typedef Etcdserverpb__RangeRequest RangeRequest;
 

@@ -1,6 +1,6 @@
 #include "machine/reply.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 void reply_put_uint(struct buf *out, uint32_t number, uint64_t value)
 {

@@ -1,7 +1,7 @@
 /* Replies written by hand are byte for byte what the generic encoder makes of the same message. */
 #include "machine/reply.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"

@@ -9,7 +9,7 @@
 #define MACHINE_REQUEST_KIND_H
 
 #include "base/bytes.h"
-#include "codec/methods.h"
+#include "codec/proto/methods.h"
 #include "machine/status.h"
 
 enum request_kind {

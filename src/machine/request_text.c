@@ -1,7 +1,7 @@
 #include "machine/request_text.h"
 
-#include "base/gotext.h"
-#include "codec/pb.h"
+#include "base/text/gotext.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

@@ -1,6 +1,6 @@
 #include "machine/request_text.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"

@@ -5,7 +5,7 @@
 #ifndef MACHINE_STATUS_H
 #define MACHINE_STATUS_H
 
-#include "codec/grpc.h"
+#include "codec/proto/grpc.h"
 
 enum status {
     STATUS_OK,

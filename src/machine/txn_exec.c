@@ -19,7 +19,7 @@
 #include "machine/txn_exec_priv.h"
 
 #include "base/planted.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "state/lease/lease.h"
 
 typedef Etcdserverpb__TxnRequest TxnRequest;

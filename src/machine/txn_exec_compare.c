@@ -1,7 +1,7 @@
 /* Compares of a Txn. One of a range looks at its keys until one fails: of a million, over turns. */
 #include "machine/txn_exec_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 typedef Etcdserverpb__Compare Compare;
 

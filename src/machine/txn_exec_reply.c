@@ -2,7 +2,7 @@
  * transaction comes after all that is in it; then the bytes, forwards, each written once. */
 #include "machine/txn_exec_priv.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 /* rpc.proto */
 enum {

@@ -2,8 +2,8 @@
 #include "net/link_fixture.h"
 
 #include "base/mem.h"
-#include "net/grpc_client.h"
-#include "net/http.h"
+#include "net/client/grpc_client.h"
+#include "net/server/http.h"
 
 #include "unit.h"
 

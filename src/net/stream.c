@@ -1,7 +1,7 @@
 #include "net/stream.h"
 
 #include "base/mem.h"
-#include "env/posix_offload.h"
+#include "env/posix/posix_offload.h"
 
 #define IOV_MAX_COUNT 64
 /* Reads of one socket in one turn, so that a fast sender does not keep others waiting. */

@@ -7,7 +7,7 @@
  * after each write, so a long response on a slow link does not hold back other requests.
  *
  * While a stream is busy and the process has I/O threads, they read and write its socket
- * (env/posix_offload.h). Its handlers still run on the loop. The write in flight is then no longer
+ * (env/posix/posix_offload.h). Its handlers still run on the loop. The write in flight is then no longer
  * part of `out`, so up to twice STREAM_OUT_MAX bytes are queued.
  *
  * Ownership: a stream is embedded in its connection. stream_kill() closes the socket at once and
@@ -17,7 +17,7 @@
 #define NET_STREAM_H
 
 #include "base/slab.h"
-#include "codec/outq.h"
+#include "codec/http/outq.h"
 #include "env/loop.h"
 
 #define STREAM_OUT_MAX ((size_t)256 * 1024)

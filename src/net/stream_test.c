@@ -3,10 +3,10 @@
 
 #include "base/mem.h"
 #include "base/metrics.h"
-#include "env/posix.h"
-#include "env/posix_offload.h"
+#include "env/posix/posix.h"
+#include "env/posix/posix_offload.h"
 #include "net/net_fixture.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 #include "unit.h"
 

@@ -1,8 +1,8 @@
 #include "offline/backup.h"
 
 #include "base/mem.h"
-#include "codec/pbwire.h"
-#include "codec/raftpb.h"
+#include "codec/proto/pbwire.h"
+#include "codec/proto/raftpb.h"
 #include "founding/ids.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"

@@ -5,9 +5,9 @@
 
 #include "base/mem.h"
 #include "client2/keys2.h"
-#include "codec/json.h"
-#include "codec/pbwire.h"
-#include "codec/raftpb.h"
+#include "codec/json/json.h"
+#include "codec/proto/pbwire.h"
+#include "codec/proto/raftpb.h"
 #include "config/config.h"
 #include "machine/apply_v2.h"
 #include "machine/machine.h"

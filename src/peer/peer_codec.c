@@ -1,6 +1,6 @@
 #include "peer/peer_codec.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "storage/raftconv.h"
 
 enum frame_type {

@@ -1,8 +1,8 @@
 #include "peer/peer_fixture.h"
 
 #include "base/mem.h"
-#include "env/sim.h"
-#include "env/sim_net.h"
+#include "env/sim/sim.h"
+#include "env/sim/sim_net.h"
 #include "peer/peers_priv.h"
 
 #include "unit.h"

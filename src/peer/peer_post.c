@@ -2,7 +2,7 @@
  * what a stream cannot while there is none: the first messages to a peer, and answers to a remote.
  *
  * The silence of a peer ends a request as it ends a stream; etcd waits for as long as TCP does. */
-#include "codec/http1.h"
+#include "codec/http/http1.h"
 #include "peer/peers_priv.h"
 
 #define ANSWER_MAX 256

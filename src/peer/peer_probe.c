@@ -3,8 +3,8 @@
  *
  * Compatibility: intervals, smoothing and texts as of rafthttp's probing_status.go and the prober
  * that it uses. That has two of them, for two kinds of connections; here is one kind. */
-#include "base/gotime.h"
-#include "codec/json.h"
+#include "base/text/gotime.h"
+#include "codec/json/json.h"
 #include "peer/peers_priv.h"
 
 #include <inttypes.h>

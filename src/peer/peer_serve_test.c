@@ -3,7 +3,7 @@
 #include "peer/peer_fixture.h"
 
 #include "base/mem.h"
-#include "net/http_client.h"
+#include "net/client/http_client.h"
 #include "peer/peer_codec.h"
 
 #include "unit.h"

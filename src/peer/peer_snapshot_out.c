@@ -20,7 +20,7 @@
  * Source: rafthttp's snapshotSender. */
 #include "peer/peers_priv.h"
 
-#include "codec/http1.h"
+#include "codec/http/http1.h"
 #include "storage/bolt/bolt.h"
 
 #include <inttypes.h>

@@ -1,8 +1,8 @@
 /* Whole databases from member to member. */
 #include "peer/peer_fixture.h"
 
-#include "env/sim.h"
-#include "net/http_client.h"
+#include "env/sim/sim.h"
+#include "net/client/http_client.h"
 #include "peer/peer_codec.h"
 #include "peer/peers_priv.h"
 #include "storage/bolt/bolt.h"

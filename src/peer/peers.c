@@ -1,6 +1,6 @@
 #include "peer/peers_priv.h"
 
-#include "base/url.h"
+#include "base/text/url.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -30,7 +30,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/version.h"
-#include "net/http.h"
+#include "net/server/http.h"
 #include "raft/types.h"
 
 struct peers;

@@ -11,7 +11,7 @@
 #ifndef PEER_PEERS_PRIV_H
 #define PEER_PEERS_PRIV_H
 
-#include "net/http_client.h"
+#include "net/client/http_client.h"
 
 #include "base/knob.h"
 #include "peer/peer_codec.h"

@@ -2,7 +2,7 @@
  * and go. The checks of the peer port are in peer_serve_test.c. */
 #include "peer/peer_fixture.h"
 
-#include "env/sim.h"
+#include "env/sim/sim.h"
 
 #include "unit.h"
 

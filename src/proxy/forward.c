@@ -7,11 +7,11 @@
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_stream.h"
-#include "codec/methods.h"
-#include "codec/pbwire.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pbwire.h"
 #include "proxy/leasing.h"
 
-/* The proxy serves the methods of codec/methods.def. It forwards those without a row here unchanged. */
+/* The proxy serves the methods of codec/proto/methods.def. It forwards those without a row here unchanged. */
 static const struct {
     enum rewrite_kind keys;
     const struct grpc_handler *handler; /* NULL: the call is forwarded. */

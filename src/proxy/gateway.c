@@ -1,15 +1,15 @@
-/* `etcd gateway start`: the command line, and which servers there are. The bytes are env/posix_relay.c's.
+/* `etcd gateway start`: the command line, and which servers there are. The bytes are env/posix/posix_relay.c's.
  *
  * Source: etcd's etcdmain/gateway.go: flags, messages, exit codes. */
 #include "proxy/proxy_priv.h"
 
-#include "base/gotext.h"
-#include "base/redact.h"
-#include "base/url.h"
-#include "env/posix.h"
-#include "env/posix_relay.h"
+#include "base/text/gotext.h"
+#include "base/text/redact.h"
+#include "base/text/url.h"
+#include "env/posix/posix.h"
+#include "env/posix/posix_relay.h"
 #include "env/resolver.h"
-#include "net/tls_probe.h"
+#include "net/tls/tls_probe.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -3,10 +3,10 @@
  * Source: etcd's etcdmain/grpc_proxy.go: flags, their checks and sentences, log lines, exit codes. */
 #include "proxy/grpc_proxy.h"
 
-#include "base/url.h"
+#include "base/text/url.h"
 #include "cli/srv_endpoints.h"
 #include "client/auto_sync.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "env/process_metrics.h"
 #include "proxy/leasing.h"
 #include "proxy/proxy_priv.h"

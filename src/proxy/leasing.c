@@ -1,7 +1,7 @@
 /* The session, the ownership keys, and reads. States of a key are in owned_keys.h. */
 #include "proxy/leasing_priv.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 #define TTL_S 3 /* writers wait so long for a proxy that is dead; etcdctl gives up after 5 */
 #define RETRY_NS NS_PER_SEC          /* between sessions */

@@ -3,7 +3,7 @@
 #include "base/coll.h"
 #include "base/digest.h"
 #include "base/mem.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 /* rpc.proto: AuthenticateRequest.name and .password, AuthenticateResponse.token */
 #define NAME_FIELD 1

@@ -1,7 +1,7 @@
 #include "proxy/proxy.h"
 
-#include "base/redact.h"
-#include "env/posix_log.h"
+#include "base/text/redact.h"
+#include "env/posix/posix_log.h"
 #include "proxy/proxy_priv.h"
 
 #include <stdio.h>

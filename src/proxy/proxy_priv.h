@@ -5,7 +5,7 @@
 #include "base/log.h"
 #include "cli/command.h"
 #include "env/env.h"
-#include "env/posix_relay.h"
+#include "env/posix/posix_relay.h"
 
 /* The ctx of the commands. */
 struct proxy {

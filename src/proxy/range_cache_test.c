@@ -1,7 +1,7 @@
 /* Tests which answers are kept, and which changes remove them. */
 #include "proxy/range_cache.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 #include "unit.h"
 

@@ -9,8 +9,8 @@
 
 #include "client/client_rpc.h"
 #include "client/session.h"
-#include "codec/json.h"
-#include "codec/json_reader.h"
+#include "codec/json/json.h"
+#include "codec/json/json_reader.h"
 #include "rpc.pb-c.h"
 
 #define RETRY_NS NS_PER_SEC

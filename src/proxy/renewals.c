@@ -8,8 +8,8 @@
 
 #include "base/mem.h"
 #include "client/client_stream.h"
-#include "codec/methods.h"
-#include "codec/pb.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
 #define SILENCE_NS (2 * NS_PER_SEC)

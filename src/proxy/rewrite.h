@@ -12,7 +12,7 @@
 #ifndef PROXY_REWRITE_H
 #define PROXY_REWRITE_H
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* What a message has to do with keys. */
 enum rewrite_kind {

@@ -1,7 +1,7 @@
 #include "proxy/v2_members.h"
 
-#include "codec/json.h"
-#include "net/http_fetch.h"
+#include "codec/json/json.h"
+#include "net/client/http_fetch.h"
 
 #include <stdlib.h>
 

@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "env/loop.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 struct v2_members_options {
     struct env *env;

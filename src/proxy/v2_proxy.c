@@ -1,8 +1,8 @@
 #include "proxy/v2_proxy.h"
 
 #include "base/metrics.h"
-#include "codec/json.h"
-#include "net/http_client.h"
+#include "codec/json/json.h"
+#include "net/client/http_client.h"
 
 #include <inttypes.h>
 #include <stdio.h>

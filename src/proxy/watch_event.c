@@ -3,8 +3,8 @@
 #include "proxy/watch_feed.h"
 
 #include "base/mem.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 enum {
     RESPONSE_HEADER = 1,

@@ -12,7 +12,7 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 /* Most revisions that a feed may be behind for others to join it. */
 #define NEAR_REVISIONS 1000

@@ -3,8 +3,8 @@
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_rpc.h"
-#include "codec/json.h"
-#include "net/http_fetch.h"
+#include "codec/json/json.h"
+#include "net/client/http_fetch.h"
 #include "rpc.pb-c.h"
 
 #define HEALTH_NS NS_PER_SEC

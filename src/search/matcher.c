@@ -1,7 +1,7 @@
 #include "search/matcher.h"
 
 #include "base/mem.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "search/posix_regex.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8

@@ -1,7 +1,7 @@
 /* The input is a byte of options, a pattern up to a newline, and a line. Properties: an error has a
  * message; a match lies within the line; the budget never grows; and a fixed pattern in a valid line is
  * found exactly where memmem() finds it. */
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "search/matcher.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

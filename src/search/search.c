@@ -1,6 +1,6 @@
 #include "search/search.h"
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "decode/decode.h"
 
 #define WORK_PER_BYTE 64

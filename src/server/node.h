@@ -13,7 +13,7 @@
  *
  * Backpressure: proposals wait here, in order, while the leader has too much unapplied or the
  * connection to it is full. One whose request has timed out meanwhile is dropped and costs no
- * bandwidth. This member's own are bounded by admission control (net/admission.h). Under overload,
+ * bandwidth. This member's own are bounded by admission control (net/server/admission.h). Under overload,
  * stale proposals are dropped (server/proposal_queue.h). A write whose request has ended is never
  * appended after a later write of the same member (server/forwarding.h).
  *

@@ -15,7 +15,7 @@
 
 #include "base/knob.h"
 #include "base/planted.h"
-#include "codec/raftpb.h"
+#include "codec/proto/raftpb.h"
 #include "founding/founding.h"
 #include "founding/join_record.h"
 #include "founding/new_cluster.h"

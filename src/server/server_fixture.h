@@ -4,8 +4,8 @@
 
 #include "server/server_priv.h"
 
-#include "codec/pb.h"
-#include "env/sim.h"
+#include "codec/proto/pb.h"
+#include "env/sim/sim.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"

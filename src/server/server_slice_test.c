@@ -462,7 +462,7 @@ TEST(server_slice, a_large_range_is_a_source_that_gives_what_the_whole_reply_is)
     close_world(&w, &config);
 }
 
-/* The first source that is asked gets the whole budget of the turn; net/grpc_send.c gives each its
+/* The first source that is asked gets the whole budget of the turn; net/server/grpc_send.c gives each its
  * turn to be first. */
 TEST(server_slice, sources_together_get_no_more_of_a_turn_than_one)
 {

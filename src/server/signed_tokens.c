@@ -1,9 +1,9 @@
 #include "server/signed_tokens.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
-#include "codec/jwt.h"
-#include "env/posix_files.h"
+#include "base/text/gotext.h"
+#include "codec/json/jwt.h"
+#include "env/posix/posix_files.h"
 
 #include <inttypes.h>
 

@@ -4,7 +4,7 @@
 
 #include "server/server_priv.h"
 
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "storage/backend/backend_priv.h"
 
 /* Set the first three. It must outlive the member. */

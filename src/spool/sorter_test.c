@@ -1,6 +1,6 @@
 #include "spool/sorter.h"
 
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #ifndef STORAGE_RAFTCONV_H
 #define STORAGE_RAFTCONV_H
 
-#include "codec/raftpb.h"
+#include "codec/proto/raftpb.h"
 #include "raft/types.h"
 
 /* Borrows the payload. Empty data is nil, as in the entry a leader starts its term with. */

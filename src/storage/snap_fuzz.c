@@ -2,8 +2,8 @@
 #include "storage/snap.h"
 
 #include "base/digest.h"
-#include "codec/raftpb.h"
-#include "env/posix.h"
+#include "codec/proto/raftpb.h"
+#include "env/posix/posix.h"
 
 #include <stdlib.h>
 

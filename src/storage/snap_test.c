@@ -1,8 +1,8 @@
 #include "storage/snap.h"
 
 #include "base/digest.h"
-#include "codec/raftpb.h"
-#include "env/posix.h"
+#include "codec/proto/raftpb.h"
+#include "env/posix/posix.h"
 #include "storage/raftconv.h"
 #include "unit.h"
 

@@ -7,8 +7,8 @@
 #include "trace/exporter.h"
 
 #include "base/mem.h"
-#include "base/url.h"
-#include "net/grpc_client.h"
+#include "base/text/url.h"
+#include "net/client/grpc_client.h"
 #include "trace/span.h"
 
 #define EXPORT_PATH "/opentelemetry.proto.collector.trace.v1.TraceService/Export"

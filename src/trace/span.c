@@ -2,8 +2,8 @@
  * common/v1/common.proto, resource/v1/resource.proto and collector/trace/v1/trace_service.proto. */
 #include "trace/span.h"
 
-#include "base/utf8.h"
-#include "codec/pbwire.h"
+#include "base/text/utf8.h"
+#include "codec/proto/pbwire.h"
 
 enum {
     REQUEST_RESOURCE_SPANS = 1,

@@ -3,9 +3,9 @@
 #include "trace/tracer.h"
 
 #include "base/mem.h"
-#include "codec/pbwire.h"
-#include "net/http.h"
+#include "codec/proto/pbwire.h"
 #include "net/link_fixture.h"
+#include "net/server/http.h"
 
 #include "unit.h"
 

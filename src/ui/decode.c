@@ -1,8 +1,8 @@
 #include "ui/decode.h"
 
 #include "base/digest.h"
-#include "codec/json_reader.h"
-#include "codec/pbjson.h"
+#include "codec/json/json_reader.h"
+#include "codec/json/pbjson.h"
 #include "decode/compare.h"
 #include "ui/ui_priv.h"
 

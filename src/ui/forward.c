@@ -9,7 +9,7 @@
 
 #include "client/client_rpc.h"
 #include "client/client_stream.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

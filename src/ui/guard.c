@@ -1,6 +1,6 @@
 #include "ui/guard.h"
 
-#include "base/url.h"
+#include "base/text/url.h"
 
 #include <stdio.h>
 

@@ -1,8 +1,8 @@
 #include "ui/members.h"
 
 #include "client/survey.h"
-#include "codec/json.h"
-#include "codec/pbjson.h"
+#include "codec/json/json.h"
+#include "codec/json/pbjson.h"
 
 struct ui_members {
     struct ui *ui;

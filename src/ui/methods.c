@@ -1,7 +1,7 @@
 #include "ui/methods.h"
 
-#include "codec/pb.h"
-#include "net/gateway.h"
+#include "codec/proto/pb.h"
+#include "net/json_gateway/gateway.h"
 
 #include "rpc.pb-c.h"
 

@@ -5,7 +5,7 @@
 #define UI_METHODS_H
 
 #include "base/bytes.h"
-#include "codec/methods.h"
+#include "codec/proto/methods.h"
 
 /* The method behind a path of the JSON gateway; NULL: there is none. */
 const struct method *ui_method_at(struct slice path);

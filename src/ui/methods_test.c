@@ -1,7 +1,7 @@
 #include "ui/methods.h"
 
-#include "codec/pb.h"
-#include "codec/pbjson.h"
+#include "codec/json/pbjson.h"
+#include "codec/proto/pb.h"
 
 #include "unit.h"
 

@@ -1,6 +1,6 @@
 #include "ui/scrape.h"
 
-#include "net/http_client.h"
+#include "net/client/http_client.h"
 #include "ui/members.h"
 
 #define CONNECT_NS (2 * NS_PER_SEC)

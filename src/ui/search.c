@@ -5,7 +5,7 @@
 #include "base/digest.h"
 #include "client/client_rpc.h"
 #include "client/paging.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "search/search.h"
 
 #include "rpc.pb-c.h"

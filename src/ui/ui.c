@@ -1,9 +1,9 @@
 #include "ui/ui_priv.h"
 
-#include "base/url.h"
-#include "codec/json.h"
-#include "codec/pb.h"
-#include "net/tls.h"
+#include "base/text/url.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+#include "net/tls/tls.h"
 #include "ui/decode.h"
 #include "ui/members.h"
 #include "ui/scrape.h"

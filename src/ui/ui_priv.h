@@ -2,7 +2,7 @@
 #ifndef UI_UI_PRIV_H
 #define UI_UI_PRIV_H
 
-#include "net/gateway.h"
+#include "net/json_gateway/gateway.h"
 #include "ui/guard.h"
 #include "ui/methods.h"
 #include "ui/ui.h"

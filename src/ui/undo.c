@@ -1,7 +1,7 @@
 #include "ui/undo.h"
 
 #include "base/digest.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "undo/time_point.h"
 #include "undo/undo.h"
 

@@ -8,7 +8,7 @@
 #define UNDO_CURSOR_H
 
 #include "client/client_rpc.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 #include "rpc.pb-c.h"
 

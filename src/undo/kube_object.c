@@ -1,8 +1,8 @@
 /* The field numbers are those of k8s.io/apimachinery and k8s.io/api/core/v1, which never change. */
 #include "undo/kube_object.h"
 
-#include "codec/json.h"
-#include "codec/pbwire.h"
+#include "codec/json/json.h"
+#include "codec/proto/pbwire.h"
 #include "decode/metadata.h"
 
 #include <inttypes.h>

@@ -1,6 +1,6 @@
 #include "undo/undo_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

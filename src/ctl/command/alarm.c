@@ -1,7 +1,7 @@
 /* alarm list, alarm disarm. */
 #include "ctl/command/commands.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static bool call_alarm(struct ctl *ctl, const Etcdserverpb__AlarmRequest *request, mono_ns deadline,
                        struct ctl_rpc *rpc)

@@ -1,8 +1,8 @@
 #include "ctl/command/auth_shared.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/print_priv.h"
 
 #include "auth.pb-c.h"

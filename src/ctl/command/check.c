@@ -6,13 +6,13 @@
  * Source: etcdctl 3.6, check.go: loads, limits and sentences. */
 #include "ctl/command/commands.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "bench/bench_load.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 #include "ctl/output/progress.h"
-#include "net/http_proxy.h"
+#include "net/client/http_proxy.h"
 
 #include <stdlib.h>
 

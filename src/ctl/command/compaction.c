@@ -1,7 +1,7 @@
 /* The command `etcdctl compaction`. */
 #include "ctl/command/commands.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 static const struct pflag_spec compaction_flags[] = {
     {"physical", 0, PFLAG_BOOL, "false",

@@ -3,7 +3,7 @@
  * Keys come in the order of their bytes, so those of one prefix come together: one row is open at a
  * time. Of the closed ones the largest are kept; the others are added up. */
 #include "cli/humanize.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/kubernetes.h"
 #include "ctl/output/progress.h"
 #include "ctl/output/readable.h"

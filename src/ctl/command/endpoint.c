@@ -7,7 +7,7 @@
 
 #include "client/client_rpc.h"
 #include "client/health.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static const struct pflag_spec endpoint_shared[] = {
     {"cluster", 0, PFLAG_BOOL, "false", "use the endpoints of all members in the cluster", NULL},

@@ -1,10 +1,10 @@
 /* export: keys and values as text, an object for each key, in the order of the keys. The formats are
  * those that records.h reads. */
 #include "base/digest.h"
-#include "base/utf8.h"
-#include "codec/gojson.h"
-#include "codec/pb.h"
-#include "codec/pbjson.h"
+#include "base/text/utf8.h"
+#include "codec/json/gojson.h"
+#include "codec/json/pbjson.h"
+#include "codec/proto/pb.h"
 #include "ctl/input/records.h"
 #include "ctl/output/progress.h"
 #include "ctl/output/readable.h"

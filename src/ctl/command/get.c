@@ -3,8 +3,8 @@
 
 #include "client/client_stream.h"
 #include "client/paging.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 #include "ctl/command/backup/backup_read.h"
 #include "ctl/output/progress.h"
 #include "ctl/output/readable.h"

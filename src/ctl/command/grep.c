@@ -1,7 +1,7 @@
 /* grep: searches key names and values (search/search.h) with the conventions of GNU grep. A key takes
  * the place of a file. docs/search.md lists the differences. */
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/progress.h"
 #include "ctl/output/readable.h"
 #include "ctl/pager.h"

@@ -1,5 +1,5 @@
 /* history: what has become of a key, change by change. */
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/audit_log.h"
 #include "ctl/changes.h"
 #include "ctl/command/backup/backup_read.h"

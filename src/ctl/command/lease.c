@@ -1,9 +1,9 @@
 /* lease grant, revoke, timetolive, list, keep-alive. */
 #include "ctl/command/commands.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "client/client_stream.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static const struct pflag_spec keep_alive_flags[] = {
     {"once", 0, PFLAG_BOOL, "false", "renew the lease once and exit", NULL},

@@ -9,7 +9,7 @@
 #include "client/contender.h"
 #include "client/observer.h"
 #include "client/session.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static const struct pflag_spec lock_flags[] = {
     {"ttl", 0, PFLAG_INT64, "10", "seconds after which the lock of a crashed holder is released",

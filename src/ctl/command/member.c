@@ -1,8 +1,8 @@
 /* member list, add, remove, update, promote. */
 #include "ctl/command/commands.h"
 
-#include "base/gotext.h"
-#include "base/url.h"
+#include "base/text/gotext.h"
+#include "base/text/url.h"
 #include "ctl/command/member_status.h"
 #include "ctl/input/goscan.h"
 

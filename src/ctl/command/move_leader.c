@@ -1,7 +1,7 @@
 /* The command `etcdctl move-leader`. */
 #include "ctl/command/commands.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 static int target_argument(struct ctl *ctl, const struct command_call *call, uint64_t *out)
 {

@@ -1,9 +1,9 @@
 /* The command `etcdctl role`. */
 #include "ctl/command/commands.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/command/auth_shared.h"
 #include "ctl/output/print_priv.h"
 

@@ -3,7 +3,7 @@
 #include "ctl/input/goscan.h"
 #include "ctl/input/txn_parse.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static const struct pflag_spec txn_flags[] = {
     {"interactive", 'i', PFLAG_BOOL, "false", "prompt for each part of the transaction", NULL},

@@ -1,9 +1,9 @@
 /* etcdctl ui: starts the page's server (src/ui) and a browser. */
 #include "ctl/command/commands.h"
 
-#include "base/url.h"
+#include "base/text/url.h"
 #include "cli/environment.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/command/backup/backup_read.h"
 #include "ctl/read_source.h"
 #include "ui/ui.h"

@@ -1,7 +1,7 @@
 /* The command `etcdctl user`. */
 #include "ctl/command/commands.h"
 
-#include "codec/json.h"
+#include "codec/json/json.h"
 #include "ctl/command/auth_shared.h"
 #include "ctl/output/print_priv.h"
 

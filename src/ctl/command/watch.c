@@ -12,11 +12,11 @@
 #include "ctl/command/commands.h"
 #include "ctl/input/txn_parse.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "cli/environment.h"
 #include "client/client_rpc.h"
 #include "client/watcher.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static const struct pflag_spec watch_flags[] = {
     {"interactive", 'i', PFLAG_BOOL, "false", "read commands from standard input", NULL},

@@ -1,6 +1,6 @@
 #include "ctl/input/goscan.h"
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define REPLACEMENT 0xfffd
 

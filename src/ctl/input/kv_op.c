@@ -1,8 +1,8 @@
 #include "ctl/input/kv_op.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static const char *const consistencies[] = {"l", "s", NULL};
 static const char *const orders[] = {"ASCEND", "DESCEND", NULL};

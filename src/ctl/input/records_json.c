@@ -2,7 +2,7 @@
  * over the object, with a json_reader, only meets well-formed text. */
 #include "ctl/input/records_priv.h"
 
-#include "codec/json_reader.h"
+#include "codec/json/json_reader.h"
 
 #define ESCAPE_LEN 6 /* \uXXXX */
 #define TRUNCATED "unexpected end of input: the JSON text is truncated"

@@ -3,7 +3,7 @@
 #define CTL_INPUT_RECORDS_PRIV_H
 
 #include "base/mem.h"
-#include "codec/gojson.h"
+#include "codec/json/gojson.h"
 #include "ctl/input/records.h"
 
 /* A record with more fields is rejected, which bounds the search for duplicates. Exports have 6. */

@@ -1,6 +1,6 @@
 #include "ctl/input/text_input.h"
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define CHARACTER_LEN_MAX 4 /* bytes, in UTF-8 and in UTF-16 */
 

@@ -2,8 +2,8 @@
  * it has recognized. */
 #include "ctl/input/time_text.h"
 
-#include "base/duration.h"
 #include "base/mem.h"
+#include "base/text/duration.h"
 
 #include <ctype.h>
 #include <stdlib.h>

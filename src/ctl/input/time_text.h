@@ -1,6 +1,6 @@
 /* The grammar of times in the flags that upstream etcd does not have. It ignores case.
  *
- *   relative     now, 90s, 1.5h, 1d12h, '10 minutes ago' (any duration of base/duration.h)
+ *   relative     now, 90s, 1.5h, 1d12h, '10 minutes ago' (any duration of base/text/duration.h)
  *   time of day  2:15, 10:30:15, '2:15 pm', 'yesterday 10:30', 'today 10:30'
  *   RFC 3339     2026-12-23, '2026-12-23 10:00', 2026-12-23T10:00:15.5+01:00, 2026-12-23T09:00Z
  *   date(1)      'Wed Dec 23 10:00:15 UTC 2026', 'Wed, 23 Dec 2026 10:00:15 +0100'

@@ -1,7 +1,7 @@
 /* Arbitrary bytes as a time and as a duration. Properties: a failure has a message and leaves the
  * result untouched; an accepted time is not in the future, and both printed forms of it parse back
  * to it; every duration that Go accepts and that is not negative is accepted with the same value. */
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "ctl/input/time_text.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 #include "ctl/input/txn_parse.h"
 
-#include "base/gotext.h"
-#include "codec/pb.h"
+#include "base/text/gotext.h"
+#include "codec/proto/pb.h"
 #include "ctl/input/goscan.h"
 
 static int refuse(struct buf *why, const char *what, struct slice line)

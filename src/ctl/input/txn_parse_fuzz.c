@@ -1,8 +1,8 @@
 /* Lines of a transaction. Whatever parses is written out again in quotes and parses to the same. */
 #include "ctl/input/txn_parse.h"
 
-#include "base/gotext.h"
-#include "codec/pb.h"
+#include "base/text/gotext.h"
+#include "codec/proto/pb.h"
 #include "ctl/input/goscan.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

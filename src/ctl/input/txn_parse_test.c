@@ -2,7 +2,7 @@
  * expression. */
 #include "ctl/input/txn_parse.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/input/goscan.h"
 
 #include "unit.h"

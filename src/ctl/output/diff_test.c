@@ -1,6 +1,6 @@
 #include "ctl/output/diff.h"
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "ctl/output/readable.h"
 
 #include "unit.h"

@@ -1,6 +1,6 @@
 #include "ctl/output/print_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "cli/humanize.h"
 
 static const struct {

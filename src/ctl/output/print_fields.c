@@ -1,7 +1,7 @@
 /* The fields format: lines of "Name" : value, texts in Go's quotes. */
 #include "ctl/output/print_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 static void field_i64(struct printer *p, const char *name, int64_t number)
 {

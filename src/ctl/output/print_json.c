@@ -1,8 +1,8 @@
 /* The json format: one line as Go's encoding/json writes the response structs. */
 #include "ctl/output/print_priv.h"
 
-#include "codec/json.h"
-#include "codec/pbjson.h"
+#include "codec/json/json.h"
+#include "codec/json/pbjson.h"
 #include "ctl/output/readable.h"
 
 void print__json(struct printer *p, const void *message)

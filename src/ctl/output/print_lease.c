@@ -2,7 +2,7 @@
 #include "ctl/output/print_priv.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 
 /* Go's %016x of a signed number. */
 void print__lease_id(int64_t id, struct buf *out)

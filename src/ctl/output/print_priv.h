@@ -2,7 +2,7 @@
 #ifndef CTL_OUTPUT_PRINT_PRIV_H
 #define CTL_OUTPUT_PRINT_PRIV_H
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/print.h"
 #include "ctl/output/table.h"
 

@@ -1,8 +1,8 @@
 /* The table format, and the columns that the simple format joins with commas. */
 #include "ctl/output/print_priv.h"
 
-#include "base/gotext.h"
-#include "base/utf8.h"
+#include "base/text/gotext.h"
+#include "base/text/utf8.h"
 
 struct table *print__member_table(void)
 {

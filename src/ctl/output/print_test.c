@@ -4,7 +4,7 @@
 #include "ctl/output/print.h"
 
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/table.h"
 
 #include "unit.h"

@@ -1,9 +1,9 @@
 #include "ctl/output/readable.h"
 
 #include "base/digest.h"
-#include "base/gotext.h"
-#include "base/utf8.h"
-#include "codec/pbjson.h"
+#include "base/text/gotext.h"
+#include "base/text/utf8.h"
+#include "codec/json/pbjson.h"
 #include "ctl/output/width.h"
 #include "decode/decode.h"
 

@@ -2,7 +2,7 @@
  * has the East Asian widths W and F. Ranges run on over unassigned code points. */
 #include "ctl/output/width.h"
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 struct range {
     uint32_t first;

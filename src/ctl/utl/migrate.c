@@ -5,9 +5,9 @@
  * Source: etcdutl 3.7, whose refusals these are. */
 #include "ctl/utl/utl_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "base/version.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "raft_internal.pb-c.h"
 #include "storage/bolt/bolt.h"
 #include "storage/wal/wal.h"

@@ -1,7 +1,7 @@
 /* The command `etcdutl snapshot`. */
 #include "ctl/utl/utl_priv.h"
 
-#include "base/gotext.h"
+#include "base/text/gotext.h"
 #include "cli/humanize.h"
 #include "ctl/output/table.h"
 #include "ctl/utl/dbstatus.h"

@@ -12,8 +12,8 @@
 
 #include "base/coll.h"
 #include "base/digest.h"
-#include "base/gotext.h"
-#include "codec/pb.h"
+#include "base/text/gotext.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/progress.h"
 #include "raft_internal.pb-c.h"
 #include "state/mvcc/mvcc.h"

@@ -13,7 +13,7 @@
  * wait (due()). */
 #include "server/duty/duties.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
 

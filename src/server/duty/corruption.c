@@ -17,7 +17,7 @@
  * as often as --corrupt-check-time says (server_boot.c). */
 #include "server/duty/duties.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "server/duty/replicas.h"
 
 #include "rpc.pb-c.h"

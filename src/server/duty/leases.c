@@ -26,8 +26,8 @@
 #include "base/failpoint.h"
 #include "base/knob.h"
 #include "base/planted.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 /* Leases, and keys of theirs, that are let run out at a time. With a million others in memory each
  * costs 3 to 4 us to name, to propose and to take away: below a millisecond. */

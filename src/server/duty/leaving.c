@@ -6,7 +6,7 @@
  * elsewhere, and a member that an operator has removed stay out and leave their data in place. */
 #include "server/duty/duties.h"
 
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 

@@ -11,7 +11,7 @@
  * them. That is exact for complete links and for three voters, and otherwise a lower bound. */
 #include "server/duty/duties.h"
 
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 

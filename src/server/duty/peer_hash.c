@@ -2,7 +2,7 @@
  * /members/hashkv with {"revision":N} (api/peer_hash.c answers there). */
 #include "server/server_priv.h"
 
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <stdio.h>
 

@@ -16,7 +16,7 @@
  * Failure:   points that cannot be written are kept in memory; the first failure is logged. */
 #include "server/duty/duties.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "state/timeline.h"
 
 #include "etcdc.pb-c.h"

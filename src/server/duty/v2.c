@@ -6,7 +6,7 @@
 #include "server/duty/duties.h"
 
 #include "base/budget.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/apply_v2.h"
 
 /* Period at which the leader looks for expired keys. Compatibility: etcd's. */

@@ -5,9 +5,9 @@
  * socket; this one is the time until the follower has acknowledged it. */
 #include "server/duty/duties.h"
 
-#include "base/gotext.h"
-#include "base/gotime.h"
-#include "codec/json.h"
+#include "base/text/gotext.h"
+#include "base/text/gotime.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 #include <math.h>

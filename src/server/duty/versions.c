@@ -17,7 +17,7 @@
  * cluster then begins with VERSION_MIN. */
 #include "server/duty/duties.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "membership.pb-c.h"
 

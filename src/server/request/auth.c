@@ -2,7 +2,7 @@
  * change, and what can be asked about users and roles. The rights are machine/permit.c's. */
 #include "server/server_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "machine/reply.h"
 #include "server/signed_tokens.h"
 #include "server/tokens.h"

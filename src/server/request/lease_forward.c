@@ -13,7 +13,7 @@
 #include "base/budget.h"
 #include "base/knob.h"
 #include "base/planted.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include "lease.pb-c.h"
 
@@ -25,7 +25,7 @@
 #define WINDOW_MAX PEERS_KEPT_CONNECTIONS_MAX
 /* The window grows by one connection for each such time that requests queue. */
 #define GROW_NS (2 * NS_PER_MS)
-/* Spare connections have been closed by then (net/http_client.c), so the window starts over. */
+/* Spare connections have been closed by then (net/client/http_client.c), so the window starts over. */
 #define SHRINK_NS (30 * NS_PER_SEC)
 
 struct lease_question {

@@ -1,8 +1,8 @@
 /* What this member answers from its own state: ranges, hashes, status, members, alarms. */
 #include "server/server_priv.h"
 
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 #include "server/duty/replicas.h"
 
 #include <stdio.h>

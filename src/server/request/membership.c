@@ -6,8 +6,8 @@
 #include "server/server_priv.h"
 
 #include "base/planted.h"
-#include "codec/pb.h"
-#include "codec/raftpb.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/raftpb.h"
 #include "server/duty/priority.h"
 #include "server/duty/replicas.h"
 

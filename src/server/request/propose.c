@@ -5,8 +5,8 @@
  * read it, which all do since 3.5. */
 #include "server/server_priv.h"
 
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 #include "etcdserver.pb-c.h"
 #include "membership.pb-c.h"

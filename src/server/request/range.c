@@ -6,7 +6,7 @@
 #include "server/server_priv.h"
 
 #include "base/budget.h"
-#include "net/admission.h"
+#include "net/server/admission.h"
 
 /* One that is not answered yet: a Range that is being measured, or a Txn. */
 struct server_read {

@@ -7,7 +7,7 @@
  * has not moved for SOURCE_STALL_NS, or is not finished after SOURCE_HOLD_NS, is given up, and the
  * stream is reset when it is asked next.
  *
- * What one turn of the loop may spend on sources goes to those that are asked first: net/grpc_send.c
+ * What one turn of the loop may spend on sources goes to those that are asked first: net/server/grpc_send.c
  * asks them in turns, so none starves. It ends by units or by time, whichever comes first; while
  * others ask, the time is short: a put takes three turns, and each would wait. */
 #include "server/server_priv.h"

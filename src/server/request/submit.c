@@ -3,7 +3,7 @@
 #include "server/server_priv.h"
 
 #include "base/planted.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 static raft_index raft_commit(const struct server *server)
 {

@@ -3,7 +3,7 @@
 #include "base/coll.h"
 #include "base/digest.h"
 #include "base/mem.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "storage/backend/backend.h"
 
 #include <stdlib.h>

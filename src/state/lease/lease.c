@@ -14,7 +14,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/planted.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "storage/backend/backend.h"
 
 #define NS_PER_S ((uint64_t)1000000000)

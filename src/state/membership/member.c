@@ -2,7 +2,7 @@
 #include "state/membership/member.h"
 
 #include "base/mem.h"
-#include "codec/json.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 

@@ -6,7 +6,7 @@
  * All numbers are protobuf's varints; create and version are the newest revision's. */
 #include "state/mvcc/keyindex_priv.h"
 
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 #define NUMBERS_MAX 4 /* before the revisions; each of these has three */
 

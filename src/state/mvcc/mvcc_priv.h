@@ -5,7 +5,7 @@
 #include "base/coll.h"
 #include "base/linmap.h"
 #include "base/mem.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "state/mvcc/mvcc.h"
 
 #define SCHEDULED_COMPACT SLICE("scheduledCompactRev")

@@ -1,7 +1,7 @@
 #include "state/mvcc/mvcc.h"
 
 #include "base/mem.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
 

@@ -8,8 +8,8 @@
  * There a file has no children (null); a directory has an object of them, sorted by their names. */
 #include "state/v2store/v2store_priv.h"
 
-#include "base/gotime.h"
-#include "codec/json.h"
+#include "base/text/gotime.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -2,8 +2,8 @@
  * etcd, in any order of its members, and be of any size. */
 #include "state/v2store/v2store_priv.h"
 
-#include "base/gotime.h"
-#include "codec/json_reader.h"
+#include "base/text/gotime.h"
+#include "codec/json/json_reader.h"
 
 #define ZERO_TIME "0001-01-01T00:00:00Z"
 

@@ -1,8 +1,8 @@
 /* What clients are told, in JSON. */
 #include "state/v2store/v2store_priv.h"
 
-#include "base/gotime.h"
-#include "codec/json.h"
+#include "base/text/gotime.h"
+#include "codec/json/json.h"
 
 #include <inttypes.h>
 

@@ -43,7 +43,7 @@
 #include "base/linmap.h"
 #include "base/mem.h"
 #include "base/slab.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "state/watch/watch.h"
 
 /* Costs are counted in units of about a sixteenth of a microsecond. */

@@ -1,7 +1,7 @@
 #include "storage/backend/backend_fetch.h"
 
 #include "base/mem.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
 

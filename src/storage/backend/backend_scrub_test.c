@@ -1,6 +1,6 @@
 /* The scrub's schedule across restarts, on a simulated clock. */
 #include "env/loop.h"
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "storage/backend/backend.h"
 #include "unit.h"
 

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "env/env.h"
 #include "env/loop.h"
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "unit.h"
 
 #define MIB ((uint64_t)1 << 20)

@@ -3,7 +3,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/backend/manual_env.h"
 #include "storage/bolt/bolt.h"
 #include "unit.h"

@@ -1,6 +1,6 @@
 #include "storage/backend/manual_env.h"
 
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 static struct manual_env *manual_of(struct env *env)
 {

@@ -6,8 +6,8 @@
 /* All of env, for tests and benches of the floors above, which may not see it by themselves. */
 #include "env/env.h"
 #include "env/loop.h"
-#include "env/posix.h"
-#include "env/sim.h"
+#include "env/posix/posix.h"
+#include "env/sim/sim.h"
 
 struct manual_env {
     struct env env;

@@ -4,7 +4,7 @@
  * usage: bolt_bench [FOLDER [BATCHES [LOOKUPS]]]   on a real disk: a commit is mostly two syncs */
 #include "base/mem.h"
 #include "env/env.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/bolt/bolt_model.h"
 
 #include <stdio.h>

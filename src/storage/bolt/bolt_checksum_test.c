@@ -1,7 +1,7 @@
 /* Checksums of pages and the scrub: any flipped bit of a page in use is found or harmless. */
 #include "env/env.h"
-#include "env/posix.h"
-#include "env/sim.h"
+#include "env/posix/posix.h"
+#include "env/sim/sim.h"
 #include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
 #include "storage/bolt/bolt_scrub.h"

@@ -3,7 +3,7 @@
 #include "unit.h"
 
 #include "env/env.h"
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
 

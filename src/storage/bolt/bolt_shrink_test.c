@@ -3,8 +3,8 @@
 #include "unit.h"
 
 #include "env/env.h"
-#include "env/posix.h"
-#include "env/sim.h"
+#include "env/posix/posix.h"
+#include "env/sim/sim.h"
 #include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
 

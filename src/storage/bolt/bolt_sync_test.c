@@ -3,8 +3,8 @@
 #include "storage/bolt/bolt_sync.h"
 
 #include "env/env.h"
-#include "env/posix.h"
-#include "env/sim.h"
+#include "env/posix/posix.h"
+#include "env/sim/sim.h"
 #include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
 #include "unit.h"

@@ -1,5 +1,5 @@
 /* A bit that flips after its page has been read is found by whatever uses the page next. */
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "storage/bolt/bolt_priv.h"
 #include "storage/bolt/bolt_sync.h"
 #include "unit.h"

@@ -2,7 +2,7 @@
 #include "unit.h"
 
 #include "env/env.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/bolt/bolt_double_fixture.h"
 #include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"

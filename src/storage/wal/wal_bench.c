@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 #include "storage/raftconv.h"
 
 #define NAME_LEN 37 /* 16 hex digits, '-', 16 hex digits, ".wal" */

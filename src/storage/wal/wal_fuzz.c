@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/posix.h"
+#include "env/posix/posix.h"
 #include "storage/wal/wal_priv.h"
 
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 #ifndef STORAGE_WAL_PRIV_H
 #define STORAGE_WAL_PRIV_H
 
-#include "codec/raftpb.h"
+#include "codec/proto/raftpb.h"
 #include "storage/wal/wal.h"
 
 enum wal_record_type {

@@ -17,7 +17,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/planted.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 #define WINDOW_BYTES ((size_t)1 << 20)
 /* Tags and values of type and crc, tag and length of data. */

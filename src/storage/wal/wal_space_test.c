@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/sim.h"
+#include "env/sim/sim.h"
 #include "storage/wal/wal_priv.h"
 
 #define SEGMENT_BYTES ((uint64_t)65536)

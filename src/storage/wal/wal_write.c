@@ -5,7 +5,7 @@
 #include "base/failpoint.h"
 #include "base/mem.h"
 #include "base/planted.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pbwire.h"
 
 /* Step by which a segment grows that has to hold more than it was made for, if there is room. */
 #define GROW_BYTES ((uint64_t)256 << 10)

@@ -174,7 +174,7 @@ def compared(got: list[str], want: list[str]) -> None:
 
 def tables() -> str:
     """The source of the methods that the server has, with their services and their paths in the gateway."""
-    with open(os.path.join(ROOT, "src/codec/methods.def"), encoding="utf-8") as table:
+    with open(os.path.join(ROOT, "src/codec/proto/methods.def"), encoding="utf-8") as table:
         return table.read()
 
 

@@ -186,7 +186,7 @@ def served_methods(server, path="/metrics"):
 def json_paths(with_extensions=False):
     """gRPC method: its paths, aliases included. Only the web UI serves the paths of etcd.c's own services."""
     paths = {}
-    rows = source("src/codec/methods.def").split("ROW(")
+    rows = source("src/codec/proto/methods.def").split("ROW(")
     text = "".join(row for row in rows if with_extensions or ".is_extension" not in row)
     for service, name, path in re.findall(r'(?:([A-Z]+|"[\w.]+"),\s*"(\w+)",\s*)?"(/v3/[^"]+)"', text):
         if name:

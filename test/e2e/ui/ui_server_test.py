@@ -142,7 +142,7 @@ def reads_and_writes_reach_ours_and_go_s_servers() -> None:
 @test
 def without_write_nothing_changes() -> None:
     """Every path of the server's gateway is there, and those that only read are all that goes through."""
-    with open(os.path.join(ROOT, "src/codec/methods.def"), encoding="utf-8") as file:
+    with open(os.path.join(ROOT, "src/codec/proto/methods.def"), encoding="utf-8") as file:
         paths = set(re.findall(r'"(/v3/[a-z/-]+)"', file.read()))
     assert len(paths) > 45, paths
     reads = {"/v3/kv/range", "/v3/kv/txn", "/v3/watch", "/v3/lease/timetolive", "/v3/kv/lease/timetolive", "/v3/lease/leases",

@@ -3,7 +3,7 @@
 
 #include "client/client_rpc.h"
 #include "client/namespace_probe.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #include <inttypes.h>
 

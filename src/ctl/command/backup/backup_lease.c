@@ -3,7 +3,7 @@
 #include "ctl/command/backup/backup_priv.h"
 
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #define ASKED_MAX 256 /* requests in flight */
 #define ANSWER_NS (5 * NS_PER_SEC)

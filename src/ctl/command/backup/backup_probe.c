@@ -2,8 +2,8 @@
 #include "ctl/command/backup/backup_priv.h"
 
 #include "client/client_rpc.h"
-#include "codec/pb.h"
-#include "net/http_fetch.h"
+#include "codec/proto/pb.h"
+#include "net/client/http_fetch.h"
 
 #define V2_INTERVAL_NS (600 * NS_PER_SEC)
 #define V2_RESPONSE_MAX ((size_t)64 << 10)

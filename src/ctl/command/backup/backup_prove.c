@@ -15,8 +15,8 @@
 #include "backup/rows.h"
 #include "base/digest.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 #include <inttypes.h>
 

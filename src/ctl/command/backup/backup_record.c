@@ -15,8 +15,8 @@
 
 #include "backup/store.h"
 #include "client/watcher.h"
-#include "codec/pb.h"
-#include "codec/pbwire.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
 
 #define FILE_BYTES_MAX ((uint64_t)16 << 20)  /* of changes, not compressed */
 #define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */

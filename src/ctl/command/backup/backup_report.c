@@ -3,8 +3,8 @@
 
 #include "backup/store.h"
 #include "base/metrics.h"
-#include "base/url.h"
-#include "net/http.h"
+#include "base/text/url.h"
+#include "net/server/http.h"
 
 struct reporter {
     struct backup *backup;

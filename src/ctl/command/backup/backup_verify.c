@@ -17,7 +17,7 @@
 #include "backup/snapshot.h"
 #include "backup/splice.h"
 #include "backup/status.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/command/backup/backup_commands.h"
 #include "ctl/output/progress.h"
 #include "ctl/scratch.h"

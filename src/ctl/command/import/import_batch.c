@@ -2,7 +2,7 @@
  * --max-request-bytes, so import halves a transaction that the server rejects. */
 #include "ctl/command/import/import_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/readable.h"
 
 #define KEY_COLUMNS 100

@@ -3,7 +3,7 @@
  * input. */
 #include "ctl/command/import/import_priv.h"
 
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/output/diff.h"
 #include "ctl/output/readable.h"
 #include "ctl/pager.h"

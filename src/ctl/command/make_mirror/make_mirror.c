@@ -8,7 +8,7 @@
 
 #include "client/client_rpc.h"
 #include "client/watcher.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/command/commands.h"
 #include "ctl/output/progress.h"
 

@@ -6,7 +6,7 @@
 
 #include "base/digest.h"
 #include "client/client_rpc.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 
 #define POLL_NS (5 * NS_PER_SEC)
 

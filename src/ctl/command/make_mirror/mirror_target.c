@@ -9,8 +9,8 @@
 #include "ctl/command/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
-#include "codec/json.h"
-#include "codec/pb.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
 
 /* Values up to etcd's limit for a request (1.5 MiB) go alone, small ones together. */
 #define TXN_BYTES_MAX ((size_t)512 * 1024)

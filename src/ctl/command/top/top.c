@@ -5,7 +5,7 @@
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
 #include "client/watcher.h"
-#include "codec/pb.h"
+#include "codec/proto/pb.h"
 #include "ctl/command/top/clients.h"
 #include "ctl/members.h"
 #include "ctl/output/live.h"

@@ -1,0 +1,148 @@
+/* Commands of a session's owner, which nghttp2 queues until h2_send(). */
+#include "codec/http/h2_priv.h"
+
+#define FIELDS_MAX 512
+
+static void name_values(const struct h2_field *fields, size_t count, nghttp2_nv *out)
+{
+    ASSERT(count <= FIELDS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        /* nghttp2 only reads, but its field type is shared with the receiving side. */
+        union {
+            const uint8_t *in;
+            uint8_t *out;
+        } name = {fields[i].name.data}, value = {fields[i].value.data};
+        out[i] = (nghttp2_nv){
+            .name = name.out,
+            .value = value.out,
+            .namelen = fields[i].name.len,
+            .valuelen = fields[i].value.len,
+            .flags = fields[i].is_static
+                         ? NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE
+                         : NGHTTP2_NV_FLAG_NONE,
+        };
+        out[i].flags |= fields[i].is_passing ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE;
+    }
+}
+
+void h2_respond(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t count,
+                bool has_body)
+{
+    nghttp2_nv values[FIELDS_MAX];
+    name_values(fields, count, values);
+    int rv =
+        nghttp2_submit_response(h2->session, id, values, count, has_body ? &h2__provider : NULL);
+    ASSERT(rv == 0);
+}
+
+void h2_respond_usual(struct h2 *h2, int32_t id)
+{
+    struct h2_stream *stream = h2__stream_of(h2, id);
+    ASSERT(stream != NULL && h2->options.usual.head.len > 0);
+    stream->head_is_usual = true;
+    int rv = nghttp2_submit_response(h2->session, id, NULL, 0, &h2__provider);
+    ASSERT(rv == 0);
+}
+
+int32_t h2_request(struct h2 *h2, const struct h2_field *fields, size_t count, bool has_body,
+                   void *stream)
+{
+    nghttp2_nv values[FIELDS_MAX];
+    name_values(fields, count, values);
+    struct h2_stream *own = h2__stream_new(h2, stream);
+    int32_t id = nghttp2_submit_request(h2->session, NULL, values, count,
+                                        has_body ? &h2__provider : NULL, own);
+    ASSERT(id > 0 || id == NGHTTP2_ERR_STREAM_ID_NOT_AVAILABLE);
+    if (id < 0) {
+        h2__stream_free(h2, own);
+        return 0;
+    }
+    return id;
+}
+
+void h2_trailers(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t count)
+{
+    nghttp2_nv values[FIELDS_MAX];
+    name_values(fields, count, values);
+    int rv = nghttp2_submit_trailer(h2->session, id, values, count);
+    ASSERT(rv == 0);
+}
+
+void h2_resume(struct h2 *h2, int32_t id)
+{
+    /* "Invalid argument" says that it is not deferred: it will be asked anyway. */
+    nghttp2_session_resume_data(h2->session, id);
+}
+
+void h2_reset(struct h2 *h2, int32_t id, enum h2_code code)
+{
+    int rv = nghttp2_submit_rst_stream(h2->session, NGHTTP2_FLAG_NONE, id, (uint32_t)code);
+    ASSERT(rv == 0);
+}
+
+void h2_consume(struct h2 *h2, int32_t id, size_t len)
+{
+    struct h2_stream *stream = h2__stream_of(h2, id);
+    if (stream != NULL) {
+        stream->kept -= len < stream->kept ? len : stream->kept;
+    }
+    nghttp2_session_consume_stream(h2->session, id, len);
+}
+
+void h2_urgency(struct h2 *h2, int32_t id, uint32_t urgency)
+{
+    nghttp2_extpri priority = {.urgency = urgency, .inc = 1};
+    ASSERT(urgency <= NGHTTP2_EXTPRI_URGENCY_LOW);
+    nghttp2_session_change_extpri_stream_priority(h2->session, id, &priority, 1);
+}
+
+void h2_ping(struct h2 *h2)
+{
+    int rv = nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, NULL);
+    ASSERT(rv == 0);
+}
+
+bool h2_owes_pong(const struct h2 *h2)
+{
+    return h2->owes_pong;
+}
+
+void h2_pong(struct h2 *h2)
+{
+    if (!h2->owes_pong) {
+        return;
+    }
+    h2->owes_pong = false;
+    int rv = nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_ACK, h2->ping);
+    ASSERT(rv == 0 || rv == NGHTTP2_ERR_FLOODED);
+    if (rv == NGHTTP2_ERR_FLOODED) { /* the peer does not read its answers */
+        h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 control frames");
+    }
+}
+
+void h2_shutdown_notice(struct h2 *h2)
+{
+    int rv = nghttp2_submit_shutdown_notice(h2->session);
+    ASSERT(rv == 0);
+}
+
+static void goaway(struct h2 *h2, enum h2_code code, struct slice debug)
+{
+    int32_t last = nghttp2_session_get_last_proc_stream_id(h2->session);
+    int rv = nghttp2_submit_goaway(h2->session, NGHTTP2_FLAG_NONE, last, (uint32_t)code, debug.data,
+                                   debug.len);
+    ASSERT(rv == 0 || rv == NGHTTP2_ERR_INVALID_ARGUMENT);
+}
+
+void h2_shutdown(struct h2 *h2)
+{
+    goaway(h2, H2_NO_ERROR, SLICE_EMPTY);
+}
+
+void h2_terminate(struct h2 *h2, enum h2_code code, const char *debug)
+{
+    if (!h2->is_over) {
+        h2->is_over = true;
+        goaway(h2, code, slice_str(debug));
+    }
+}

@@ -1,0 +1,225 @@
+#include "codec/http/h2_long.h"
+
+#include "base/mem.h"
+#include "codec/http/h2.h"
+#include "codec/http/hpack_cache.h"
+
+#define HEAD_LEN 9
+#define FRAME_LEN_MAX 16384 /* SETTINGS_MAX_FRAME_SIZE */
+#define PRIORITY_LEN 5
+#define INT_BITS 28 /* of a length, behind its prefix */
+
+enum { FRAME_HEADERS = 1, FRAME_CONTINUATION = 9 };
+enum { FLAG_END_STREAM = 0x1, FLAG_END_HEADERS = 0x4, FLAG_PADDED = 0x8, FLAG_PRIORITY = 0x20 };
+
+static size_t payload_len(const uint8_t *head)
+{
+    return (size_t)head[0] << 16 | (size_t)head[1] << 8 | head[2];
+}
+
+/* ---- strings ---------------------------------------------------------------------------- */
+
+/* RFC 7541 section 5.2, without Huffman's code. */
+static void put_string(struct buf *out, size_t len)
+{
+    size_t rest = len - 0x7f;
+    if (len < 0x7f) {
+        buf_append_byte(out, (uint8_t)len);
+    } else {
+        buf_append_byte(out, 0x7f);
+        for (; rest >= 0x80; rest >>= 7) {
+            buf_append_byte(out, (uint8_t)(rest | 0x80));
+        }
+        buf_append_byte(out, (uint8_t)rest);
+    }
+    memset(buf_extend(out, len), 'x', len);
+}
+
+/* The first one that is too long stays long enough for a refusal, the others outgrow the table. */
+static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, struct buf *out)
+{
+    struct slice string = *in;
+    size_t len;
+    if (in->len == 0 || !hpack_int_skip(in, 0x7f, INT_BITS, &len) || len > in->len) {
+        return false;
+    }
+    *in = slice_skip(*in, len);
+    if (len > string_max) {
+        put_string(out, (*cuts)++ == 0 ? string_max : string_max / 8);
+    } else {
+        buf_append(out, string.data, string.len - in->len);
+    }
+    return true;
+}
+
+/* The representations of RFC 7541 section 6, as in hpack_cache.c. True when a string was cut. */
+static bool cut_strings(struct slice block, size_t string_max, struct buf *out)
+{
+    unsigned cuts = 0;
+    while (block.len > 0) {
+        uint8_t first = block.data[0];
+        struct slice field = block;
+        size_t index;
+        bool is_literal = (first & 0x80) == 0 && (first & 0xe0) != 0x20;
+        uint8_t mask = (first & 0x80) != 0   ? 0x7f
+                       : (first & 0x40) != 0 ? 0x3f
+                       : (first & 0x20) != 0 ? 0x1f
+                                             : 0x0f;
+        if (!hpack_int_skip(&block, mask, INT_BITS, &index)) {
+            return false;
+        }
+        buf_append(out, field.data, field.len - block.len);
+        if (is_literal && ((index == 0 && !pass_string(&block, string_max, &cuts, out)) ||
+                           !pass_string(&block, string_max, &cuts, out))) {
+            return false;
+        }
+    }
+    return cuts > 0;
+}
+
+/* ---- frames ----------------------------------------------------------------------------- */
+
+/* What the gathered frames carry, without padding and priority. */
+static bool join(struct slice frames, struct buf *block)
+{
+    while (frames.len > 0) {
+        uint8_t flags = frames.data[3] == FRAME_HEADERS ? frames.data[4] : 0;
+        struct slice payload = slice_of(frames.data + HEAD_LEN, payload_len(frames.data));
+        frames = slice_skip(frames, HEAD_LEN + payload.len);
+        size_t before = (flags & FLAG_PRIORITY) != 0 ? PRIORITY_LEN : 0;
+        size_t padding = 0;
+        if ((flags & FLAG_PADDED) != 0) {
+            before++;
+            padding = payload.len > 0 ? payload.data[0] : 0;
+        }
+        if (before + padding > payload.len) {
+            return false;
+        }
+        buf_append(block, payload.data + before, payload.len - before - padding);
+    }
+    return true;
+}
+
+/* `head` is that of the HEADERS frame. */
+static void split(const uint8_t *head, struct slice block, struct buf *frames)
+{
+    uint8_t type = FRAME_HEADERS;
+    while (block.len > 0) {
+        size_t len = block.len < FRAME_LEN_MAX ? block.len : FRAME_LEN_MAX;
+        uint8_t flags = type == FRAME_HEADERS ? head[4] & FLAG_END_STREAM : 0;
+        flags |= len == block.len ? FLAG_END_HEADERS : 0;
+        uint8_t own[HEAD_LEN] = {0, (uint8_t)(len >> 8), (uint8_t)len, type, flags};
+        memcpy(own + 5, head + 5, 4);
+        buf_append(frames, own, sizeof(own));
+        buf_append(frames, block.data, len);
+        block = slice_skip(block, len);
+        type = FRAME_CONTINUATION;
+    }
+}
+
+static void shorten(struct h2_long *blocks)
+{
+    struct buf whole = {0};
+    struct buf cut = {0};
+    if (join(buf_slice(&blocks->frames), &whole) &&
+        cut_strings(buf_slice(&whole), blocks->string_max, &cut)) {
+        uint8_t head[HEAD_LEN];
+        memcpy(head, blocks->frames.data, HEAD_LEN);
+        buf_reset(&blocks->frames);
+        split(head, buf_slice(&cut), &blocks->frames);
+    }
+    buf_fini(&whole);
+    buf_fini(&cut);
+}
+
+/* ---- gathering -------------------------------------------------------------------------- */
+
+void h2_long_init(struct h2_long *blocks, size_t string_max)
+{
+    *blocks = (struct h2_long){.string_max = string_max, .skip = H2_PREFACE_LEN};
+}
+
+void h2_long_fini(struct h2_long *blocks)
+{
+    buf_fini(&blocks->frames);
+}
+
+static bool begins(const uint8_t *head)
+{
+    return head[3] == FRAME_HEADERS && (head[4] & FLAG_END_HEADERS) == 0;
+}
+
+/* How much of `in` lies before the next head that begins a block in several frames, or is cut. */
+static size_t passing(struct h2_long *blocks, struct slice in)
+{
+    size_t at = blocks->skip;
+    while (at < in.len && in.len - at >= HEAD_LEN && !begins(in.data + at)) {
+        at += HEAD_LEN + payload_len(in.data + at);
+    }
+    blocks->skip = at > in.len ? at - in.len : 0;
+    return at > in.len ? in.len : at;
+}
+
+/* The rest of the last frame passes. */
+static struct slice give(struct h2_long *blocks, size_t skip)
+{
+    blocks->skip = skip;
+    blocks->is_told = true;
+    return buf_slice(&blocks->frames);
+}
+
+static bool take(struct h2_long *blocks, size_t until, struct slice *in)
+{
+    size_t part = until - blocks->frames.len;
+    part = part < in->len ? part : in->len;
+    buf_append(&blocks->frames, in->data, part);
+    *in = slice_skip(*in, part);
+    return blocks->frames.len == until;
+}
+
+static struct slice gather(struct h2_long *blocks, struct slice *in)
+{
+    while (in->len > 0) {
+        size_t body = blocks->at + HEAD_LEN;
+        if (blocks->frames.len < body) {
+            if (!take(blocks, body, in)) {
+                break;
+            }
+            const uint8_t *head = blocks->frames.data + blocks->at;
+            bool is_ours = blocks->at == 0 ? begins(head) : head[3] == FRAME_CONTINUATION;
+            if (!is_ours || ++blocks->frame_count > H2_LONG_FRAMES) {
+                return give(blocks, payload_len(head));
+            }
+        }
+        size_t end = body + payload_len(blocks->frames.data + blocks->at);
+        if (!take(blocks, end, in)) {
+            break;
+        }
+        bool is_last = (blocks->frames.data[blocks->at + 4] & FLAG_END_HEADERS) != 0;
+        blocks->at = end;
+        if (is_last) {
+            shorten(blocks);
+            return give(blocks, 0);
+        }
+    }
+    return SLICE_EMPTY;
+}
+
+struct slice h2_long_next(struct h2_long *blocks, struct slice *in)
+{
+    if (blocks->is_told) {
+        buf_fini(&blocks->frames);
+        blocks->at = 0;
+        blocks->frame_count = 0;
+        blocks->is_told = false;
+    }
+    if (blocks->frames.len == 0) {
+        struct slice passed = *in;
+        passed.len = passing(blocks, passed);
+        *in = slice_skip(*in, passed.len);
+        if (passed.len > 0) {
+            return passed;
+        }
+    }
+    return gather(blocks, in);
+}

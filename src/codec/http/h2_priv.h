@@ -1,0 +1,74 @@
+/* A session's inside, shared by h2.c (what comes, and what leaves) and h2_command.c (what the owner asks for). */
+#ifndef CODEC_H2_PRIV_H
+#define CODEC_H2_PRIV_H
+
+#include "base/coll.h"
+#include "codec/http/h2.h"
+#include "codec/http/h2_fields.h"
+#include "codec/http/h2_guard.h"
+#include "codec/http/h2_long.h"
+#include "codec/http/h2_mem.h"
+#include "codec/http/hpack_cache.h"
+
+/* A receive window that grows: see h2_options.window_max. */
+struct h2_window {
+    uint32_t size;
+    uint64_t received; /* Bytes since the window last grew, or since its reader fell behind. */
+};
+
+/* What nghttp2 hands back for a stream, from open() or h2_request() until closed(). */
+struct h2_stream {
+    struct list link; /* h2->streams */
+    void *owner;
+    struct h2_window window;
+    uint64_t kept;        /* Bytes that data() has kept and h2_consume() has not released. */
+    uint64_t length_left; /* of the content-length; H2_LENGTH_NONE: none was given */
+    uint32_t long_head;   /* bytes of its header block, if that is a long one */
+    uint64_t opened_at;   /* server: h2->now_ns when its request came */
+    bool is_answered;     /* server: a header block has left on it */
+    bool is_malformed;    /* reset for it: what still comes is not told */
+    bool head_is_usual;   /* its next header block is options.usual.head, nghttp2's is empty */
+    bool end_is_usual;    /* its last DATA frame has options.usual.trailers behind it */
+};
+
+struct h2 {
+    nghttp2_session *session;
+    struct h2_handler handler;
+    void *ctx;
+    struct h2_options options;
+    struct h2_window window; /* The window of the connection. */
+    struct outq *out;        /* while h2_send() runs */
+    size_t out_limit;
+    uint64_t now_ns;
+    size_t resets_due; /* provoked by the peer, and not sent yet */
+    struct h2_guard guard;
+    uint8_t rest[GUARD_HEAD_MAX]; /* an incomplete frame head at the end of the last input */
+    size_t rest_len;
+    struct h2_long long_blocks;
+    struct list streams;
+    uint32_t block_bytes; /* of the header block being received */
+    uint32_t block_count;
+    uint64_t long_heads;            /* of all streams, in bytes */
+    struct h2_stream *block_stream; /* whose block it is, or NULL */
+    struct h2_fields fields;        /* the same, server only */
+    struct hpack_cache memo;
+    const struct hpack_cached *known; /* the block of the frame being received came before */
+    struct slice fresh_block;         /* it did not, and may be remembered; else empty */
+    uint8_t ping[8];                  /* the payload of the last PING, while its answer waits */
+    bool owes_pong;                   /* it does */
+    bool owes_table_size; /* the next header block has to begin with it (RFC 7541 section 4.2) */
+    bool has_new_window;  /* SETTINGS_INITIAL_WINDOW_SIZE came, and nothing has been sent since */
+    bool is_over;         /* terminated by us or by a fatal error: input is ignored */
+};
+
+static inline struct h2_stream *h2__stream_of(struct h2 *h2, int32_t id)
+{
+    return id == 0 ? NULL : nghttp2_session_get_stream_user_data(h2->session, id);
+}
+
+struct h2_stream *h2__stream_new(struct h2 *h2, void *owner);
+void h2__stream_free(struct h2 *h2, struct h2_stream *stream);
+/* Reads the body of any stream: pull() and write() of its owner. */
+extern const nghttp2_data_provider h2__provider;
+
+#endif

@@ -1,0 +1,108 @@
+#include "codec/http/http1_lines.h"
+
+#include "codec/http/http1_fields.h"
+
+/* What one byte becomes, at most: %XX. */
+#define BYTE_OUT 3
+
+static size_t refuse(struct http1_lines *lines, const char *detail)
+{
+    lines->is_refused = true;
+    lines->detail = detail;
+    return 0;
+}
+
+static size_t line_end(struct http1_lines *lines, char *out)
+{
+    if (lines->place == HTTP1_BEFORE) {
+        return 0;
+    }
+    bool is_bare = lines->is_trailers && lines->last != '\r';
+    if (is_bare || (lines->place == HTTP1_NAME && lines->name_len > 0)) {
+        return refuse(lines, NULL);
+    }
+    lines->place = lines->place == HTTP1_NAME ? HTTP1_BEHIND : HTTP1_NAME;
+    lines->name_len = 0;
+    out[0] = '\r';
+    out[1] = '\n';
+    return 2;
+}
+
+static size_t request_line_byte(struct http1_lines *lines, uint8_t c, char *out)
+{
+    static const char digits[] = "0123456789ABCDEF";
+    bool begins_word = lines->last == ' ';
+    /* llhttp knows RTSP and ICE as well. */
+    if (begins_word && (c == ' ' || (lines->words == 2 && c != 'H'))) {
+        return refuse(lines, NULL);
+    }
+    lines->words += c == ' ';
+    if (c < 0x80) {
+        out[0] = (char)c;
+        return 1;
+    }
+    out[0] = '%';
+    out[1] = digits[c >> 4];
+    out[2] = digits[c & 15];
+    return 3;
+}
+
+static size_t name_byte(struct http1_lines *lines, uint8_t c, char *out)
+{
+    if (c == ':' && lines->name_len > 0) {
+        lines->place = HTTP1_VALUE;
+    } else if (!http1_name_is_token(slice_of(&c, 1))) {
+        /* Go's net/http has this text for blanks only. */
+        return refuse(lines, c == ' ' && lines->name_len > 0 ? "invalid header name" : NULL);
+    }
+    lines->name_len++;
+    out[0] = (char)c;
+    return 1;
+}
+
+static size_t take_byte(struct http1_lines *lines, uint8_t c, char *out)
+{
+    if (c == '\n') {
+        return line_end(lines, out);
+    }
+    if (lines->last == '\r') {
+        return refuse(lines, NULL);
+    }
+    if (c == '\r') {
+        return 0;
+    }
+    if (lines->place == HTTP1_VALUE && c == '\t') {
+        c = ' ';
+    }
+    if (c < 0x20 || c == 0x7f) {
+        return refuse(lines, NULL);
+    }
+    if (lines->place == HTTP1_BEFORE) {
+        lines->place = HTTP1_REQUEST_LINE;
+    }
+    if (lines->place == HTTP1_REQUEST_LINE) {
+        return request_line_byte(lines, c, out);
+    }
+    if (lines->place == HTTP1_NAME) {
+        return name_byte(lines, c, out);
+    }
+    out[0] = (char)c;
+    return 1;
+}
+
+size_t http1_lines_take(struct http1_lines *lines, struct slice *in, char out[HTTP1_LINES_OUT])
+{
+    size_t len = 0;
+    size_t taken = 0;
+    while (taken < in->len && lines->place != HTTP1_BEHIND && len + BYTE_OUT <= HTTP1_LINES_OUT) {
+        uint8_t c = in->data[taken];
+        len += take_byte(lines, c, out + len);
+        if (lines->is_refused) {
+            break;
+        }
+        lines->last = c;
+        taken++;
+    }
+    *in = slice_skip(*in, taken);
+    return len;
+}

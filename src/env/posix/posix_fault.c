@@ -1,0 +1,50 @@
+/* The database is read through a map, and a page that cannot be read is no error of a call but a
+ * signal. */
+#include "env/posix/posix.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+/* The file whose map holds the address; false: none does. */
+static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
+{
+    char line[4096 + 128];
+    bool is_found = false;
+    FILE *maps = fopen("/proc/self/maps", "re");
+    while (maps != NULL && !is_found && fgets(line, sizeof(line), maps) != NULL) {
+        uintptr_t from;
+        uintptr_t end;
+        const char *path = strchr(line, '/'); /* behind numbers and letters, if there is one */
+        if (path != NULL && sscanf(line, "%" SCNxPTR "-%" SCNxPTR, &from, &end) == 2 &&
+            address >= from && address < end) {
+            snprintf(out, cap, "%.*s", (int)strcspn(path, "\n"), path);
+            is_found = true;
+        }
+    }
+    if (maps != NULL) {
+        fclose(maps);
+    }
+    return is_found;
+}
+
+/* It comes where our own code reads the map, never from inside malloc() or stdio: both may be used. */
+static void on_unreadable(int signum, siginfo_t *info, void *context)
+{
+    char path[4096];
+    UNUSED(context);
+    if (find_mapped_file((uintptr_t)info->si_addr, path, sizeof(path))) {
+        fatal("cannot read %s: the disk returned an error, or another program truncated the file; "
+              "repair the disk and restart, or restore this member from a snapshot",
+              path);
+    }
+    signal(signum, SIG_DFL); /* comes again, and ends the process */
+}
+
+void posix_explain_unreadable_files(void)
+{
+    struct sigaction action = {.sa_sigaction = on_unreadable, .sa_flags = SA_SIGINFO};
+    int failed = sigaction(SIGBUS, &action, NULL);
+    ASSERT(failed == 0);
+}

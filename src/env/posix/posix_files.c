@@ -1,0 +1,60 @@
+/* The contents are a size_t and that many bytes for each path. */
+#include "env/posix/posix_files.h"
+
+#include "env/posix/posix.h"
+
+FALLIBLE posix_files_read(struct disk *disk, struct slice paths, struct buf *contents,
+                          struct errbuf *why)
+{
+    enum err first = ERR_OK;
+    while (paths.len > 0) {
+        const char *path = (const char *)paths.data;
+        struct errbuf why_not = {""};
+        enum err err = ERR_OK;
+        size_t at = contents->len;
+        size_t len = 0;
+        buf_append(contents, &len, sizeof(len));
+        if (path[0] != 0) {
+            err = disk == posix_disk()
+                      ? posix_reread_file(path, POSIX_FILES_LEN_MAX, contents, &why_not)
+                      : disk_read_file(disk, path, POSIX_FILES_LEN_MAX, contents, &why_not);
+        }
+        if (err != ERR_OK) {
+            contents->len = at + sizeof(len);
+            first = first != ERR_OK ? first : errf(why, err, "%s", why_not.text);
+        }
+        len = contents->len - at - sizeof(len);
+        memcpy(contents->data + at, &len, sizeof(len));
+        paths = slice_skip(paths, strlen(path) + 1);
+    }
+    return first;
+}
+
+static enum err read_real_files(struct slice paths, struct buf *contents, struct errbuf *why)
+{
+    return posix_files_read(posix_disk(), paths, contents, why);
+}
+
+void posix_files_read_start(struct env *env, struct slice paths, blocking_done_fn *done, void *ctx,
+                            struct blocking_call **call_out)
+{
+    if (posix_blocking_is_available(env)) {
+        *call_out = posix_blocking_start(env, "key-files", read_real_files, paths, done, ctx);
+        return;
+    }
+    struct buf contents = {0};
+    struct errbuf why = {""};
+    enum err err = posix_files_read(env->disk, paths, &contents, &why);
+    done(err, buf_slice(&contents), why.text, ctx);
+    buf_fini(&contents);
+}
+
+struct slice posix_files_next(struct slice *contents)
+{
+    size_t len;
+    ASSERT(contents->len >= sizeof(len));
+    memcpy(&len, contents->data, sizeof(len));
+    struct slice content = slice_of(contents->data + sizeof(len), len);
+    *contents = slice_skip(*contents, sizeof(len) + len);
+    return content;
+}

@@ -1,0 +1,345 @@
+#include "env/posix/posix_log.h"
+
+#include "base/mem.h"
+#include "env/posix/posix_priv.h"
+#include "env/posix/posix_thread.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* Per sink; some 4,000 lines. Further lines are dropped. */
+#define QUEUE_BYTES_MAX ((size_t)1 << 20)
+/* Callers wait for a sink at most this long in one stall, which is half of the default election
+ * timeout. The allowance is restored at one part in PATIENCE_REFILL of the elapsed time, so a sink
+ * that is always slow takes at most that share of a caller's time. */
+#define PATIENCE_NS (500 * NS_PER_MS)
+#define PATIENCE_REFILL 10
+/* An exit waits this long for all sinks together; lines that are still queued then are lost. */
+#define FLUSH_NS (2 * NS_PER_SEC)
+#define LAST_WORDS_MS 1000
+
+struct queued_line {
+    struct list link;
+    enum log_level level;
+    size_t len;
+    uint8_t text[];
+};
+
+struct writer {
+    struct log_queue *queue;
+    struct log_sink sink;
+    struct posix_thread *thread;
+
+    /* Under the queue's monitor. */
+    struct list lines;
+    size_t bytes; /* of `lines` and the line that is being written */
+    uint64_t queued_count;
+    uint64_t written_count;
+    uint64_t unreported_drops;
+    mono_ns writing_since; /* 0: the thread is not inside of the sink */
+    bool is_reporting;     /* the thread is logging the number of dropped lines */
+    bool is_lagging;       /* callers do not wait until the queue has drained */
+    uint64_t patience_ns;
+    mono_ns refilled_at;
+};
+
+struct log_queue {
+    struct list link; /* of open_queues */
+    const struct log *log;
+    struct posix_monitor *monitor;
+    bool is_closing; /* under the monitor */
+    size_t writer_count;
+    struct writer writers[LOG_SINKS_MAX];
+};
+
+static pthread_once_t exit_hooks_once = PTHREAD_ONCE_INIT;
+static pthread_mutex_t open_queues_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct list open_queues = {&open_queues, &open_queues};
+static _Atomic uint64_t dropped_total;
+static __thread bool is_writer_thread;
+
+/* ---- standard streams ------------------------------------------------------------------------ */
+
+/* Errors are ignored, because there is nowhere left to report them. */
+static void write_fully(int fd, struct slice bytes)
+{
+    while (bytes.len > 0) {
+        ssize_t put = write(fd, bytes.data, bytes.len);
+        if (put >= 0) {
+            bytes = slice_skip(bytes, (size_t)put);
+        } else if (errno == EAGAIN) { /* the descriptor was inherited with O_NONBLOCK */
+            (void)poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, -1);
+        } else if (errno != EINTR) {
+            return;
+        }
+    }
+}
+
+void posix_log_stdout(void *ctx, enum log_level level, struct slice line)
+{
+    /* The audit log may share the stream, and a pipe splits its large writes. */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    UNUSED(ctx);
+    UNUSED(level);
+    pthread_mutex_lock(&lock);
+    write_fully(STDOUT_FILENO, line);
+    pthread_mutex_unlock(&lock);
+}
+
+void posix_log_stderr(void *ctx, enum log_level level, struct slice line)
+{
+    UNUSED(ctx);
+    UNUSED(level);
+    write_fully(STDERR_FILENO, line);
+}
+
+static bool becomes_writable(int fd, int timeout_ms)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, timeout_ms) != 0;
+}
+
+/* A full pipe or socket can be recognized without waiting; other stalls cannot. */
+static bool is_known_to_block(const struct log_sink *sink)
+{
+    return (sink->fn == posix_log_stdout && !becomes_writable(STDOUT_FILENO, 0)) ||
+           (sink->fn == posix_log_stderr && !becomes_writable(STDERR_FILENO, 0));
+}
+
+/* ---- the writer thread ----------------------------------------------------------------------- */
+
+/* Called inside of the monitor, which it leaves meanwhile. */
+static void write_next(struct writer *writer)
+{
+    struct posix_monitor *monitor = writer->queue->monitor;
+    struct queued_line *line = CONTAINER_OF(list_pop(&writer->lines), struct queued_line, link);
+    size_t len = line->len;
+    writer->writing_since = posix__now();
+    posix_monitor_leave(monitor);
+    writer->sink.fn(writer->sink.ctx, line->level, slice_of(line->text, len));
+    mem_free(line);
+    posix_monitor_enter(monitor);
+    writer->writing_since = 0;
+    writer->bytes -= len;
+    writer->written_count++;
+    posix_monitor_notify(monitor);
+}
+
+/* Called inside of the monitor, which it leaves meanwhile. */
+static void report_drops(struct writer *writer)
+{
+    struct log_queue *queue = writer->queue;
+    uint64_t count = writer->unreported_drops;
+    writer->unreported_drops = 0;
+    writer->is_reporting = true;
+    posix_monitor_leave(queue->monitor);
+    LOG_WARN(queue->log, "dropped log lines because a log output was blocked",
+             log_u64("dropped-lines", count));
+    posix_monitor_enter(queue->monitor);
+    writer->is_reporting = false;
+    posix_monitor_notify(queue->monitor);
+}
+
+static void writer_main(void *ctx)
+{
+    struct writer *writer = ctx;
+    struct log_queue *queue = writer->queue;
+    sigset_t signals;
+    sigemptyset(&signals);
+    /* As in Go, a closed standard stream ends the process, and any other closed pipe does not. */
+    if (writer->sink.fn == posix_log_stdout || writer->sink.fn == posix_log_stderr) {
+        sigaddset(&signals, SIGPIPE);
+    }
+    sigaddset(&signals, SIGPROF); /* posix_profile.c */
+    pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    is_writer_thread = true;
+    posix_monitor_enter(queue->monitor);
+    while (!queue->is_closing) {
+        if (!list_empty(&writer->lines)) {
+            write_next(writer);
+        } else if (writer->unreported_drops > 0) {
+            report_drops(writer);
+        } else {
+            writer->is_lagging = false;
+            posix_monitor_wait(queue->monitor, UINT64_MAX);
+        }
+    }
+    posix_monitor_leave(queue->monitor);
+}
+
+/* ---- logging --------------------------------------------------------------------------------- */
+
+/* Waits inside of the monitor for the last queued line. A wait for the writer thread to get a
+ * processor does not make the sink lag; only time inside of the sink does. */
+static void await_written(struct writer *writer)
+{
+    uint64_t number = writer->queued_count;
+    mono_ns now = posix__now();
+    uint64_t refilled = writer->patience_ns + (now - writer->refilled_at) / PATIENCE_REFILL;
+    writer->patience_ns = refilled < PATIENCE_NS ? refilled : PATIENCE_NS;
+    writer->refilled_at = now;
+    while (writer->written_count < number && !writer->is_lagging && !writer->queue->is_closing) {
+        mono_ns before = now;
+        bool was_writing = writer->writing_since != 0;
+        /* The step is short because the writer does not notify when it enters the sink. */
+        posix_monitor_wait(writer->queue->monitor, now + 5 * NS_PER_MS);
+        now = posix__now();
+        uint64_t spent_ns = was_writing ? now - before : 0;
+        writer->patience_ns -= spent_ns < writer->patience_ns ? spent_ns : writer->patience_ns;
+        writer->is_lagging |= writer->patience_ns == 0 && writer->written_count < number;
+    }
+}
+
+static void enqueue_line(void *ctx, enum log_level level, struct slice text)
+{
+    struct writer *writer = ctx;
+    struct posix_monitor *monitor = writer->queue->monitor;
+    size_t bytes_max = level >= LOG_LEVEL_PANIC ? 2 * QUEUE_BYTES_MAX : QUEUE_BYTES_MAX;
+    bool would_block = is_known_to_block(&writer->sink);
+    struct queued_line *line = mem_alloc(sizeof(*line) + text.len);
+    line->level = level;
+    line->len = text.len;
+    memcpy(line->text, text.data, text.len);
+    posix_monitor_enter(monitor);
+    /* An empty queue takes a line of any length. */
+    if (writer->bytes > 0 && writer->bytes + text.len > bytes_max) {
+        writer->unreported_drops++;
+        atomic_fetch_add(&dropped_total, 1);
+        mem_free(line);
+    } else {
+        list_add_tail(&writer->lines, &line->link);
+        writer->bytes += text.len;
+        writer->queued_count++;
+        writer->is_lagging |= would_block;
+        posix_monitor_notify(monitor);
+        if (!is_writer_thread) {
+            await_written(writer);
+        }
+    }
+    posix_monitor_leave(monitor);
+}
+
+uint64_t posix_log_dropped(void)
+{
+    return atomic_load(&dropped_total);
+}
+
+/* ---- flushing -------------------------------------------------------------------------------- */
+
+static bool is_drained(const struct log_queue *queue)
+{
+    for (size_t i = 0; i < queue->writer_count; i++) {
+        const struct writer *writer = &queue->writers[i];
+        if (writer->written_count < writer->queued_count || writer->unreported_drops > 0 ||
+            writer->is_reporting) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Waits inside of the monitor. Returns false if the deadline has passed. */
+static bool await_drained(struct log_queue *queue, mono_ns deadline)
+{
+    bool has_time = true;
+    while (!is_drained(queue) && has_time) {
+        has_time = posix_monitor_wait(queue->monitor, deadline);
+    }
+    return is_drained(queue);
+}
+
+static void flush_open_queues(void)
+{
+    mono_ns deadline = posix__now() + FLUSH_NS;
+    pthread_mutex_lock(&open_queues_lock);
+    LIST_FOR_EACH (&open_queues, node) {
+        struct log_queue *queue = CONTAINER_OF(node, struct log_queue, link);
+        posix_monitor_enter(queue->monitor);
+        await_drained(queue, deadline);
+        posix_monitor_leave(queue->monitor);
+    }
+    pthread_mutex_unlock(&open_queues_lock);
+}
+
+/* The text is shorter than PIPE_BUF, so a writable pipe takes it without blocking. */
+static void write_last_words(const char *text)
+{
+    flush_open_queues();
+    if (becomes_writable(STDERR_FILENO, LAST_WORDS_MS)) {
+        write_fully(STDERR_FILENO, slice_str(text));
+    }
+}
+
+static void install_exit_hooks(void)
+{
+    int failed = atexit(flush_open_queues);
+    ASSERT(failed == 0);
+    last_words_hook_set(write_last_words);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct log_queue *posix_log_queue_open(struct log_options *options, const struct log *log)
+{
+    struct log_queue *queue = NEW(struct log_queue);
+    queue->log = log;
+    queue->monitor = posix_monitor_new();
+    queue->writer_count = options->sink_count;
+    for (size_t i = 0; i < options->sink_count; i++) {
+        struct writer *writer = &queue->writers[i];
+        struct errbuf why;
+        *writer = (struct writer){.queue = queue,
+                                  .sink = options->sinks[i],
+                                  .patience_ns = PATIENCE_NS,
+                                  .refilled_at = posix__now()};
+        list_init(&writer->lines);
+        if (posix_thread_start("log", writer_main, writer, &writer->thread, &why) != ERR_OK) {
+            fatal("cannot start the log writer: %s", why.text);
+        }
+        options->sinks[i] = (struct log_sink){.fn = enqueue_line, .ctx = writer};
+    }
+    pthread_once(&exit_hooks_once, install_exit_hooks);
+    pthread_mutex_lock(&open_queues_lock);
+    list_add_tail(&open_queues, &queue->link);
+    pthread_mutex_unlock(&open_queues_lock);
+    return queue;
+}
+
+bool posix_log_queue_close(struct log_queue **queue_ptr)
+{
+    struct log_queue *queue = *queue_ptr;
+    if (queue == NULL) {
+        return true;
+    }
+    *queue_ptr = NULL;
+    pthread_mutex_lock(&open_queues_lock);
+    list_del(&queue->link);
+    pthread_mutex_unlock(&open_queues_lock);
+    posix_monitor_enter(queue->monitor);
+    bool has_drained = await_drained(queue, posix__now() + FLUSH_NS);
+    queue->is_closing = true;
+    posix_monitor_notify(queue->monitor);
+    posix_monitor_leave(queue->monitor);
+    if (!has_drained) {
+        return false;
+    }
+    for (size_t i = 0; i < queue->writer_count; i++) {
+        posix_thread_join(&queue->writers[i].thread);
+    }
+    posix_monitor_free(&queue->monitor);
+    mem_free(queue);
+    return true;
+}
+
+void posix_log_copy_owner(const char *from, const char *to)
+{
+    struct stat old;
+    if (stat(from, &old) == 0) {
+        int failed = chown(to, old.st_uid, old.st_gid); /* It may be a group that we are not in. */
+        UNUSED(failed);
+    }
+}

@@ -1,0 +1,349 @@
+/* Samples by SIGPROF. Each thread gets a timer on its own processor time that signals that thread, so
+ * each is counted for itself, whoever else computes.
+ *
+ * The handler may interrupt anything: it calls nothing but system calls, and follows frame pointers,
+ * which all of our code has. Where a library has put something else into the register, memory that is
+ * not there is asked for: the kernel reads it for us (process_vm_readv) and says so instead of
+ * crashing, and the stack ends.
+ *
+ * The handler stays between profiles: a signal may still be on its way. */
+#include "env/profiler.h"
+
+#include "base/mem.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <malloc.h>
+#include <pthread.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <time.h>
+#include <ucontext.h>
+#include <unistd.h>
+
+#include "env/posix/posix_symbols.h"
+
+#ifndef sigev_notify_thread_id /* glibc has no name for it */
+#define sigev_notify_thread_id _sigev_un._tid
+#endif
+
+#define THREADS_MAX 256
+#define WORDS_MAX ((size_t)4 * 1024 * 1024) /* 32 MiB, of which only what is used is ever touched */
+#define ANSWER_TRIES 500                    /* milliseconds for all threads to run the handler */
+
+struct recording {
+    uint64_t *words;
+    atomic_size_t len;
+    atomic_uint_fast64_t lost;
+    atomic_uint_fast64_t samples;
+};
+
+static struct recording recording;
+static _Atomic(struct recording *) active; /* NULL: samples are ignored */
+static atomic_uint handlers;               /* that are at work */
+static atomic_bool is_taken;
+static pid_t process;
+
+static timer_t timers[THREADS_MAX];
+static size_t timer_count;
+
+/* ---- the handler ----------------------------------------------------------------------------- */
+
+/* A frame as it lies on the stack. */
+struct frame {
+    uint64_t next;
+    uint64_t return_address;
+};
+
+static bool registers(const void *context, uint64_t *pc_out, uint64_t *frame_out)
+{
+#if defined(__x86_64__)
+    const ucontext_t *ucontext = context;
+    *pc_out = (uint64_t)ucontext->uc_mcontext.gregs[REG_RIP];
+    *frame_out = (uint64_t)ucontext->uc_mcontext.gregs[REG_RBP];
+    return true;
+#elif defined(__aarch64__)
+    const ucontext_t *ucontext = context;
+    *pc_out = ucontext->uc_mcontext.pc;
+    *frame_out = ucontext->uc_mcontext.regs[29];
+    return true;
+#else
+    UNUSED(context);
+    UNUSED(pc_out);
+    UNUSED(frame_out);
+    return false;
+#endif
+}
+
+static bool read_frame(uint64_t address, struct frame *out)
+{
+    struct iovec here = {.iov_base = out, .iov_len = sizeof(*out)};
+    struct iovec there = {.iov_base = (void *)(uintptr_t)address, .iov_len = sizeof(*out)};
+    return address % sizeof(void *) == 0 && syscall(SYS_process_vm_readv, process, &here, 1UL,
+                                                    &there, 1UL, 0UL) == (long)sizeof(*out);
+}
+
+static void record(struct recording *target, const void *context)
+{
+    uint64_t words[2 + PROFILE_DEPTH_MAX];
+    uint64_t frame_at = 0;
+    size_t depth = 1;
+    struct frame frame;
+    if (!registers(context, &words[2], &frame_at)) {
+        return;
+    }
+    while (depth < PROFILE_DEPTH_MAX && read_frame(frame_at, &frame) && frame.return_address != 0) {
+        words[2 + depth++] = frame.return_address;
+        if (frame.next <= frame_at) { /* stacks grow down: the callers lie above */
+            break;
+        }
+        frame_at = frame.next;
+    }
+    words[0] = depth;
+    words[1] = (uint64_t)syscall(SYS_gettid);
+    size_t at = atomic_fetch_add(&target->len, depth + 2);
+    if (at + depth + 2 <= WORDS_MAX) {
+        memcpy(target->words + at, words, (depth + 2) * sizeof(words[0]));
+    } else {
+        atomic_fetch_add(&target->lost, 1);
+    }
+    atomic_fetch_add(&target->samples, 1);
+}
+
+static void on_signal(int signum, siginfo_t *info, void *context)
+{
+    int error = errno;
+    UNUSED(signum);
+    UNUSED(info);
+    atomic_fetch_add(&handlers, 1);
+    struct recording *target = atomic_load(&active);
+    if (target != NULL) {
+        record(target, context);
+    }
+    atomic_fetch_sub(&handlers, 1);
+    errno = error;
+}
+
+/* ---- a recording ----------------------------------------------------------------------------- */
+
+static FALLIBLE begin(struct errbuf *why)
+{
+    bool was_taken = false;
+    if (!atomic_compare_exchange_strong(&is_taken, &was_taken, true)) {
+        return errf(why, ERR_EXISTS, "another CPU profile is being recorded");
+    }
+    struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART};
+    sigemptyset(&action.sa_mask);
+    process = getpid();
+    if (sigaction(SIGPROF, &action, NULL) != 0) {
+        atomic_store(&is_taken, false);
+        return errf(why, ERR_IO, "sigaction: %s", strerror(errno));
+    }
+    recording.words = mem_zalloc(WORDS_MAX * sizeof(recording.words[0]));
+    atomic_store(&recording.len, 0);
+    atomic_store(&recording.lost, 0);
+    atomic_store(&recording.samples, 0);
+    atomic_store(&active, &recording);
+    return ERR_OK;
+}
+
+static void end(struct profile *out)
+{
+    atomic_store(&active, NULL);
+    while (atomic_load(&handlers) > 0) {
+        sched_yield();
+    }
+    size_t len = atomic_load(&recording.len);
+    *out = (struct profile){.words = recording.words,
+                            .len = len < WORDS_MAX ? len : WORDS_MAX,
+                            .lost = atomic_load(&recording.lost)};
+    recording.words = NULL;
+    atomic_store(&is_taken, false);
+}
+
+/* The threads of this process; at most THREADS_MAX. */
+static size_t list_threads(pid_t out[THREADS_MAX])
+{
+    DIR *folder = opendir("/proc/self/task");
+    size_t count = 0;
+    for (struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+        long id = strtol(entry->d_name, NULL, 10);
+        if (id > 0 && count < THREADS_MAX) {
+            out[count++] = (pid_t)id;
+        }
+    }
+    if (folder != NULL) {
+        closedir(folder);
+    }
+    return count;
+}
+
+/* The processor time of any thread of this process, as clock_getcpuclockid(3) makes it of a process:
+ * the number inverted, then 4 for "a thread" and 2 for "as scheduled" (linux/posix-timers.h). */
+static clockid_t clock_of(pid_t thread)
+{
+    return (clockid_t)((~(unsigned)thread << 3) | 6u);
+}
+
+static bool start_timer(pid_t thread, unsigned rate_hz)
+{
+    struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID, .sigev_signo = SIGPROF};
+    event.sigev_notify_thread_id = thread;
+    if (timer_create(clock_of(thread), &event, &timers[timer_count]) != 0) {
+        return false; /* it has just ended */
+    }
+    struct timespec period = {.tv_nsec = 1000000000L / (long)rate_hz};
+    struct itimerspec spec = {.it_interval = period, .it_value = period};
+    timer_settime(timers[timer_count++], 0, &spec, NULL);
+    return true;
+}
+
+static enum err profile_start(unsigned rate_hz, struct errbuf *why)
+{
+    pid_t threads[THREADS_MAX];
+    ASSERT(rate_hz > 1); /* a second is no number of nanoseconds */
+    TRY(begin(why));
+    size_t count = list_threads(threads);
+    timer_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        start_timer(threads[i], rate_hz);
+    }
+    if (timer_count == 0) {
+        struct profile none;
+        end(&none);
+        profile_fini(&none);
+        return errf(
+            why, ERR_UNSUPPORTED,
+            "cannot record a CPU profile: per-thread timers are not available on this system");
+    }
+    return ERR_OK;
+}
+
+static void profile_stop(struct profile *out)
+{
+    for (size_t i = 0; i < timer_count; i++) {
+        timer_delete(timers[i]);
+    }
+    timer_count = 0;
+    end(out);
+}
+
+static bool is_running(void)
+{
+    return atomic_load(&is_taken);
+}
+
+/* The address at which a thread waits in the kernel, or 0 if it is runnable. It is the last field
+ * of the thread's "syscall" file (proc(5)). */
+static uint64_t blocked_at(pid_t thread)
+{
+    char text[256];
+    snprintf(text, sizeof(text), "/proc/self/task/%d/syscall", (int)thread);
+    FILE *file = fopen(text, "re");
+    if (file == NULL) {
+        return 0;
+    }
+    const char *last = fgets(text, sizeof(text), file) == NULL ? NULL : strrchr(text, ' ');
+    fclose(file);
+    return last == NULL ? 0 : strtoull(last, NULL, 16);
+}
+
+static bool has_sample(const struct profile *profile, pid_t wanted)
+{
+    const uint64_t *frames = NULL;
+    uint64_t thread = 0;
+    size_t depth = 0;
+    for (size_t at = 0; profile_next(profile, &at, &thread, &frames, &depth);) {
+        if (thread == (uint64_t)wanted) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A thread that waits for a slow disk cannot run the handler, and it is the thread that an operator
+ * looks for. It gets a sample of one frame. */
+static void add_unresponsive(struct profile *profile, const pid_t *threads, size_t count)
+{
+    for (size_t i = 0; i < count && profile->len + 3 <= WORDS_MAX; i++) {
+        if (!has_sample(profile, threads[i])) {
+            profile->words[profile->len++] = 1;
+            profile->words[profile->len++] = (uint64_t)threads[i];
+            profile->words[profile->len++] = blocked_at(threads[i]);
+        }
+    }
+}
+
+static enum err profile_threads(struct profile *out, struct errbuf *why)
+{
+    pid_t threads[THREADS_MAX];
+    const struct timespec pause = {.tv_nsec = 1000000};
+    size_t asked = 0;
+    TRY(begin(why));
+    size_t count = list_threads(threads);
+    for (size_t i = 0; i < count; i++) {
+        asked += syscall(SYS_tgkill, process, threads[i], SIGPROF) == 0;
+    }
+    for (int i = 0; i < ANSWER_TRIES && atomic_load(&recording.samples) < asked; i++) {
+        nanosleep(&pause, NULL);
+    }
+    end(out);
+    add_unresponsive(out, threads, count);
+    return ERR_OK;
+}
+
+/* ---- reading it ------------------------------------------------------------------------------ */
+
+void profile_fini(struct profile *profile)
+{
+    mem_free(profile->words);
+    *profile = (struct profile){0};
+}
+
+bool profile_next(const struct profile *profile, size_t *at, uint64_t *thread_out,
+                  const uint64_t **frames_out, size_t *depth_out)
+{
+    if (profile->len - *at < 2) {
+        return false;
+    }
+    const uint64_t *words = profile->words + *at;
+    if (words[0] == 0 || words[0] > profile->len - *at - 2) {
+        return false; /* there was no room for it */
+    }
+    *depth_out = (size_t)words[0];
+    *thread_out = words[1];
+    *frames_out = words + 2;
+    *at += *depth_out + 2;
+    return true;
+}
+
+static void heap(uint64_t *used_out, uint64_t *free_out, uint64_t *mapped_out)
+{
+#ifdef __GLIBC__
+    struct mallinfo2 info = mallinfo2();
+    *used_out = info.uordblks + info.hblkhd;
+    *free_out = info.fordblks;
+    *mapped_out = info.hblkhd;
+#else /* musl does not tell */
+    *used_out = *free_out = *mapped_out = 0;
+#endif
+}
+
+const struct profiler posix_profiler = {
+    .start = profile_start,
+    .stop = profile_stop,
+    .is_running = is_running,
+    .threads = profile_threads,
+    .names_open = posix_symbols_open,
+    .names_close = posix_symbols_close,
+    .function = posix_symbols_function,
+    .thread = posix_symbols_thread,
+    .mapping = posix_symbols_mapping,
+    .heap = heap,
+};

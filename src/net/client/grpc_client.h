@@ -1,0 +1,121 @@
+/* A gRPC client connection: HTTP/2 over one socket, any number of calls at once.
+ *
+ * One address, one connection: which endpoint to use, when to try another and what to retry is the
+ * caller's (src/client). A connection that is lost fails its calls with GRPC_UNAVAILABLE and stays
+ * lost: make a new one. HTTPS_PROXY applies as net/client/http_proxy.h describes.
+ *
+ * Ownership: a call belongs to the caller from its start until its done() (unary) or
+ * grpc_stream_free(). Callbacks come from the loop, never from inside a function of this header.
+ * Threads: loop thread only. */
+#ifndef NET_GRPC_CLIENT_H
+#define NET_GRPC_CLIENT_H
+
+#include "codec/proto/grpc.h"
+#include "env/loop.h"
+
+struct grpc_conn;
+struct grpc_stream;
+
+enum grpc_drain {
+    GRPC_DRAIN_USUAL,
+    GRPC_DRAIN_TOO_MANY_PINGS, /* ping less often (gRFC A8) */
+};
+
+struct tls;
+
+struct grpc_conn_options {
+    struct tls *tls;  /* NULL: cleartext; borrowed until the connection is closed */
+    const char *host; /* as net_connect() */
+    const char *port;
+    const char *authority;       /* ":authority"; NULL: host:port */
+    const char *user_agent;      /* NULL: "grpc-c-etcd/1.0" */
+    uint32_t message_max;        /* largest reply accepted; 0: 2147483647 */
+    uint64_t connect_timeout_ns; /* 0: 20 s */
+    /* Calls could go to another server, so they had better not wait for one that hangs: the connection
+     * is lost when the server does not answer a ping after a call has timed out in silence. */
+    bool is_one_of_several;
+    /* Ping after so long without input while calls are open; 0: never. Without calls nothing is
+     * sent: grpc-go's servers count such pings as abuse, and end the connection. */
+    uint64_t keepalive_ns;
+    uint64_t keepalive_timeout_ns; /* 0: 20 s */
+    int32_t first_stream_id;       /* 0: 1; for tests */
+    /* Told once when the connection stands (why NULL), and once when it is lost (a sentence). May
+     * be NULL. It stands when the server has sent something: the kernel connects a hanging process,
+     * too, and one that expects TLS. Calls that are started earlier leave as soon as they can. */
+    void (*on_state)(struct grpc_conn *conn, const char *why, void *ctx);
+    /* Told at most once, while it stands: it takes no further calls, because the server has sent
+     * GOAWAY or there are no stream ids left. Those that run go on; it is lost behind the last one.
+     * May be NULL. */
+    void (*on_draining)(struct grpc_conn *conn, enum grpc_drain why, void *ctx);
+    void *ctx;
+};
+
+/* Starts connecting. The strings of options are copied. */
+struct grpc_conn *grpc_conn_open(struct env *env, struct loop *loop,
+                                 const struct grpc_conn_options *options);
+/* Ends every call with GRPC_CANCELED (no callback) and closes. Streams must still be freed by their
+ * owners. *conn becomes NULL; NULL is fine. Not from inside a callback of this connection. */
+void grpc_conn_close(struct grpc_conn **conn);
+/* Lets the connection take no further calls, as if the server had sent GOAWAY: on_draining() comes,
+ * and it is lost behind the last call. Only while it stands, and not from inside a callback of this
+ * connection. */
+void grpc_conn_drain(struct grpc_conn *conn);
+bool grpc_conn_is_lost(const struct grpc_conn *conn);
+bool grpc_conn_is_resolving(const struct grpc_conn *conn); /* waits for the DNS; safe on NULL */
+/* A call has timed out in silence, and the answer to the ping has not come: see above. */
+bool grpc_conn_is_silent(const struct grpc_conn *conn);
+
+struct grpc_metadata {
+    struct slice name;  /* lower case */
+    struct slice value; /* "-bin": raw bytes */
+};
+
+/* How a call ended. `message` is decoded text, borrowed until the callback returns. */
+struct grpc_result {
+    uint32_t status; /* an enum grpc_status, or what else the server sent */
+    const char *message;
+    /* True when the server cannot have seen the call (refused, connection lost before it left, or
+     * over its last stream): safe to send elsewhere. */
+    bool unseen;
+};
+
+/* ---- unary ------------------------------------------------------------------------------- */
+
+/* Exactly once. `reply` is empty unless status is GRPC_OK; borrowed until the callback returns.
+ * The call frees itself afterwards. */
+typedef void grpc_unary_fn(const struct grpc_result *result, struct slice reply, void *ctx);
+
+/* `path` "/etcdserverpb.KV/Range". `request` and metadata are copied. deadline: monotonic,
+ * UINT64_MAX for none. The returned stream is only good for grpc_stream_cancel() before the
+ * callback. */
+struct grpc_stream *grpc_unary(struct grpc_conn *conn, const char *path, struct slice request,
+                               const struct grpc_metadata *metadata, size_t metadata_count,
+                               mono_ns deadline, grpc_unary_fn *done, void *ctx);
+
+/* ---- streams ------------------------------------------------------------------------------ */
+
+struct grpc_stream_handler {
+    /* One message; the slice is borrowed until it returns. */
+    void (*message)(struct grpc_stream *stream, struct slice message, void *ctx);
+    /* Exactly once, nothing follows: the stream is then only good for grpc_stream_free(), which is
+     * allowed inside. */
+    void (*end)(struct grpc_stream *stream, const struct grpc_result *result, void *ctx);
+    /* May be NULL: room again after grpc_stream_writable() was false. */
+    void (*writable)(struct grpc_stream *stream, void *ctx);
+};
+
+struct grpc_stream *grpc_stream_open(struct grpc_conn *conn, const char *path,
+                                     const struct grpc_metadata *metadata, size_t metadata_count,
+                                     mono_ns deadline, const struct grpc_stream_handler *handler,
+                                     void *ctx);
+void grpc_stream_send(struct grpc_stream *stream, struct slice message); /* copied */
+void grpc_stream_close_send(struct grpc_stream *stream);                 /* half-close */
+bool grpc_stream_writable(struct grpc_stream *stream);
+/* While paused no message() comes, and the server runs into our window. */
+void grpc_stream_pause(struct grpc_stream *stream, bool paused);
+/* Resets it; the end (GRPC_CANCELED) comes from the loop. */
+void grpc_stream_cancel(struct grpc_stream *stream);
+/* Cancels when it has not ended; no callback comes any more. NULLs; NULL is fine. */
+void grpc_stream_free(struct grpc_stream **stream);
+
+#endif

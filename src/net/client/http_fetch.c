@@ -1,0 +1,215 @@
+#include "net/client/http_fetch.h"
+
+#include "base/mem.h"
+
+struct http_fetch {
+    struct http_client *client;
+    struct loop *loop;
+    struct arena arena;                /* of what the options point to */
+    struct http_fetch_options options; /* with url and target of the latest redirect */
+    struct http_call *call;            /* NULL: none, the timer will tell */
+    struct timer timer;
+    mono_ns head_at; /* UINT64_MAX: never */
+    mono_ns total_at;
+    struct buf body;
+    unsigned status;
+    unsigned redirects;
+    struct http_fetch_answer refusal; /* what the timer tells when there is no call */
+    bool is_telling;
+};
+
+static const char *copy(struct arena *arena, const char *text)
+{
+    return arena_strndup(arena, text, strlen(text));
+}
+
+static struct slice copy_slice(struct arena *arena, struct slice text)
+{
+    return text.data == NULL ? text : slice_of(arena_dup(arena, text.data, text.len), text.len);
+}
+
+static void fetch_free(struct http_fetch *fetch)
+{
+    timer_stop(fetch->loop, &fetch->timer);
+    http_call_cancel(&fetch->call);
+    buf_fini(&fetch->body);
+    arena_fini(&fetch->arena);
+    mem_free(fetch);
+}
+
+static void tell(struct http_fetch *fetch, const struct http_fetch_answer *answer)
+{
+    fetch->is_telling = true;
+    fetch->options.done(fetch, answer, fetch->options.ctx);
+    fetch_free(fetch);
+}
+
+/* Told from the timer, so that done() never runs while an answer is being read or a call made. */
+static void refuse(struct http_fetch *fetch, enum err err, const char *why)
+{
+    http_call_cancel(&fetch->call);
+    fetch->refusal = (struct http_fetch_answer){.err = err, .why = why};
+    timer_start(fetch->loop, &fetch->timer, loop_now(fetch->loop));
+}
+
+/* ---- redirects ------------------------------------------------------------------------------- */
+
+/* Takes "http://host:port/path?query#fragment" apart, or "/path?query" of the same server. */
+static void point_to(struct http_fetch *fetch, struct slice location)
+{
+    struct http_fetch_options *options = &fetch->options;
+    const char *text = arena_strndup(&fetch->arena, (const char *)location.data, location.len);
+    const char *host = strstr(text, "://");
+    const char *target = text;
+    if (host != NULL && text[0] != '/') {
+        target = host + 3 + strcspn(host + 3, "/?#");
+        options->url = arena_strndup(&fetch->arena, text, (size_t)(target - text));
+    } else if (text[0] != '/') {
+        options->url = text; /* no such server: the call says so */
+        target = "/";
+    }
+    options->target = arena_printf(&fetch->arena, "%s%.*s", target[0] == '/' ? "" : "/",
+                                   (int)strcspn(target, "#"), target);
+}
+
+static void ask(struct http_fetch *fetch);
+
+static bool is_redirect(const struct http_fetch *fetch)
+{
+    return fetch->status / 100 == 3;
+}
+
+static void redirect(struct http_fetch *fetch)
+{
+    struct slice location;
+    if (!http_call_field(fetch->call, "Location", &location) || location.len == 0) {
+        refuse(fetch, ERR_INVALID, "location header not set");
+    } else if (++fetch->redirects > HTTP_FETCH_REDIRECTS_MAX) {
+        refuse(fetch, ERR_INVALID, "client: too many redirects");
+    } else {
+        point_to(fetch, location);
+        ask(fetch);
+    }
+}
+
+/* ---- the call -------------------------------------------------------------------------------- */
+
+static void on_head(struct http_call *call, unsigned status, void *ctx)
+{
+    struct http_fetch *fetch = ctx;
+    UNUSED(call);
+    fetch->status = status;
+    if (!is_redirect(fetch)) {
+        timer_stop(fetch->loop, &fetch->timer);
+    }
+}
+
+static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+{
+    struct http_fetch *fetch = ctx;
+    UNUSED(call);
+    if (bytes.len > fetch->options.answer_max - fetch->body.len) {
+        refuse(fetch, ERR_TOO_LARGE, "the HTTP response body exceeds the size limit");
+    } else {
+        buf_append_slice(&fetch->body, bytes);
+    }
+}
+
+static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
+{
+    struct http_fetch *fetch = ctx;
+    UNUSED(call);
+    if (err == ERR_OK && is_redirect(fetch)) {
+        redirect(fetch);
+        return;
+    }
+    const struct http_fetch_answer answer = {
+        .err = err, .why = why, .status = fetch->status, .body = buf_slice(&fetch->body)};
+    tell(fetch, &answer);
+}
+
+static void on_timer(struct timer *timer)
+{
+    struct http_fetch *fetch = CONTAINER_OF(timer, struct http_fetch, timer);
+    if (fetch->call != NULL) {
+        http_call_cancel(&fetch->call);
+        fetch->refusal = (struct http_fetch_answer){.err = ERR_TIMEOUT, .why = HTTP_FETCH_SILENT};
+    }
+    tell(fetch, &fetch->refusal);
+}
+
+static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
+
+static void ask(struct http_fetch *fetch)
+{
+    const struct http_fetch_options *options = &fetch->options;
+    mono_ns now = loop_now(fetch->loop);
+    if (fetch->total_at <= now) {
+        refuse(fetch, ERR_TIMEOUT, HTTP_FETCH_LATE);
+        return;
+    }
+    if (options->sends != NULL) {
+        struct buf url = {0};
+        buf_printf(&url, "%s%s", options->url, options->target);
+        options->sends(buf_cstr(&url), options->ctx);
+        buf_fini(&url);
+    }
+    struct http_call_options call = {
+        .url = options->url,
+        .method = options->method,
+        .path = options->target,
+        .fields = options->fields,
+        .field_count = options->field_count,
+        .body = options->body,
+        .connect_ns = options->connect_ns,
+        .total_ns = fetch->total_at == UINT64_MAX ? 0 : fetch->total_at - now,
+        .handler = &handler,
+        .ctx = fetch,
+    };
+    fetch->status = 0;
+    buf_reset(&fetch->body);
+    fetch->call = http_call_start(fetch->client, &call);
+    if (fetch->head_at != UINT64_MAX) {
+        timer_start(fetch->loop, &fetch->timer, fetch->head_at);
+    }
+}
+
+struct http_fetch *http_fetch_start(struct http_client *client,
+                                    const struct http_fetch_options *options)
+{
+    struct http_fetch *fetch = NEW(struct http_fetch);
+    struct arena *arena = &fetch->arena;
+    fetch->client = client;
+    fetch->loop = http_client_loop(client);
+    fetch->options = *options;
+    arena_init(arena);
+    timer_init(&fetch->timer, on_timer);
+    struct http_field *fields = arena_alloc(arena, options->field_count * sizeof(*fields));
+    for (size_t i = 0; i < options->field_count; i++) {
+        fields[i] = (struct http_field){copy_slice(arena, options->fields[i].name),
+                                        copy_slice(arena, options->fields[i].value)};
+    }
+    fetch->options.fields = fields;
+    fetch->options.url = copy(arena, options->url);
+    fetch->options.method = copy(arena, options->method);
+    fetch->options.target = copy(arena, options->target);
+    fetch->options.body = copy_slice(arena, options->body);
+    mono_ns now = loop_now(fetch->loop);
+    fetch->head_at = options->head_ns == 0 ? UINT64_MAX : now + options->head_ns;
+    fetch->total_at = options->total_ns == 0 ? UINT64_MAX : now + options->total_ns;
+    ask(fetch);
+    return fetch;
+}
+
+void http_fetch_cancel(struct http_fetch **fetch)
+{
+    if (*fetch != NULL && !(*fetch)->is_telling) {
+        fetch_free(*fetch);
+    }
+    *fetch = NULL;
+}
+
+bool http_fetch_field(const struct http_fetch *fetch, const char *name, struct slice *out)
+{
+    return fetch->call != NULL && http_call_field(fetch->call, name, out);
+}

@@ -1,0 +1,224 @@
+#include "net/server/admission.h"
+
+#include "base/mem.h"
+
+#include <inttypes.h>
+
+/* Memory is measured again after so long, or when a 64th of the ceiling may have been taken. */
+#define MEASURE_NS (10 * NS_PER_MS)
+#define MEASURE_PARTS 64
+/* Memory of a request under way, in multiples of its bytes: as a log entry, and on its way to the disk. */
+#define REQUEST_COST 2
+/* Tenths of the ceiling from which on free pages of the heap are given back to the system. That
+ * takes time: at most a hundredth of all. */
+#define TRIM_TENTHS 7
+#define TRIM_REST 100
+#define TRIM_LEAST_NS (200 * NS_PER_MS)
+/* Between two lines of the log. */
+#define SAY_NS (10 * NS_PER_SEC)
+
+enum limit {
+    LIMIT_REQUESTS,
+    LIMIT_MEMORY,
+    LIMIT_COUNT,
+};
+
+struct admission {
+    struct admission_options options;
+    uint64_t held;     /* bytes of all requests under way */
+    uint64_t measured; /* bytes of memory */
+    uint64_t taken;    /* since then */
+    mono_ns measured_at;
+    mono_ns trim_at;
+    mono_ns said_at[LIMIT_COUNT];        /* 0: never */
+    uint64_t unsaid[LIMIT_COUNT];        /* refused since */
+    struct metric *refused[LIMIT_COUNT]; /* NULL without metrics */
+    struct metric *held_gauge;
+    struct metric *memory_gauge;
+};
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static bool has_ceiling(const struct admission *admission)
+{
+    return admission->options.memory_max > 0 && admission->options.memory != NULL;
+}
+
+static void measure(struct admission *admission, mono_ns now)
+{
+    const struct admission_options *options = &admission->options;
+    admission->measured = options->memory();
+    if (admission->measured >= options->memory_max / 10 * TRIM_TENTHS &&
+        now >= admission->trim_at) {
+        uint64_t began = loop_turn_ns(options->loop);
+        mem_trim();
+        uint64_t rest = (loop_turn_ns(options->loop) - began) * TRIM_REST;
+        admission->trim_at = now + (rest > TRIM_LEAST_NS ? rest : TRIM_LEAST_NS);
+        admission->measured = options->memory();
+    }
+    admission->measured_at = now;
+    admission->taken = 0;
+}
+
+static uint64_t memory_now(struct admission *admission)
+{
+    mono_ns now = loop_now(admission->options.loop);
+    if (admission->measured_at == 0 || now - admission->measured_at >= MEASURE_NS ||
+        admission->taken >= admission->options.memory_max / MEASURE_PARTS) {
+        measure(admission, now);
+    }
+    return admission->measured + admission->taken + REQUEST_COST * admission->held;
+}
+
+/* ---- refusals -------------------------------------------------------------------------------- */
+
+/* How much of a limit the class may use up. */
+static uint64_t share(uint64_t limit, enum admission_class class)
+{
+    switch (class) {
+    case ADMISSION_VITAL:
+        return UINT64_MAX;
+    case ADMISSION_WRITE:
+        return limit;
+    case ADMISSION_READ:
+        return limit / 10 * 9;
+    case ADMISSION_BULK:
+        return limit / 10 * 8;
+    }
+    UNREACHABLE();
+}
+
+/* Counts it, and says so now and then. */
+static void refused(struct admission *admission, enum limit limit, uint64_t used, uint64_t max)
+{
+    static const char *const messages[LIMIT_COUNT] = {
+        [LIMIT_REQUESTS] = "rejecting requests: the in-flight request size limit is reached",
+        [LIMIT_MEMORY] = "rejecting requests: memory usage is near the limit",
+    };
+    mono_ns now = loop_now(admission->options.loop);
+    admission->unsaid[limit]++;
+    if (admission->refused[limit] != NULL) {
+        metric_add(admission->refused[limit], 1);
+    }
+    if (admission->said_at[limit] != 0 && now - admission->said_at[limit] < SAY_NS) {
+        return;
+    }
+    LOG_WARN(admission->options.log, messages[limit], log_u64("used-bytes", used),
+             log_u64("limit-bytes", max), log_u64("refused", admission->unsaid[limit]));
+    admission->said_at[limit] = now;
+    admission->unsaid[limit] = 0;
+}
+
+bool admission_is_short(struct admission *admission)
+{
+    return admission != NULL && has_ceiling(admission) &&
+           memory_now(admission) >= share(admission->options.memory_max, ADMISSION_READ);
+}
+
+bool admission_has_memory(struct admission *admission, enum admission_class class,
+                          struct errbuf *why)
+{
+    if (admission == NULL || !has_ceiling(admission) || class == ADMISSION_VITAL) {
+        return true;
+    }
+    uint64_t max = admission->options.memory_max;
+    uint64_t used = memory_now(admission);
+    if (used < share(max, class)) {
+        return true;
+    }
+    refused(admission, LIMIT_MEMORY, used, max);
+    errf(why, ERR_TOO_LARGE,
+         "etcdserver: memory is short: %" PRIu64
+         " bytes are in use or reserved, and the limit for this type of request is %" PRIu64
+         " (--max-memory-bytes=%" PRIu64 ")",
+         used, share(max, class), max);
+    return false;
+}
+
+bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,
+                    uint64_t bytes, struct errbuf *why)
+{
+    if (admission == NULL) {
+        return true;
+    }
+    ASSERT(admission->held >= old);
+    class = bytes >= ADMISSION_REQUEST_BULK ? ADMISSION_BULK : class;
+    uint64_t max = admission->options.requests_max;
+    uint64_t held = admission->held - old + bytes;
+    if (bytes > old && held > share(max, class)) {
+        refused(admission, LIMIT_REQUESTS, admission->held, max);
+        errf(why, ERR_TOO_LARGE,
+             "etcdserver: too many requests: %" PRIu64
+             " bytes are in flight, and the limit for this type of request is %" PRIu64
+             " (--max-request-bytes-in-flight=%" PRIu64 ")",
+             admission->held, share(max, class), max);
+        return false;
+    }
+    if (bytes > old && !admission_has_memory(admission, class, why)) {
+        return false;
+    }
+    admission->held = held;
+    return true;
+}
+
+void admission_release(struct admission *admission, uint64_t bytes)
+{
+    if (admission != NULL) {
+        ASSERT(admission->held >= bytes);
+        admission->held -= bytes;
+    }
+}
+
+void admission_took(struct admission *admission, uint64_t bytes)
+{
+    if (admission != NULL) {
+        admission->taken += bytes;
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void collect(void *ctx)
+{
+    struct admission *admission = ctx;
+    const struct admission_options *options = &admission->options;
+    metric_set(admission->held_gauge, (double)admission->held);
+    metric_set(admission->memory_gauge, options->memory == NULL ? 0 : (double)options->memory());
+}
+
+static void series_add(struct admission *admission, struct metrics *metrics)
+{
+    static const char *const limits[LIMIT_COUNT] = {
+        [LIMIT_REQUESTS] = "limit=\"request_bytes\"", [LIMIT_MEMORY] = "limit=\"memory\""};
+    for (size_t i = 0; i < LIMIT_COUNT; i++) {
+        admission->refused[i] = metrics_counter(
+            metrics, "etcdc_server_refused_total",
+            "The total number of requests and watchers refused because a limit was reached.",
+            limits[i]);
+    }
+    admission->held_gauge = metrics_gauge(metrics, "etcdc_server_request_bytes_in_flight",
+                                          "Total size of in-flight client requests, in bytes.", "");
+    admission->memory_gauge = metrics_gauge(
+        metrics, "etcdc_server_memory_bytes",
+        "Memory counted against --max-memory-bytes, excluding pages of the database file.", "");
+    metrics_on_collect(metrics, collect, admission);
+}
+
+struct admission *admission_new(const struct admission_options *options)
+{
+    struct admission *admission = NEW(struct admission);
+    admission->options = *options;
+    if (options->metrics != NULL) {
+        series_add(admission, options->metrics);
+    }
+    return admission;
+}
+
+void admission_free(struct admission **admission)
+{
+    if (*admission != NULL) {
+        ASSERT((*admission)->held == 0);
+        mem_free(*admission);
+        *admission = NULL;
+    }
+}

@@ -1,0 +1,63 @@
+/* Overload protection: limits the bytes of requests that all clients together may have under way,
+ * and the memory of the process.
+ *
+ * What is asked for belongs to a class, and each class may use up a part of either limit, so that
+ * those that keep the cluster alive go on when the others are refused:
+ *
+ *   VITAL   all, and never refused: renewals, revocations, deletions, compaction, maintenance
+ *   WRITE   all: small writes
+ *   READ    9/10: reads, new watchers
+ *   BULK    8/10: large requests and large replies
+ *
+ * Messages of other members do not come by here at all.
+ *
+ * Memory is what the process has to itself: pages of the database file, which the system takes back
+ * when it needs them, are not counted. It is measured when it may have grown, and to it is added
+ * what the requests under way may still come to.
+ *
+ * Ownership: the loop, the log and the metrics are borrowed. All functions but admission_new() take
+ *            NULL for no limits.
+ * Threads:   loop thread only. */
+#ifndef NET_ADMISSION_H
+#define NET_ADMISSION_H
+
+#include "base/log.h"
+#include "base/metrics.h"
+#include "codec/proto/method_spec.h"
+#include "env/loop.h"
+
+/* A request from here on is BULK, whatever it asks for. */
+#define ADMISSION_REQUEST_BULK ((uint64_t)64 * 1024)
+/* A reply of this size or larger is BULK, too. */
+#define ADMISSION_REPLY_BULK ((uint64_t)1024 * 1024)
+
+struct admission_options {
+    struct loop *loop;
+    const struct log *log;    /* may be NULL */
+    struct metrics *metrics;  /* gets the series; may be NULL */
+    uint64_t requests_max;    /* bytes; --max-request-bytes-in-flight */
+    uint64_t memory_max;      /* bytes; --max-memory-bytes; 0: no ceiling */
+    uint64_t (*memory)(void); /* bytes that the process has to itself; NULL: no ceiling */
+};
+
+struct admission;
+struct admission *admission_new(const struct admission_options *options);
+void admission_free(struct admission **admission); /* nothing is taken; safe on NULL */
+
+/* A request that holds `old` bytes is to hold `bytes`. False: it is refused, `why` has the sentence for
+ * its client, and it holds what it held. Less is never refused. */
+bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,
+                    uint64_t bytes, struct errbuf *why);
+
+/* The request is over. */
+void admission_release(struct admission *admission, uint64_t bytes);
+
+/* Something that takes memory and is no request: is there any for its class? */
+bool admission_has_memory(struct admission *admission, enum admission_class class,
+                          struct errbuf *why);
+/* Memory is short for READ: nothing is refused by asking. */
+bool admission_is_short(struct admission *admission);
+/* Notes that a request took `bytes` of memory: they count until memory is next measured. */
+void admission_took(struct admission *admission, uint64_t bytes);
+
+#endif

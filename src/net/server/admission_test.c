@@ -1,0 +1,155 @@
+#include "net/server/admission.h"
+
+#include "env/sim/sim.h"
+
+#include "unit.h"
+
+#define MIB ((uint64_t)1 << 20)
+
+struct world {
+    struct env *env;
+    struct loop *loop;
+    struct admission *admission;
+};
+
+static uint64_t memory; /* what the process is said to have */
+static unsigned measured;
+
+static uint64_t memory_used(void)
+{
+    measured++;
+    return memory;
+}
+
+static struct world world_new(uint64_t requests_max, uint64_t memory_max)
+{
+    struct world world = {.env = sim_env_new(1, NULL)};
+    world.loop = loop_new(world.env);
+    struct admission_options options = {
+        .loop = world.loop,
+        .requests_max = requests_max,
+        .memory_max = memory_max,
+        .memory = memory_used,
+    };
+    memory = 0;
+    measured = 0;
+    world.admission = admission_new(&options);
+    return world;
+}
+
+static void world_fini(struct world *world)
+{
+    admission_free(&world->admission);
+    loop_free(&world->loop);
+    sim_env_free(&world->env);
+}
+
+static void on_timer(struct timer *timer)
+{
+    UNUSED(timer);
+}
+
+static void wait_ms(struct world *world, uint64_t ms)
+{
+    struct timer timer;
+    timer_init(&timer, on_timer);
+    timer_start(world->loop, &timer, loop_now(world->loop) + ms * NS_PER_MS);
+    while (timer_running(&timer)) {
+        loop_turn(world->loop, true);
+    }
+}
+
+static bool has_memory(struct world *world, enum admission_class class)
+{
+    struct errbuf why;
+    return admission_has_memory(world->admission, class, &why);
+}
+
+TEST(admission, each_class_may_use_up_its_part_of_the_bytes_in_flight)
+{
+    struct world world = world_new(1000000, 0);
+    struct errbuf why;
+    assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 60000, &why));
+    uint64_t held = 60000;
+    while (admission_hold(world.admission, ADMISSION_READ, 0, 60000, &why)) {
+        held += 60000;
+    }
+    assert_int_equal(held, 900000);
+    assert_string_equal(
+        why.text, "etcdserver: too many requests: 900000 bytes are in flight, and the limit for "
+                  "this type of request is 900000 (--max-request-bytes-in-flight=1000000)");
+    assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, ADMISSION_REQUEST_BULK, &why));
+    assert_true(admission_hold(world.admission, ADMISSION_WRITE, 0, 60000, &why));
+    assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, 60000, &why));
+    assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 60000, &why));
+    /* What holds less than before is never refused. */
+    assert_true(admission_hold(world.admission, ADMISSION_READ, 60000, 59999, &why));
+    admission_release(world.admission, held + 60000 + 59999);
+    world_fini(&world);
+}
+
+TEST(admission, large_requests_are_refused_first_when_memory_is_short)
+{
+    struct world world = world_new(UINT64_MAX, 1000 * MIB);
+    static const struct {
+        uint64_t memory;
+        bool bulk;
+        bool read;
+        bool write;
+    } cases[] = {
+        {799 * MIB, true, true, true},   {800 * MIB, false, true, true},
+        {899 * MIB, false, true, true},  {900 * MIB, false, false, true},
+        {999 * MIB, false, false, true}, {1000 * MIB, false, false, false},
+        {100 * MIB, true, true, true},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        memory = cases[i].memory;
+        wait_ms(&world, 11);
+        assert_int_equal(has_memory(&world, ADMISSION_BULK), cases[i].bulk);
+        assert_int_equal(has_memory(&world, ADMISSION_READ), cases[i].read);
+        assert_int_equal(has_memory(&world, ADMISSION_WRITE), cases[i].write);
+        assert_true(has_memory(&world, ADMISSION_VITAL));
+        assert_int_equal(admission_is_short(world.admission), !cases[i].read);
+    }
+    world_fini(&world);
+}
+
+TEST(admission, what_was_taken_counts_before_memory_is_measured_again)
+{
+    struct world world = world_new(UINT64_MAX, 1000 * MIB);
+    struct errbuf why;
+    memory = 500 * MIB;
+    assert_true(has_memory(&world, ADMISSION_BULK));
+    /* A request counts twice, since it will be copied: 500 + 2 * 149 are below 800. */
+    for (unsigned i = 0; i < 150; i++) {
+        assert_true(admission_hold(world.admission, ADMISSION_BULK, 0, MIB, &why));
+    }
+    assert_false(admission_hold(world.admission, ADMISSION_BULK, 0, MIB, &why));
+    assert_string_equal(
+        why.text, "etcdserver: memory is short: 838860800 bytes are in use or reserved, and the "
+                  "limit for this type of request is 838860800 (--max-memory-bytes=1048576000)");
+    admission_release(world.admission, 150 * MIB);
+    assert_int_equal(measured, 1);
+    admission_took(world.admission, 15 * MIB);
+    assert_true(has_memory(&world, ADMISSION_BULK));
+    assert_int_equal(measured, 1);
+    admission_took(world.admission, MIB);
+    assert_true(has_memory(&world, ADMISSION_BULK));
+    assert_int_equal(measured, 2);
+    world_fini(&world);
+}
+
+TEST(admission, without_limits_nothing_is_refused_or_measured)
+{
+    struct world world = world_new(UINT64_MAX, 0);
+    struct errbuf why;
+    memory = UINT64_MAX;
+    assert_true(admission_hold(world.admission, ADMISSION_BULK, 0, MIB, &why));
+    assert_true(has_memory(&world, ADMISSION_BULK));
+    assert_false(admission_is_short(world.admission));
+    assert_int_equal(measured, 0);
+    admission_release(world.admission, MIB);
+    assert_true(admission_hold(NULL, ADMISSION_BULK, 0, MIB, &why));
+    assert_true(admission_has_memory(NULL, ADMISSION_BULK, &why));
+    world_fini(&world);
+}

@@ -1,0 +1,375 @@
+/* Requests that are no gRPC calls, on streams of HTTP/2: what browsers and curl send over TLS.
+ *
+ * The stream is a grpc_call, whose queues and limits count for them too: a connection's streams, what it
+ * holds of unfinished bodies, how many requests run at once, and how much of their answers waits. Its
+ * `request` is there from the end of the header block until the answer is complete. */
+#include "base/mem.h"
+#include "net/server/grpc_call_priv.h"
+#include "net/server/http_request_priv.h"
+
+#define ANSWER_FIELDS_MAX 67 /* the handler's, and :status, content-length, date */
+
+static const struct http_wire wire;
+
+bool http__web_is_here(const struct http_conn *conn)
+{
+    const struct http_options *options = &conn->server->options;
+    return options->on_request != NULL && (conn->is_secure || options->has_plain_web);
+}
+
+/* ---- answers ----------------------------------------------------------------------------- */
+
+static struct slice lower(struct arena *arena, struct slice name)
+{
+    uint8_t *out = arena_dup(arena, name.data, name.len);
+    for (size_t i = 0; i < name.len; i++) {
+        out[i] |= out[i] >= 'A' && out[i] <= 'Z' ? 0x20 : 0;
+    }
+    return slice_of(out, name.len);
+}
+
+/* Line breaks become blanks, as over HTTP/1. */
+static struct slice one_line(struct arena *arena, struct slice value)
+{
+    uint8_t *out = arena_dup(arena, value.data, value.len);
+    for (size_t i = 0; i < value.len; i++) {
+        out[i] = out[i] == '\r' || out[i] == '\n' || out[i] == 0 ? ' ' : out[i];
+    }
+    return slice_of(out, value.len);
+}
+
+static void wire_head(struct http_request *request, const struct http_answer *answer)
+{
+    struct grpc_call *call = request->call;
+    struct arena *arena = &call->arena;
+    struct h2_field fields[ANSWER_FIELDS_MAX];
+    size_t count = 0;
+    char *date = arena_alloc(arena, HTTP1_DATE_TEXT);
+    ASSERT(answer->field_count + 3 <= ANSWER_FIELDS_MAX);
+    fields[count++] = (struct h2_field){
+        .name = SLICE(":status"), .value = slice_str(arena_printf(arena, "%u", answer->status))};
+    for (size_t i = 0; i < answer->field_count; i++) {
+        fields[count++] = (struct h2_field){.name = lower(arena, answer->fields[i].name),
+                                            .value = one_line(arena, answer->fields[i].value)};
+    }
+    if (answer->has_body && answer->is_whole) {
+        char *text = arena_printf(arena, "%llu", (unsigned long long)answer->body_len);
+        fields[count++] = (struct h2_field){
+            .name = SLICE("content-length"), .value = slice_str(text), .is_passing = true};
+    }
+    http1_date(env_now_wall(request->server->env) / (int64_t)NS_PER_SEC, date);
+    fields[count++] = (struct h2_field){.name = SLICE("date"), .value = slice_str(date)};
+    bool has_body =
+        answer->has_body && !request->is_head && !(answer->is_whole && answer->body_len == 0);
+    call->headers_sent = true;
+    call->conn->has_sent = true;
+    h2_respond(call->conn->h2, call->id, fields, count, has_body);
+    stream_touch(&call->conn->stream);
+}
+
+static void wire_body(struct http_request *request, struct slice bytes)
+{
+    struct grpc_call *call = request->call;
+    if (call->body.len == 0) {
+        request->moved_at = loop_now(call->server->loop);
+    }
+    outq_append(&call->body, bytes.data, bytes.len);
+    grpc_call__queued_update(call);
+    h2_resume(call->conn->h2, call->id);
+    stream_touch(&call->conn->stream);
+}
+
+static void wire_end(struct http_request *request, bool is_whole)
+{
+    struct grpc_call *call = request->call;
+    bool is_there = http__can_write(request);
+    ASSERT(call->request == request && call->has_handler);
+    call->request = NULL;
+    call->has_handler = false;
+    buf_fini(&request->held);
+    http__request_free(request);
+    grpc_call__run_end(call);
+    if (is_there) {
+        grpc_call__hold(call, 0);
+        call->is_finished = true;
+        if (is_whole) {
+            h2_resume(call->conn->h2, call->id);
+        } else {
+            h2_reset(call->conn->h2, call->id, H2_INTERNAL_ERROR);
+        }
+        stream_touch(&call->conn->stream);
+    }
+    outq_owner_unref(&call->owner);
+}
+
+static bool wire_is_writable(struct http_request *request)
+{
+    return grpc_call_writable(request->call);
+}
+
+static bool wire_is_stuck(const struct http_request *request, uint64_t ns)
+{
+    return request->call->body.len > 0 && loop_now(request->server->loop) >= request->moved_at + ns;
+}
+
+/* What came meanwhile is handed over in the output phase. */
+static void wire_resume(struct http_request *request)
+{
+    struct grpc_call *call = request->call;
+    if (list_empty(&call->notify_link)) {
+        list_add_tail(&call->conn->notify, &call->notify_link);
+    }
+    stream_touch(&call->conn->stream);
+}
+
+static const struct http_wire wire = {
+    .head = wire_head,
+    .body = wire_body,
+    .end = wire_end,
+    .is_writable = wire_is_writable,
+    .is_stuck = wire_is_stuck,
+    .resume = wire_resume,
+};
+
+/* ---- requests ---------------------------------------------------------------------------- */
+
+/* The request is the handler's from here on. */
+static struct http_request *hand_over(struct grpc_call *call)
+{
+    ASSERT(!call->has_handler);
+    call->has_handler = true;
+    outq_owner_ref(&call->owner);
+    return call->request;
+}
+
+void http__web_run(struct grpc_call *call)
+{
+    const struct http_options *options = &call->server->options;
+    grpc_call__run_begin(call);
+    call->conn->use.all.requests++;
+    options->on_request(hand_over(call), options->ctx);
+}
+
+static void answer_refusal(struct grpc_call *call)
+{
+    struct http_field type = {SLICE("Content-Type"), SLICE("application/json")};
+    struct http_request *request = hand_over(call);
+    if (request->refusal[0] == 0) {
+        http_reply_error(request, 413, "Request Entity Too Large");
+    } else {
+        http_reply(request, 429, &type, 1, slice_str(request->refusal));
+    }
+}
+
+/* Refuses a request with 429 and `json`, or with 413 when it is "". The answer waits for the end of
+ * the body, which is dropped: curl up to 7.88 loses one that comes sooner. */
+static void refuse(struct grpc_call *call, const char *json)
+{
+    struct http_request *request = call->request;
+    request->refusal = arena_strndup(&request->arena, json, strlen(json));
+    buf_fini(&request->held);
+    grpc_call__hold(call, 0);
+    admission_release(call->server->options.admission, call->admitted);
+    call->admitted = 0;
+}
+
+static void refuse_large(struct grpc_call *call)
+{
+    const char *json = call->server->options.body_refusal;
+    refuse(call, json == NULL ? "" : json);
+}
+
+static void refuse_busy(struct grpc_call *call, const char *why)
+{
+    struct buf json = {0};
+    http__busy_text(&json, why);
+    refuse(call, buf_cstr(&json));
+    buf_fini(&json);
+}
+
+/* Sets the fields as HTTP/1 would have brought them: what gRPC takes apart is put together
+ * again. */
+static void fields_set(struct http_request *request, struct grpc_call *call)
+{
+    struct http1_field *fields =
+        arena_alloc(&call->arena, (call->field_count + 2) * sizeof(*fields));
+    size_t count = 0;
+    for (size_t i = 0; i < call->field_count; i++) {
+        bool is_host = slice_eq_str(call->fields[i].name, ":authority");
+        fields[count++] = (struct http1_field){
+            .name = is_host ? SLICE("Host") : call->fields[i].name, .value = call->fields[i].value};
+    }
+    if (call->bad_type.len > 0) {
+        fields[count++] =
+            (struct http1_field){.name = SLICE("Content-Type"), .value = call->bad_type};
+    }
+    if (call->timeout.len > 0) {
+        fields[count++] =
+            (struct http1_field){.name = SLICE("Grpc-Timeout"), .value = call->timeout};
+    }
+    request->fields = fields;
+    request->field_count = count;
+}
+
+static uint64_t announced_len(const struct http_request *request)
+{
+    struct slice text;
+    uint64_t len = 0;
+    return http_header(request, "Content-Length", &text) && slice_to_u64(text, &len) == ERR_OK ? len
+                                                                                               : 0;
+}
+
+void http__web_open(struct grpc_call *call)
+{
+    const struct http_options *options = &call->server->options;
+    struct http_request *request = http__request_new(call->conn, &wire);
+    request->call = call;
+    request->method = call->bad_method.len > 0 ? call->bad_method : SLICE("POST");
+    request->target = call->path;
+    request->is_head = slice_eq_str(request->method, "HEAD");
+    fields_set(request, call);
+    if (http__request_has_secret(request)) {
+        grpc_call__has_secret(call);
+    }
+    call->request = request;
+    call->is_web = true;
+    call->stage = CALL_OPEN;
+    call->deadline = UINT64_MAX; /* the handler reads Grpc-Timeout itself */
+    uint64_t max = options->http_body_max;
+    bool is_early = options->is_early != NULL && options->is_early(request, options->ctx);
+    max = is_early && options->early_body_max > max ? options->early_body_max : max;
+    if (announced_len(request) > max) {
+        refuse_large(call);
+    } else if (is_early) {
+        request->is_open = true;
+        http__web_run(call);
+    }
+}
+
+/* ---- bodies ------------------------------------------------------------------------------ */
+
+/* Passes a piece of the body to the handler of the request, or what has gathered while it was
+ * paused. */
+static void pass(struct grpc_call *call, struct slice bytes, bool is_last)
+{
+    struct http_request *request = call->request;
+    request->is_open = !is_last;
+    if (request->on_body != NULL && (bytes.len > 0 || is_last)) {
+        request->on_body(request, bytes, is_last, request->body_ctx);
+    }
+}
+
+static void gather(struct grpc_call *call, struct slice bytes)
+{
+    struct http_request *request = call->request;
+    const struct http_options *options = &call->server->options;
+    struct errbuf why;
+    if (request->held.len + bytes.len > options->http_body_max) {
+        refuse_large(call);
+        return;
+    }
+    buf_append_slice(&request->held, bytes);
+    grpc_call__hold(call, request->held.len);
+    if (grpc_call__holds_too_much(call->conn)) {
+        refuse_busy(call, "too many unfinished requests on this connection");
+        return;
+    }
+    if (!admission_hold(options->admission, ADMISSION_VITAL, call->admitted, request->held.len,
+                        &why)) {
+        refuse_busy(call, why.text);
+        return;
+    }
+    call->admitted = request->held.len;
+}
+
+bool http__web_data(struct grpc_call *call, struct slice bytes)
+{
+    struct http_request *request = call->request;
+    if (request == NULL || request->is_gone) {
+        return true;
+    }
+    if (!call->has_handler) {
+        if (request->refusal == NULL) {
+            gather(call, bytes);
+        }
+        return true;
+    }
+    if (!request->is_input_paused && request->held.len == 0) {
+        pass(call, bytes, false);
+        return true;
+    }
+    buf_append_slice(&request->held, bytes); /* at most the stream's window */
+    call->unconsumed += bytes.len;
+    return false;
+}
+
+void http__web_end(struct grpc_call *call)
+{
+    struct http_request *request = call->request;
+    call->is_half_closed = true;
+    if (request == NULL || request->is_gone) {
+        return;
+    }
+    if (request->refusal != NULL) {
+        answer_refusal(call);
+    } else if (!call->has_handler) {
+        request->body = buf_slice(&request->held);
+        grpc_call__hold(call, 0);
+        grpc_call__run_in_turn(call, SLICE_EMPTY);
+    } else if (!request->is_input_paused && request->held.len == 0) {
+        pass(call, SLICE_EMPTY, true);
+    }
+}
+
+static void resume_input(struct grpc_call *call)
+{
+    struct http_request *request = call->request;
+    struct buf held = request->held;
+    size_t unconsumed = call->unconsumed;
+    request->held = (struct buf){0};
+    call->unconsumed = 0;
+    if (unconsumed > 0) {
+        h2_consume(call->conn->h2, call->id, unconsumed);
+    }
+    pass(call, buf_slice(&held), call->is_half_closed);
+    buf_fini(&held);
+}
+
+void http__web_notify(struct grpc_call *call)
+{
+    struct http_request *request = call->request;
+    outq_owner_ref(&call->owner); /* its handler may end it */
+    if (request != NULL && !request->is_gone && request->is_open && !request->is_input_paused &&
+        (request->held.len > 0 || call->is_half_closed)) {
+        resume_input(call);
+    }
+    if (call->request != NULL && call->wants_writable && grpc_call_queued(call) <= GRPC_SEND_LOW) {
+        call->wants_writable = false;
+        if (request->on_event != NULL) {
+            request->on_event(request, false, request->event_ctx);
+        }
+    }
+    outq_owner_unref(&call->owner);
+}
+
+void http__web_moved(struct grpc_call *call)
+{
+    call->request->moved_at = loop_now(call->server->loop);
+}
+
+void http__web_gone(struct grpc_call *call)
+{
+    struct http_request *request = call->request;
+    if (request == NULL) {
+        return;
+    }
+    request->conn = NULL;
+    if (call->has_handler) {
+        call->is_canceled = true;
+        http__request_gone(request);
+    } else {
+        call->request = NULL;
+        buf_fini(&request->held);
+        http__request_free(request);
+    }
+}

@@ -1,0 +1,580 @@
+/* Files become an SSL_CTX, and peers' certificates are judged by etcd's rules.
+ *
+ * Source: etcd's client/pkg/transport: TLSInfo.baseConfig, ServerConfig, tlsListener.acceptLoop
+ * (names and addresses of certificates). */
+#include "base/mem.h"
+#include "net/tls/tls_priv.h"
+
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+
+static bool has(const char *text)
+{
+    return text != NULL && text[0] != 0;
+}
+
+/* ---- what is in the files -------------------------------------------------------------------- */
+
+static void warn_of_caveat(const struct tls *tls, X509 *cert, const char *path, bool is_own)
+{
+    const char *caveat = tls__find_caveat(cert, is_own);
+    char subject[256];
+    if (caveat != NULL && tls->options.log != NULL) {
+        X509_NAME_oneline(X509_get_subject_name(cert), subject, sizeof(subject));
+        LOG_WARN(tls->options.log,
+                 "a configured certificate is validated more strictly than by upstream etcd, so "
+                 "TLS handshakes may fail",
+                 log_str("path", path), log_str("subject", subject), log_str("reason", caveat));
+    }
+}
+
+/* Returns the next certificate, or NULL. A CA file may use any label, as in upstream etcd. */
+static X509 *next_certificate(const struct tls *tls, enum tls_file file, struct slice *rest)
+{
+    struct buf der = {0};
+    struct slice label;
+    X509 *cert = NULL;
+    while (cert == NULL && tls__pem_next(rest, &label, &der)) {
+        bool is_labeled =
+            slice_eq_str(label, "CERTIFICATE") || slice_eq_str(label, "X509 CERTIFICATE");
+        cert = is_labeled || file == TLS_FILE_CA ? tls__parse_certificate(buf_slice(&der)) : NULL;
+        if (cert == NULL && is_labeled && tls->options.log != NULL) {
+            LOG_WARN(tls->options.log, "skipping a malformed certificate",
+                     log_str("path",
+                             file == TLS_FILE_CA ? tls->options.ca_file : tls->options.cert_file));
+        }
+    }
+    buf_fini(&der);
+    return cert;
+}
+
+/* ERR_INVALID when it has one. */
+static FALLIBLE check_nameless(X509 *cert, const char *path, struct errbuf *why)
+{
+    struct buf name = {0};
+    enum err err = ERR_OK;
+    if (!tls__common_name(cert, &name) || name.len > 0) {
+        bool has_any =
+            X509_NAME_get_index_by_NID(X509_get_subject_name(cert), NID_commonName, -1) >= 0;
+        err = has_any ? errf(why, ERR_INVALID, "cert has non empty Common Name (%.200s): %s",
+                             buf_cstr(&name), path)
+                      : ERR_OK;
+    }
+    buf_fini(&name);
+    return err;
+}
+
+static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
+{
+    const struct tls_options *options = &tls->options;
+    struct slice certs = buf_slice(&tls->files[TLS_FILE_CERT]);
+    X509 *cert = next_certificate(tls, TLS_FILE_CERT, &certs);
+    EVP_PKEY *key = tls__pem_key(buf_slice(&tls->files[TLS_FILE_KEY]));
+    enum err err = ERR_OK;
+    if (cert == NULL) {
+        err = errf(why, ERR_INVALID, "%s: tls: failed to find any PEM data in certificate input",
+                   options->cert_file);
+    } else if (key == NULL) {
+        err = errf(why, ERR_INVALID, "%s: tls: failed to find any PEM data in key input",
+                   options->key_file);
+    } else if (options->is_nameless && check_nameless(cert, options->cert_file, why) != ERR_OK) {
+        err = ERR_INVALID;
+    } else if (X509_check_private_key(cert, key) != 1) {
+        /* A context takes a key of another kind than the certificate's, for another certificate. */
+        err = errf(why, ERR_INVALID, "%s: tls: private key does not match public key",
+                   options->key_file);
+    } else if (SSL_CTX_use_certificate(context, cert) != 1 ||
+               SSL_CTX_use_PrivateKey(context, key) != 1) {
+        err = errf(why, ERR_INVALID, "%s: the certificate cannot be used: %s", options->cert_file,
+                   ERR_reason_error_string(ERR_peek_last_error()));
+    } else {
+        warn_of_caveat(tls, cert, options->cert_file, true);
+    }
+    X509_free(cert);
+    /* What follows leads from it to an authority. */
+    while (err == ERR_OK && (cert = next_certificate(tls, TLS_FILE_CERT, &certs)) != NULL) {
+        warn_of_caveat(tls, cert, options->cert_file, false);
+        SSL_CTX_add1_chain_cert(context, cert);
+        X509_free(cert);
+    }
+    EVP_PKEY_free(key);
+    return err;
+}
+
+/* Compatibility: a server starts without any, and then trusts no client. One that runs keeps those it has:
+ * the file is being written. */
+static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
+{
+    size_t count = 0;
+    X509_STORE *store = SSL_CTX_get_cert_store(context);
+    struct slice certs = buf_slice(&tls->files[TLS_FILE_CA]);
+    X509 *cert = NULL;
+    while ((cert = next_certificate(tls, TLS_FILE_CA, &certs)) != NULL) {
+        count++;
+        warn_of_caveat(tls, cert, tls->options.ca_file, false);
+        /* OpenSSL decodes the extensions on first use. Doing that now keeps concurrent handshakes from
+         * writing to the shared certificate. Verification reports an invalid extension later. */
+        if (X509_check_purpose(cert, -1, 0) != 1) {
+            ERR_clear_error();
+        }
+        X509_STORE_add_cert(store, cert);
+        if (tls->options.is_server) {
+            SSL_CTX_add_client_CA(context, cert); /* clients with several pick by these */
+        }
+        X509_free(cert);
+    }
+    return count > 0 || tls->context == NULL || !tls->is_ca_changed
+               ? ERR_OK
+               : errf(why, ERR_INVALID, "%s: the file contains no certificate",
+                      tls->options.ca_file);
+}
+
+/* ---- judging a peer's certificate ------------------------------------------------------------ */
+
+static bool has_common_name(X509 *cert, const struct tls_names *allowed)
+{
+    struct buf name = {0};
+    bool has = false;
+    if (tls__common_name(cert, &name)) {
+        for (size_t i = 0; i < allowed->count && !has; i++) {
+            has = slice_eq_str(buf_slice(&name), allowed->items[i]);
+        }
+    }
+    buf_fini(&name);
+    return has;
+}
+
+static bool is_for_any(X509 *cert, const struct tls_names *hosts)
+{
+    for (size_t i = 0; i < hosts->count; i++) {
+        if (tls__is_for(cert, hosts->items[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void tls__host_of(const char *address, char *out, size_t cap)
+{
+    const char *end = strrchr(address, ':');
+    const char *from = address[0] == '[' ? address + 1 : address;
+    size_t len = end == NULL ? strlen(from) : (size_t)(end - from);
+    len -= len > 0 && from[len - 1] == ']' ? 1 : 0;
+    len = len < cap ? len : cap - 1;
+    memcpy(out, from, len);
+    out[len] = 0;
+}
+
+/* A certificate without alternative names may come from anywhere. If only its DNS names can match,
+ * the result is true and the decision is left to the check of peer->unverified_names. */
+static bool fits_origin(X509 *cert, struct tls_peer *peer)
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    char host[160];
+    size_t asked = 0;
+    tls__host_of(peer->address, host, sizeof(host));
+    /* IP addresses come first, so that a cluster that is configured with them does not depend on DNS. */
+    bool fits = tls__is_address(host) && tls__is_for(cert, host);
+    for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        if (name->type == GEN_IPADD) {
+            asked++;
+        } else if (name->type == GEN_DNS) {
+            const char *text = (const char *)ASN1_STRING_get0_data(name->d.dNSName);
+            asked++;
+            size_t len = (size_t)ASN1_STRING_length(name->d.dNSName);
+            if (tls__is_address(host) && len > 0 && memchr(text, 0, len) == NULL) {
+                buf_append(&peer->unverified_names, text, len);
+                buf_append_byte(&peer->unverified_names, 0);
+            }
+        }
+    }
+    GENERAL_NAMES_free(names);
+    return fits || asked == 0 || peer->unverified_names.len > 0;
+}
+
+/* After the chain has been found good. */
+static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
+{
+    const struct tls_options *options = &peer->tls->options;
+    X509 *cert = X509_STORE_CTX_get0_cert(store);
+    STACK_OF(X509) *chain = X509_STORE_CTX_get0_untrusted(store);
+    if (options->allowed_cns.count > 0 && !has_common_name(cert, &options->allowed_cns)) {
+        return errf(&peer->why, ERR_PERM, "client certificate authentication failed");
+    }
+    if (options->allowed_hosts.count > 0 && !is_for_any(cert, &options->allowed_hosts)) {
+        return errf(&peer->why, ERR_PERM, "client certificate authentication failed");
+    }
+    if (options->checks_origin && !fits_origin(cert, peer)) {
+        return errf(&peer->why, ERR_PERM, TLS_WRONG_ORIGIN, peer->address);
+    }
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        if (tls__is_revoked(X509_STORE_CTX_get0_store(store), sk_X509_value(chain, i))) {
+            BIGNUM *serial =
+                ASN1_INTEGER_to_BN(X509_get_serialNumber(sk_X509_value(chain, i)), NULL);
+            char *text = BN_bn2hex(serial);
+            errf(&peer->why, ERR_PERM, "transport: certificate serial %s revoked", text);
+            OPENSSL_free(text);
+            BN_free(serial);
+            return ERR_PERM;
+        }
+    }
+    return ERR_OK;
+}
+
+static int verify(X509_STORE_CTX *store, void *ctx)
+{
+    UNUSED(ctx);
+    SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    struct tls_peer *peer = SSL_get_app_data(ssl);
+    if (peer->tls->options.trusts_any) {
+        X509_STORE_CTX_set_error(store, X509_V_OK);
+        return 1;
+    }
+    if (!tls__verify_chain(store, peer)) {
+        return 0;
+    }
+    if (peer->name != NULL && !tls__is_for(X509_STORE_CTX_get0_cert(store), peer->name)) {
+        X509_STORE_CTX_set_error(store, X509_V_ERR_HOSTNAME_MISMATCH);
+        return 0;
+    }
+    if (check_peer(store, peer) != ERR_OK) {
+        X509_STORE_CTX_set_error(store, X509_V_ERR_CERT_REJECTED); /* alert "bad certificate" */
+        return 0;
+    }
+    return 1;
+}
+
+/* ---- why a handshake failed ------------------------------------------------------------------ */
+
+static void reason_of_alert(int alert, struct errbuf *out)
+{
+    static const struct {
+        int alert;
+        const char *text;
+    } known[] = {
+        {SSL_AD_BAD_CERTIFICATE, "bad certificate"},
+        {SSL_AD_UNKNOWN_CA, "unknown certificate authority"},
+        {SSL_AD_CERTIFICATE_EXPIRED, "expired certificate"},
+        {SSL_AD_CERTIFICATE_REQUIRED, "certificate required"},
+        {SSL_AD_HANDSHAKE_FAILURE, "handshake failure"},
+        {SSL_AD_PROTOCOL_VERSION, "protocol version not supported"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++) {
+        if (known[i].alert == alert) {
+            errf(out, ERR_INVALID, "remote error: tls: %s", known[i].text);
+            return;
+        }
+    }
+    errf(out, ERR_INVALID, "remote error: tls: %s", SSL_alert_desc_string_long(alert));
+}
+
+static const char *reason_of_chain(long result)
+{
+    switch (result) {
+    case X509_V_ERR_CERT_HAS_EXPIRED:
+    case X509_V_ERR_CERT_NOT_YET_VALID:
+        return "x509: certificate has expired or is not yet valid";
+    case X509_V_ERR_HOSTNAME_MISMATCH:
+    case X509_V_ERR_IP_ADDRESS_MISMATCH:
+        return "x509: certificate is not valid for the requested address";
+    case TLS_ERR_NEGATIVE_SERIAL:
+        return "x509: negative serial number";
+    case X509_V_ERR_INVALID_PURPOSE:
+        return "x509: certificate specifies an incompatible key usage";
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
+    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
+    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
+    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
+        return "x509: certificate signed by unknown authority";
+    default:
+        return X509_verify_cert_error_string(result);
+    }
+}
+
+void tls__reason(SSL *ssl, const struct tls_peer *peer, struct errbuf *out)
+{
+    unsigned long code = ERR_peek_error();
+    int reason = ERR_GET_REASON(code);
+    long chain = SSL_get_verify_result(ssl);
+    if (peer->why.text[0] != 0) {
+        errf(out, ERR_PERM, "%s", peer->why.text);
+    } else if (chain != X509_V_OK && reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
+        errf(out, ERR_PERM, "tls: failed to verify certificate: %s", reason_of_chain(chain));
+    } else if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
+        errf(out, ERR_PERM, "tls: client didn't provide a certificate");
+    } else if (reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_HTTP_REQUEST ||
+               reason == SSL_R_HTTPS_PROXY_REQUEST || reason == SSL_R_UNEXPECTED_MESSAGE ||
+               reason == SSL_R_PACKET_LENGTH_TOO_LONG) {
+        errf(out, ERR_INVALID, "tls: first record does not look like a TLS handshake");
+    } else if (reason >= SSL_AD_REASON_OFFSET && reason < SSL_AD_REASON_OFFSET + 256) {
+        reason_of_alert(reason - SSL_AD_REASON_OFFSET, out);
+    } else {
+        const char *text = ERR_reason_error_string(code);
+        errf(out, ERR_INVALID, "tls: %s", text == NULL ? "the handshake failed" : text);
+    }
+}
+
+/* ---- the context ----------------------------------------------------------------------------- */
+
+static int version_of(const char *name, int otherwise)
+{
+    return !has(name) ? otherwise : strcmp(name, "TLS1.3") == 0 ? TLS1_3_VERSION : TLS1_2_VERSION;
+}
+
+static bool is_weak(const SSL_CIPHER *cipher)
+{
+    return SSL_CIPHER_get_digest_nid(cipher) == NID_sha1 ||
+           SSL_CIPHER_get_kx_nid(cipher) == NID_kx_rsa;
+}
+
+/* What the system's configuration of OpenSSL allows, without what only very old clients need: CBC, 3DES and
+ * RC4 with SHA-1, and keys that a stolen one of the server opens later. Those of TLS 1.3 have a list of
+ * their own. */
+static void drop_weak_ciphers(SSL_CTX *context)
+{
+    struct buf list = {0};
+    STACK_OF(SSL_CIPHER) *ciphers = SSL_CTX_get_ciphers(context);
+    for (int i = 0; i < sk_SSL_CIPHER_num(ciphers); i++) {
+        const SSL_CIPHER *cipher = sk_SSL_CIPHER_value(ciphers, i);
+        if (strcmp(SSL_CIPHER_get_version(cipher), "TLSv1.3") != 0 && !is_weak(cipher)) {
+            buf_append_str(&list, list.len == 0 ? "" : ":");
+            buf_append_str(&list, SSL_CIPHER_get_name(cipher));
+        }
+    }
+    if (list.len > 0) {
+        SSL_CTX_set_cipher_list(context, buf_cstr(&list));
+    }
+    buf_fini(&list);
+}
+
+/* Names as in Go: the standard's, and two that lack their end. Those that OpenSSL does not have are
+ * left out, as long as one is left. */
+static FALLIBLE use_ciphers(SSL_CTX *context, const struct tls_names *names, struct errbuf *why)
+{
+    struct buf list = {0};
+    for (size_t i = 0; i < names->count; i++) {
+        struct buf full = {0};
+        buf_append_str(&full, names->items[i]);
+        const char *name = OPENSSL_cipher_name(buf_cstr(&full));
+        if (strcmp(name, "(NONE)") == 0) {
+            buf_append_str(&full, "_SHA256");
+            name = OPENSSL_cipher_name(buf_cstr(&full));
+        }
+        if (strcmp(name, "(NONE)") != 0) {
+            buf_append_str(&list, list.len == 0 ? "" : ":");
+            buf_append_str(&list, name);
+        }
+        buf_fini(&full);
+    }
+    bool is_set = SSL_CTX_set_cipher_list(context, buf_cstr(&list)) == 1;
+    buf_fini(&list);
+    return is_set
+               ? ERR_OK
+               : errf(why, ERR_INVALID, "tls: none of the configured cipher suites is supported");
+}
+
+/* As Go's server that knows h2 alone: it is chosen wherever the client has it; one that has HTTP/1.1 is
+ * answered as if it had not asked. */
+static int choose_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_len,
+                           const unsigned char *in, unsigned in_len, void *ctx)
+{
+    static const unsigned char h2[] = "\x02h2";
+    static const unsigned char http1[] = "\x08http/1.1";
+    UNUSED(ssl);
+    UNUSED(ctx);
+    unsigned char *chosen = NULL;
+    if (SSL_select_next_proto(&chosen, out_len, h2, sizeof(h2) - 1, in, in_len) ==
+        OPENSSL_NPN_NEGOTIATED) {
+        *out = chosen;
+        return SSL_TLSEXT_ERR_OK;
+    }
+    return SSL_select_next_proto(&chosen, out_len, http1, sizeof(http1) - 1, in, in_len) ==
+                   OPENSSL_NPN_NEGOTIATED
+               ? SSL_TLSEXT_ERR_NOACK
+               : SSL_TLSEXT_ERR_ALERT_FATAL;
+}
+
+static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
+{
+    const struct tls_options *options = &tls->options;
+    bool verifies = options->is_server ? options->wants_cert : true;
+    SSL_CTX_set_security_level(context, TLS_SECURITY_LEVEL);
+    SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
+                                     SSL_OP_NO_TICKET | SSL_OP_CIPHER_SERVER_PREFERENCE |
+                                     SSL_OP_CLEANSE_PLAINTEXT);
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_num_tickets(context, 0);
+    /* What is shown is what its file has, as in Go. Else OpenSSL looks for more among the authorities, and
+     * verifies the chain that it finds, in every handshake. */
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    /* This is Go's order of the TLS 1.3 suites. OpenSSL prefers AES-256, which takes more CPU per byte. */
+    if (SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
+                                          "TLS_CHACHA20_POLY1305_SHA256") != 1) {
+        return errf(why, ERR_INVALID, "tls: OpenSSL supports no TLS 1.3 cipher suite");
+    }
+    SSL_CTX_set_min_proto_version(context, version_of(options->min_version, TLS1_2_VERSION));
+    SSL_CTX_set_max_proto_version(context, version_of(options->max_version, 0));
+    if (options->ciphers.count > 0) {
+        TRY(use_ciphers(context, &options->ciphers, why));
+    } else if (options->is_server) {
+        drop_weak_ciphers(context);
+    }
+    if (has(options->cert_file)) {
+        TRY(use_certificate(context, tls, why));
+    }
+    if (has(options->ca_file)) {
+        TRY(use_authorities(context, tls, why));
+    } else if (verifies && !options->trusts_any) {
+        tls__add_system_cas(tls->env->disk, SSL_CTX_get_cert_store(context));
+    }
+    if (has(options->crl_file)) {
+        TRY(tls__add_crls(SSL_CTX_get_cert_store(context), buf_slice(&tls->files[TLS_FILE_CRL]),
+                          options->crl_file, why));
+    }
+    SSL_CTX_set_verify(
+        context, verifies ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE,
+        NULL);
+    SSL_CTX_set_cert_verify_callback(context, verify, NULL);
+    if (options->is_server && !options->checks_origin) { /* a session may come from anywhere */
+        tls__keep_sessions(context);
+    }
+    if (options->is_server) {
+        SSL_CTX_set_alpn_select_cb(context, choose_protocol, NULL);
+    } else if (options->speaks_h2) {
+        SSL_CTX_set_alpn_protos(context, (const unsigned char *)"\x02h2", 3);
+    }
+    return ERR_OK;
+}
+
+static void swap(struct buf *a, struct buf *b)
+{
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        struct buf kept = a[i];
+        a[i] = b[i];
+        b[i] = kept;
+    }
+}
+
+FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct errbuf *why)
+{
+    SSL_CTX *context =
+        SSL_CTX_new(tls->options.is_server ? TLS_server_method() : TLS_client_method());
+    swap(files, tls->files); /* fill() reads them there */
+    ERR_clear_error();
+    tls->is_ca_changed =
+        !slice_eq(buf_slice(&files[TLS_FILE_CA]), buf_slice(&tls->files[TLS_FILE_CA]));
+    enum err err = context != NULL
+                       ? fill(context, tls, why)
+                       : errf(why, ERR_UNSUPPORTED,
+                              "tls: OpenSSL cannot be initialized; check its configuration "
+                              "(openssl.cnf, OPENSSL_CONF)");
+    tls->next = err == ERR_OK ? context : NULL;
+    if (err != ERR_OK) {
+        swap(files, tls->files); /* looked at again next time */
+        SSL_CTX_free(context);
+    }
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_fini(&files[i]);
+    }
+    return err;
+}
+
+/* ---- the settings ---------------------------------------------------------------------------- */
+
+static const char *copy(struct arena *arena, const char *text)
+{
+    return text == NULL ? "" : arena_strndup(arena, text, strlen(text));
+}
+
+static struct tls_names copy_names(struct arena *arena, const struct tls_names *names)
+{
+    const char **items = arena_alloc(arena, (names->count + 1) * sizeof(*items));
+    for (size_t i = 0; i < names->count; i++) {
+        items[i] = copy(arena, names->items[i]);
+    }
+    return (struct tls_names){.items = items, .count = names->count};
+}
+
+void tls__copy_options(struct tls *tls, const struct tls_options *options)
+{
+    struct arena *arena = &tls->arena;
+    tls->options = *options;
+    tls->options.cert_file = copy(arena, options->cert_file);
+    tls->options.key_file = copy(arena, options->key_file);
+    tls->options.ca_file = copy(arena, options->ca_file);
+    tls->options.crl_file = copy(arena, options->crl_file);
+    tls->options.min_version = copy(arena, options->min_version);
+    tls->options.max_version = copy(arena, options->max_version);
+    tls->options.allowed_cns = copy_names(arena, &options->allowed_cns);
+    tls->options.allowed_hosts = copy_names(arena, &options->allowed_hosts);
+    tls->options.ciphers = copy_names(arena, &options->ciphers);
+}
+
+static void cancel_reading(struct tls *tls)
+{
+    posix_blocking_cancel(&tls->reading);
+    timer_stop(tls->loop, &tls->overdue);
+    tls->is_refreshing = false;
+    tls->is_overdue = false;
+}
+
+void tls__unref(struct tls *tls)
+{
+    if (--tls->refs > 0) {
+        return;
+    }
+    ASSERT(tls->unfinished_count == 0);
+    if (tls->reading != NULL) {
+        cancel_reading(tls);
+    }
+    SSL_CTX_free(tls->context);
+    BIO_meth_free(tls->bio);
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_fini(&tls->files[i]);
+    }
+    tls__known_free(&tls->known);
+    arena_fini(&tls->arena);
+    mem_free(tls);
+}
+
+FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *options,
+                 struct tls **out, struct errbuf *why)
+{
+    struct tls *tls = NEW(struct tls);
+    tls->env = env;
+    tls->loop = loop;
+    tls->refs = 1;
+    arena_init(&tls->arena);
+    list_init(&tls->waiting);
+    list_init(&tls->unfinished);
+    tls->known = tls__known_new();
+    tls__copy_options(tls, options);
+    tls->bio = tls__bio_new();
+    struct buf files[TLS_FILE_COUNT] = {{0}};
+    enum err err = tls__read_files(tls, files, why);
+    err = err == ERR_OK ? tls__load(tls, files, why) : err;
+    if (err != ERR_OK) {
+        tls__unref(tls);
+        return err;
+    }
+    tls->context = tls->next;
+    tls->next = NULL;
+    *out = tls;
+    return ERR_OK;
+}
+
+/* A handshake on another thread may hold the last reference until after the loop is freed, so no timer may wait
+ * for that. */
+void tls_free(struct tls **tls)
+{
+    if (*tls != NULL) {
+        if ((*tls)->reading != NULL) {
+            cancel_reading(*tls);
+            tls__resume_waiting(*tls);
+        }
+        tls__unref(*tls);
+        *tls = NULL;
+    }
+}

@@ -1,0 +1,182 @@
+/* Peers that come back: their certificates are not judged again from nothing, as long as the files that they were
+ * judged by are the same.
+ *
+ *   chains     A chain that was found good is remembered by its digest. A peer that shows it again is spared the
+ *              signatures of the authorities, not the proof that it has the key, and no other check.
+ *   sessions   A client that keeps sessions resumes one (RFC 8446, 2.2), and shows no certificate. OpenSSL keeps them
+ *              here with the parsed certificate: one in an encrypted ticket it would parse twice a connection, which
+ *              costs more than a whole handshake.
+ *
+ * What must hold: neither outlasts a certificate of its chain, nor the files. Each handshake begins with the files as
+ * they are (tls_sock.c). When one differs there is a new SSL_CTX without sessions, and a new generation, which is a
+ * part of each digest. So who is revoked, or whose authority has gone, is refused at once. */
+#include "base/digest.h"
+#include "net/tls/tls_priv.h"
+
+#include <openssl/crypto.h>
+#include <time.h>
+
+#define CHAINS_MAX 256 /* of 48 bytes; a newer one takes the place of an older */
+#define SESSION_SECONDS 600
+#define SESSIONS_MAX 1024 /* up to 8 KB each; the oldest goes when there are more */
+
+struct known_chain {
+    uint8_t digest[SHA256_LEN];
+    struct tls_validity validity;
+};
+
+struct tls_known {
+    CRYPTO_RWLOCK *lock; /* handshakes compute on several threads */
+    struct known_chain chains[CHAINS_MAX];
+};
+
+struct tls_known *tls__known_new(void)
+{
+    struct tls_known *known = NEW(struct tls_known);
+    known->lock = CRYPTO_THREAD_lock_new();
+    return known;
+}
+
+void tls__known_free(struct tls_known **known)
+{
+    if (*known != NULL) {
+        CRYPTO_THREAD_lock_free((*known)->lock);
+        mem_free(*known);
+        *known = NULL;
+    }
+}
+
+/* ---- how long a chain is good ---------------------------------------------------------------- */
+
+static int64_t seconds_of(const ASN1_TIME *time, int64_t otherwise)
+{
+    struct tm parts;
+    return ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : otherwise;
+}
+
+static bool is_valid(const struct tls_validity *validity)
+{
+    int64_t now = (int64_t)time(NULL); /* as X509_verify_cert() */
+    return now > validity->begins && now < validity->ends;
+}
+
+struct tls_validity tls__validity_of(const STACK_OF(X509) * chain)
+{
+    struct tls_validity all = {.begins = INT64_MIN, .ends = INT64_MAX};
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        const X509 *cert = sk_X509_value(chain, i);
+        int64_t begins = seconds_of(X509_get0_notBefore(cert), INT64_MAX);
+        int64_t ends = seconds_of(X509_get0_notAfter(cert), INT64_MIN);
+        all.begins = begins > all.begins ? begins : all.begins;
+        all.ends = ends < all.ends ? ends : all.ends;
+    }
+    return all;
+}
+
+/* ---- chains ---------------------------------------------------------------------------------- */
+
+static void digest_of(X509_STORE_CTX *store, uint64_t generation, uint8_t out[SHA256_LEN])
+{
+    STACK_OF(X509) *shown = X509_STORE_CTX_get0_untrusted(store);
+    struct buf bytes = {0};
+    buf_append(&bytes, &generation, sizeof(generation));
+    for (int i = -1; i < sk_X509_num(shown); i++) {
+        const X509 *cert = i < 0 ? X509_STORE_CTX_get0_cert(store) : sk_X509_value(shown, i);
+        unsigned char *text = NULL;
+        int len = i2d_X509(cert, &text);
+        if (len > 0) {
+            buf_append(&bytes, text, (size_t)len);
+        }
+        OPENSSL_free(text);
+    }
+    sha256(buf_slice(&bytes), out);
+    buf_fini(&bytes);
+}
+
+bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer)
+{
+    struct tls_known *known = peer->tls->known;
+    uint8_t digest[SHA256_LEN];
+    digest_of(store, peer->generation, digest);
+    struct known_chain *place = &known->chains[(digest[0] << 8 | digest[1]) % CHAINS_MAX];
+    CRYPTO_THREAD_read_lock(known->lock);
+    struct known_chain found = *place;
+    CRYPTO_THREAD_unlock(known->lock);
+    if (memcmp(found.digest, digest, SHA256_LEN) == 0 && is_valid(&found.validity)) {
+        peer->validity = found.validity;
+        X509_STORE_CTX_set_error(store, X509_V_OK);
+        return true;
+    }
+    if (!tls__find_chain(store, peer->tls->options.is_server, &peer->validity)) {
+        return false;
+    }
+    memcpy(found.digest, digest, SHA256_LEN);
+    found.validity = peer->validity;
+    CRYPTO_THREAD_write_lock(known->lock);
+    *place = found;
+    CRYPTO_THREAD_unlock(known->lock);
+    return true;
+}
+
+/* ---- sessions -------------------------------------------------------------------------------- */
+
+/* Go's clients keep no sessions unless they are told to, and do not say that they would resume one. */
+static int on_hello(SSL *ssl, int *alert, void *ctx)
+{
+    const unsigned char *modes = NULL;
+    size_t len = 0;
+    UNUSED(alert);
+    UNUSED(ctx);
+    if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk_kex_modes, &modes, &len) != 1) {
+        SSL_set_num_tickets(ssl, 0);
+    }
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+static void limit(SSL_SESSION *session, const struct tls_validity *validity)
+{
+    int64_t left = validity->ends - (int64_t)time(NULL);
+    SSL_SESSION_set_timeout(session, left <= 0                ? 0
+                                     : left < SESSION_SECONDS ? (long)left
+                                                              : SESSION_SECONDS);
+}
+
+/* TLS 1.3: each connection, a resumed one too, ends with a new session for the next. */
+static int on_ticket(SSL *ssl, void *ctx)
+{
+    struct tls_peer *peer = SSL_get_app_data(ssl);
+    SSL_SESSION *session = SSL_get_session(ssl);
+    void *data = NULL;
+    size_t len = 0;
+    UNUSED(ctx);
+    if (SSL_session_reused(ssl) == 1 &&
+        SSL_SESSION_get0_ticket_appdata(session, &data, &len) == 1 &&
+        len == sizeof(peer->validity)) {
+        memcpy(&peer->validity, data, len);
+    }
+    limit(session, &peer->validity);
+    return SSL_SESSION_set1_ticket_appdata(session, &peer->validity, sizeof(peer->validity));
+}
+
+/* TLS 1.2: the session of a full handshake, which is used again as it is. */
+static int on_session(SSL *ssl, SSL_SESSION *session)
+{
+    const struct tls_peer *peer = SSL_get_app_data(ssl);
+    if (SSL_version(ssl) < TLS1_3_VERSION) {
+        limit(session, &peer->validity);
+    }
+    return 0; /* keeps no reference */
+}
+
+void tls__keep_sessions(SSL_CTX *context)
+{
+    static const unsigned char name[] = "etcd";
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_SERVER);
+    SSL_CTX_sess_set_cache_size(context, SESSIONS_MAX);
+    SSL_CTX_set_num_tickets(context, 1);
+    SSL_CTX_set_timeout(context, SESSION_SECONDS);
+    SSL_CTX_set_session_id_context(context, name, sizeof(name) - 1);
+    SSL_CTX_set_client_hello_cb(context, on_hello, NULL);
+    SSL_CTX_set_session_ticket_cb(context, on_ticket, NULL, NULL);
+    SSL_CTX_sess_set_new_cb(context, on_session);
+}

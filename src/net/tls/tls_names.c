@@ -1,0 +1,159 @@
+/* Whose certificate it is, by Go's rules (crypto/x509: VerifyHostname, and pkix.Name for the common name): what
+ * it is for there it is for here. Bytes of a certificate come from whoever made it: a zero among them ends
+ * nothing, and no length is assumed. */
+#include "net/tls/tls_priv.h"
+
+#include <openssl/x509v3.h>
+
+#define ADDRESS_LEN 16
+
+/* Whether a name can be kept as a string: it is not empty and has no zero byte. */
+static bool is_text(struct slice name)
+{
+    return name.len > 0 && memchr(name.data, 0, name.len) == NULL;
+}
+
+/* ---- addresses ------------------------------------------------------------------------------- */
+
+/* Takes an address of four bytes or of sixteen; one of IP version 4 is the same in both forms. */
+static bool address_set(const ASN1_OCTET_STRING *binary, uint8_t out[ADDRESS_LEN])
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    int len = ASN1_STRING_length(binary);
+    if (len != 4 && len != ADDRESS_LEN) {
+        return false;
+    }
+    memcpy(out, mapped, sizeof(mapped));
+    memcpy(out + ADDRESS_LEN - len, ASN1_STRING_get0_data(binary), (size_t)len);
+    return true;
+}
+
+static bool address_of(const char *host, uint8_t out[ADDRESS_LEN])
+{
+    ASN1_OCTET_STRING *binary = a2i_IPADDRESS(host);
+    bool is_address = binary != NULL && address_set(binary, out);
+    ASN1_OCTET_STRING_free(binary);
+    return is_address;
+}
+
+bool tls__is_address(const char *host)
+{
+    uint8_t bytes[ADDRESS_LEN];
+    return address_of(host, bytes);
+}
+
+/* ---- host names ------------------------------------------------------------------------------ */
+
+static uint8_t lower(uint8_t c)
+{
+    return c >= 'A' && c <= 'Z' ? c | 0x20 : c;
+}
+
+static bool are_same(struct slice a, struct slice b)
+{
+    bool is_same = a.len == b.len;
+    for (size_t i = 0; i < a.len && is_same; i++) {
+        is_same = lower(a.data[i]) == lower(b.data[i]);
+    }
+    return is_same;
+}
+
+static bool is_host_letter(uint8_t c)
+{
+    return (lower(c) >= 'a' && lower(c) <= 'z') || (c >= '0' && c <= '9') || c == '_';
+}
+
+static bool is_label(struct slice label)
+{
+    for (size_t i = 0; i < label.len; i++) {
+        if (!is_host_letter(label.data[i]) && (label.data[i] != '-' || i == 0)) {
+            return false;
+        }
+    }
+    return label.len > 0;
+}
+
+/* Labels with points between them, perhaps behind "*.". */
+static bool is_host(struct slice name, bool may_be_wild)
+{
+    if (may_be_wild && slice_starts(name, SLICE("*."))) {
+        name = slice_skip(name, 2);
+    }
+    for (;;) {
+        const uint8_t *point = name.len == 0 ? NULL : memchr(name.data, '.', name.len);
+        size_t len = point == NULL ? name.len : (size_t)(point - name.data);
+        if (!is_label(slice_of(name.data, len))) {
+            return false;
+        }
+        if (point == NULL) {
+            return true;
+        }
+        name = slice_skip(name, len + 1);
+    }
+}
+
+static struct slice behind_first_label(struct slice name)
+{
+    const uint8_t *point = memchr(name.data, '.', name.len);
+    return point == NULL ? SLICE_EMPTY : slice_skip(name, (size_t)(point - name.data) + 1);
+}
+
+/* What is no host name fits by being the same; a star stands for one whole label, the first. */
+static bool name_fits(struct slice name, struct slice host)
+{
+    struct slice plain = host;
+    if (plain.len > 0 && plain.data[plain.len - 1] == '.') {
+        plain.len--;
+    }
+    if (!is_host(plain, false) || !is_host(name, true)) {
+        return is_text(name) && !slice_eq_str(name, ".") && are_same(name, host);
+    }
+    if (slice_starts(name, SLICE("*."))) {
+        struct slice rest = behind_first_label(plain);
+        return rest.len > 0 && are_same(slice_skip(name, 2), rest);
+    }
+    return are_same(name, plain);
+}
+
+bool tls__is_for(const X509 *cert, const char *host)
+{
+    uint8_t wanted[ADDRESS_LEN];
+    uint8_t given[ADDRESS_LEN];
+    bool is_address = address_of(host, wanted);
+    bool fits = false;
+    GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        if (is_address) {
+            fits = name->type == GEN_IPADD && address_set(name->d.iPAddress, given) &&
+                   memcmp(given, wanted, ADDRESS_LEN) == 0;
+        } else if (name->type == GEN_DNS) {
+            fits = name_fits(slice_of(ASN1_STRING_get0_data(name->d.dNSName),
+                                      (size_t)ASN1_STRING_length(name->d.dNSName)),
+                             slice_str(host));
+        }
+    }
+    GENERAL_NAMES_free(names);
+    return fits;
+}
+
+/* ---- the common name ------------------------------------------------------------------------- */
+
+bool tls__common_name(const X509 *cert, struct buf *out)
+{
+    X509_NAME *subject = X509_get_subject_name(cert);
+    int at = -1;
+    for (int next = -1; (next = X509_NAME_get_index_by_NID(subject, NID_commonName, next)) >= 0;) {
+        at = next;
+    }
+    unsigned char *text = NULL;
+    int len = at < 0 ? -1
+                     : ASN1_STRING_to_UTF8(
+                           &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    bool is_there = len >= 0 && (len == 0 || memchr(text, 0, (size_t)len) == NULL);
+    if (is_there) {
+        buf_append(out, text, (size_t)len);
+    }
+    OPENSSL_free(text);
+    return is_there;
+}

@@ -1,0 +1,133 @@
+/* What tls_context.c (files, certificates) and tls_sock.c (sockets, handshakes) share. */
+#ifndef NET_TLS_PRIV_H
+#define NET_TLS_PRIV_H
+
+#include "base/mem.h"
+#include "env/posix/posix_blocking.h"
+#include "net/tls/tls.h"
+
+#include <openssl/ssl.h>
+
+enum tls_file {
+    TLS_FILE_CERT,
+    TLS_FILE_KEY,
+    TLS_FILE_CA,
+    TLS_FILE_CRL,
+    TLS_FILE_COUNT,
+};
+
+#define TLS_FILE_MAX ((size_t)4 * 1024 * 1024) /* a system's CA bundle has 0.2 MiB */
+/* OpenSSL's level with Go's rules: RSA from 1,024 bits on, no MD5, no SHA-1 in signatures. */
+#define TLS_SECURITY_LEVEL 1
+
+struct tls {
+    struct env *env;
+    struct loop *loop;
+    struct tls_options options; /* strings in `arena` */
+    struct arena arena;
+    size_t refs; /* the owner, and each socket, listener, dial and job */
+    BIO_METHOD *bio;
+    SSL_CTX *context;    /* from the files as they were last usable */
+    uint64_t generation; /* of `context` */
+    struct tls_known *known;
+    /* Reloading (tls_reload.c): a blocking call reads the files, then a job parses them if they differ. */
+    bool is_refreshing;
+    bool is_overdue; /* reading takes too long, so handshakes do not wait for it */
+    struct blocking_call *reading;
+    struct timer overdue;
+    struct job refresh;
+    struct buf read[TLS_FILE_COUNT];  /* the job's input */
+    struct list waiting;              /* tls_sock.link: handshakes that wait for it */
+    struct buf files[TLS_FILE_COUNT]; /* what `context` is made from; the job's while it runs */
+    SSL_CTX *next;                    /* the job's result; NULL: nothing has changed, or why_not */
+    bool is_ca_changed;               /* during tls__load() */
+    struct errbuf why_not;
+    struct errbuf told; /* the last why_not in the log: said once */
+    /* Unfinished handshakes, the oldest first. */
+    struct list unfinished;
+    size_t unfinished_count;
+};
+
+void tls__unref(struct tls *tls);
+/* tls_sock.c: how OpenSSL reads and writes there. */
+BIO_METHOD *tls__bio_new(void);
+
+/* Into tls->arena. */
+void tls__copy_options(struct tls *tls, const struct tls_options *options);
+/* Any thread, one at a time: makes tls->next from `files`, which it takes. They replace tls->files if
+ * they are usable. */
+FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct errbuf *why);
+/* tls_sock.c: continues the handshakes in tls->waiting. */
+void tls__resume_waiting(struct tls *tls);
+/* tls_reload.c: reads the files on the calling thread. */
+FALLIBLE tls__read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT],
+                         struct errbuf *why);
+
+/* Seconds since 1970 between which all certificates of a chain are good. */
+struct tls_validity {
+    int64_t begins;
+    int64_t ends;
+};
+
+/* The peer of a handshake, for checks of its certificate on the pool's threads. */
+struct tls_peer {
+    const struct tls *tls;
+    char address[160];   /* "127.0.0.1:2379" */
+    char *name;          /* a server's certificate must be for it; NULL: whatever it is for */
+    uint64_t generation; /* of the context that judges it */
+    struct tls_validity validity; /* of its certificates; zero: it has shown none */
+    struct errbuf why;            /* what is wrong with its certificate */
+    /* DNS names, each followed by a zero byte, of which one must belong to `address`. Empty: the
+     * certificate needs no such check. */
+    struct buf unverified_names;
+};
+/* Copies the host of "10.0.0.1:2380" or "[::1]:2380", without brackets. */
+void tls__host_of(const char *address, char *out, size_t cap);
+#define TLS_WRONG_ORIGIN "tls: \"%.160s\" does not match any of the names in its certificate"
+
+/* tls_known.c: what need not be done again for a peer that comes back. */
+struct tls_known *tls__known_new(void);
+void tls__known_free(struct tls_known **known); /* NULLs; safe on NULL */
+/* Returns the result of tls__find_chain(), cached if possible. Any thread. */
+bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer);
+struct tls_validity tls__validity_of(const STACK_OF(X509) * chain);
+/* Lets the clients of a server resume their sessions. */
+void tls__keep_sessions(SSL_CTX *context);
+
+/* tls_chain.c: returns true if a valid chain leads from the peer's certificate to a trusted one, and sets the error of
+ * `handshake`. `is_server` is our own role. */
+bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_validity *out);
+
+/* tls_rules.c: returns X509_V_OK, or the reason why Go rejects a chain that OpenSSL has verified. */
+int tls__check_rules(const STACK_OF(X509) * chain, bool is_client);
+/* Returns X509_V_OK, or the reason why Go cannot parse the certificate. It parses all that a peer sends. */
+int tls__check_syntax(X509 *cert);
+#define TLS_ERR_NEGATIVE_SERIAL X509_V_ERR_APPLICATION_VERIFICATION
+/* Returns why our own certificate, or a CA's, may fail where it works with upstream etcd; NULL: there is no reason. */
+const char *tls__find_caveat(X509 *cert, bool is_own);
+
+/* tls_pem.c: consumes *rest up to the end of its next well-formed block. Returns false if there is none. The label
+ * points into the text. */
+bool tls__pem_next(struct slice *rest, struct slice *label_out, struct buf *der_out);
+/* Returns NULL unless `der` is exactly one certificate. */
+X509 *tls__parse_certificate(struct slice der);
+/* Returns the first private key in a PEM file, or NULL if there is no valid, unencrypted one. */
+EVP_PKEY *tls__pem_key(struct slice text);
+void tls__add_system_cas(struct disk *disk, X509_STORE *store);
+
+/* tls_crl.c: adds every CRL in `text`, the content of the file at `path`, to the store, which only
+ * holds them for tls__is_revoked(). ERR_INVALID: the file has no CRL, or a malformed one. */
+FALLIBLE tls__add_crls(X509_STORE *store, struct slice text, const char *path, struct errbuf *why);
+bool tls__is_revoked(X509_STORE *store, X509 *cert);
+
+/* tls_names.c. Is it an IP address, and no name? */
+bool tls__is_address(const char *host);
+/* By its alternative names alone, never by the common name. */
+bool tls__is_for(const X509 *cert, const char *host);
+/* The last one, as in Go. False: none, or one with a zero inside. */
+bool tls__common_name(const X509 *cert, struct buf *out);
+
+/* Why the last operation of `ssl` on this thread failed. */
+void tls__reason(SSL *ssl, const struct tls_peer *peer, struct errbuf *out);
+
+#endif

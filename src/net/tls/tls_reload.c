@@ -1,0 +1,169 @@
+/* Reloading of the certificate, key, CA and CRL files before a handshake.
+ *
+ *   tls_refresh -> read (a blocking call) -> on_read -> parse_files (pool) -> finish_refresh
+ *                                                   +-- unchanged --------------------^
+ *
+ * The key pair, the CAs and the CRLs are replaced independently of each other: an unusable CA file must
+ * not delay a revocation or a renewal.
+ *
+ * The files may be on a file system that hangs, so reading holds no pool thread and no reference:
+ * freeing the `struct tls` abandons it. */
+#include "env/posix/posix_files.h"
+#include "net/tls/tls_priv.h"
+
+/* Handshakes wait this long for the files, and then use the last usable ones until the read returns.
+ * A slow disk needs far less, and clients time out after 5 s. */
+#define READ_PATIENCE_NS (2 * NS_PER_SEC)
+
+/* Appends the paths in the order of enum tls_file, each followed by a zero byte. */
+static void encode_paths(const struct tls *tls, struct buf *out)
+{
+    const struct tls_options *options = &tls->options;
+    const char *const paths[TLS_FILE_COUNT] = {options->cert_file, options->key_file,
+                                               options->ca_file, options->crl_file};
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_append(out, paths[i], strlen(paths[i]) + 1);
+    }
+}
+
+static void copy_files(struct slice response, struct buf files[TLS_FILE_COUNT])
+{
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_append_slice(&files[i], posix_files_next(&response));
+    }
+}
+
+static bool have_files_changed(const struct tls *tls, struct slice response)
+{
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        if (!slice_eq(posix_files_next(&response), buf_slice(&tls->files[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+FALLIBLE tls__read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT],
+                         struct errbuf *why)
+{
+    struct buf paths = {0};
+    struct buf response = {0};
+    encode_paths(tls, &paths);
+    enum err err = posix_files_read(tls->env->disk, buf_slice(&paths), &response, why);
+    if (err == ERR_OK) {
+        copy_files(buf_slice(&response), files);
+    }
+    buf_fini(&response);
+    buf_fini(&paths);
+    return err;
+}
+
+/* Logs a new tls->why_not, continues the waiting handshakes, and drops the caller's reference. */
+static void report_and_resume(struct tls *tls)
+{
+    if (tls->why_not.text[0] != 0 && strcmp(tls->why_not.text, tls->told.text) != 0) {
+        LOG_WARN(tls->options.log,
+                 "cannot reload the TLS files; keeping the last usable certificates",
+                 log_error(tls->why_not.text));
+    }
+    tls->told = tls->why_not;
+    tls__resume_waiting(tls);
+    tls__unref(tls);
+}
+
+/* Loads the files [first, last] as they were read, together with the last usable other ones. */
+static void load_some(struct tls *tls, enum tls_file first, enum tls_file last)
+{
+    struct buf files[TLS_FILE_COUNT] = {{0}};
+    struct errbuf why = {""};
+    SSL_CTX *before = tls->next;
+    bool has_changed = false;
+    for (size_t i = first; i <= last; i++) {
+        has_changed = has_changed || !slice_eq(buf_slice(&tls->read[i]), buf_slice(&tls->files[i]));
+    }
+    if (!has_changed) {
+        return;
+    }
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_append_slice(&files[i],
+                         buf_slice(i >= first && i <= last ? &tls->read[i] : &tls->files[i]));
+    }
+    if (tls__load(tls, files, &why) == ERR_OK) {
+        SSL_CTX_free(before);
+        return;
+    }
+    tls->next = before;
+    if (tls->why_not.text[0] == 0) { /* An error of reading names the cause better. */
+        tls->why_not = why;
+    }
+}
+
+static void parse_files(struct job *job)
+{
+    struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
+    load_some(tls, TLS_FILE_CERT, TLS_FILE_KEY);
+    load_some(tls, TLS_FILE_CA, TLS_FILE_CA);
+    load_some(tls, TLS_FILE_CRL, TLS_FILE_CRL);
+    for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
+        buf_fini(&tls->read[i]);
+    }
+}
+
+static void finish_refresh(struct job *job)
+{
+    struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
+    tls->is_refreshing = false;
+    if (tls->next != NULL) {
+        SSL_CTX_free(tls->context);
+        tls->context = tls->next;
+        tls->next = NULL;
+        tls->generation++;
+    }
+    report_and_resume(tls);
+}
+
+static void on_read(enum err err, struct slice response, const char *why, void *ctx)
+{
+    struct tls *tls = ctx;
+    timer_stop(tls->loop, &tls->overdue);
+    tls->reading = NULL;
+    tls->is_overdue = false;
+    tls->refs++;
+    errf(&tls->why_not, err, "%s", err == ERR_OK ? "" : why);
+    if (response.len == 0 || !have_files_changed(tls, response)) { /* 0: no thread has read them */
+        finish_refresh(&tls->refresh);
+        return;
+    }
+    copy_files(response, tls->read);
+    tls->refresh = (struct job){.run = parse_files, .done = finish_refresh};
+    executor_submit(env_pool(tls->env, POOL_TLS), &tls->refresh);
+}
+
+static void on_read_overdue(struct timer *timer)
+{
+    struct tls *tls = CONTAINER_OF(timer, struct tls, overdue);
+    const struct tls_options *options = &tls->options;
+    tls->is_overdue = true;
+    tls->refs++;
+    errf(&tls->why_not, ERR_IO,
+         "reading the TLS files timed out; check their file system (cert \"%s\", key \"%s\", CA "
+         "\"%s\", CRL \"%s\")",
+         options->cert_file, options->key_file, options->ca_file, options->crl_file);
+    report_and_resume(tls);
+}
+
+void tls_refresh(struct tls *tls)
+{
+    struct buf paths = {0};
+    if (tls == NULL || tls->is_refreshing) {
+        return;
+    }
+    encode_paths(tls, &paths);
+    tls->is_refreshing = paths.len > TLS_FILE_COUNT; /* at least one path is set */
+    if (tls->is_refreshing) {
+        timer_init(&tls->overdue, on_read_overdue);
+        timer_start(tls->loop, &tls->overdue, env_now_mono(tls->env) + READ_PATIENCE_NS);
+        posix_files_read_start(tls->env, buf_slice(&paths), on_read, tls, &tls->reading);
+    }
+    buf_fini(&paths);
+}

@@ -1,0 +1,898 @@
+/* TLS sockets: handshakes on the pool, then a filter of bytes.
+ *
+ *   FRESH    waits for the files to be read        tls->context is current
+ *   SHAKING  bytes go to and fro, jobs compute     the handshake ends, or its time does
+ *            and the peer's DNS names are checked
+ *   UP       its user has it                       close
+ *
+ * A job has the whole socket while it runs: the loop neither reads nor writes it then, and if it is
+ * closed meanwhile it goes when the job is back.
+ *
+ * Writes: a socket that takes only a part of what was encrypted keeps the rest in `out`, and the
+ * plain bytes count as not written until the rest has left (`owed`). So when all is written the
+ * system has all of it, and the socket may be closed. The same bytes come again in the next write,
+ * and are skipped.
+ *
+ * net_read() and net_writev() may run on an I/O thread, so their buffers are on the stack. */
+#include "base/mem.h"
+#include "env/posix/posix_names.h"
+#include "net/tls/tls_priv.h"
+
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+
+/* As Go's http.Transport gives it. */
+#define HANDSHAKE_NS (10 * NS_PER_SEC)
+/* Half-open connections cost some 20 KB each once they have sent something. */
+#define UNFINISHED_MAX 4096
+/* Most bytes of a handshake that OpenSSL has not read yet. It refuses longer certificates itself. */
+#define HANDSHAKE_IN_MAX ((size_t)256 * 1024)
+#define RECORD_LEN ((size_t)16384)
+/* Encrypted in one go before it is handed to the socket. */
+#define BATCH_LEN ((size_t)64 * 1024)
+#define BATCH_OVERHEAD 512 /* The headers and tags of a batch; any excess goes to `out`. */
+#define READ_LEN ((size_t)64 * 1024)
+
+/* A connection that closes without a word (a port check) has no line in the log, as in etcd. */
+#define CLOSED "EOF"
+
+enum stage {
+    STAGE_FRESH,
+    STAGE_SHAKING,
+    STAGE_UP,
+};
+
+enum outcome {
+    OUTCOME_MORE,
+    OUTCOME_DONE,
+    OUTCOME_FAILED,
+};
+
+struct batch {
+    size_t len;
+    uint8_t data[BATCH_LEN + BATCH_OVERHEAD];
+};
+
+struct tls_sock {
+    struct sock sock;
+    struct sock *inner; /* NULL: closed */
+    struct tls *tls;
+    SSL *ssl;
+    enum stage stage;
+    struct tls_peer peer;
+    struct buf in;        /* from the peer, not yet read by OpenSSL */
+    struct buf out;       /* for the peer, not yet taken by the socket */
+    struct slice feed;    /* during an operation: what OpenSSL reads */
+    struct batch *batch;  /* During a write, OpenSSL's output goes here before `out`. */
+    size_t owed;          /* plain bytes whose encrypted form is in `out` */
+    struct list link;     /* tls->unfinished */
+    struct list wait;     /* tls->waiting */
+    struct timer timer;   /* HANDSHAKE_NS */
+    struct job job;       /* a step of the handshake */
+    enum outcome outcome; /* the job's */
+    struct errbuf why;
+    bool is_working;               /* the job runs */
+    struct name_check *name_check; /* of peer.unverified_names; NULL: none is in flight */
+    /* Who is told of the end of the handshake: one of them. */
+    struct tls_listener *listener;
+    struct tls_dial *dial;
+    /* Its user's. */
+    const struct sock_handler *handler;
+    void *ctx;
+    struct task again; /* there is more to read, though the socket beneath is empty */
+    bool wants_read;
+    bool wants_write;
+    bool is_shutting; /* FIN when `out` has left */
+    bool at_eof;
+    bool is_calling; /* inside of a callback: freed behind it */
+};
+
+struct tls_listener {
+    struct listener listener;
+    struct listener *inner;
+    struct tls *tls;
+    accept_fn *accept;
+    void *ctx;
+};
+
+struct tls_dial {
+    struct dial dial;
+    struct dial *inner; /* until it is connected */
+    struct tls_sock *sock;
+    struct tls *tls;
+    char *name;
+    connect_fn *fn;
+    void *ctx;
+};
+
+static struct net tls_net;
+
+static struct tls_sock *sock_of(struct sock *sock)
+{
+    return CONTAINER_OF(sock, struct tls_sock, sock);
+}
+
+/* ---- OpenSSL's side ----------------------------------------------------------------------- */
+
+static int bio_read(BIO *bio, char *out, int len)
+{
+    struct tls_sock *sock = BIO_get_data(bio);
+    BIO_clear_retry_flags(bio);
+    if (sock->feed.len == 0) {
+        BIO_set_retry_read(bio);
+        return -1;
+    }
+    size_t part = sock->feed.len < (size_t)len ? sock->feed.len : (size_t)len;
+    memcpy(out, sock->feed.data, part);
+    sock->feed = slice_skip(sock->feed, part);
+    return (int)part;
+}
+
+static int bio_write(BIO *bio, const char *data, int len)
+{
+    struct tls_sock *sock = BIO_get_data(bio);
+    BIO_clear_retry_flags(bio);
+    struct batch *batch = sock->batch;
+    if (batch != NULL && sock->out.len == 0 && (size_t)len <= sizeof(batch->data) - batch->len) {
+        memcpy(batch->data + batch->len, data, (size_t)len);
+        batch->len += (size_t)len;
+    } else {
+        buf_append(&sock->out, data, (size_t)len);
+    }
+    return len;
+}
+
+static long bio_ctrl(BIO *bio, int command, long number, void *pointer)
+{
+    UNUSED(bio);
+    UNUSED(number);
+    UNUSED(pointer);
+    return command == BIO_CTRL_FLUSH;
+}
+
+BIO_METHOD *tls__bio_new(void)
+{
+    BIO_METHOD *bio = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "socket");
+    BIO_meth_set_read(bio, bio_read);
+    BIO_meth_set_write(bio, bio_write);
+    BIO_meth_set_ctrl(bio, bio_ctrl);
+    return bio;
+}
+
+static FALLIBLE ssl_new(struct tls_sock *sock, SSL_CTX *context, uint64_t generation,
+                        const char *name)
+{
+    struct tls *tls = sock->tls;
+    BIO *bio = BIO_new(tls->bio);
+    sock->ssl = SSL_new(context);
+    sock->peer.generation = generation;
+    sock->peer.validity = (struct tls_validity){.begins = INT64_MIN, .ends = INT64_MAX};
+    if (sock->ssl == NULL || bio == NULL) {
+        BIO_free(bio);
+        return ERR_INVALID;
+    }
+    BIO_set_data(bio, sock);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(sock->ssl, bio, bio);
+    SSL_set_app_data(sock->ssl, &sock->peer);
+    if (tls->options.is_server) {
+        SSL_set_accept_state(sock->ssl);
+        return ERR_OK;
+    }
+    SSL_set_connect_state(sock->ssl);
+    sock->peer.name = mem_strdup(name); /* the dial may end before a job does */
+    if (!tls__is_address(name)) {
+        char host[256]; /* OpenSSL's macro takes no constant; it copies */
+        snprintf(host, sizeof(host), "%s", name);
+        SSL_set_tlsext_host_name(sock->ssl, host);
+    }
+    return ERR_OK;
+}
+
+/* ---- life of a socket ------------------------------------------------------------------------ */
+
+static void sock_free(struct tls_sock *sock)
+{
+    if (sock->is_working || sock->is_calling) {
+        return; /* comes again behind it */
+    }
+    SSL_free(sock->ssl);
+    mem_free(sock->peer.name);
+    buf_fini(&sock->peer.unverified_names);
+    buf_fini(&sock->in);
+    buf_fini(&sock->out);
+    tls__unref(sock->tls);
+    mem_free(sock);
+}
+
+static void leave_handshake(struct tls_sock *sock)
+{
+    if (!list_empty(&sock->link)) {
+        list_del(&sock->link);
+        sock->tls->unfinished_count--;
+    }
+    list_del(&sock->wait);
+    posix_name_check_cancel(&sock->name_check);
+    timer_stop(sock->tls->loop, &sock->timer);
+}
+
+static void sock_kill(struct tls_sock *sock)
+{
+    if (sock->inner != NULL) {
+        leave_handshake(sock);
+        loop_task_remove(&sock->again);
+        sock_close(&sock->inner);
+        sock_free(sock);
+    }
+}
+
+/* Writes `first` and then `out`, and keeps the rest in `out`. Returns false if a part stays or, with
+ * *err_out, is lost. */
+static bool push(struct tls_sock *sock, struct slice first, enum err *err_out)
+{
+    struct slice second = buf_slice(&sock->out);
+    *err_out = ERR_OK;
+    while (first.len + second.len > 0 && *err_out == ERR_OK) {
+        struct slice *next = first.len > 0 ? &first : &second;
+        size_t len = 0;
+        *err_out = sock_writev(sock->inner, &(struct iov){next->data, next->len}, 1, &len);
+        *next = slice_skip(*next, len);
+    }
+    struct buf rest = {0};
+    buf_append_slice(&rest, first);
+    buf_append_slice(&rest, second);
+    buf_fini(&sock->out);
+    sock->out = rest;
+    *err_out = *err_out == ERR_AGAIN ? ERR_OK : *err_out;
+    if (rest.len > 0 && *err_out == ERR_OK) {
+        sock_want_write(sock->inner, true);
+    }
+    return rest.len == 0;
+}
+
+static bool push_rest(struct tls_sock *sock, enum err *err_out)
+{
+    *err_out = ERR_OK;
+    return sock->out.len == 0 || push(sock, SLICE_EMPTY, err_out);
+}
+
+/* ---- handshakes ------------------------------------------------------------------------------ */
+
+static void tell_dial(struct tls_sock *sock, const char *failure)
+{
+    struct tls_dial *dial = sock->dial;
+    connect_fn *fn = dial->fn;
+    void *ctx = dial->ctx;
+    struct errbuf why = {{0}};
+    sock->dial = NULL;
+    tls__unref(dial->tls);
+    mem_free(dial->name);
+    mem_free(dial);
+    if (failure != NULL) {
+        errf(&why, ERR_INVALID, TLS_HANDSHAKE_FAILED "%s", failure);
+        sock_kill(sock);
+        fn(NULL, &why, ctx);
+    } else {
+        fn(&sock->sock, NULL, ctx);
+    }
+}
+
+static void handshake_failed(struct tls_sock *sock, const char *why)
+{
+    struct tls *tls = sock->tls;
+    bool is_ours = sock->ssl != NULL && !sock->is_working;
+    const char *name = is_ours ? SSL_get_servername(sock->ssl, TLSEXT_NAMETYPE_host_name) : NULL;
+    if (tls->options.rejected != NULL && strcmp(why, CLOSED) != 0) {
+        LOG_WARN(tls->options.log, tls->options.rejected,
+                 log_str("remote-addr", sock->peer.address),
+                 log_str("server-name", name == NULL ? "" : name), log_str("error", why));
+    }
+    if (sock->dial != NULL) {
+        tell_dial(sock, why);
+    } else {
+        sock_kill(sock);
+    }
+}
+
+static void handshake_done(struct tls_sock *sock)
+{
+    struct sock_addr address;
+    snprintf(address.text, sizeof(address.text), "%s", sock->peer.address);
+    leave_handshake(sock);
+    sock->stage = STAGE_UP;
+    sock_want_read(sock->inner, true);
+    if (sock->dial != NULL) {
+        tell_dial(sock, NULL);
+    } else {
+        sock->listener->accept(&sock->sock, &address, sock->listener->ctx);
+    }
+}
+
+static void on_names_checked(bool is_match, const char *why, void *ctx)
+{
+    struct tls_sock *sock = ctx;
+    sock->name_check = NULL;
+    if (is_match) {
+        handshake_done(sock);
+        return;
+    }
+    errf(&sock->why, ERR_PERM, TLS_WRONG_ORIGIN " (DNS: %.200s)", sock->peer.address,
+         why[0] != 0 ? why : "the certificate's DNS names do not resolve to the peer's address");
+    handshake_failed(sock, sock->why.text);
+}
+
+/* The socket is not read meanwhile, and the handshake's timer keeps running. */
+static void check_names(struct tls_sock *sock)
+{
+    char host[sizeof(sock->peer.address)];
+    tls__host_of(sock->peer.address, host, sizeof(host));
+    sock->name_check = posix_name_check_start(
+        sock->tls->env, host, buf_slice(&sock->peer.unverified_names), on_names_checked, sock);
+}
+
+static void shake(struct tls_sock *sock)
+{
+    sock->feed = buf_slice(&sock->in);
+    ERR_clear_error();
+    int done = SSL_do_handshake(sock->ssl);
+    bool has_more = done != 1 && SSL_get_error(sock->ssl, done) == SSL_ERROR_WANT_READ;
+    sock->outcome = done == 1 ? OUTCOME_DONE : has_more ? OUTCOME_MORE : OUTCOME_FAILED;
+    if (sock->outcome == OUTCOME_FAILED) {
+        tls__reason(sock->ssl, &sock->peer, &sock->why);
+    }
+    ERR_clear_error();
+    buf_consume(&sock->in, sock->in.len - sock->feed.len);
+}
+
+static void on_job_run(struct job *job)
+{
+    shake(CONTAINER_OF(job, struct tls_sock, job));
+}
+
+static void after_shaking(struct tls_sock *sock)
+{
+    enum err err;
+    sock->is_working = false;
+    if (sock->inner == NULL) {
+        sock_free(sock);
+        return;
+    }
+    push_rest(sock, &err); /* an alert, too */
+    if (sock->outcome == OUTCOME_FAILED) {
+        handshake_failed(sock, sock->why.text);
+    } else if (err != ERR_OK) {
+        handshake_failed(sock, "connection reset by peer");
+    } else if (sock->outcome == OUTCOME_DONE && sock->peer.unverified_names.len > 0) {
+        check_names(sock);
+    } else if (sock->outcome == OUTCOME_DONE) {
+        handshake_done(sock);
+    } else {
+        sock_want_read(sock->inner, true);
+    }
+}
+
+static void on_job_done(struct job *job)
+{
+    after_shaking(CONTAINER_OF(job, struct tls_sock, job));
+}
+
+/* The context is current, and there is something to do. */
+static void work(struct tls_sock *sock)
+{
+    const struct tls *tls = sock->tls;
+    if (sock->ssl == NULL && ssl_new(sock, tls->context, tls->generation,
+                                     sock->dial == NULL ? "" : sock->dial->name) != ERR_OK) {
+        handshake_failed(sock, "out of memory");
+        return;
+    }
+    sock->stage = STAGE_SHAKING;
+    sock->is_working = true;
+    sock->job = (struct job){.run = on_job_run, .done = on_job_done};
+    executor_submit(env_pool(tls->env, POOL_TLS), &sock->job);
+}
+
+void tls__resume_waiting(struct tls *tls)
+{
+    struct list waiting;
+    list_init(&waiting);
+    list_splice(&waiting, &tls->waiting);
+    for (struct list *node = list_pop(&waiting); node != NULL; node = list_pop(&waiting)) {
+        work(CONTAINER_OF(node, struct tls_sock, wait));
+    }
+}
+
+/* Each handshake uses the files as they are when it starts, unless reading them hangs. */
+static void start_when_current(struct tls_sock *sock)
+{
+    struct tls *tls = sock->tls;
+    tls_refresh(tls);
+    if (tls->is_refreshing && !tls->is_overdue) {
+        list_add_tail(&tls->waiting, &sock->wait);
+    } else {
+        work(sock);
+    }
+}
+
+static void on_shaking_readable(struct tls_sock *sock)
+{
+    uint8_t bytes[READ_LEN];
+    size_t len = 0;
+    enum err err = sock_read(sock->inner, bytes, sizeof(bytes), &len);
+    if (err == ERR_AGAIN) {
+        return;
+    }
+    if (err != ERR_OK || sock->in.len + len > HANDSHAKE_IN_MAX) {
+        handshake_failed(sock, err == ERR_EOF  ? CLOSED
+                               : err == ERR_OK ? "tls: handshake message is too long"
+                                               : "connection reset by peer");
+        return;
+    }
+    buf_append(&sock->in, bytes, len);
+    sock_want_read(sock->inner, false);
+    if (sock->stage == STAGE_FRESH) {
+        start_when_current(sock);
+    } else {
+        work(sock);
+    }
+}
+
+static void on_timer(struct timer *timer)
+{
+    struct tls_sock *sock = CONTAINER_OF(timer, struct tls_sock, timer);
+    handshake_failed(
+        sock, sock->name_check == NULL
+                  ? "TLS handshake timeout"
+                  : "TLS handshake timeout: no response from DNS for the names in the certificate");
+}
+
+/* ---- the socket beneath ---------------------------------------------------------------------- */
+
+static void call_readable(struct tls_sock *sock)
+{
+    if (sock->handler == NULL || !sock->wants_read) {
+        return;
+    }
+    sock->is_calling = true;
+    sock->handler->readable(&sock->sock, sock->ctx);
+    sock->is_calling = false;
+    if (sock->inner == NULL) {
+        sock_free(sock);
+    } else if (sock->wants_read && (sock->in.len > 0 || SSL_pending(sock->ssl) > 0)) {
+        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->again);
+    }
+}
+
+static void on_again(struct task *task)
+{
+    call_readable(CONTAINER_OF(task, struct tls_sock, again));
+}
+
+static void on_readable(struct sock *inner, void *ctx)
+{
+    struct tls_sock *sock = ctx;
+    UNUSED(inner);
+    if (sock->stage == STAGE_UP) {
+        call_readable(sock);
+    } else if (!sock->is_working && sock->name_check == NULL) {
+        on_shaking_readable(sock);
+    }
+}
+
+static void on_writable(struct sock *inner, void *ctx)
+{
+    struct tls_sock *sock = ctx;
+    enum err err;
+    if (sock->is_working) {
+        return;
+    }
+    if (!push_rest(sock, &err) && err == ERR_OK) {
+        return;
+    }
+    sock_want_write(inner, sock->wants_write);
+    if (sock->is_shutting && err == ERR_OK) {
+        sock_shutdown(inner);
+    } else if (sock->wants_write) {
+        sock->is_calling = true;
+        sock->handler->writable(&sock->sock, sock->ctx); /* learns of an error as it writes */
+        sock->is_calling = false;
+        if (sock->inner == NULL) {
+            sock_free(sock);
+        }
+    }
+}
+
+static const struct sock_handler inner_events = {.readable = on_readable, .writable = on_writable};
+
+static struct tls_sock *sock_new(struct tls *tls, struct sock *inner, const char *address)
+{
+    struct tls_sock *sock = NEW(struct tls_sock);
+    sock->sock.net = &tls_net;
+    sock->inner = inner;
+    sock->tls = tls;
+    sock->peer.tls = tls;
+    snprintf(sock->peer.address, sizeof(sock->peer.address), "%s", address);
+    sock->wants_read = true;
+    list_init(&sock->link);
+    list_init(&sock->wait);
+    timer_init(&sock->timer, on_timer);
+    task_init(&sock->again, on_again);
+    tls->refs++;
+    if (tls->unfinished_count == UNFINISHED_MAX) {
+        handshake_failed(
+            CONTAINER_OF(tls->unfinished.next, struct tls_sock, link),
+            "too many TLS handshakes are in progress; closing the oldest connection among them");
+    }
+    list_add_tail(&tls->unfinished, &sock->link);
+    tls->unfinished_count++;
+    timer_start(tls->loop, &sock->timer, loop_now(tls->loop) + HANDSHAKE_NS);
+    sock_set_handler(inner, &inner_events, sock);
+    return sock;
+}
+
+/* ---- what its user calls --------------------------------------------------------------------- */
+
+static void net_set_handler(struct sock *base, const struct sock_handler *handler, void *ctx)
+{
+    struct tls_sock *sock = sock_of(base);
+    sock->handler = handler;
+    sock->ctx = ctx;
+    if (sock->in.len > 0 || SSL_pending(sock->ssl) > 0) {
+        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->again);
+    }
+}
+
+/* Reads no more ciphertext than there is space for plaintext, so that hardly anything is left over. */
+static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint8_t *data,
+                           size_t len, size_t *got)
+{
+    bool is_drained = false;
+    ERR_clear_error();
+    while (*got < len) {
+        size_t part = 0;
+        int done = SSL_read_ex(sock->ssl, data + *got, len - *got, &part);
+        int failure = done == 1 ? SSL_ERROR_NONE : SSL_get_error(sock->ssl, 0);
+        *got += part;
+        if (failure == SSL_ERROR_WANT_READ && is_drained && *got > 0) {
+            break; /* Another read would only return EAGAIN. */
+        }
+        if (failure == SSL_ERROR_WANT_READ) {
+            size_t asked = len - *got < READ_LEN ? len - *got : READ_LEN;
+            TRY(sock_read(sock->inner, cipher, asked, &part));
+            sock->feed = slice_of(cipher, part);
+            is_drained = part < asked;
+        } else if (failure == SSL_ERROR_ZERO_RETURN) {
+            return ERR_EOF;
+        } else if (failure != SSL_ERROR_NONE) {
+            tls__reason(sock->ssl, &sock->peer, &sock->why);
+            return ERR_CLOSED;
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_out)
+{
+    struct tls_sock *sock = sock_of(base);
+    uint8_t cipher[READ_LEN];
+    size_t got = 0;
+    size_t unsent = sock->out.len;
+    enum err write_err;
+    if (sock->at_eof) {
+        return ERR_EOF;
+    }
+    struct buf held = sock->in; /* came with the end of the handshake, or was left over */
+    sock->in = (struct buf){0};
+    sock->feed = buf_slice(&held);
+    enum err err = read_plain(sock, cipher, data, len, &got);
+    buf_append_slice(&sock->in, sock->feed);
+    sock->feed = SLICE_EMPTY;
+    buf_fini(&held);
+    if (unsent == 0) {
+        push_rest(sock, &write_err); /* This sends an alert; the next call reports a dead socket. */
+    }
+    sock->at_eof = err == ERR_EOF;
+    *n_out = got;
+    return got > 0 ? ERR_OK : err;
+}
+
+/* The part of a vector that has not been encrypted yet. */
+struct cursor {
+    const struct iov *iov;
+    const struct iov *end;
+    size_t skip; /* Bytes from the start of `iov`; they may span several elements. */
+};
+
+/* Copies up to one record, and advances the cursor. */
+static size_t gather(struct cursor *from, uint8_t *out)
+{
+    size_t len = 0;
+    while (from->iov < from->end && len < RECORD_LEN) {
+        if (from->skip >= from->iov->len) {
+            from->skip -= from->iov->len;
+            from->iov++;
+            continue;
+        }
+        size_t part = from->iov->len - from->skip;
+        part = part < RECORD_LEN - len ? part : RECORD_LEN - len;
+        memcpy(out + len, (const uint8_t *)from->iov->data + from->skip, part);
+        len += part;
+        from->skip += part;
+    }
+    return len;
+}
+
+/* Encrypts up to BATCH_LEN bytes; *len_out is their number. Returns false if OpenSSL fails. */
+static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct batch *batch,
+                          size_t *len_out)
+{
+    uint8_t record[RECORD_LEN];
+    size_t len = 0;
+    bool is_ok = true;
+    batch->len = 0;
+    sock->batch = batch;
+    while (is_ok && *len_out < BATCH_LEN && (len = gather(from, record)) > 0) {
+        size_t put = 0;
+        is_ok = SSL_write_ex(sock->ssl, record, len, &put) == 1 && put == len;
+        *len_out += len;
+    }
+    sock->batch = NULL;
+    return is_ok;
+}
+
+static enum err net_writev(struct sock *base, const struct iov *iov, size_t count, size_t *n_out)
+{
+    struct tls_sock *sock = sock_of(base);
+    struct batch batch;
+    enum err err;
+    if (!push_rest(sock, &err)) {
+        return err == ERR_OK ? ERR_AGAIN : err;
+    }
+    size_t taken = sock->owed;
+    struct cursor from = {.iov = iov, .end = iov + count, .skip = taken};
+    sock->owed = 0;
+    for (;;) {
+        size_t len = 0;
+        if (!encrypt_batch(sock, &from, &batch, &len)) {
+            ERR_clear_error();
+            return ERR_CLOSED;
+        }
+        if (len == 0) {
+            break;
+        }
+        if (!push(sock, slice_of(batch.data, batch.len), &err)) {
+            sock->owed = len;
+            break;
+        }
+        taken += len;
+    }
+    *n_out = taken;
+    return err != ERR_OK ? err : taken == 0 ? ERR_AGAIN : ERR_OK;
+}
+
+static struct sock *net_wrapped(struct sock *base)
+{
+    return sock_of(base)->inner;
+}
+
+static void net_want_read(struct sock *base, bool wanted)
+{
+    struct tls_sock *sock = sock_of(base);
+    sock->wants_read = wanted;
+    sock_want_read(sock->inner, wanted);
+    if (wanted && (sock->in.len > 0 || SSL_pending(sock->ssl) > 0)) {
+        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->again);
+    }
+}
+
+static void net_want_write(struct sock *base, bool wanted)
+{
+    struct tls_sock *sock = sock_of(base);
+    sock->wants_write = wanted;
+    sock_want_write(sock->inner, wanted || sock->out.len > 0);
+}
+
+/* Tells the peer that nothing was cut off. */
+static bool say_end(struct tls_sock *sock)
+{
+    enum err err;
+    ERR_clear_error();
+    SSL_shutdown(sock->ssl);
+    return push_rest(sock, &err);
+}
+
+static void net_shutdown(struct sock *base)
+{
+    struct tls_sock *sock = sock_of(base);
+    sock->is_shutting = true;
+    if (say_end(sock)) {
+        sock_shutdown(sock->inner);
+    }
+}
+
+static size_t net_unsent(struct sock *base)
+{
+    return sock_unsent(sock_of(base)->inner); /* `out` may belong to an I/O thread. */
+}
+
+static void net_close(struct sock *base)
+{
+    struct tls_sock *sock = sock_of(base);
+    if (!sock->is_shutting) {
+        say_end(sock);
+    }
+    sock_kill(sock);
+}
+
+/* ---- listeners ------------------------------------------------------------------------------- */
+
+static struct tls_listener *listener_of(const struct listener *listener)
+{
+    return CONTAINER_OF((struct listener *)(uintptr_t)listener, struct tls_listener, listener);
+}
+
+static void on_accept(struct sock *inner, const struct sock_addr *peer, void *ctx)
+{
+    struct tls_listener *listener = ctx;
+    sock_new(listener->tls, inner, peer->text)->listener = listener;
+}
+
+static void net_listener_accept(struct listener *base, accept_fn *accept, void *ctx)
+{
+    struct tls_listener *listener = listener_of(base);
+    listener->accept = accept;
+    listener->ctx = ctx;
+    listener_accept(listener->inner, on_accept, listener);
+}
+
+static void net_listener_pause(struct listener *base, bool paused)
+{
+    listener_pause(listener_of(base)->inner, paused);
+}
+
+static void net_listener_addr(const struct listener *base, struct sock_addr *out)
+{
+    listener_addr(listener_of(base)->inner, out);
+}
+
+static void net_listener_close(struct listener *base)
+{
+    struct tls_listener *listener = listener_of(base);
+    struct tls *tls = listener->tls;
+    LIST_FOR_EACH (&tls->unfinished, node) {
+        struct tls_sock *sock = CONTAINER_OF(node, struct tls_sock, link);
+        if (sock->listener == listener) {
+            sock_kill(sock);
+        }
+    }
+    listener_close(&listener->inner);
+    mem_free(listener);
+    tls__unref(tls);
+}
+
+struct listener *tls_listener(struct tls *tls, struct listener *inner)
+{
+    struct tls_listener *listener = NEW(struct tls_listener);
+    ASSERT(tls->options.is_server);
+    listener->listener.net = &tls_net;
+    listener->inner = inner;
+    listener->tls = tls;
+    tls->refs++;
+    return &listener->listener;
+}
+
+/* ---- dials ----------------------------------------------------------------------------------- */
+
+static void on_connected(struct sock *inner, const struct errbuf *why, void *ctx)
+{
+    struct tls_dial *dial = ctx;
+    dial->inner = NULL;
+    if (inner == NULL) {
+        connect_fn *fn = dial->fn;
+        void *fn_ctx = dial->ctx;
+        tls__unref(dial->tls);
+        mem_free(dial->name);
+        mem_free(dial);
+        fn(NULL, why, fn_ctx);
+        return;
+    }
+    dial->sock = sock_new(dial->tls, inner, dial->name);
+    dial->sock->dial = dial;
+    sock_want_read(inner, false);
+    start_when_current(dial->sock);
+}
+
+static void net_connect_canceled(struct dial *base)
+{
+    struct tls_dial *dial = CONTAINER_OF(base, struct tls_dial, dial);
+    struct tls *tls = dial->tls;
+    net_connect_cancel(&dial->inner);
+    if (dial->sock != NULL) {
+        sock_kill(dial->sock);
+    }
+    mem_free(dial->name);
+    mem_free(dial);
+    tls__unref(tls);
+}
+
+static void tls_dial_bind(struct dial *base, const char *address)
+{
+    net_connect_bind(CONTAINER_OF(base, struct tls_dial, dial)->inner, address);
+}
+
+static const char *tls_dial_lookup(const struct dial *base)
+{
+    return net_connect_lookup(CONTAINER_OF_CONST(base, struct tls_dial, dial)->inner);
+}
+
+struct dial *tls_connect(struct tls *tls, struct net *net, const char *host, const char *port,
+                         const char *name, connect_fn *fn, void *ctx)
+{
+    struct tls_dial *dial = NEW(struct tls_dial);
+    ASSERT(!tls->options.is_server);
+    dial->dial.net = &tls_net;
+    dial->tls = tls;
+    dial->name = mem_strdup(name == NULL ? host : name);
+    dial->fn = fn;
+    dial->ctx = ctx;
+    tls->refs++;
+    dial->inner = net_connect(net, host, port, on_connected, dial);
+    return &dial->dial;
+}
+
+static const struct net_ops tls_net_ops = {
+    .listener_close = net_listener_close,
+    .listener_accept = net_listener_accept,
+    .listener_pause = net_listener_pause,
+    .listener_addr = net_listener_addr,
+    .connect_cancel = net_connect_canceled,
+    .connect_bind = tls_dial_bind,
+    .connect_lookup = tls_dial_lookup,
+    .set_handler = net_set_handler,
+    .read = net_read,
+    .writev = net_writev,
+    .want_read = net_want_read,
+    .want_write = net_want_write,
+    .shutdown = net_shutdown,
+    .unsent = net_unsent,
+    .close = net_close,
+    .wrapped = net_wrapped,
+};
+/* Listening and dialing are tls_listener() and tls_connect(). */
+static struct net tls_net = {.ops = &tls_net_ops};
+
+bool tls_is_sock(const struct sock *sock)
+{
+    return sock->net == &tls_net;
+}
+
+bool tls_speaks_h2(const struct sock *base)
+{
+    const unsigned char *name = NULL;
+    unsigned len = 0;
+    if (tls_is_sock(base)) {
+        SSL_get0_alpn_selected(sock_of((struct sock *)(uintptr_t)base)->ssl, &name, &len);
+    }
+    return slice_eq_str(slice_of(name, len), "h2");
+}
+
+bool tls_common_name(const struct sock *base, struct buf *out)
+{
+    if (!tls_is_sock(base)) {
+        return false;
+    }
+    const struct tls_sock *sock =
+        CONTAINER_OF((struct sock *)(uintptr_t)base, struct tls_sock, sock);
+    const X509 *cert = SSL_get0_peer_certificate(sock->ssl);
+    return cert != NULL && tls__common_name(cert, out);
+}
+
+const char *tls_read_error(const struct sock *base)
+{
+    if (!tls_is_sock(base)) {
+        return NULL;
+    }
+    const struct tls_sock *sock =
+        CONTAINER_OF((struct sock *)(uintptr_t)base, struct tls_sock, sock);
+    return sock->why.text[0] == 0 ? NULL : sock->why.text;
+}
