@@ -4,6 +4,8 @@
  *
  * Here is what a process has one of: signals, the words after fatal(), the service manager. */
 #include "base/log.h"
+#include "bootstrap/discovery_v3.h"
+#include "bootstrap/join_cluster.h"
 #include "config/config.h"
 #include "config/startup_log.h"
 #include "embed/embed.h"
@@ -14,8 +16,6 @@
 #include "env/posix/posix_tty.h"
 #include "env/profiler.h"
 #include "env/resolver.h"
-#include "founding/discovery_v3.h"
-#include "founding/join_cluster.h"
 #include "proxy/proxy.h"
 #include "state/membership/member.h"
 

@@ -1,6 +1,6 @@
 #include "etcd_check.h"
 
-#include "founding/tls_settings.h"
+#include "bootstrap/tls_settings.h"
 #include "server/signed_tokens.h"
 
 #include <stdio.h>

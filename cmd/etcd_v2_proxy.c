@@ -1,12 +1,12 @@
 /* Source: etcd 3.4, etcdmain/etcd.go: startProxy. */
 #include "etcd_v2_proxy.h"
 
+#include "bootstrap/discovery.h"
+#include "bootstrap/tls_settings.h"
 #include "config/startup_log.h"
 #include "embed/embed.h"
 #include "env/posix/posix_process.h"
 #include "env/resolver.h"
-#include "founding/discovery.h"
-#include "founding/tls_settings.h"
 #include "net/tls/tls.h"
 #include "proxy/v2_proxy.h"
 

@@ -1,4 +1,4 @@
-/* Hosts that all have the same command line (founding/bootstrap.h), from their first start to a lost or
+/* Hosts that all have the same command line (bootstrap/bootstrap.h), from their first start to a lost or
  * rolled-back disk.
  *
  * A seed starts the hosts at random times, under crashes, pauses, partitions and lost disks, and then lets one

@@ -19,7 +19,7 @@
 #include "cluster_fixture.h"
 
 #include "base/planted.h"
-#include "server/duty/duty.h"
+#include "server/background/duty.h"
 #include "storage/wal/wal.h"
 
 #include "unit.h"

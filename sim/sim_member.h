@@ -5,8 +5,8 @@
 #ifndef SIM_SIM_MEMBER_H
 #define SIM_SIM_MEMBER_H
 
+#include "bootstrap/join_cluster.h"
 #include "embed/embed.h"
-#include "founding/join_cluster.h"
 #include "sim.h"
 
 #define SIM_MEMBER_FLAGS_MAX 40

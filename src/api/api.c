@@ -1,4 +1,4 @@
-#include "api/rpc_priv.h"
+#include "api/v3rpc/rpc_priv.h"
 
 #include "base/mem.h"
 #include "peer/peers.h"

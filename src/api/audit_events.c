@@ -1,7 +1,7 @@
 /* What becomes a line of the audit log: each call once, at its end. */
 #include "api/audit_changes.h"
-#include "api/rpc_priv.h"
-#include "api/v2_priv.h"
+#include "api/v2http/v2_priv.h"
+#include "api/v3rpc/rpc_priv.h"
 
 #include "base/digest.h"
 #include "base/text/gotext.h"

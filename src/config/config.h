@@ -248,7 +248,7 @@ struct config {
     const char *audit_log; /* "" = none, "-" = standard output */
     bool audit_reads;
 
-    /* Joining a running cluster, founding/join_cluster.h. */
+    /* Joining a running cluster, bootstrap/join_cluster.h. */
     struct config_strings join; /* client URLs of its members; none: off */
     const char *join_user;      /* user or user:password */
     const char *join_password;
@@ -258,7 +258,7 @@ struct config {
     const char *join_cacert;
     bool join_insecure_skip_tls_verify;
     bool join_replace;
-    /* A cluster that replaces its members, server/duty/roster.c. */
+    /* A cluster that replaces its members, server/background/roster.c. */
     bool auto_promote;
     int64_t dead_member_timeout_ns; /* 0 = never */
     uint64_t cluster_size;          /* voters that it keeps; > 0 with a timeout */

@@ -1,5 +1,5 @@
 /* --join: where a member listens and how others reach it, when the command line does not say so. The
- * answer is one address of this host, which joining finds out (founding/own_host.h). */
+ * answer is one address of this host, which joining finds out (bootstrap/own_host.h). */
 #include "config/join.h"
 
 #include "config/config_priv.h"

@@ -8,7 +8,7 @@
  * cluster to find it. */
 #define CONFIG_HOST_FILE "host"
 
-/* Returns the minimum number of hosts that may bootstrap a cluster together (founding/bootstrap.h), or 0 if
+/* Returns the minimum number of hosts that may bootstrap a cluster together (bootstrap/bootstrap.h), or 0 if
  * this member may only join an existing one. */
 uint64_t config_bootstrap_size(const struct config *config);
 

@@ -1,5 +1,5 @@
 /* Times and revisions: what a member of etcd.c has noted about when each revision was current
- * (server/duty/timekeeper.c). Go's etcd notes nothing.
+ * (server/background/timekeeper.c). Go's etcd notes nothing.
  *
  * Threads: the loop's.
  * Failure: an exit code, after the error has been printed. */

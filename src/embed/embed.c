@@ -13,11 +13,11 @@
 
 #include "api/api.h"
 #include "api/audit_changes.h"
+#include "bootstrap/joining.h"
+#include "bootstrap/tls_settings.h"
 #include "config/startup_log.h"
 #include "env/posix/posix.h"
 #include "env/process_metrics.h"
-#include "founding/joining.h"
-#include "founding/tls_settings.h"
 #include "peer/peers.h"
 #include "trace/tracer.h"
 

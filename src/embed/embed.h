@@ -65,7 +65,7 @@ struct embed_options {
      * join_cluster_recall(). If this is NULL, the process exits. */
     void (*on_rolled_back)(void *ctx);
     void *ctx;
-    /* From founding/joining.h, when the member joins a running cluster; NULL, or without an id once
+    /* From bootstrap/joining.h, when the member joins a running cluster; NULL, or without an id once
      * on_bound() is back: it does not. */
     const struct joined *joined;
 };

@@ -2,7 +2,7 @@
  *
  * The same entries in the same order give every member the same state, so nothing here looks at a
  * clock, a random number or a setting that may differ between members. Requests arrive checked by
- * the proposer (api/check.h), but from the log they may come from any member: what an unchecked
+ * the proposer (api/v3rpc/check.h), but from the log they may come from any member: what an unchecked
  * request could do wrong is refused here again, never asserted.
  *
  * Replies are encoded at once: rows are spliced from the store while they are valid. reply slices

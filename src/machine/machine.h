@@ -121,7 +121,7 @@ struct machine {
     uint64_t v2_index;     /* the store's behind it */
     /* The last entry that added a learner which upstream etcd may reject, because it counts read
      * replicas against --max-learners; 0 if there is none. Upstream must never replay that entry, after
-     * a rollback or as a new member, so a snapshot is forced (server/duty/snapshots.c). */
+     * a rollback or as a new member, so a snapshot is forced (server/background/snapshots.c). */
     raft_index exempt_index;
     struct list rejected; /* struct rejected_addition, oldest first */
     size_t rejected_count;

@@ -157,7 +157,7 @@ static bool choose(struct txn_exec *exec, uint64_t *budget)
 
 /* Notes how far down the deletes of everything behind a key reach. Only these can take a key that a
  * later operation puts: any other delete and put of one key is refused as a duplicate
- * (api/check.c), while etcd's members take a range_end of "\0" literally there. */
+ * (api/v3rpc/check.c), while etcd's members take a range_end of "\0" literally there. */
 static void note_delete(struct txn_exec *exec, const DeleteRangeRequest *request)
 {
     struct key_range keys = key_range_of(pb_bytes(request->key), pb_bytes(request->range_end));

@@ -1,9 +1,9 @@
 #include "offline/backup.h"
 
 #include "base/mem.h"
+#include "bootstrap/ids.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"
-#include "founding/ids.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 #include "storage/snap.h"

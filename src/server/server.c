@@ -2,10 +2,10 @@
  * due in each turn of the loop. Requests come in through server/request/submit.c. */
 #include "server/server_priv.h"
 
-#include "server/duty/priority.h"
+#include "server/background/priority.h"
 #include "server/request/read_ahead.h"
 
-#include "founding/bootstrapped.h"
+#include "bootstrap/bootstrapped.h"
 #include "server/signed_tokens.h"
 #include "server/tokens.h"
 

@@ -48,7 +48,7 @@ struct server_options {
     /* Once: this member was removed from the cluster, and is to be stopped. May be NULL. */
     void (*on_removed)(void *ctx);
     /* Once, with --join: the data directory was rolled back, so the member is to be stopped and started again
-     * (founding/rollback.h). If this is NULL, the process exits. */
+     * (bootstrap/rollback.h). If this is NULL, the process exits. */
     void (*on_rolled_back)(void *ctx);
     const struct joined *joined; /* of joining.h; NULL: the member joins no running cluster */
     void *ctx;
@@ -153,7 +153,7 @@ struct server_leadership {
     uint64_t unsupported_by;
 };
 struct server_leadership server_leadership(const struct server *server);
-/* Returns true while this member rejects clients, because its data is inconsistent (src/server/duty/resync.c). */
+/* Returns true while this member rejects clients, because its data is inconsistent (src/server/background/resync.c). */
 bool server_is_fenced(const struct server *server);
 /* Has `fenced` called whenever the member becomes fenced. There is one listener, and `ctx` must stay valid until
  * the server has stopped. */

@@ -73,7 +73,8 @@ static void answer(struct server *server, struct server_request *request,
     }
     if (request->kind == REQUEST_COMPACT && done->status == STATUS_OK) {
         const Etcdserverpb__CompactionRequest *message = request->message;
-        if (message->physical) { /* answered by compaction_committed() in server/duty/history.c */
+        if (message
+                ->physical) { /* answered by compaction_committed() in server/background/history.c */
             server__detach(server, request);
             server__move(server, request, REQUEST_REMOVING);
             return;

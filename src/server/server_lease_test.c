@@ -1,5 +1,5 @@
 /* Leases in a whole member on a simulated clock: who lives how long, and what is answered. */
-#include "server/duty/duties.h"
+#include "server/background/duties.h"
 #include "server/server_fixture.h"
 
 static struct config *config;

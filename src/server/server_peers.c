@@ -1,12 +1,12 @@
 /* The other members: whom this one is connected to follows from the applied membership, what they
  * send goes to raft, and what raft has for them goes out. */
-#include "server/duty/duties.h"
+#include "server/background/duties.h"
 
-#include "founding/joining.h"
-#include "server/duty/divergence.h"
-#include "server/duty/guard.h"
-#include "server/duty/priority.h"
-#include "server/duty/replicas.h"
+#include "bootstrap/joining.h"
+#include "server/background/divergence.h"
+#include "server/background/guard.h"
+#include "server/background/priority.h"
+#include "server/background/replicas.h"
 
 #include <inttypes.h>
 

@@ -7,8 +7,8 @@
 #include "base/knob.h"
 #include "server/server.h"
 
+#include "bootstrap/ids.h"
 #include "config/startup_log.h"
-#include "founding/ids.h"
 #include "machine/machine.h"
 #include "peer/peers.h"
 #include "server/node.h"
@@ -340,7 +340,7 @@ void server_metrics_answered(struct server_metrics *metrics, enum request_kind k
                              uint64_t took_ns);
 void server_metrics_snapshot_read(struct server_metrics *metrics, uint64_t took_ns);
 
-#include "server/duty/duty.h"
+#include "server/background/duty.h"
 #include "server/request/requests.h"
 
 #endif

@@ -1,7 +1,7 @@
 /* The table of gRPC methods, with one row for each in methods.def.
  *
  * A row holds what the server, the client, the gRPC proxy and the web UI must agree on. The handlers
- * are not here: the server's are in machine/requests.def and api/rpc.c.
+ * are not here: the server's are in machine/requests.def and api/v3rpc/rpc.c.
  *
  * Threads: any; the table is constant. */
 #ifndef CODEC_METHODS_H

@@ -1,6 +1,6 @@
 /* Renewals, and questions about what is left of a lease, at a member that does not lead. The time of
  * leases is known to the leader alone, so it is asked at its peer port, as etcd's members ask each
- * other: POST /leases and POST /leases/internal (api/peer_lease.c answers there).
+ * other: POST /leases and POST /leases/internal (api/etcdhttp/peer_lease.c answers there).
  *
  * Upstream's protocol takes one lease per HTTP/1.1 request, so throughput is the number of
  * connections per round trip. That window grows while requests queue, and so adapts to any round

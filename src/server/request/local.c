@@ -3,7 +3,7 @@
 
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
-#include "server/duty/replicas.h"
+#include "server/background/replicas.h"
 
 #include <stdio.h>
 

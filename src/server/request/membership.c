@@ -8,8 +8,8 @@
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/raftpb.h"
-#include "server/duty/priority.h"
-#include "server/duty/replicas.h"
+#include "server/background/priority.h"
+#include "server/background/replicas.h"
 
 /* A connection that is younger may be lost again. Source: etcd's HealthInterval. */
 #define CONNECTED_NS (5 * NS_PER_SEC)

@@ -3,7 +3,7 @@
 #include "server/server_priv.h"
 
 #include "base/planted.h"
-#include "server/duty/divergence.h"
+#include "server/background/divergence.h"
 
 /* 0 if there is none. */
 static uint64_t newest_context(const struct read_attempts *attempts)

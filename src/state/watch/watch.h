@@ -18,7 +18,7 @@
  *     compact revision itself deletes are still there; of a key that one transaction changed twice
  *     only the later change is, as in etcd.
  *
- * It is not the stream of messages: api/rpc_watch.c makes those, and others inside the process may
+ * It is not the stream of messages: api/v3rpc/rpc_watch.c makes those, and others inside the process may
  * bring a sink of their own. To be told when one key is deleted, from revision r on:
  *
  *     static void gone(void *ctx, const struct watch_batch *batch) { ... }

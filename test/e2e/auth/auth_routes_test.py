@@ -204,7 +204,7 @@ def in_table_order(methods):
 
 MEMBER = ("metrics", "debug", "v2", "peer")
 LISTENERS = {"src/api": MEMBER, "src/peer": ("peer",), "src/ui": ("ui",), "src/proxy": ("grpc-proxy", "v2-proxy")}
-MOUNTS = {"src/api/v2_auth.c": "/v2/auth", "src/api/v2_admin.c": "/v2/stats"}  # their paths are relative
+MOUNTS = {"src/api/v2http/v2_auth.c": "/v2/auth", "src/api/v2http/v2_admin.c": "/v2/stats"}  # their paths are relative
 # Literals that look like routes: keys of the v2 store, and paths that the program requests from others.
 NOT_ROUTES = re.compile(r"/[02](/|$)|/_etcd|/_config|/v3/?$|/etcdserverpb\.")
 REQUESTED = {("src/ui/scrape.c", "/metrics")}
@@ -218,7 +218,7 @@ def routed_paths():
             if "struct http_request" in text and not re.search(r"_(test|fixture|fuzz|bench)\.c$", name):
                 yield from ((listeners, MOUNTS.get(name, "") + path) for path in re.findall(r'"(/\w[\w/.-]*)"', text)
                             if not NOT_ROUTES.match(path) and (name, path) not in REQUESTED)
-    pprof = source("src/api/debug_pprof.c")
+    pprof = source("src/api/etcdhttp/debug_pprof.c")
     names = re.findall(r'\{"(\w+)", PPROF_', pprof) + re.findall(r'slice_eq_str\(name, "(\w+)"', pprof)
     yield from ((MEMBER, f"/debug/pprof/{name}") for name in names)
 

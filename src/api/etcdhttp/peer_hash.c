@@ -1,0 +1,98 @@
+/* GET /members/hashkv at the peer port: the hash of this member's data at a revision, for the checks of
+ * others (server/background/peer_hash.c).
+ *
+ * Compatibility: etcd's HashKVRequest and HashKVResponse in JSON, its statuses and words. */
+#include "api/api_priv.h"
+
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+
+#include "rpc.pb-c.h"
+
+struct hash_call {
+    const struct web *web;
+    struct http_request *http;
+    Etcdserverpb__HashKVRequest message;
+    struct server_request request;
+};
+
+static void refuse(struct hash_call *call)
+{
+    const char *text = status_row(call->request.status)->text;
+    if (call->request.status == STATUS_COMPACTED) {
+        text = "mvcc: required revision has been compacted";
+    } else if (call->request.status == STATUS_FUTURE_REVISION) {
+        text = "mvcc: required revision is a future revision";
+    }
+    web__reply_error(call->web, call->http, 400, text);
+}
+
+static void on_done(struct server_request *request)
+{
+    struct hash_call *call = CONTAINER_OF(request, struct hash_call, request);
+    void *decoded = NULL;
+    if (request->status != STATUS_OK ||
+        pb_decode(request->arena, &etcdserverpb__hash_kvresponse__descriptor, request->reply,
+                  &decoded, NULL) != ERR_OK) {
+        refuse(call);
+        return;
+    }
+    const Etcdserverpb__HashKVResponse *hash = decoded;
+    const char *body =
+        arena_printf(request->arena,
+                     "{\"header\":{\"revision\":%lld},\"hash\":%u,\"compact_revision\":%lld,"
+                     "\"hash_revision\":%lld}",
+                     (long long)hash->header->revision, hash->hash,
+                     (long long)hash->compact_revision, (long long)hash->hash_revision);
+    web__reply_with_cluster(call->web, call->http, "application/json", slice_str(body));
+}
+
+/* False, and answered, when the request is none for this member. */
+static bool read_request(const struct web *web, struct http_request *http, int64_t *revision_out)
+{
+    struct json *json = NULL;
+    struct slice cluster = SLICE_EMPTY;
+    uint64_t cluster_id = 0;
+    uint64_t revision = 0;
+    if (!web__is_get(web, http)) {
+        return false;
+    }
+    if (http_header(http, "X-Etcd-Cluster-Id", &cluster) && cluster.len > 0 &&
+        (slice_hex_to_u64(cluster, &cluster_id) != ERR_OK ||
+         cluster_id != server_cluster_id(web->api->server))) {
+        web__reply_error(web, http, 412, "cluster ID mismatch");
+        return false;
+    }
+    enum err err = json_parse(http_arena(http), http_body(http), &json, NULL);
+    const struct json *given = err == ERR_OK ? json_get(json, "revision") : NULL;
+    bool is_bad = given != NULL && json_to_u64(given, &revision) != ERR_OK;
+    if (err != ERR_OK || json->kind != JSON_OBJECT || is_bad || revision > INT64_MAX) {
+        web__reply_error(web, http, 400, "error unmarshalling request");
+        return false;
+    }
+    *revision_out = (int64_t)revision;
+    return true;
+}
+
+void web__peer_hash(const struct web *web, struct http_request *http)
+{
+    int64_t revision = 0;
+    if (!read_request(web, http, &revision)) {
+        return;
+    }
+    struct hash_call *call = ARENA_NEW(http_arena(http), struct hash_call);
+    call->web = web;
+    call->http = http;
+    etcdserverpb__hash_kvrequest__init(&call->message);
+    call->message.revision = revision;
+    call->request = (struct server_request){
+        .who = server_own_identity(web->api->server),
+        .kind = REQUEST_HASH_KV,
+        .is_serializable = true,
+        .message = &call->message,
+        .arena = http_arena(http),
+        .started = loop_now(web->api->options.loop),
+        .done = on_done,
+    };
+    server_submit(web->api->server, &call->request);
+}

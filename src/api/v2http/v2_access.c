@@ -1,0 +1,241 @@
+/* Permissions of the v2 API.
+ *
+ * Users and roles lie in the v2 store itself, as JSON: /2/users/<name>, /2/roles/<name>, and whether
+ * they count at all in /2/enabled. They have nothing to do with those of the v3 API. Compatibility:
+ * looking at them counts as reading keys.
+ *
+ * A client shows a name and a password with every request. bcrypt takes 45 ms of a processor, so a
+ * password is compared on the pool, and one that was found good is known the next time. */
+#include "api/v2http/v2_priv.h"
+
+#include "base/digest.h"
+#include "base/password.h"
+#include "codec/json/json.h"
+
+#define ROOT "root"
+#define GUEST "guest"
+
+bool v2_auth_is_enabled(const struct web *web)
+{
+    struct slice value;
+    return v2store_read_value(server_v2store(web->api->server), SLICE("/2/enabled"), &value) &&
+           slice_eq_str(value, "true");
+}
+
+/* The user's or role's JSON in the store; NULL: there is none. */
+static const struct json *read_resource(struct v2_access *access, const char *folder,
+                                        struct slice name)
+{
+    struct v2store *store = server_v2store(access->web->api->server);
+    bool is_recheck = access->recheck != NULL;
+    struct arena *arena = is_recheck ? access->recheck : http_arena(access->http);
+    struct json *json = NULL;
+    struct buf path = {0};
+    struct slice value;
+    buf_append_str(&path, folder);
+    buf_append_slice(&path, name);
+    bool is_there = is_recheck ? v2store_value(store, buf_slice(&path), &value)
+                               : v2store_read_value(store, buf_slice(&path), &value);
+    buf_fini(&path);
+    return is_there && json_parse(arena, value, &json, NULL) == ERR_OK ? json : NULL;
+}
+
+/* ---- roles ----------------------------------------------------------------------------------- */
+
+/* A pattern is a key, or ends in '*' and is the beginning of keys. */
+static bool fits(struct slice pattern, struct slice key, bool is_recursive)
+{
+    if (pattern.len == 0) {
+        return false;
+    }
+    if (pattern.data[pattern.len - 1] == '*') {
+        pattern.len--;
+        return slice_starts(key, pattern);
+    }
+    return !is_recursive && slice_eq(key, pattern);
+}
+
+static bool role_allows(struct v2_access *access, struct slice name, bool is_recursive)
+{
+    struct slice method = http_method(access->http);
+    bool is_read = slice_eq_str(method, "GET") || slice_eq_str(method, "HEAD");
+    if (slice_eq_str(name, ROOT)) {
+        return true;
+    }
+    const struct json *role = read_resource(access, "/2/roles/", name);
+    const struct json *kv = json_get(json_get(role, "permissions"), "kv");
+    const struct json *patterns = json_get(kv, is_read ? "read" : "write");
+    if (patterns == NULL || patterns->kind != JSON_ARRAY) {
+        return false;
+    }
+    for (const struct json *pattern = patterns->children.first; pattern != NULL;
+         pattern = pattern->next) {
+        if (fits(json_string_or(pattern, SLICE_EMPTY), access->key, is_recursive)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Compatibility: the user root has the role root, whatever its entry says. */
+static bool user_may(struct v2_access *access, const struct json *user)
+{
+    struct slice name = json_string_or(json_get(user, "user"), SLICE_EMPTY);
+    const struct json *roles = json_get(user, "roles");
+    bool wants_root = access->key.data == NULL;
+    if (slice_eq_str(name, ROOT)) {
+        return true;
+    }
+    if (roles == NULL || roles->kind != JSON_ARRAY) {
+        return false;
+    }
+    for (const struct json *role = roles->children.first; role != NULL; role = role->next) {
+        struct slice of = json_string_or(role, SLICE_EMPTY);
+        if (wants_root ? slice_eq_str(of, ROOT) : role_allows(access, of, access->is_recursive)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- users ----------------------------------------------------------------------------------- */
+
+static void answer(struct v2_access *access)
+{
+    const struct json *user =
+        access->is_good ? read_resource(access, "/2/users/", access->user) : NULL;
+    access->done(access, user != NULL && user_may(access, user));
+}
+
+static void on_run(struct password_turn *turn)
+{
+    struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
+    access->is_good = password_fits(access->password, access->hashed);
+}
+
+/* Another request with the same password has been here. */
+static bool is_settled(struct password_turn *turn)
+{
+    struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
+    access->is_good = api__password_is_known(access->web->api, access->digest);
+    if (access->is_good) {
+        answer(access);
+    }
+    return access->is_good;
+}
+
+static void on_done(struct password_turn *turn)
+{
+    struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
+    if (access->is_good) {
+        api__password_remember(access->web->api, access->digest);
+    }
+    answer(access);
+}
+
+/* "Basic dXNlcjpwYXNz" */
+static bool read_basic(struct v2_access *access, struct slice field)
+{
+    static const char scheme[] = "basic ";
+    struct arena *arena = http_arena(access->http);
+    struct buf pair = {0};
+    bool is_basic = field.len >= sizeof(scheme) - 1;
+    for (size_t i = 0; is_basic && i < sizeof(scheme) - 1; i++) {
+        is_basic = (field.data[i] | (field.data[i] == ' ' ? 0 : 0x20)) == scheme[i];
+    }
+    if (!is_basic || base64_decode(slice_skip(field, sizeof(scheme) - 1), &pair) != ERR_OK ||
+        pair.len == 0 || memchr(pair.data, ':', pair.len) == NULL ||
+        memchr(pair.data, 0, pair.len) != NULL) {
+        buf_fini(&pair);
+        return false;
+    }
+    struct slice password = slice_split(buf_slice(&pair), ':', &access->user);
+    access->user =
+        slice_of(arena_dup(arena, access->user.data, access->user.len), access->user.len);
+    access->password = arena_strndup(arena, (const char *)password.data, password.len);
+    buf_fini(&pair);
+    return true;
+}
+
+/* Compares the password, perhaps on the pool. */
+static void check_password(struct v2_access *access)
+{
+    struct api *api = access->web->api;
+    const struct json *user = read_resource(access, "/2/users/", access->user);
+    struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
+    /* A copy: the JSON may point into the store, which changes while a watch lasts. */
+    access->hashed =
+        slice_of(arena_dup(http_arena(access->http), hashed.data, hashed.len), hashed.len);
+    if (user == NULL || access->hashed.len == 0) {
+        access->done(access, false);
+        return;
+    }
+    api__password_digest(api, access->hashed, access->password, access->digest);
+    if (api__password_is_known(api, access->digest)) {
+        access->is_good = true;
+        answer(access);
+        return;
+    }
+    access->turn = (struct password_turn){.run = on_run, .done = on_done, .is_settled = is_settled};
+    bool is_taken = password_turn_take(api->password_turns, &access->turn);
+    ASSERT(is_taken); /* its memory is counted where HTTP requests are */
+}
+
+static bool may_as_guest(struct v2_access *access)
+{
+    return access->key.data != NULL && role_allows(access, SLICE(GUEST), false);
+}
+
+void v2_access_check(struct v2_access *access)
+{
+    const struct web *web = access->web;
+    struct slice field = SLICE_EMPTY;
+    if (!v2_auth_is_enabled(web)) {
+        access->done(access, true);
+        return;
+    }
+    http_header(access->http, "Authorization", &field);
+    if (field.len > 0) {
+        if (read_basic(access, field)) {
+            check_password(access);
+        } else {
+            access->done(access, false);
+        }
+        return;
+    }
+    if (web->api->config->client_tls.client_cert_auth) {
+        access->user = http_common_name(access->http);
+        access->is_good = access->user.len > 0;
+        if (read_resource(access, "/2/users/", access->user) != NULL) {
+            answer(access);
+            return;
+        }
+    }
+    access->is_good = false;
+    access->done(access, may_as_guest(access));
+}
+
+/* A changed password counts as another user: the old one may have been deleted and created again. */
+static bool user_still_may(struct v2_access *access)
+{
+    const struct json *user = read_resource(access, "/2/users/", access->user);
+    struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
+    return user != NULL && (access->password == NULL || slice_eq(hashed, access->hashed)) &&
+           user_may(access, user);
+}
+
+bool v2_access_still_allows(struct v2_access *access)
+{
+    struct slice enabled;
+    struct arena arena;
+    if (!v2store_value(server_v2store(access->web->api->server), SLICE("/2/enabled"), &enabled) ||
+        !slice_eq_str(enabled, "true")) {
+        return true;
+    }
+    arena_init(&arena);
+    access->recheck = &arena;
+    bool is_allowed = access->is_good ? user_still_may(access) : may_as_guest(access);
+    access->recheck = NULL;
+    arena_fini(&arena);
+    return is_allowed;
+}

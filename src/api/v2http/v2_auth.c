@@ -1,0 +1,752 @@
+/* /v2/auth: users, roles, and whether they count.
+ *
+ * What is asked for takes several requests to the store, one after the other: each has a function that
+ * goes on with its answer. The first change of a member makes the directories if they are missing.
+ *
+ * Compatibility: the same requests with the same results as etcd's v2auth; where it asks twice for the
+ * same record, this asks once. */
+#include "api/v2http/v2_priv.h"
+
+#include "api/v2http/v2_record.h"
+#include "base/password.h"
+#include "codec/proto/pb.h"
+
+#include <stdio.h>
+
+#define ROOT "root"
+#define ROOT_ROLE                                                                                  \
+    "{\"role\":\"root\",\"permissions\":{\"kv\":{\"read\":[\"/*\"],\"write\":[\"/*\"]}}}"
+#define GUEST_ROLE                                                                                 \
+    "{\"role\":\"guest\",\"permissions\":{\"kv\":{\"read\":[\"/*\"],\"write\":[\"/*\"]}}}"
+
+struct auth_call;
+typedef void auth_next_fn(struct auth_call *call, const struct v2_answer *answer);
+
+struct auth_call {
+    const struct web *web;
+    struct http_request *http;
+    struct v2_access access;
+    const struct auth_route *route;
+    struct slice name; /* of the user or the role; empty: all of them */
+
+    /* One request to the store. */
+    struct server_request request;
+    Etcdserverpb__Request message;
+    auth_next_fn *next;
+
+    /* A change that waits until the directories are there. */
+    unsigned made; /* of them */
+    Etcdserverpb__Request change;
+    auth_next_fn *changed;
+
+    struct v2_user user;
+    struct v2_user merged_user;
+    struct v2_role role;
+    struct v2_role merged_role;
+    bool creates;
+
+    struct password_turn turn; /* hashes user.password */
+    char *password;
+    uint8_t salt[PASSWORD_SALT_LEN];
+    struct buf hashed;
+    void (*has_hashed)(struct auth_call *call);
+};
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+__attribute__((format(printf, 3, 4))) static void refuse(struct auth_call *call, unsigned status,
+                                                         const char *format, ...)
+{
+    struct errbuf text;
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text.text, sizeof(text.text), format, args);
+    va_end(args);
+    v2__reply_message(call->web, call->http, status, false, text.text);
+}
+
+#define NAME(slice) (int)((slice).len < 256 ? (slice).len : 256), (const char *)(slice).data
+
+/* An error that has no sentence of its own here. */
+static void reply_store_error(struct auth_call *call, const struct v2_answer *answer)
+{
+    const struct http_field fields[] = {
+        {SLICE("Content-Type"), SLICE("application/json")},
+        {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(call->web, call->http)},
+        {SLICE("X-Etcd-Index"), slice_str(arena_printf(http_arena(call->http), "%llu",
+                                                       (unsigned long long)answer->index))},
+    };
+    web__reply_fields(call->web, call->http, v2_error_status(answer->error), fields,
+                      ARRAY_LEN(fields), answer->text);
+}
+
+static void reply_nothing(struct auth_call *call)
+{
+    const struct http_field fields[] = {
+        {SLICE("Content-Type"), SLICE("application/json")},
+        {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(call->web, call->http)},
+    };
+    web__reply_fields(call->web, call->http, 200, fields, ARRAY_LEN(fields), SLICE_EMPTY);
+}
+
+/* ---- requests to the store ------------------------------------------------------------------- */
+
+static void on_done(struct server_request *request)
+{
+    struct auth_call *call = CONTAINER_OF(request, struct auth_call, request);
+    if (request->status != STATUS_OK) {
+        refuse(call, 500, "Internal Server Error");
+        return;
+    }
+    call->next(call, (const void *)request->reply.data);
+}
+
+static void ask(struct auth_call *call, const Etcdserverpb__Request *message, auth_next_fn *next)
+{
+    struct server *server = call->web->api->server;
+    struct arena *arena = http_arena(call->http);
+    call->message = *message;
+    call->next = next;
+    call->request = (struct server_request){
+        .kind = REQUEST_V2,
+        .who = server_own_identity(server),
+        .message = &call->message,
+        .encoded = pb_encode_arena(&call->message, arena),
+        .arena = arena,
+        .started = loop_now(call->web->api->options.loop),
+        .done = on_done,
+    };
+    server_submit(server, &call->request);
+}
+
+static Etcdserverpb__Request message_of(struct auth_call *call, const char *method,
+                                        const char *folder, struct slice name)
+{
+    Etcdserverpb__Request message = ETCDSERVERPB__REQUEST__INIT;
+    struct buf path = {0};
+    buf_append_str(&path, folder);
+    buf_append_slice(&path, name);
+    message.method = arena_printf(http_arena(call->http), "%s", method);
+    message.has_path = true;
+    message.path =
+        pb_binary(slice_of(arena_dup(http_arena(call->http), path.data, path.len), path.len));
+    buf_fini(&path);
+    return message;
+}
+
+/* As of now for the whole cluster. */
+static void look_up(struct auth_call *call, const char *folder, struct slice name,
+                    auth_next_fn *next)
+{
+    Etcdserverpb__Request message = message_of(call, "QGET", folder, name);
+    ask(call, &message, next);
+}
+
+static void make_directories(struct auth_call *call, const struct v2_answer *answer)
+{
+    static const char *const paths[] = {"/2", "/2/users/", "/2/roles/", "/2/enabled"};
+    if (answer != NULL && answer->error != V2_OK && answer->error != V2_KEY_EXISTS) {
+        reply_store_error(call, answer);
+        return;
+    }
+    if (call->web->api->has_v2_auth || call->made == ARRAY_LEN(paths)) {
+        call->web->api->has_v2_auth = true;
+        ask(call, &call->change, call->changed);
+        return;
+    }
+    Etcdserverpb__Request message = message_of(call, "PUT", paths[call->made], SLICE_EMPTY);
+    message.has_prevexist = true;
+    message.has_dir = message.dir = call->made < 3;
+    message.has_val = call->made == 3;
+    message.val = pb_binary(SLICE("false"));
+    call->made++;
+    ask(call, &message, make_directories);
+}
+
+/* Puts a record, or removes it (`value` NULL). `exists`: there is one. */
+static void change(struct auth_call *call, const char *folder, struct slice name,
+                   const struct buf *value, bool exists, auth_next_fn *next)
+{
+    struct arena *arena = http_arena(call->http);
+    call->change = message_of(call, value == NULL ? "DELETE" : "PUT", folder, name);
+    call->change.has_prevexist = true;
+    call->change.prevexist = exists;
+    if (value != NULL) {
+        call->change.has_val = true;
+        call->change.val =
+            pb_binary(slice_of(arena_dup(arena, value->data, value->len), value->len));
+    }
+    call->changed = next;
+    make_directories(call, NULL);
+}
+
+/* ---- records, as this member has them -------------------------------------------------------- */
+
+/* A stored record is what etcd would write of it. */
+static bool stored(struct auth_call *call, const char *folder, struct slice name,
+                   struct slice *text_out)
+{
+    struct buf path = {0};
+    buf_append_str(&path, folder);
+    buf_append_slice(&path, name);
+    bool is_there =
+        v2store_value(server_v2store(call->web->api->server), buf_slice(&path), text_out);
+    buf_fini(&path);
+    return is_there;
+}
+
+static bool stored_role(struct auth_call *call, struct slice name, struct slice *text_out)
+{
+    if (slice_eq_str(name, ROOT)) {
+        *text_out = SLICE(ROOT_ROLE);
+        return true;
+    }
+    return stored(call, "/2/roles/", name, text_out);
+}
+
+static bool stored_user(struct auth_call *call, struct slice name, struct v2_user *out)
+{
+    struct arena *arena = http_arena(call->http);
+    struct slice text;
+    if (!stored(call, "/2/users/", name, &text) || v2_user_read(arena, text, out) != ERR_OK) {
+        return false;
+    }
+    v2_user_attach_root(arena, out);
+    return true;
+}
+
+/* {"user":"ada","roles":[{"role":…}]}. False: it has a role that is gone; *gone_out is its name. */
+static bool write_user(struct auth_call *call, const struct v2_user *user, struct buf *out,
+                       struct slice *gone_out)
+{
+    struct v2_user plain = {.name = user->name};
+    bool has_all = true;
+    size_t written = 0;
+    v2_user_write(&plain, out);
+    out->len -= sizeof(",\"roles\":null}") - 1;
+    for (size_t i = 0; i < user->roles.count; i++) {
+        struct slice role;
+        if (!stored_role(call, user->roles.items[i], &role)) {
+            *gone_out = user->roles.items[i];
+            has_all = false;
+            continue;
+        }
+        buf_append_str(out, written++ == 0 ? ",\"roles\":[" : ",");
+        buf_append_slice(out, role);
+    }
+    buf_append_str(out, written > 0 ? "]}" : "}");
+    return has_all;
+}
+
+static void list_users(struct auth_call *call)
+{
+    size_t count;
+    struct slice *names =
+        v2store_names(server_v2store(call->web->api->server), SLICE("/2/users"), &count);
+    struct buf text = {0};
+    buf_append_str(&text, count == 0 ? "{\"users\":null" : "{\"users\":[");
+    for (size_t i = 0; i < count; i++) {
+        struct v2_user user;
+        struct slice gone;
+        if (stored_user(call, names[i], &user)) {
+            buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
+            (void)write_user(call, &user, &text, &gone);
+        }
+    }
+    buf_append_str(&text, count == 0 ? "}" : "]}");
+    v2__reply_json(call->web, call->http, 200, &text);
+    buf_fini(&text);
+    mem_free(names);
+}
+
+static void list_roles(struct auth_call *call)
+{
+    size_t count;
+    struct slice *names =
+        v2store_names(server_v2store(call->web->api->server), SLICE("/2/roles"), &count);
+    struct buf text = {0};
+    bool has_root = false;
+    buf_append_str(&text, "{\"roles\":[");
+    for (size_t i = 0; i <= count; i++) {
+        struct slice role = SLICE_EMPTY;
+        if (!has_root && (i == count || slice_cmp(SLICE(ROOT), names[i]) <= 0)) {
+            buf_append_str(&text, i == 0 ? ROOT_ROLE : "," ROOT_ROLE);
+            has_root = true;
+        }
+        if (i < count && stored(call, "/2/roles/", names[i], &role)) {
+            buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
+            buf_append_slice(&text, role);
+        }
+    }
+    buf_append_str(&text, "]}");
+    v2__reply_json(call->web, call->http, 200, &text);
+    buf_fini(&text);
+    mem_free(names);
+}
+
+static void show_user(struct auth_call *call)
+{
+    struct v2_user user;
+    struct slice gone;
+    struct buf text = {0};
+    if (!stored_user(call, call->name, &user)) {
+        refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
+    } else if (!write_user(call, &user, &text, &gone)) {
+        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(gone));
+    } else {
+        v2__reply_json(call->web, call->http, 200, &text);
+    }
+    buf_fini(&text);
+}
+
+static void show_role(struct auth_call *call)
+{
+    struct slice role;
+    struct buf text = {0};
+    if (!stored_role(call, call->name, &role)) {
+        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(call->name));
+        return;
+    }
+    buf_append_slice(&text, role);
+    v2__reply_json(call->web, call->http, 200, &text);
+    buf_fini(&text);
+}
+
+/* ---- passwords ------------------------------------------------------------------------------- */
+
+static void on_run(struct password_turn *turn)
+{
+    struct auth_call *call = CONTAINER_OF(turn, struct auth_call, turn);
+    enum err err = password_hash(call->password, (unsigned)call->web->api->config->bcrypt_cost,
+                                 call->salt, &call->hashed);
+    ASSERT(err == ERR_OK);
+}
+
+static void on_hashed(struct password_turn *turn)
+{
+    struct auth_call *call = CONTAINER_OF(turn, struct auth_call, turn);
+    call->user.password = slice_of(
+        arena_dup(http_arena(call->http), call->hashed.data, call->hashed.len), call->hashed.len);
+    buf_fini(&call->hashed);
+    call->has_hashed(call);
+}
+
+/* The user's new password becomes its bcrypt text. */
+static void hash_password(struct auth_call *call, void (*next)(struct auth_call *call))
+{
+    struct api *api = call->web->api;
+    struct slice password = call->user.password;
+    if (password.len == 0) {
+        next(call);
+        return;
+    }
+    if (password.len > PASSWORD_LEN_MAX || memchr(password.data, 0, password.len) != NULL) {
+        refuse(call, 500, "Internal Server Error"); /* bcrypt's refusal, as in etcd */
+        return;
+    }
+    call->password =
+        arena_strndup(http_arena(call->http), (const char *)password.data, password.len);
+    call->has_hashed = next;
+    env_random(api->options.env, call->salt, sizeof(call->salt));
+    call->turn = (struct password_turn){.run = on_run, .done = on_hashed};
+    bool is_taken = password_turn_take(api->password_turns, &call->turn);
+    ASSERT(is_taken); /* its memory is counted where HTTP requests are */
+}
+
+/* ---- users ----------------------------------------------------------------------------------- */
+
+static void user_changed(struct auth_call *call, const struct v2_answer *answer)
+{
+    struct buf text = {0};
+    struct v2_user user = call->merged_user;
+    if (answer->error == V2_KEY_EXISTS) {
+        refuse(call, 409, "auth: User %.*s already exists.", NAME(call->name));
+        return;
+    }
+    if (answer->error != V2_OK) {
+        reply_store_error(call, answer);
+        return;
+    }
+    user.password = SLICE_EMPTY;
+    v2_user_write(&user, &text);
+    v2__reply_json(call->web, call->http, call->creates ? 201 : 200, &text);
+    buf_fini(&text);
+}
+
+static void put_user(struct auth_call *call, bool exists)
+{
+    struct buf text = {0};
+    v2_user_write(&call->merged_user, &text);
+    change(call, "/2/users/", call->name, &text, exists, user_changed);
+    buf_fini(&text);
+}
+
+static void put_new_user(struct auth_call *call)
+{
+    call->merged_user = call->user;
+    v2_user_attach_root(http_arena(call->http), &call->merged_user);
+    put_user(call, false);
+}
+
+static void create_user(struct auth_call *call)
+{
+    if (call->user.password.len == 0) {
+        refuse(call, 400, "auth: Cannot create user %.*s with an empty password", NAME(call->name));
+        return;
+    }
+    hash_password(call, put_new_user);
+}
+
+static void merge_user(struct auth_call *call)
+{
+    struct arena *arena = http_arena(call->http);
+    struct v2_user old;
+    struct slice which;
+    struct buf before = {0};
+    struct buf after = {0};
+    if (!stored_user(call, call->name, &old)) {
+        refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
+        return;
+    }
+    enum err err = v2_user_merge(arena, &old, &call->user, &call->merged_user, &which);
+    v2_user_write(&old, &before);
+    v2_user_write(&call->merged_user, &after);
+    if (err == ERR_EXISTS) {
+        refuse(call, 409, "auth: Granting duplicate role %.*s for user %.*s", NAME(which),
+               NAME(call->name));
+    } else if (err != ERR_OK) {
+        refuse(call, 409, "auth: Revoking ungranted role %.*s for user %.*s", NAME(which),
+               NAME(call->name));
+    } else if (slice_eq(buf_slice(&before), buf_slice(&after))) {
+        refuse(call, 400, "auth: User not updated. Use grant/revoke/password to update the user.");
+    } else {
+        put_user(call, true);
+    }
+    buf_fini(&before);
+    buf_fini(&after);
+}
+
+/* Behind the look-up this member has the newest record. */
+static void user_looked_up(struct auth_call *call, const struct v2_answer *answer)
+{
+    bool is_change = call->user.grant.count > 0 || call->user.revoke.count > 0;
+    if (answer->error == V2_OK) {
+        hash_password(call, merge_user);
+    } else if (answer->error != V2_KEY_NOT_FOUND) {
+        reply_store_error(call, answer);
+    } else if (is_change) {
+        refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
+    } else {
+        call->creates = true;
+        create_user(call);
+    }
+}
+
+static void change_user(struct auth_call *call)
+{
+    struct arena *arena = http_arena(call->http);
+    struct v2_user *user = &call->user;
+    if (v2_user_read(arena, http_body(call->http), user) != ERR_OK) {
+        refuse(call, 400, "Invalid JSON in request body.");
+    } else if (!slice_eq(user->name, call->name)) {
+        refuse(call, 400, "User JSON name does not match the name in the URL");
+    } else if (user->grant.count == 0 && user->revoke.count == 0 && user->roles.count > 0) {
+        create_user(call); /* Compatibility: and the answer is 200 */
+    } else if (user->roles.count > 0) {
+        refuse(call, 400, "User JSON contains both roles and grant/revoke");
+    } else {
+        look_up(call, "/2/users/", call->name, user_looked_up);
+    }
+}
+
+static void user_deleted(struct auth_call *call, const struct v2_answer *answer)
+{
+    if (answer->error == V2_KEY_NOT_FOUND) {
+        refuse(call, 404, "auth: User %.*s does not exist", NAME(call->name));
+    } else if (answer->error != V2_OK) {
+        reply_store_error(call, answer);
+    } else {
+        reply_nothing(call);
+    }
+}
+
+static void delete_user(struct auth_call *call)
+{
+    if (v2_auth_is_enabled(call->web) && slice_eq_str(call->name, ROOT)) {
+        refuse(call, 403, "auth: Cannot delete root user while auth is enabled.");
+        return;
+    }
+    change(call, "/2/users/", call->name, NULL, true, user_deleted);
+}
+
+/* ---- roles ----------------------------------------------------------------------------------- */
+
+static void role_changed(struct auth_call *call, const struct v2_answer *answer)
+{
+    struct buf text = {0};
+    if (answer->error == V2_KEY_EXISTS) {
+        refuse(call, 409, "auth: Role %.*s already exists.", NAME(call->name));
+        return;
+    }
+    if (answer->error != V2_OK) {
+        reply_store_error(call, answer);
+        return;
+    }
+    v2_role_write(&call->merged_role, &text);
+    v2__reply_json(call->web, call->http, call->creates ? 201 : 200, &text);
+    buf_fini(&text);
+}
+
+static void put_role(struct auth_call *call, bool exists)
+{
+    struct buf text = {0};
+    v2_role_write(&call->merged_role, &text);
+    change(call, "/2/roles/", call->name, &text, exists, role_changed);
+    buf_fini(&text);
+}
+
+static void role_looked_up(struct auth_call *call, const struct v2_answer *answer)
+{
+    struct arena *arena = http_arena(call->http);
+    struct v2_role old;
+    struct slice stored_text;
+    struct slice which;
+    const char *what = "";
+    struct buf before = {0};
+    struct buf after = {0};
+    if (answer->error != V2_OK && answer->error != V2_KEY_NOT_FOUND) {
+        reply_store_error(call, answer);
+        return;
+    }
+    if (!stored(call, "/2/roles/", call->name, &stored_text) ||
+        v2_role_read(arena, stored_text, &old) != ERR_OK) {
+        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(call->name));
+        return;
+    }
+    enum err err = v2_role_merge(arena, &old, &call->role, &call->merged_role, &which, &what);
+    v2_role_write(&old, &before);
+    v2_role_write(&call->merged_role, &after);
+    if (err != ERR_OK) {
+        refuse(call, 409, "auth: Granting duplicate %s permission %.*s", what, NAME(which));
+    } else if (slice_eq(buf_slice(&before), buf_slice(&after))) {
+        refuse(call, 400, "auth: Role not updated. Use grant/revoke to update the role.");
+    } else {
+        put_role(call, true);
+    }
+    buf_fini(&before);
+    buf_fini(&after);
+}
+
+static void change_role(struct auth_call *call)
+{
+    struct v2_role *role = &call->role;
+    if (v2_role_read(http_arena(call->http), http_body(call->http), role) != ERR_OK) {
+        refuse(call, 400, "Invalid JSON in request body.");
+        return;
+    }
+    bool is_change =
+        !v2_permissions_are_empty(&role->grant) || !v2_permissions_are_empty(&role->revoke);
+    if (!slice_eq(role->name, call->name)) {
+        refuse(call, 400, "Role JSON name does not match the name in the URL");
+    } else if (is_change && !v2_permissions_are_empty(&role->permissions)) {
+        refuse(call, 400, "Role JSON contains both permissions and grant/revoke");
+    } else if (slice_eq_str(call->name, ROOT)) {
+        refuse(call, 403, "auth: Cannot modify role %s: is root role.", ROOT);
+    } else if (is_change) {
+        look_up(call, "/2/roles/", call->name, role_looked_up);
+    } else {
+        call->merged_role = *role;
+        call->creates = true;
+        put_role(call, false);
+    }
+}
+
+static void role_deleted(struct auth_call *call, const struct v2_answer *answer)
+{
+    if (answer->error == V2_KEY_NOT_FOUND) {
+        refuse(call, 404, "auth: Role %.*s doesn't exist.", NAME(call->name));
+    } else if (answer->error != V2_OK) {
+        reply_store_error(call, answer);
+    } else {
+        reply_nothing(call);
+    }
+}
+
+static void delete_role(struct auth_call *call)
+{
+    if (slice_eq_str(call->name, ROOT)) {
+        refuse(call, 403, "auth: Cannot modify role %s: is root role.", ROOT);
+        return;
+    }
+    change(call, "/2/roles/", call->name, NULL, true, role_deleted);
+}
+
+/* ---- on and off ------------------------------------------------------------------------------ */
+
+static void show_enabled(struct auth_call *call)
+{
+    struct buf text = {0};
+    buf_printf(&text, "{\"enabled\":%s}", v2_auth_is_enabled(call->web) ? "true" : "false");
+    v2__reply_json(call->web, call->http, 200, &text);
+    buf_fini(&text);
+}
+
+static void switched(struct auth_call *call, const struct v2_answer *answer)
+{
+    if (answer->error != V2_OK) {
+        reply_store_error(call, answer);
+    } else {
+        reply_nothing(call);
+    }
+}
+
+static void switch_to(struct auth_call *call, const char *value)
+{
+    struct buf text = {0};
+    buf_append_str(&text, value);
+    change(call, "/2/enabled", SLICE_EMPTY, &text, true, switched);
+    buf_fini(&text);
+}
+
+static void guest_created(struct auth_call *call, const struct v2_answer *answer)
+{
+    if (answer->error != V2_OK && answer->error != V2_KEY_EXISTS) {
+        reply_store_error(call, answer);
+    } else {
+        switch_to(call, "true");
+    }
+}
+
+static void guest_looked_up(struct auth_call *call, const struct v2_answer *answer)
+{
+    struct buf text = {0};
+    if (answer->error == V2_OK) {
+        switch_to(call, "true");
+        return;
+    }
+    buf_append_str(&text, GUEST_ROLE);
+    change(call, "/2/roles/", SLICE("guest"), &text, false, guest_created);
+    buf_fini(&text);
+}
+
+static void root_looked_up(struct auth_call *call, const struct v2_answer *answer)
+{
+    if (answer->error != V2_OK) {
+        refuse(call, 409, "auth: No root user available, please create one");
+        return;
+    }
+    look_up(call, "/2/roles/", SLICE("guest"), guest_looked_up);
+}
+
+static void enable(struct auth_call *call)
+{
+    if (v2_auth_is_enabled(call->web)) {
+        refuse(call, 409, "auth: already enabled");
+        return;
+    }
+    look_up(call, "/2/users/", SLICE(ROOT), root_looked_up);
+}
+
+static void disable(struct auth_call *call)
+{
+    if (!v2_auth_is_enabled(call->web)) {
+        refuse(call, 409, "auth: already disabled");
+        return;
+    }
+    switch_to(call, "false");
+}
+
+/* ---- paths ----------------------------------------------------------------------------------- */
+
+static const struct auth_route {
+    const char *path;
+    bool has_names;
+    bool is_open; /* needs no user */
+    void (*list)(struct auth_call *call);
+    void (*show)(struct auth_call *call);
+    void (*put)(struct auth_call *call);
+    void (*remove)(struct auth_call *call);
+} routes[] = {
+    {.path = "/users",
+     .has_names = true,
+     .list = list_users,
+     .show = show_user,
+     .put = change_user,
+     .remove = delete_user},
+    {.path = "/roles",
+     .has_names = true,
+     .list = list_roles,
+     .show = show_role,
+     .put = change_role,
+     .remove = delete_role},
+    {.path = "/enable", .is_open = true, .show = show_enabled, .put = enable, .remove = disable},
+};
+
+static void serve(struct auth_call *call)
+{
+    struct slice method = http_method(call->http);
+    if (call->route->has_names && call->name.len == 0) {
+        call->route->list(call);
+    } else if (slice_eq_str(method, "GET")) {
+        call->route->show(call);
+    } else if (slice_eq_str(method, "PUT")) {
+        call->route->put(call);
+    } else {
+        call->route->remove(call);
+    }
+}
+
+static void on_access(struct v2_access *access, bool is_allowed)
+{
+    struct auth_call *call = CONTAINER_OF(access, struct auth_call, access);
+    if (is_allowed) {
+        serve(call);
+    } else {
+        v2__reply_message(call->web, call->http, 401, true, "Insufficient credentials");
+    }
+}
+
+static void begin(const struct web *web, struct http_request *request,
+                  const struct auth_route *route, struct slice name)
+{
+    struct auth_call *call = ARENA_NEW(http_arena(request), struct auth_call);
+    bool is_list = route->has_names && name.len == 0;
+    call->web = web;
+    call->http = request;
+    call->route = route;
+    call->name = name;
+    if (!v2__allows(web, request, is_list ? "GET" : "GET,PUT,DELETE")) {
+        return;
+    }
+    call->access = (struct v2_access){.web = web, .http = request, .done = on_access};
+    if (route->is_open && slice_eq_str(http_method(request), "GET")) {
+        serve(call);
+    } else {
+        v2_access_check(&call->access);
+    }
+}
+
+bool v2__auth(const struct web *web, struct http_request *request, struct slice rest)
+{
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++) {
+        const struct auth_route *route = &routes[i];
+        if (!slice_starts(rest, slice_str(route->path))) {
+            continue;
+        }
+        struct slice name = slice_skip(rest, strlen(route->path));
+        if (name.len > 0 && (name.data[0] != '/' || !route->has_names)) {
+            continue;
+        }
+        while (name.len > 0 && name.data[name.len - 1] == '/') {
+            name.len--;
+        }
+        name = name.len > 0 ? slice_skip(name, 1) : name;
+        if (name.len > 0 && memchr(name.data, '/', name.len) != NULL) {
+            v2__reply_message(web, request, 400, true, "Invalid path");
+        } else {
+            begin(web, request, route, name);
+        }
+        return true;
+    }
+    return false;
+}

@@ -1,0 +1,81 @@
+/* The answer to a GET of a large directory: its JSON is made on the pool, piece by piece, as the client
+ * takes it.
+ *
+ *   copied -> piece -> sent -> piece -> sent … -> end
+ *
+ * What it costs is the image (state/v2store/v2store.h), and that until the client has it all or has left. */
+#include "api/v2http/v2_priv.h"
+
+#define PIECE_BYTES ((size_t)128 << 10)
+
+struct listing {
+    struct env *env;
+    struct http_request *http;
+    struct v2_image *image; /* freed on the pool, with the last piece; NULL then */
+    struct job job;
+    struct buf text;
+    bool is_working; /* the image is copied, or the pool has it */
+    bool is_gone;    /* the client */
+    bool is_dropped; /* the pool is to free the image only */
+};
+
+static void piece_run(struct job *job)
+{
+    struct listing *listing = CONTAINER_OF(job, struct listing, job);
+    if (listing->is_dropped || v2_image_write(listing->image, PIECE_BYTES, &listing->text)) {
+        buf_append_byte(&listing->text, '\n');
+        v2_image_free(&listing->image);
+    }
+}
+
+static void make_piece(struct listing *listing)
+{
+    listing->is_working = true;
+    listing->is_dropped = listing->is_gone;
+    executor_submit(env_pool(listing->env, POOL_CODEC), &listing->job);
+}
+
+static void piece_done(struct job *job)
+{
+    struct listing *listing = CONTAINER_OF(job, struct listing, job);
+    listing->is_working = false;
+    http_reply_write(listing->http, buf_slice(&listing->text));
+    if (listing->image == NULL) {
+        buf_fini(&listing->text);
+        http_reply_end(listing->http); /* frees the listing */
+        return;
+    }
+    buf_reset(&listing->text);
+    if (listing->is_gone || http_reply_writable(listing->http)) {
+        make_piece(listing);
+    }
+}
+
+/* Called when there is room again, or when the client has left. */
+static void on_http(struct http_request *request, bool is_gone, void *ctx)
+{
+    struct listing *listing = ctx;
+    UNUSED(request);
+    listing->is_gone |= is_gone;
+    if (!listing->is_working) {
+        make_piece(listing);
+    }
+}
+
+static void on_copied(void *ctx)
+{
+    make_piece(ctx);
+}
+
+void v2__reply_listing(const struct web *web, struct http_request *request,
+                       const struct http_field *fields, size_t count, struct v2_image *image)
+{
+    struct listing *listing = ARENA_NEW(http_arena(request), struct listing);
+    listing->env = web->api->options.env;
+    listing->http = request;
+    listing->image = image;
+    listing->job = (struct job){.run = piece_run, .done = piece_done};
+    listing->is_working = true;
+    web__reply_begin(web, request, 200, fields, count, on_http, listing);
+    v2store_when_whole(server_v2store(web->api->server), image, on_copied, listing);
+}

@@ -1,0 +1,97 @@
+/* GET /v2/keys/…?wait=true: the head of the answer goes at once, an event when there is one, and with
+ * stream=true all that follow, a line each.
+ *
+ * A client that does not take its events is let go of when EVENTS_MAX of them wait in front of a full
+ * socket. Compatibility: etcd's channel has as many.
+ *
+ * The permission is checked again before each event; without it the response ends. */
+#include "api/v2http/v2_priv.h"
+#include "api/v3rpc/rpc_priv.h"
+
+#include <inttypes.h>
+
+#define EVENTS_MAX 100
+
+struct watch_call {
+    const struct web *web;
+    struct http_request *http;
+    struct v2_access *access;
+    struct v2_watcher watcher;
+    struct rpc_lasting lasting;
+    unsigned waiting; /* events since there was room last */
+};
+
+static void end(struct watch_call *call)
+{
+    v2store_unwatch(server_v2store(call->web->api->server), &call->watcher);
+    rpc__lasting_end(&call->lasting);
+    http_reply_end(call->http); /* frees the call */
+}
+
+static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
+{
+    struct watch_call *call = CONTAINER_OF(watcher, struct watch_call, watcher);
+    struct buf text = {0};
+    call->waiting = http_reply_writable(call->http) ? 0 : call->waiting + 1;
+    if (call->waiting > EVENTS_MAX || !v2_access_still_allows(call->access)) {
+        end(call);
+        return;
+    }
+    v2_event_write(event, SLICE(V2_KEYS), &text);
+    buf_append_byte(&text, '\n');
+    http_reply_write(call->http, buf_slice(&text));
+    buf_fini(&text);
+    if (!watcher->is_stream) {
+        end(call);
+    }
+}
+
+static void on_http(struct http_request *request, bool is_gone, void *ctx)
+{
+    struct watch_call *call = ctx;
+    UNUSED(request);
+    call->waiting = 0;
+    if (is_gone) {
+        end(call);
+    }
+}
+
+static void on_stop(struct rpc_lasting *lasting, enum status why)
+{
+    UNUSED(why);
+    end(CONTAINER_OF(lasting, struct watch_call, lasting));
+}
+
+void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint64_t since)
+{
+    const struct web *web = access->web;
+    struct http_request *request = access->http;
+    struct server *server = web->api->server;
+    struct arena *arena = http_arena(request);
+    struct v2_outcome outcome = {0};
+    struct watch_call *call = ARENA_NEW(arena, struct watch_call);
+    call->web = web;
+    call->http = request;
+    call->access = access;
+    call->watcher = (struct v2_watcher){
+        .on_event = on_event, .is_recursive = access->is_recursive, .is_stream = is_stream};
+    v2store_watch(server_v2store(server), path, since, &call->watcher, &outcome);
+    if (outcome.error != V2_OK) {
+        v2__reply_error(web, request, outcome.error, buf_cstr(&outcome.cause), outcome.index);
+        v2_outcome_fini(&outcome);
+        return;
+    }
+    const char *index = arena_printf(arena, "%" PRIu64, outcome.index);
+    const char *raft_index = arena_printf(arena, "%" PRIu64, server_commit_index(server));
+    const char *raft_term = arena_printf(arena, "%" PRIu64, server_header(server).raft_term);
+    const struct http_field fields[] = {
+        {SLICE("Content-Type"), SLICE("application/json")},
+        {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(web, request)},
+        {SLICE("X-Etcd-Index"), slice_str(index)},
+        {SLICE("X-Raft-Index"), slice_str(raft_index)},
+        {SLICE("X-Raft-Term"), slice_str(raft_term)},
+    };
+    api__lasting_begin(web->api, &call->lasting, on_stop);
+    v2_outcome_fini(&outcome);
+    web__reply_begin(web, request, 200, fields, ARRAY_LEN(fields), on_http, call);
+}

@@ -1,0 +1,296 @@
+/* etcdserverpb.Lease: single calls, and the stream of renewals.
+ *
+ * A stream carries renewals of any leases. They go to the server as they come, so that those of a
+ * turn are done in one turn; their answers leave in the order of the questions, as etcd's do,
+ * which takes one renewal after the other. One that waits (for a revoke that is on its way, or for
+ * a leader) holds back those behind it.
+ *
+ * Life of a stream: its struct and the batches with the renewals outlive the call, because the server
+ * answers each renewal once, canceled or not. `call` is NULL once the call is finished; the struct
+ * goes with the last renewal.
+ *
+ * Back-pressure: renewals that wait, and answers that the client does not read, stop the
+ * reading. */
+#include "api/v3rpc/rpc_priv.h"
+
+#include "rpc.pb-c.h"
+
+/* A stream is not read while its pending renewals use more memory than this. A renewal uses about
+ * 400 bytes, so the limit allows 100,000 per second when the leader is 100 ms from this member. */
+#define STREAM_BYTES_MAX ((size_t)4 * 1024 * 1024)
+/* While all streams together exceed ALL_BYTES_MAX, the limit of each is STREAM_BYTES_MIN. */
+#define ALL_BYTES_MAX ((size_t)32 * 1024 * 1024)
+#define STREAM_BYTES_MIN ((size_t)64 * 1024)
+/* A batch takes no further renewals at this size. */
+#define BATCH_BYTES ((size_t)48 * 1024)
+/* Renewals are small and urgent: they go before bulk. */
+#define URGENCY 1
+
+/* Consecutive renewals share an arena, which is released when all of them have their response. */
+struct batch {
+    struct list link; /* stream->batches */
+    struct arena arena;
+    size_t pending;
+};
+
+struct stream {
+    struct grpc_call *call; /* NULL: finished */
+    struct api *api;
+    struct list batches;  /* The last batch takes new renewals. */
+    size_t bytes;         /* The sum over `renewals`, which is included in api->renewal_bytes. */
+    struct list renewals; /* in the order in which they came */
+    size_t under_way;     /* of them, those that the server has */
+    struct rpc_lasting lasting;
+    struct rpc_token_wait *wait; /* no renewal has been taken yet */
+    bool is_half_closed;
+    bool is_paused;
+};
+
+struct renewal {
+    struct server_request request;
+    struct stream *stream;
+    struct batch *batch;
+    struct list link;
+    size_t bytes; /* The memory that the renewal used when it was submitted. */
+    bool is_done;
+};
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static struct batch *batch_with_space(struct stream *stream)
+{
+    if (!list_empty(&stream->batches)) {
+        struct batch *last = CONTAINER_OF(stream->batches.prev, struct batch, link);
+        if (last->arena.used < BATCH_BYTES) {
+            return last;
+        }
+    }
+    struct batch *batch = NEW(struct batch);
+    arena_init(&batch->arena);
+    list_add_tail(&stream->batches, &batch->link);
+    return batch;
+}
+
+static void batch_free(struct batch *batch)
+{
+    list_del(&batch->link);
+    arena_fini(&batch->arena);
+    mem_free(batch);
+}
+
+static void renewal_free(struct renewal *renewal)
+{
+    struct stream *stream = renewal->stream;
+    struct batch *batch = renewal->batch;
+    list_del(&renewal->link);
+    stream->bytes -= renewal->bytes;
+    stream->api->renewal_bytes -= renewal->bytes;
+    if (--batch->pending > 0) {
+        return;
+    }
+    if (list_empty(&stream->renewals)) {
+        arena_reset(&batch->arena); /* The next renewal reuses the last batch. */
+    } else {
+        batch_free(batch);
+    }
+}
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void free_when_idle(struct stream *stream)
+{
+    if (stream->call == NULL && stream->under_way == 0) {
+        LIST_FOR_EACH (&stream->batches, link) {
+            batch_free(CONTAINER_OF(link, struct batch, link));
+        }
+        stream->api->renewal_bytes -= stream->bytes;
+        mem_free(stream);
+    }
+}
+
+/* The call is over for us: nobody waits for what is under way. */
+static void let_go(struct stream *stream, enum status why)
+{
+    stream->call = NULL;
+    rpc__forget_token(&stream->wait);
+    rpc__lasting_end(&stream->lasting);
+    LIST_FOR_EACH (&stream->renewals, link) {
+        struct renewal *renewal = CONTAINER_OF(link, struct renewal, link);
+        if (!renewal->is_done) {
+            server_cancel(stream->api->server, &renewal->request, why);
+        }
+    }
+    free_when_idle(stream);
+}
+
+static void fail(struct stream *stream, enum status status)
+{
+    struct grpc_call *call = stream->call;
+    let_go(stream, STATUS_CANCELED);
+    rpc__finish_status(call, status);
+}
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+static void control_reading(struct stream *stream)
+{
+    size_t limit = stream->api->renewal_bytes > ALL_BYTES_MAX ? STREAM_BYTES_MIN : STREAM_BYTES_MAX;
+    bool is_full = stream->bytes > limit || !grpc_call_writable(stream->call);
+    if (is_full != stream->is_paused) {
+        stream->is_paused = is_full;
+        grpc_call_pause(stream->call, is_full);
+    }
+}
+
+/* Sends what is done, as far as nothing before it is not. */
+static void answer(struct stream *stream)
+{
+    LIST_FOR_EACH (&stream->renewals, link) {
+        struct renewal *renewal = CONTAINER_OF(link, struct renewal, link);
+        if (!renewal->is_done) {
+            break;
+        }
+        if (renewal->request.status != STATUS_OK) {
+            fail(stream, renewal->request.status);
+            return;
+        }
+        rpc_counters_sent(rpc__counters(stream->call));
+        grpc_call_send_copy(stream->call, renewal->request.reply);
+        renewal_free(renewal);
+    }
+    if (list_empty(&stream->renewals) && stream->is_half_closed) {
+        struct grpc_call *call = stream->call;
+        let_go(stream, STATUS_OK);
+        rpc__finish(call, GRPC_OK, NULL);
+        return;
+    }
+    control_reading(stream);
+}
+
+static void on_renewed(struct server_request *request)
+{
+    struct renewal *renewal = CONTAINER_OF(request, struct renewal, request);
+    struct stream *stream = renewal->stream;
+    ASSERT(stream->under_way > 0);
+    stream->under_way--;
+    renewal->is_done = true;
+    if (stream->call == NULL) {
+        free_when_idle(stream);
+        return;
+    }
+    if (stream->api->options.tracer != NULL) {
+        rpc__trace_renewal(stream->call, request);
+    }
+    answer(stream);
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static void on_stop(struct rpc_lasting *lasting, enum status why)
+{
+    fail(CONTAINER_OF(lasting, struct stream, lasting), why);
+}
+
+static void on_token_due(struct grpc_call *call, enum status status)
+{
+    struct stream *stream = grpc_call_data(call);
+    stream->wait = NULL;
+    if (status != STATUS_OK) {
+        fail(stream, status);
+        return;
+    }
+    grpc_call_pause(call, false);
+}
+
+static void on_start(struct grpc_call *call)
+{
+    enum status status = rpc__start(call);
+    if (status != STATUS_OK) {
+        rpc__finish_status(call, status);
+        return;
+    }
+    struct stream *stream = NEW(struct stream);
+    stream->call = call;
+    stream->api = rpc__api(call);
+    list_init(&stream->batches);
+    list_init(&stream->renewals);
+    rpc__lasting_begin(call, &stream->lasting, on_stop);
+    grpc_call_set_data(call, stream);
+    grpc_call_urgency(call, URGENCY);
+    stream->wait = rpc__await_token(call, on_token_due);
+    grpc_call_pause(call, stream->wait != NULL);
+}
+
+static void on_message(struct grpc_call *call, struct slice bytes)
+{
+    struct stream *stream = grpc_call_data(call);
+    struct batch *batch = batch_with_space(stream);
+    struct arena *arena = &batch->arena;
+    size_t used_before = arena->used;
+    void *message = NULL;
+    if (!rpc__decode(call, arena, &etcdserverpb__lease_keep_alive_request__descriptor, bytes,
+                     &message)) {
+        rpc_metrics_stream_failed(stream->api->rpc_metrics, RPC_STREAM_KEEPALIVE);
+        let_go(stream, STATUS_CANCELED);
+        return;
+    }
+    struct identity who;
+    enum status status = rpc__who_in(call, arena, &who);
+    if (status != STATUS_OK) {
+        fail(stream, status);
+        return;
+    }
+    struct renewal *renewal = ARENA_NEW(arena, struct renewal);
+    renewal->batch = batch;
+    renewal->stream = stream;
+    renewal->request = (struct server_request){
+        .kind = REQUEST_LEASE_RENEW,
+        .who = who,
+        .is_serializable = true,
+        .message = message,
+        .arena = arena,
+        .started = loop_now(stream->api->options.loop),
+        .done = on_renewed,
+    };
+    list_add_tail(&stream->renewals, &renewal->link);
+    stream->under_way++;
+    batch->pending++;
+    server_submit(stream->api->server, &renewal->request);
+    renewal->bytes = arena->used - used_before;
+    stream->bytes += renewal->bytes;
+    stream->api->renewal_bytes += renewal->bytes;
+    control_reading(stream);
+}
+
+static void on_half_close(struct grpc_call *call)
+{
+    struct stream *stream = grpc_call_data(call);
+    stream->is_half_closed = true;
+    answer(stream);
+}
+
+static void on_cancel(struct grpc_call *call, enum grpc_status why)
+{
+    struct stream *stream = grpc_call_data(call);
+    rpc_metrics_stream_ended(stream->api->rpc_metrics, RPC_STREAM_KEEPALIVE, why);
+    let_go(stream, STATUS_CANCELED);
+    if (why == GRPC_UNAVAILABLE) {
+        rpc__finish_status(call, STATUS_STOPPED);
+    } else {
+        rpc__finish_status(call, why == GRPC_DEADLINE_EXCEEDED ? STATUS_DEADLINE_EXCEEDED
+                                                               : STATUS_CANCELED);
+    }
+}
+
+static void on_writable(struct grpc_call *call)
+{
+    control_reading(grpc_call_data(call));
+}
+
+const struct grpc_handler rpc__lease_keep_alive_handler = {
+    .start = on_start,
+    .message = on_message,
+    .half_close = on_half_close,
+    .cancel = on_cancel,
+    .writable = on_writable,
+};

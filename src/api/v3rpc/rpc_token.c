@@ -1,0 +1,164 @@
+/* Finds the user of a call by its token, or by its certificate.
+ *
+ * A token that another member gave out a moment ago is not known here yet, nor perhaps that there are users.
+ * As in etcd a call waits until this member has applied the login. The unary calls of rpc.c, watches and
+ * renewals of leases ask for that with rpc__await_token(). Other streams, locks and elections have
+ * token_handler in front of their own handler: it passes events on, and holds the first one back until the
+ * token is known. */
+#include "api/v3rpc/rpc_priv.h"
+
+/* A wait until this member has applied the login that gave a token out. */
+struct rpc_token_wait {
+    struct server_request request;
+    struct arena arena;
+    struct grpc_call *call; /* NULL: it is over */
+    rpc_token_fn *due;
+};
+
+/* A call whose first event is held back. Lives in the call's arena. */
+struct held_call {
+    struct list link; /* in api->held_calls */
+    struct grpc_call *call;
+    struct slice message;
+    struct rpc_token_wait *wait;
+};
+
+enum status rpc__who(struct grpc_call *call, struct identity *out)
+{
+    return rpc__who_in(call, grpc_call_arena(call), out);
+}
+
+enum status rpc__who_in(struct grpc_call *call, struct arena *arena, struct identity *out)
+{
+    struct api *api = rpc__api(call);
+    *out = (struct identity){.user = SLICE_EMPTY};
+    if (!server_auth_is_enabled(api->server)) {
+        return STATUS_OK; /* whatever is shown */
+    }
+    struct slice token = grpc_call_token(call);
+    if (token.len == 0 && api->config->client_tls.client_cert_auth) {
+        out->user = grpc_call_common_name(call);
+        out->auth_revision = out->user.len == 0 ? 0 : server_auth_revision(api->server);
+        return STATUS_OK;
+    }
+    enum status status = server_identify(api->server, token, arena, out);
+    if (status == STATUS_OK) {
+        rpc__note_user(call, out->user);
+    }
+    return status;
+}
+
+static void on_token_applied(struct server_request *request)
+{
+    struct rpc_token_wait *wait = CONTAINER_OF(request, struct rpc_token_wait, request);
+    if (wait->call != NULL) {
+        wait->due(wait->call, request->status);
+    }
+    arena_fini(&wait->arena);
+    mem_free(wait);
+}
+
+struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *due)
+{
+    struct api *api = rpc__api(call);
+    if (!server_token_is_early(api->server, grpc_call_token(call))) {
+        return NULL;
+    }
+    struct rpc_token_wait *wait = NEW(struct rpc_token_wait);
+    arena_init(&wait->arena);
+    wait->call = call;
+    wait->due = due;
+    wait->request = (struct server_request){
+        .kind = REQUEST_AUTH_STATUS,
+        .who = {.is_member = true},
+        .arena = &wait->arena,
+        .started = loop_now(api->options.loop),
+        .done = on_token_applied,
+    };
+    server_submit(api->server, &wait->request);
+    return wait;
+}
+
+void rpc__forget_token(struct rpc_token_wait **wait)
+{
+    if (*wait != NULL) {
+        (*wait)->call = NULL;
+        *wait = NULL;
+    }
+}
+
+/* ---- calls that are held back ---------------------------------------------------------------- */
+
+static struct held_call *held_of(struct grpc_call *call)
+{
+    LIST_FOR_EACH (&rpc__api(call)->held_calls, link) {
+        struct held_call *held = CONTAINER_OF(link, struct held_call, link);
+        if (held->call == call) {
+            return held;
+        }
+    }
+    return NULL;
+}
+
+/* Its own handler never hears of it. */
+static void finish_held(struct grpc_call *call, enum status status)
+{
+    rpc_counters_started(rpc__counters(call));
+    rpc__finish_status(call, status);
+}
+
+static void on_due(struct grpc_call *call, enum status status)
+{
+    struct held_call *held = held_of(call);
+    list_del(&held->link);
+    if (status == STATUS_OK) {
+        rpc__method(call)->handler->message(call, held->message);
+    } else {
+        finish_held(call, status);
+    }
+}
+
+static void on_message(struct grpc_call *call, struct slice message)
+{
+    struct rpc_token_wait *wait = rpc__await_token(call, on_due);
+    if (wait == NULL) {
+        rpc__method(call)->handler->message(call, message);
+        return;
+    }
+    struct held_call *held = ARENA_NEW(grpc_call_arena(call), struct held_call);
+    held->call = call;
+    held->message = message;
+    held->wait = wait;
+    list_add_tail(&rpc__api(call)->held_calls, &held->link);
+}
+
+static void on_cancel(struct grpc_call *call, enum grpc_status why)
+{
+    struct held_call *held = held_of(call);
+    if (held == NULL) {
+        rpc__method(call)->handler->cancel(call, why);
+        return;
+    }
+    list_del(&held->link);
+    rpc__forget_token(&held->wait);
+    finish_held(call, rpc__cancel_status(why));
+}
+
+static void on_writable(struct grpc_call *call)
+{
+    if (rpc__method(call)->handler->writable != NULL) {
+        rpc__method(call)->handler->writable(call);
+    }
+}
+
+static const struct grpc_handler token_handler = {
+    .message = on_message,
+    .cancel = on_cancel,
+    .writable = on_writable,
+};
+
+const struct grpc_handler *rpc__token_handler(const struct rpc_method *row)
+{
+    bool has_one_message = row->spec.kind == GRPC_UNARY || row->spec.kind == GRPC_SERVER_STREAM;
+    return has_one_message ? &token_handler : row->handler;
+}

@@ -1,0 +1,344 @@
+/* One request after the other:
+ *
+ *   size -> members -> register -> size -> members -> watch -> members -> watch ...
+ *
+ * The first two find a full cluster before anything is written. The watch only tells that there is
+ * something new. When no answer comes, it begins anew at `size` after a pause.
+ *
+ * Source: etcd's package v3discovery: its keys, sentences and pauses. */
+#include "bootstrap/discovery_v3.h"
+
+#include "base/mem.h"
+#include "base/text/gotext.h"
+#include "bootstrap/founding.h"
+#include "client/client_rpc.h"
+#include "client/watcher.h"
+#include "codec/proto/pb.h"
+#include "raft/types.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define PREFIX "/_etcd/registry"
+#define PAUSES_MAX 8 /* the pause doubles so often, to 256 s */
+
+enum step {
+    STEP_SIZE,
+    STEP_MEMBERS,
+    STEP_REGISTER,
+};
+
+struct found {
+    struct slice key;
+    struct slice urls; /* "name=http://..." */
+    int64_t created;
+};
+
+struct discovery_v3 {
+    struct loop *loop;
+    struct log log;
+    const struct config *config;
+    struct arena arena;
+    struct client *client;
+    struct client_watcher *watcher;
+    struct client_watch *watch;
+    struct timer timer;
+    const char *folder;   /* of the members' keys, with a '/' at the end */
+    const char *own_key;  /* its last part is this member's id in hexadecimal */
+    const char *own_urls; /* its value */
+    enum step step;
+    bool is_registered;
+    unsigned pauses;
+    uint64_t size;
+    const char *refusal; /* told from the timer; NULL: the pause is over */
+    discovery_done_fn *done;
+    void *ctx;
+};
+
+static void ask(struct discovery_v3 *d, enum step step);
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void fail(struct discovery_v3 *d, const char *why)
+{
+    LOG_ERROR(&d->log, "discovery failed to join cluster", log_str("cluster", ""), log_error(why));
+    d->done(d->ctx, NULL);
+}
+
+static void finish(struct discovery_v3 *d, const struct found *members, size_t count)
+{
+    struct buf text = {0};
+    struct url_map map;
+    for (size_t i = 0; i < count; i++) {
+        buf_append_str(&text, i > 0 ? "," : "");
+        buf_append_slice(&text, members[i].urls);
+    }
+    const char *cluster = arena_strndup(&d->arena, buf_cstr(&text), text.len);
+    buf_fini(&text);
+    if (url_map_parse(&d->arena, slice_str(cluster), &map, NULL) != ERR_OK) {
+        fail(d, "discovery: invalid peer URL");
+        return;
+    }
+    LOG_INFO(&d->log, "discovery joined cluster successfully", log_str("cluster", cluster));
+    d->done(d->ctx, cluster);
+}
+
+/* ---- members --------------------------------------------------------------------------------- */
+
+/* Cuts white space off both ends: values of the discovery keys may have been written by hand. */
+static struct slice trim(struct slice text)
+{
+    while (text.len > 0 && strchr(" \t\r\n\v\f", text.data[0]) != NULL) {
+        text = slice_skip(text, 1);
+    }
+    while (text.len > 0 && strchr(" \t\r\n\v\f", text.data[text.len - 1]) != NULL) {
+        text.len--;
+    }
+    return text;
+}
+
+static int by_age(const void *a, const void *b)
+{
+    int64_t first = ((const struct found *)a)->created;
+    int64_t second = ((const struct found *)b)->created;
+    return (first > second) - (first < second);
+}
+
+/* Reads the members in the order in which they have registered. */
+static struct found *read_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply,
+                                  size_t *count_out)
+{
+    struct found *members = arena_alloc(&d->arena, (reply->n_kvs + 1) * sizeof(*members));
+    size_t count = 0;
+    for (size_t i = 0; i < reply->n_kvs; i++) {
+        const Mvccpb__KeyValue *kv = reply->kvs[i];
+        struct slice urls = trim(pb_bytes(kv->value));
+        if (urls.len == 0 || memchr(urls.data, '=', urls.len) == NULL) {
+            LOG_WARN(&d->log, "invalid peer info returned from discovery service",
+                     log_slice("memberKey", pb_bytes(kv->key)), log_slice("memberInfo", urls));
+            continue;
+        }
+        members[count++] =
+            (struct found){.key = pb_bytes(kv->key), .urls = urls, .created = kv->create_revision};
+    }
+    qsort(members, count, sizeof(*members), by_age);
+    *count_out = count;
+    return members;
+}
+
+static void on_news(struct client_watch *watch, const struct client_watch_update *update, void *ctx)
+{
+    struct discovery_v3 *d = ctx;
+    UNUSED(watch);
+    if (update->response->n_events > 0 || update->is_end) {
+        timer_start(d->loop, &d->timer,
+                    loop_now(d->loop)); /* not from inside: it frees the watch */
+    }
+}
+
+static void wait_for_more(struct discovery_v3 *d, size_t count, int64_t revision)
+{
+    struct client_watch_options options = {
+        .key = slice_str(d->folder),
+        .range_end = client_prefix_end(&d->arena, slice_str(d->folder)),
+        .start_revision = revision + 1,
+    };
+    LOG_INFO(&d->log, "waiting for peers from discovery service",
+             log_i64("clusterSize", (int64_t)d->size), log_i64("found-peers", (int64_t)count));
+    d->watch = client_watch_start(d->watcher, &options, on_news, d);
+}
+
+static void on_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply)
+{
+    size_t count = 0;
+    struct found *members = read_members(d, reply, &count);
+    size_t in = count < d->size ? count : (size_t)d->size;
+    bool is_in = false;
+    for (size_t i = 0; i < in; i++) {
+        is_in = is_in || slice_eq_str(members[i].key, d->own_key);
+    }
+    if (!is_in && count >= d->size) {
+        fail(d, "discovery: cluster is full");
+    } else if (!d->is_registered) {
+        ask(d, STEP_REGISTER);
+    } else if (count >= d->size) {
+        finish(d, members, in);
+    } else {
+        wait_for_more(d, count, reply->header == NULL ? 0 : reply->header->revision);
+    }
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static void retry_later(struct discovery_v3 *d, const char *error)
+{
+    static const char *const steps[] = {
+        [STEP_SIZE] = "cluster status check",
+        [STEP_MEMBERS] = "cluster status check",
+        [STEP_REGISTER] = "register member itself",
+    };
+    d->pauses += d->pauses < PAUSES_MAX;
+    int64_t backoff_ns = (int64_t)(NS_PER_SEC << d->pauses);
+    LOG_WARN(&d->log, "retry connecting to discovery service", log_str("reason", steps[d->step]),
+             log_error(error), log_duration("backoff", backoff_ns));
+    timer_start(d->loop, &d->timer, loop_now(d->loop) + (uint64_t)backoff_ns);
+}
+
+static void on_size(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply)
+{
+    if (reply->n_kvs == 0) {
+        fail(d, "discovery: size key not found");
+    } else if (go_parse_uint(pb_bytes(reply->kvs[0]->value), 10, 64, &d->size, NULL) != ERR_OK ||
+               d->size == 0 || d->size > RAFT_MEMBERS_MAX) {
+        fail(d, "discovery: size key is bad");
+    } else {
+        ask(d, STEP_MEMBERS);
+    }
+}
+
+static void on_reply(void *ctx, const struct client_result *result, void *reply)
+{
+    struct discovery_v3 *d = ctx;
+    if (result->status != GRPC_OK) {
+        retry_later(d, result->error);
+        return;
+    }
+    d->pauses = 0;
+    switch (d->step) {
+    case STEP_SIZE:
+        on_size(d, reply);
+        return;
+    case STEP_MEMBERS:
+        on_members(d, reply);
+        return;
+    case STEP_REGISTER:
+        LOG_INFO(&d->log, "register member itself successfully", log_str("memberKey", d->own_key),
+                 log_str("memberInfo", d->own_urls));
+        d->is_registered = true;
+        ask(d, STEP_SIZE);
+        return;
+    }
+    UNREACHABLE();
+}
+
+static void ask(struct discovery_v3 *d, enum step step)
+{
+    mono_ns deadline = loop_now(d->loop) + (uint64_t)d->config->discovery_request_timeout_ns;
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    d->step = step;
+    if (step == STEP_REGISTER) {
+        put.key = pb_binary(slice_str(d->own_key));
+        put.value = pb_binary(slice_str(d->own_urls));
+        client_rpc_start(d->client, METHOD_PUT, &put, deadline, on_reply, d);
+        return;
+    }
+    range.key = pb_binary(slice_str(d->folder));
+    if (step == STEP_SIZE) {
+        range.key = pb_binary(slice_str(
+            arena_printf(&d->arena, PREFIX "/%s/_config/size", d->config->discovery_token)));
+    } else {
+        range.range_end = pb_binary(client_prefix_end(&d->arena, slice_str(d->folder)));
+    }
+    client_rpc_start(d->client, METHOD_RANGE, &range, deadline, on_reply, d);
+}
+
+static void on_timer(struct timer *timer)
+{
+    struct discovery_v3 *d = CONTAINER_OF(timer, struct discovery_v3, timer);
+    if (d->refusal != NULL) {
+        fail(d, d->refusal);
+        return;
+    }
+    bool has_news = d->watch != NULL;
+    client_watch_free(&d->watch);
+    ask(d, has_news ? STEP_MEMBERS : STEP_SIZE);
+}
+
+/* ---- start ----------------------------------------------------------------------------------- */
+
+/* The id that this member gets: its URLs and the token make it. */
+static FALLIBLE find_self(struct discovery_v3 *d, struct errbuf *why)
+{
+    const struct config *config = d->config;
+    struct url_map_entry own = {.name = config->name, .urls = config->initial_advertise_peer_urls};
+    struct url_map map = {.items = &own, .count = 1};
+    struct founding founding = {0};
+    TRY(founding_init(&founding, &map, config->discovery_token, config->name, why));
+    d->folder = arena_printf(&d->arena, PREFIX "/%s/members/", config->discovery_token);
+    d->own_key = arena_printf(&d->arena, "%s%" PRIx64, d->folder, founding.self);
+    d->own_urls = url_map_text(&d->arena, &map);
+    founding_fini(&founding);
+    return ERR_OK;
+}
+
+/* "user:password", or the password apart. */
+static void set_user(struct discovery_v3 *d, struct client_options *options)
+{
+    const char *user = d->config->discovery_user;
+    const char *colon = strchr(user, ':');
+    options->username = user;
+    options->password = d->config->discovery_password;
+    if (colon != NULL && options->password[0] == 0) {
+        options->username = arena_strndup(&d->arena, user, (size_t)(colon - user));
+        options->password = colon + 1;
+    }
+}
+
+static FALLIBLE open_client(struct discovery_v3 *d, struct env *env, struct errbuf *why)
+{
+    const struct config *config = d->config;
+    struct client_options options = {
+        .endpoints = config->discovery_endpoints.items,
+        .endpoint_count = config->discovery_endpoints.count,
+        .dial_timeout_ns = (uint64_t)config->discovery_dial_timeout_ns,
+        .keepalive_ns = (uint64_t)config->discovery_keepalive_time_ns,
+        .keepalive_timeout_ns = (uint64_t)config->discovery_keepalive_timeout_ns,
+        .wants_tls = !config->discovery_insecure_transport,
+        .tls = {.cert_file = config->discovery_cert,
+                .key_file = config->discovery_key,
+                .ca_file = config->discovery_cacert,
+                .trusts_any = config->discovery_insecure_skip_tls_verify},
+        .log = &d->log,
+    };
+    set_user(d, &options);
+    TRY(client_new(env, d->loop, &options, &d->client, why));
+    d->watcher = client_watcher_new(d->client, false);
+    return ERR_OK;
+}
+
+struct discovery_v3 *discovery_v3_start(struct env *env, struct loop *loop,
+                                        const struct config *config, discovery_done_fn *done,
+                                        void *ctx)
+{
+    struct discovery_v3 *d = NEW(struct discovery_v3);
+    struct errbuf why;
+    d->loop = loop;
+    d->config = config;
+    d->log = config_log(config);
+    d->done = done;
+    d->ctx = ctx;
+    arena_init(&d->arena);
+    timer_init(&d->timer, on_timer);
+    if (find_self(d, &why) == ERR_OK && open_client(d, env, &why) == ERR_OK) {
+        ask(d, STEP_SIZE);
+    } else {
+        d->refusal = arena_printf(&d->arena, "%s", why.text);
+        timer_start(loop, &d->timer, loop_now(loop));
+    }
+    return d;
+}
+
+void discovery_v3_free(struct discovery_v3 **discovery)
+{
+    struct discovery_v3 *d = *discovery;
+    if (d != NULL) {
+        *discovery = NULL;
+        timer_stop(d->loop, &d->timer);
+        client_watch_free(&d->watch);
+        client_watcher_free(&d->watcher);
+        client_free(&d->client);
+        arena_fini(&d->arena);
+        mem_free(d);
+    }
+}

@@ -1,0 +1,890 @@
+/* Two parts, before the addresses are bound and after. A host that may bootstrap the cluster first polls the
+ * others (bootstrap.h), and continues here if a cluster exists.
+ *
+ *   look    members -> connect to their peer URLs, which reveals this host's address -> do they match the flags?
+ *           -> is the name free? -> claim the peer URL and remove its member, if there is one
+ *   add     members -> add -> done
+ *
+ * A pause leads back to the beginning of the part, because the members may have changed. */
+#include "bootstrap/join_cluster.h"
+
+#include "base/mem.h"
+#include "base/planted.h"
+#include "bootstrap/bootstrap.h"
+#include "bootstrap/join_claim.h"
+#include "bootstrap/join_contact.h"
+#include "bootstrap/join_record.h"
+#include "bootstrap/join_survey.h"
+#include "bootstrap/own_host.h"
+#include "bootstrap/rollback.h"
+#include "client/endpoint.h"
+#include "config/join.h"
+#include "raft/types.h"
+#include "state/membership/member.h"
+#include "storage/bolt/bolt.h"
+#include "storage/wal/wal.h"
+
+#include "rpc.pb-c.h"
+
+#include <inttypes.h>
+
+#define DIAL_NS (3 * NS_PER_SEC)
+#define PAUSE_MAX_NS (8 * NS_PER_SEC)
+/* A replacement normally waits a few seconds for the voters' connections and for the leader's timeout. It is
+ * retried at this interval and without a warning for that long. */
+#define CLAIM_RETRY_NS (500 * NS_PER_MS)
+#define CLAIM_QUIET_NS (4 * NS_PER_SEC)
+
+struct target {
+    const char *host;
+    const char *port;
+};
+
+struct join_cluster {
+    struct env *env;
+    struct loop *loop;
+    struct config *config;
+    struct log log;
+    struct arena arena;
+    struct join_contact *contact;         /* This belongs to the current attempt. */
+    const struct join_findings *findings; /* These are the contact's. */
+    const char *file_password; /* This is NULL until it is read; a pipe can be read only once. */
+    struct bootstrap *bootstrap;
+    bool may_bootstrap; /* The flags allow it, and no cluster has been seen. */
+    struct errbuf refusal;
+    struct timer timer;                       /* a pause, or the patience with `dial` */
+    void (*due)(struct join_cluster *join);   /* when the timer is */
+    void (*again)(struct join_cluster *join); /* the beginning of this part */
+    mono_ns pause_ns;
+    /* Looking. */
+    struct dial *dial;
+    struct target *targets;
+    size_t target_count;
+    size_t next_target;
+    const char *on_loopback; /* a member that only this machine reaches, and its URL; NULL: none */
+    struct errbuf unreached;
+    const char *host;    /* this host's address */
+    bool has_host;       /* The members have been reached from that address. */
+    uint64_t cluster_id; /* 0: no cluster has matched the flags yet */
+    member_id
+        namesake; /* This member has the same name, and --dead-member-timeout will replace it. */
+    struct join_claim *claim;
+    mono_ns claimed_at;
+    member_id removed;  /* The last request was to remove this member. */
+    member_id reserved; /* `etcdctl member add` has added this voter for this host. */
+    /* Adding. */
+    bool may_be_added;      /* An earlier attempt may have succeeded without a response. */
+    struct errbuf learners; /* This names those of the last member list. */
+    struct joined result;
+    join_cluster_done_fn *done;
+    void *ctx;
+};
+
+/* ---- an earlier start ------------------------------------------------------------------------ */
+
+/* A database with entries and no WAL usually means a wrong or unmounted --wal-dir. The server would refuse to
+ * start, but only after the join has removed this member from the cluster. */
+static FALLIBLE check_database_is_empty(const struct config *config, struct disk *disk,
+                                        struct errbuf *why)
+{
+    const char *path = config_backend_path(config);
+    const struct bolt_options options = {.read_only = true};
+    struct bolt *db = NULL;
+    struct bolt_bucket *meta = NULL;
+    struct slice row = SLICE_EMPTY;
+    uint64_t index = 0;
+    if (!disk_exists(disk, path)) {
+        return ERR_OK;
+    }
+    if (bolt_open(disk, path, &options, &db, why) != ERR_OK) {
+        /* A crash during the first start leaves such a file, which the server initializes. */
+        struct log log = config_log(config);
+        LOG_WARN(&log,
+                 "the data directory has no WAL, and its database is unreadable; treating the "
+                 "directory as empty",
+                 log_error(why->text));
+        return ERR_OK;
+    }
+    struct bolt_tx *tx = bolt_read_begin(db);
+    if (bolt_bucket(bolt_root(tx), SLICE("meta"), &meta) == ERR_OK &&
+        bolt_get(meta, SLICE("consistent_index"), &row) == ERR_OK && row.len >= sizeof(index)) {
+        index = get_be64(row.data);
+    }
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    if (index == 0) {
+        return ERR_OK;
+    }
+    return errf(why, ERR_CORRUPT,
+                "the WAL in %s is missing, but the database %s holds entries up to %" PRIu64
+                "; put the WAL back (is it in another --wal-dir?), or empty the data directory to "
+                "join as a new member",
+                config_wal_dir(config), path, index);
+}
+
+FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_due_out,
+                             struct joined *joined_out, struct errbuf *why)
+{
+    bool joins = config->join.count > 0;
+    bool has_log = false;
+    if (joins && !config->force_new_cluster) {
+        TRY(rollback_set_aside(config, env, why));
+    }
+    /* Without --join, opening the data directory reports the error, with its remedy. */
+    enum err err = wal_exists(env->disk, config_wal_dir(config), &has_log, why);
+    TRY(joins ? err : ERR_OK);
+    if (has_log) {
+        TRY(own_host_recall(config, env, why));
+        TRY(join_record_load(config, env->disk, joined_out, why));
+    } else if (joins) {
+        TRY(check_database_is_empty(config, env->disk, why));
+    }
+    *is_due_out = joins && !has_log;
+    return ERR_OK;
+}
+
+/* Stores what a restart needs, so that it does not depend on the cluster. */
+static FALLIBLE record_result(struct join_cluster *join, struct errbuf *why)
+{
+    if (join->host != NULL) {
+        TRY(own_host_save(join->config, join->env->disk, join->host, why));
+    }
+    return join_record_save(join->config, join->env->disk, &join->result, why);
+}
+
+/* ---- pauses and ends ------------------------------------------------------------------------- */
+
+static void on_timer(struct timer *timer)
+{
+    struct join_cluster *join = CONTAINER_OF(timer, struct join_cluster, timer);
+    join->due(join);
+}
+
+static void after(struct join_cluster *join, mono_ns ns, void (*due)(struct join_cluster *join))
+{
+    join->due = due;
+    timer_start(join->loop, &join->timer, loop_now(join->loop) + ns);
+}
+
+static void refuse_now(struct join_cluster *join)
+{
+    join->done(join->ctx, join->refusal.text);
+}
+
+/* The sentence is in join->refusal. done() comes from the loop. */
+static void refuse(struct join_cluster *join)
+{
+    after(join, 0, refuse_now);
+}
+
+static void wait_for(struct join_cluster *join, const char *what, const char *error)
+{
+    LOG_WARN(&join->log, "waiting for the cluster to accept this member", log_str("step", what),
+             log_error(error), log_duration("backoff", (int64_t)join->pause_ns));
+    after(join, join->pause_ns, join->again);
+    join->pause_ns = join->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS : join->pause_ns * 2;
+}
+
+/* What the user has to mend; the rest passes. The status of an unknown user, who may be the name of a client
+ * certificate, is that of a cluster that has too many learners. */
+static bool is_final(const struct client_result *result)
+{
+    return result->status == GRPC_INVALID_ARGUMENT || result->status == GRPC_PERMISSION_DENIED ||
+           result->status == GRPC_UNAUTHENTICATED || result->status == GRPC_UNIMPLEMENTED ||
+           strcmp(result->error, "etcdserver: user name not found") == 0;
+}
+
+/* Whether the request was answered; else it is waited or refused. */
+static bool is_answered(struct join_cluster *join, const struct client_result *result,
+                        const char *what)
+{
+    if (result->status == GRPC_OK) {
+        return true;
+    }
+    if (is_final(result)) {
+        bool is_about_user = result->status != GRPC_UNIMPLEMENTED;
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join the cluster: it rejected the request to %s: %s%s", what, result->error,
+             is_about_user ? "; --join-user takes a user with the role root" : "");
+        refuse(join);
+    } else {
+        wait_for(join, what, result->error);
+    }
+    return false;
+}
+
+static FALLIBLE make_client_options(struct join_cluster *join, struct client_options *out,
+                                    struct errbuf *why);
+
+static void ask_members(struct join_cluster *join, join_contact_fn *done)
+{
+    struct client_options options;
+    join_contact_free(&join->contact);
+    join->findings = NULL;
+    if (make_client_options(join, &options, &join->refusal) != ERR_OK ||
+        join_contact_start(join->env, join->loop, &options, join->cluster_id, done, join,
+                           &join->contact, &join->refusal) != ERR_OK) {
+        refuse(join);
+    }
+}
+
+/* Returns true if there is a member list. Otherwise the join waits or is refused. */
+static bool has_members(struct join_cluster *join, const struct join_findings *findings)
+{
+    join->findings = findings;
+    if (findings->list == NULL) {
+        return is_answered(join, &findings->failure, findings->failed_step);
+    }
+    if (findings->list->header->cluster_id == 0) {
+        errf(&join->refusal, ERR_INVALID,
+             "an endpoint of --join reports no cluster ID, so it is a gRPC proxy: give the client "
+             "URLs of the members themselves");
+        refuse(join);
+        return false;
+    }
+    return true;
+}
+
+/* Returns true if this is the cluster that the flags mean. A host that may bootstrap waits for any other to
+ * release the address. */
+static bool is_intended_cluster(struct join_cluster *join, const struct join_findings *findings)
+{
+    struct errbuf why;
+    if (join->cluster_id != 0) {
+        return true;
+    }
+    enum err err =
+        join_match_check(join->config, findings->list, findings->endpoints, findings->count, &why);
+    if (err == ERR_AGAIN || (err != ERR_OK && join->may_bootstrap)) {
+        wait_for(join, "verify its identity", why.text);
+        return false;
+    }
+    if (err != ERR_OK) {
+        join->refusal = why;
+        refuse(join);
+        return false;
+    }
+    join->cluster_id = findings->list->header->cluster_id;
+    join->may_bootstrap = false;
+    join->pause_ns = NS_PER_SEC;
+    bootstrap_free(&join->bootstrap);
+    LOG_INFO(&join->log, "a cluster exists; joining it as a new member",
+             log_hex("cluster-id", join->cluster_id));
+    return true;
+}
+
+/* ---- members with this host's name or peer URL ----------------------------------------------- */
+
+static bool is_reported_down(const struct join_findings *findings, member_id id)
+{
+    bool is_down = false;
+    for (size_t i = 0; i < findings->count; i++) {
+        const Etcdcpb__ReportResponse *report = findings->endpoints[i].report;
+        for (size_t k = 0; report != NULL && k < report->n_connected; k++) {
+            if (report->connected[k] == id) {
+                return false;
+            }
+        }
+        for (size_t k = 0; report != NULL && k < report->n_disconnected; k++) {
+            is_down |= report->disconnected[k] == id;
+        }
+    }
+    return is_down;
+}
+
+/* Refuses the join if a member at another URL has this one's name. With --dead-member-timeout, a host may wait as
+ * a learner to replace a namesake that is down; the leader promotes it only after that timeout. */
+static bool has_free_name(struct join_cluster *join, const Etcdserverpb__Member *former)
+{
+    const struct config *config = join->config;
+    const Etcdserverpb__MemberListResponse *list = join->findings->list;
+    for (size_t i = 0; i < list->n_members && !PLANTED(join_taken_name); i++) {
+        const Etcdserverpb__Member *member = list->members[i];
+        if (member == former || member->id == join->namesake || member->name[0] == 0 ||
+            strcmp(member->name, config->name) != 0) {
+            continue;
+        }
+        if (config->dead_member_timeout_ns > 0 && !config->read_replica && join->namesake == 0 &&
+            !replica_id_matches(member->id) && is_reported_down(join->findings, member->id)) {
+            join->namesake = member->id;
+            continue;
+        }
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join the cluster: member %" PRIx64 " at %s already has the name %s. Choose "
+             "another --name, or, if that member is permanently gone, remove it with `etcdctl "
+             "member remove %" PRIx64 "`",
+             member->id, member->n_peerurls == 0 ? "no peer URL" : member->peerurls[0],
+             config->name, member->id);
+        refuse(join);
+        return false;
+    }
+    return true;
+}
+
+/* Succeeds if this is an address of this host, at a port that this process listens on for members.
+ * ERR_AGAIN: DNS may still catch up, as it does with a pod that has moved. */
+static FALLIBLE check_own_url(struct join_cluster *join, const struct url *url, struct errbuf *why)
+{
+    const struct url_list *listen = &join->config->listen_peer_urls;
+    const char *address = NULL;
+    bool has_port = false;
+    for (size_t i = 0; i < listen->count; i++) {
+        has_port = has_port || strcmp(listen->items[i].port, url->port) == 0;
+    }
+    if (!has_port) {
+        return ERR_INVALID;
+    }
+    enum err err = own_host_resolve(join->env, &join->arena, url->hostname, &address, why);
+    bool is_name = ip_parse(slice_str(url->hostname), NULL) == 0;
+    bool may_change = err == ERR_NOT_FOUND || (is_name && config_bootstrap_size(join->config) > 0);
+    return err != ERR_OK && may_change ? ERR_AGAIN : err;
+}
+
+/* Returns true if the flags allow this host to replace the member. Otherwise the join waits or is refused. */
+static bool may_replace(struct join_cluster *join, const Etcdserverpb__Member *former)
+{
+    const struct url_list *urls = &join->config->initial_advertise_peer_urls;
+    if (!join->config->join_replace) {
+        errf(&join->refusal, ERR_INVALID,
+             "member %" PRIx64 " (%s) has this host's peer URL, and --join-replace is false; if "
+             "that member's data is lost, remove it with `etcdctl member remove %" PRIx64 "`",
+             former->id, former->name, former->id);
+        refuse(join);
+        return false;
+    }
+    for (size_t i = 0; i < urls->count; i++) {
+        struct errbuf why = {""};
+        enum err err = check_own_url(join, &urls->items[i], &why);
+        if (err == ERR_AGAIN) {
+            wait_for(join, "resolve this member's peer URL", why.text);
+            return false;
+        }
+        if (err != ERR_OK) {
+            errf(&join->refusal, ERR_INVALID,
+                 "member %" PRIx64
+                 " (%s) already uses the peer URL %s. It appears to be another host, because this "
+                 "host does not listen at that URL: change this host's "
+                 "--initial-advertise-peer-urls, or, if that member is permanently gone, remove it "
+                 "with `etcdctl member remove %" PRIx64 "`",
+                 former->id, former->name, urls->items[i].text, former->id);
+            refuse(join);
+            return false;
+        }
+    }
+    return true;
+}
+
+static void wait_for_claim(struct join_cluster *join, const char *error)
+{
+    if (loop_now(join->loop) - join->claimed_at < CLAIM_QUIET_NS) {
+        after(join, CLAIM_RETRY_NS, join->again);
+    } else {
+        wait_for(join, "replace the member at this peer URL", error);
+    }
+}
+
+static void on_removed(void *ctx, const struct client_result *result, void *reply)
+{
+    struct join_cluster *join = ctx;
+    UNUSED(reply);
+    if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_NOT_FOUND) {
+        wait_for_claim(join, result->error);
+    } else if (is_answered(join, result, "remove the previous member at this address")) {
+        LOG_WARN(&join->log,
+                 "this host has lost its data; removed its old member ID from the cluster, and "
+                 "rejoining as a new member",
+                 log_hex("removed-member-id", join->removed));
+        join->pause_ns = NS_PER_SEC;
+        after(join, 0, join->again);
+    }
+}
+
+static void remove_member(struct join_cluster *join, const Etcdserverpb__Member *former)
+{
+    Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    remove.id = join->removed = former->id;
+    join_contact_change(join->contact, METHOD_MEMBER_REMOVE, &remove, on_removed);
+}
+
+/* Ends the first part, once no member is in this host's way. */
+static void clear_place(struct join_cluster *join)
+{
+    const struct config *config = join->config;
+    const Etcdserverpb__MemberListResponse *list = join->findings->list;
+    const Etcdserverpb__Member *former = join_match_own_url(config, list);
+    struct errbuf why;
+    /* A voter that `etcdctl member add` has added for this host may be needed for the quorum already, so that
+     * it could not be removed. This host takes its ID. */
+    bool is_reserved =
+        former != NULL && former->name[0] == 0 && !former->islearner && !config->read_replica;
+    if (!is_intended_cluster(join, join->findings) ||
+        (former != NULL && !is_reserved && !may_replace(join, former)) ||
+        !has_free_name(join, former)) {
+        return;
+    }
+    if (former != NULL && join->claim == NULL) {
+        join->claimed_at = loop_now(join->loop);
+        if (join_claim_open(join->env, join->loop, config, join->cluster_id, &join->claim,
+                            &join->refusal) != ERR_OK) {
+            refuse(join);
+            return;
+        }
+    }
+    if (former != NULL && join_claim_check(join->claim, list, former, &why) != ERR_OK &&
+        !PLANTED(replace_unproven)) {
+        wait_for_claim(join, why.text);
+    } else if (former != NULL && !is_reserved) {
+        remove_member(join, former);
+    } else {
+        join->reserved = is_reserved ? former->id : RAFT_NONE;
+        join->pause_ns = NS_PER_SEC;
+        join_claim_close(&join->claim);
+        join->done(join->ctx, NULL);
+    }
+}
+
+/* ---- this host's address --------------------------------------------------------------------- */
+
+static void dial_next(struct join_cluster *join);
+
+static void use_host(struct join_cluster *join, const char *host)
+{
+    /* A host that has found itself in --join keeps that address, under which the cluster may know it. */
+    bool is_set = join->host != NULL;
+    join->host = is_set ? join->host : host;
+    if (!is_set && config_set_host(join->config, host, &join->refusal) != ERR_OK) {
+        refuse(join);
+        return;
+    }
+    join->has_host = true;
+    clear_place(join);
+}
+
+static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
+{
+    struct join_cluster *join = ctx;
+    struct sock_addr local = {""};
+    struct slice host = SLICE_EMPTY;
+    struct slice port = SLICE_EMPTY;
+    join->dial = NULL;
+    timer_stop(join->loop, &join->timer);
+    if (sock == NULL) {
+        join->unreached = *why;
+        dial_next(join);
+        return;
+    }
+    sock_local_addr(sock, &local);
+    sock_close(&sock);
+    /* A socket of the file system has no port: the cluster is on this machine. */
+    bool is_ip = host_port_split(slice_str(local.text), &host, &port, NULL) == ERR_OK &&
+                 ip_parse(host, NULL) != 0;
+    const char *text =
+        is_ip ? arena_strndup(&join->arena, (const char *)host.data, host.len) : "127.0.0.1";
+    if (join->on_loopback != NULL && !config_is_loopback(text)) {
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join the cluster, because an existing member has a loopback peer URL (%s): "
+             "add a network address to its --listen-peer-urls, and advertise it with `etcdctl "
+             "member update ID --peer-urls=...`",
+             join->on_loopback);
+        refuse(join);
+        return;
+    }
+    use_host(join, text);
+}
+
+static void on_silence(struct join_cluster *join)
+{
+    const struct target *target = &join->targets[join->next_target - 1];
+    net_connect_cancel(&join->dial);
+    errf(&join->unreached, ERR_IO, "%s:%s does not respond", target->host, target->port);
+    dial_next(join);
+}
+
+static void dial_next(struct join_cluster *join)
+{
+    if (join->next_target == join->target_count) {
+        wait_for(join, "connect to its members",
+                 join->target_count == 0 ? "no member has a peer URL" : join->unreached.text);
+        return;
+    }
+    const struct target *target = &join->targets[join->next_target++];
+    after(join, DIAL_NS, on_silence);
+    join->dial = net_connect(join->env->net, target->host, target->port, on_connected, join);
+}
+
+static void add_target(struct join_cluster *join, const char *host, const char *port)
+{
+    join->targets = mem_realloc(join->targets, (join->target_count + 1) * sizeof(*join->targets));
+    join->targets[join->target_count++] = (struct target){.host = host, .port = port};
+}
+
+static void add_peer(struct join_cluster *join, const Etcdserverpb__Member *member,
+                     const char *text)
+{
+    struct url url;
+    if (url_parse(&join->arena, slice_str(arena_strndup(&join->arena, text, strlen(text))), &url,
+                  NULL) != ERR_OK) {
+        return;
+    }
+    add_target(join, url.hostname, url.port);
+    if (config_is_loopback(url.hostname)) {
+        join->on_loopback =
+            arena_printf(&join->arena, "member %" PRIx64 ", %s", member->id, url.text);
+    }
+    const struct config_tls *tls = &join->config->peer_tls;
+    if (strcmp(url.scheme, "https") == 0 && tls->cert_file[0] == 0 && !tls->auto_tls) {
+        errf(&join->refusal, ERR_INVALID,
+             "the cluster uses peer TLS: also specify --peer-cert-file, --peer-key-file and "
+             "--peer-trusted-ca-file");
+    }
+}
+
+static void on_members_seen(void *ctx, const struct join_findings *findings)
+{
+    struct join_cluster *join = ctx;
+    const Etcdserverpb__MemberListResponse *list = findings->list;
+    /* A host that may bootstrap must not adapt to a stranger. Any other needs its address for the comparison. */
+    if (!has_members(join, findings) ||
+        (join->may_bootstrap && !is_intended_cluster(join, findings))) {
+        return;
+    }
+    if (join->has_host) {
+        clear_place(join);
+        return;
+    }
+    join->target_count = join->next_target = 0;
+    join->on_loopback = NULL;
+    for (size_t i = 0; i < list->n_members; i++) {
+        for (size_t k = 0; k < list->members[i]->n_peerurls; k++) {
+            add_peer(join, list->members[i], list->members[i]->peerurls[k]);
+        }
+    }
+    if (join->refusal.text[0] != 0) {
+        refuse(join);
+        return;
+    }
+    if (join->on_loopback != NULL) {
+        /* Such a URL leads to this machine, wherever the member is: ask the way to the cluster itself. */
+        join->target_count = 0;
+        for (size_t i = 0; i < join->config->join.count; i++) {
+            struct endpoint endpoint;
+            if (endpoint_parse(&join->arena, join->config->join.items[i], &endpoint, NULL) ==
+                ERR_OK) {
+                add_target(join, endpoint.host, endpoint.port);
+            }
+        }
+    }
+    dial_next(join);
+}
+
+static void look(struct join_cluster *join)
+{
+    ask_members(join, on_members_seen);
+}
+
+/* ---- a cluster that may not exist yet -------------------------------------------------------- */
+
+/* Returns the endpoints and TLS files, without a user. */
+static struct client_options client_options_of(const struct join_cluster *join)
+{
+    struct client_options options;
+    join_client_options(join->config, &options);
+    options.log = &join->log;
+    return options;
+}
+
+static void on_bootstrap_done(void *ctx, const struct joined *joined, const char *why)
+{
+    struct join_cluster *join = ctx;
+    if (why != NULL) {
+        errf(&join->refusal, ERR_INVALID, "%s", why);
+        refuse(join);
+        return;
+    }
+    if (joined == NULL) {
+        look(join);
+        return;
+    }
+    join->result = *joined;
+    if (record_result(join, &join->refusal) != ERR_OK) {
+        refuse(join);
+        return;
+    }
+    LOG_INFO(&join->log, "bootstrapping the cluster that all hosts have agreed on",
+             log_hex("local-member-id", joined->member_id),
+             log_hex("cluster-id", joined->cluster_id),
+             log_u64("members", member_set_count(joined->members)));
+    join->done(join->ctx, NULL);
+}
+
+/* The others can poll this host only once it knows where to listen. Until then, as while its DNS name does not
+ * exist yet, it can still join. */
+static void find_cluster(struct join_cluster *join)
+{
+    struct errbuf why = {""};
+    if (join->bootstrap != NULL) {
+        join_contact_free(&join->contact);
+        bootstrap_resume(join->bootstrap);
+        return;
+    }
+    bool needs_host = join->may_bootstrap && config_needs_host(join->config);
+    if (needs_host &&
+        own_host_find_listed(join->config, join->env, &join->arena, &join->host, &why) != ERR_OK) {
+        LOG_WARN(&join->log,
+                 "cannot tell which --join URL belongs to this host, so it will join an existing "
+                 "cluster but not bootstrap a new one",
+                 log_error(why.text));
+        look(join);
+    } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
+        refuse(join);
+    } else if (join->may_bootstrap) {
+        const struct client_options options = client_options_of(join);
+        join_contact_free(&join->contact);
+        join->bootstrap =
+            bootstrap_start(join->env, join->loop, join->config, &options, on_bootstrap_done, join);
+    } else {
+        look(join);
+    }
+}
+
+/* ---- adding this member ---------------------------------------------------------------------- */
+
+/* The members of the reply, of which `self` is this one. */
+static void finish(struct join_cluster *join, uint64_t self, Etcdserverpb__Member *const *members,
+                   size_t count)
+{
+    join->result = (struct joined){.member_id = self,
+                                   .cluster_id = join->cluster_id,
+                                   .members = member_set_new(join->cluster_id)};
+    enum err err = self == RAFT_NONE ? ERR_INVALID : ERR_OK;
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        struct member member = {.id = members[i]->id, .is_learner = members[i]->islearner};
+        member.name = mem_strdup(members[i]->name);
+        for (size_t k = 0; k < members[i]->n_peerurls; k++) {
+            member_urls_add(&member.peer_urls, slice_str(members[i]->peerurls[k]));
+        }
+        err = member_set_add(join->result.members, &member);
+        member_fini(&member);
+    }
+    if (err != ERR_OK || member_set_find(join->result.members, self) == NULL) {
+        member_set_free(&join->result.members);
+        join->result = (struct joined){0};
+        wait_for(join, "add this member", "its member list is invalid");
+        return;
+    }
+    if (record_result(join, &join->refusal) != ERR_OK) {
+        refuse(join);
+        return;
+    }
+    LOG_INFO(&join->log, "joined the cluster", log_hex("local-member-id", self),
+             log_hex("cluster-id", join->cluster_id), log_u64("members", count));
+    join->done(join->ctx, NULL);
+}
+
+static void on_added(void *ctx, const struct client_result *result, void *reply)
+{
+    struct join_cluster *join = ctx;
+    const Etcdserverpb__MemberAddResponse *added = reply;
+    /* These statuses are rejections. After any other, the outcome is unknown. */
+    join->may_be_added |=
+        result->status != GRPC_FAILED_PRECONDITION && result->status != GRPC_UNIMPLEMENTED;
+    if (join->config->read_replica && result->status == GRPC_UNIMPLEMENTED) {
+        errf(&join->refusal, ERR_INVALID,
+             "cannot join with --read-replica: every member must run a release of etcd.c that "
+             "supports read replicas (%s)",
+             result->error);
+        refuse(join);
+        return;
+    }
+    if (strstr(result->error, "too many learner") != NULL && join->learners.text[0] != 0) {
+        struct errbuf text;
+        errf(&text, ERR_AGAIN,
+             "%s: this member cannot join until an existing learner is promoted or removed (the "
+             "cluster has %s); if that persists, check that learner's log, run `etcdctl member "
+             "remove`, or set --dead-member-timeout",
+             result->error, join->learners.text);
+        wait_for(join, "add this member", text.text);
+        return;
+    }
+    if (!is_answered(join, result, "add this member")) {
+        return;
+    }
+    if (added->header == NULL || added->header->cluster_id != join->cluster_id) {
+        errf(&join->refusal, ERR_INVALID,
+             "an endpoint of --join leads to several clusters, and another one than %" PRIx64
+             " has added this host as a learner: remove it there, and correct --join",
+             join->cluster_id);
+        refuse(join);
+        return;
+    }
+    finish(join, added->member == NULL ? RAFT_NONE : added->member->id, added->members,
+           added->n_members);
+}
+
+static void add_self(struct join_cluster *join)
+{
+    const struct url_list *urls = &join->config->initial_advertise_peer_urls;
+    Etcdserverpb__MemberAddRequest add = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    add.peerurls = arena_alloc(&join->arena, urls->count * sizeof(*add.peerurls));
+    for (size_t i = 0; i < urls->count; i++) {
+        add.peerurls[add.n_peerurls++] =
+            arena_strndup(&join->arena, urls->items[i].text, strlen(urls->items[i].text));
+    }
+    add.islearner = true;
+    join_contact_change(join->contact,
+                        join->config->read_replica ? METHOD_REPLICA_ADD : METHOD_MEMBER_ADD, &add,
+                        on_added);
+}
+
+/* Read replicas do not count against --max-learners. */
+static const char *name_learners(struct arena *arena, const Etcdserverpb__MemberListResponse *list)
+{
+    const char *text = "";
+    for (size_t i = 0; i < list->n_members && i < RAFT_MEMBERS_MAX; i++) {
+        const Etcdserverpb__Member *member = list->members[i];
+        if (member->islearner && !replica_id_matches(member->id)) {
+            text = arena_printf(arena, "%s%slearner %" PRIx64 " (%.60s, %.100s)", text,
+                                text[0] == 0 ? "" : ", ", member->id,
+                                member->name[0] == 0 ? "never started" : member->name,
+                                member->n_peerurls == 0 ? "no peer URL" : member->peerurls[0]);
+        }
+    }
+    return text;
+}
+
+static void on_members(void *ctx, const struct join_findings *findings)
+{
+    struct join_cluster *join = ctx;
+    const Etcdserverpb__MemberListResponse *list = findings->list;
+    if (!has_members(join, findings)) {
+        return;
+    }
+    struct arena scratch;
+    arena_init(&scratch);
+    errf(&join->learners, ERR_OK, "%s", name_learners(&scratch, list));
+    arena_fini(&scratch);
+    const Etcdserverpb__Member *former = join_match_own_url(join->config, list);
+    if (!has_free_name(join, former)) {
+        return;
+    }
+    if (former == NULL) {
+        add_self(join);
+    } else if (former->name[0] == 0 && former->id == join->reserved) {
+        finish(join, former->id, list->members, list->n_members);
+    } else if (former->name[0] == 0 && former->islearner && join->may_be_added) {
+        remove_member(join, former);
+    } else {
+        /* The addresses are bound by now, so this process cannot claim the URL any more. */
+        errf(&join->refusal, ERR_INVALID,
+             "member %" PRIx64 " was added with this host's peer URL while this host was joining; "
+             "restart this host, unless another machine has taken its place",
+             former->id);
+        refuse(join);
+    }
+}
+
+static void report_success(struct join_cluster *join)
+{
+    join->done(join->ctx, NULL);
+}
+
+static void add(struct join_cluster *join)
+{
+    if (join->result.member_id != RAFT_NONE) { /* The bootstrap has made this host a member. */
+        after(join, 0, report_success);
+        return;
+    }
+    ask_members(join, on_members);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static FALLIBLE make_client_options(struct join_cluster *join, struct client_options *out,
+                                    struct errbuf *why)
+{
+    const struct config *config = join->config;
+    const char *user = config->join_user;
+    const char *colon = strchr(user, ':');
+    struct client_options options = client_options_of(join);
+    options.username = user;
+    options.password = config->join_password;
+    if (config->join_password_file[0] != 0) {
+        TRY(join->file_password == NULL ? join_read_password(config, join->env->disk, &join->arena,
+                                                             &join->file_password, why)
+                                        : ERR_OK);
+        options.password = join->file_password;
+    }
+    if (colon != NULL && options.password[0] == 0) {
+        options.username = arena_strndup(&join->arena, user, (size_t)(colon - user));
+        options.password = colon + 1;
+    }
+    *out = options;
+    return ERR_OK;
+}
+
+struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct config *config)
+{
+    struct join_cluster *join = NEW(struct join_cluster);
+    join->env = env;
+    join->loop = loop;
+    join->config = config;
+    join->log = config_log(config);
+    join->pause_ns = NS_PER_SEC;
+    arena_init(&join->arena);
+    timer_init(&join->timer, on_timer);
+    join->may_bootstrap = config_bootstrap_size(config) > 0;
+    return join;
+}
+
+static void begin(struct join_cluster *join, void (*part)(struct join_cluster *join),
+                  join_cluster_done_fn *done, void *ctx)
+{
+    join->done = done;
+    join->ctx = ctx;
+    join->again = part;
+    part(join);
+}
+
+void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)
+{
+    LOG_INFO(&join->log, "joining a cluster",
+             log_strs("endpoints", join->config->join.items, join->config->join.count),
+             log_bool("may-bootstrap", join->may_bootstrap));
+    if (join->config->initial_cluster[0] != 0) {
+        LOG_INFO(
+            &join->log,
+            "--join takes precedence over --initial-cluster. To bootstrap a new cluster with "
+            "--join, list the client URLs of all its hosts and set --cluster-size to their number");
+    }
+    begin(join, find_cluster, done, ctx);
+}
+
+void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)
+{
+    begin(join, add, done, ctx);
+}
+
+struct joined join_cluster_result(struct join_cluster *join)
+{
+    struct joined result = join->result;
+    join->result = (struct joined){0};
+    return result;
+}
+
+void join_cluster_free(struct join_cluster **join_ptr)
+{
+    struct join_cluster *join = *join_ptr;
+    if (join == NULL) {
+        return;
+    }
+    *join_ptr = NULL;
+    timer_stop(join->loop, &join->timer);
+    net_connect_cancel(&join->dial);
+    bootstrap_free(&join->bootstrap);
+    join_claim_close(&join->claim);
+    join_contact_free(&join->contact);
+    member_set_free(&join->result.members);
+    mem_free(join->targets);
+    arena_fini(&join->arena);
+    mem_free(join);
+}

@@ -1,0 +1,48 @@
+/* --join: a member without data adds itself to a running cluster, of etcd.c or of upstream etcd.
+ * With --cluster-size, empty hosts bootstrap one together instead (bootstrap.h).
+ *
+ *   join_cluster_recall(config, env, &is_due, &joined, why);   // not due: the member has a WAL
+ *   join = join_cluster_new(env, loop, config);
+ *   join_cluster_find_host(join, done, ctx);   // config has addresses that the others can reach
+ *   ... every address is bound ...
+ *   join_cluster_add(join, done, ctx);         // join_cluster_result() is for server_open()
+ *
+ * The addresses are bound in between, so that one in use leaves no dead learner in the cluster.
+ *
+ * The cluster must match the flags (join_match.h), and no other member may have this one's name. A member with
+ * this host's peer URL is removed first, if the cluster's own connections prove that this host has taken its
+ * place (join_claim.h). Its ID is never reused, because the leader counts on what it has acknowledged.
+ *
+ * Each step is tried until the cluster takes it: a cluster that is away, busy or not healthy is waited
+ * for, with a line in the log. Only what waiting cannot mend is a refusal.
+ *
+ * The new member is a learner. It becomes a voter by itself (server/background/roster.c).
+ *
+ * Threads: loop thread only. */
+#ifndef FOUNDING_JOIN_CLUSTER_H
+#define FOUNDING_JOIN_CLUSTER_H
+
+#include "bootstrap/joining.h"
+
+/* Prepares every start, with or without --join, and determines whether this member has to join. With --join,
+ * data that was rolled back is moved aside first (rollback.h). A member with a WAL gets its recorded address
+ * (own_host.h), and in `joined_out` what it has recorded when it joined, if that is still there.
+ *
+ * ERR_INVALID: other hosts cannot reach the URLs in the flags */
+FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_due_out,
+                             struct joined *joined_out, struct errbuf *why);
+
+struct join_cluster;
+/* `why` is NULL when it is done, else a sentence for who has given the flags. Called once, from the loop. */
+typedef void join_cluster_done_fn(void *ctx, const char *why);
+
+/* Borrows the configuration until join_cluster_free(). */
+struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct config *config);
+void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *done, void *ctx);
+void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, void *ctx);
+/* Who this member is. The caller owns the set of members. */
+struct joined join_cluster_result(struct join_cluster *join);
+/* NULLs; safe on NULL. Not from done(). */
+void join_cluster_free(struct join_cluster **join);
+
+#endif

@@ -1,0 +1,316 @@
+#include "bootstrap/join_contact.h"
+
+#include "base/mem.h"
+#include "bootstrap/bootstrap.h"
+#include "net/client/grpc_client.h"
+
+#define PASSWORD_FILE_MAX ((size_t)64 << 10) /* bytes; a larger file is rejected as a mistake */
+#define RESPONSE_NS (10 * NS_PER_SEC)
+/* Once one endpoint has sent a list, the others get this long. One that takes longer counts as silent, which
+ * can only delay a join. */
+#define STRAGGLER_NS (2 * NS_PER_SEC)
+
+struct endpoint_calls {
+    struct join_contact *contact;
+    struct join_endpoint *endpoint;
+    struct client_call list;
+    struct client_call report;
+    struct client_call poll;
+    unsigned pending;
+    bool is_down;
+    struct member empty_host;
+};
+
+struct join_contact {
+    struct loop *loop;
+    const struct log *log;
+    struct arena arena;
+    struct client *client;
+    uint64_t cluster_id;
+    struct endpoint_calls *calls;
+    struct join_findings findings;
+    bool is_asking;
+    struct timer timer;          /* It ends the asking. */
+    const struct remote *source; /* This endpoint has sent the list. */
+    join_contact_fn *done;
+    void *ctx;
+    struct client_call change;
+    enum method_id change_method;
+    client_rpc_fn *change_done;
+};
+
+/* A rejection explains more than a timeout, or than an empty host that is not ready. */
+static void note_failure(struct join_contact *contact, uint32_t status, const char *error)
+{
+    struct client_result *failure = &contact->findings.failure;
+    LOG_DEBUG(contact->log, "an endpoint of --join has sent no member list", log_error(error));
+    if (failure->status == GRPC_OK || failure->status == GRPC_UNAVAILABLE ||
+        failure->status == GRPC_DEADLINE_EXCEEDED) {
+        failure->status = status;
+        failure->message = failure->error = arena_printf(&contact->arena, "%s", error);
+    }
+}
+
+static void end_if_complete(struct join_contact *contact)
+{
+    bool has_known_cluster = contact->cluster_id != 0 && contact->findings.list != NULL;
+    for (size_t i = 0; i < contact->findings.count && !has_known_cluster; i++) {
+        if (contact->calls[i].pending > 0 && !contact->calls[i].is_down) {
+            return;
+        }
+    }
+    timer_start(contact->loop, &contact->timer, loop_now(contact->loop));
+}
+
+/* Returns NULL if the call has failed, or the response is invalid. */
+static void *keep_response(struct join_contact *contact, const ProtobufCMessageDescriptor *type,
+                           const struct client_result *result, struct slice reply)
+{
+    void *message = NULL;
+    struct slice kept = slice_of(arena_dup(&contact->arena, reply.data, reply.len), reply.len);
+    return result->status == GRPC_OK &&
+                   pb_decode(&contact->arena, type, kept, &message, NULL) == ERR_OK
+               ? message
+               : NULL;
+}
+
+static void note_header(struct join_endpoint *endpoint, const Etcdserverpb__ResponseHeader *header)
+{
+    if (header != NULL && header->cluster_id != 0) {
+        endpoint->cluster_id = header->cluster_id;
+        endpoint->member_id = header->member_id;
+    }
+}
+
+static void read_list(struct endpoint_calls *calls, const struct client_result *result,
+                      struct slice reply)
+{
+    struct join_contact *contact = calls->contact;
+    Etcdserverpb__MemberListResponse *list =
+        keep_response(contact, &etcdserverpb__member_list_response__descriptor, result, reply);
+    if (list == NULL) {
+        note_failure(contact, result->status == GRPC_OK ? GRPC_INTERNAL : result->status,
+                     result->status == GRPC_OK ? "the member list is invalid" : result->error);
+        return;
+    }
+    if (list->header == NULL) {
+        list->header = pb_new(&contact->arena, &etcdserverpb__response_header__descriptor);
+    }
+    note_header(calls->endpoint, list->header);
+    if (contact->cluster_id != 0 && contact->cluster_id != list->header->cluster_id) {
+        note_failure(contact, GRPC_UNAVAILABLE, "an endpoint of --join now serves another cluster");
+    } else if (contact->findings.list == NULL || contact->findings.list->header->cluster_id == 0) {
+        contact->findings.list = list;
+        contact->source = calls->list.remote;
+        timer_start(contact->loop, &contact->timer, loop_now(contact->loop) + STRAGGLER_NS);
+    }
+}
+
+/* Most endpoints reject one or two of the three calls, which only means that they are something else. */
+static void contact_on_response(struct client_call *call, const struct client_result *result,
+                                struct slice reply)
+{
+    struct endpoint_calls *calls = call->ctx;
+    struct join_contact *contact = calls->contact;
+    struct errbuf why;
+    if (!contact->is_asking) {
+        return;
+    }
+    if (call == &calls->list) {
+        read_list(calls, result, reply);
+    } else if (call == &calls->report) {
+        const Etcdcpb__ReportResponse *report =
+            keep_response(contact, &etcdcpb__report_response__descriptor, result, reply);
+        if (report != NULL && report->status != NULL) {
+            calls->endpoint->report = report;
+            note_header(calls->endpoint, report->status->header);
+        }
+    } else {
+        const Etcdcpb__PollResponse *poll =
+            keep_response(contact, &etcdcpb__poll_response__descriptor, result, reply);
+        if (poll != NULL &&
+            member_decode_row(pb_bytes(poll->member), &calls->empty_host, &why) == ERR_OK) {
+            calls->endpoint->empty_host = &calls->empty_host;
+        }
+    }
+    calls->pending--;
+    end_if_complete(contact);
+}
+
+/* A call to an endpoint that refuses connections would wait until its deadline. */
+static void contact_on_connection(void *ctx, const char *endpoint, bool is_connected,
+                                  const char *why)
+{
+    struct join_contact *contact = ctx;
+    for (size_t i = 0; i < contact->findings.count; i++) {
+        if (strcmp(contact->calls[i].endpoint->text, endpoint) == 0) {
+            contact->calls[i].is_down = !is_connected;
+        }
+    }
+    if (contact->is_asking && !is_connected) {
+        note_failure(contact, GRPC_UNAVAILABLE, why);
+        end_if_complete(contact);
+    }
+}
+
+static void start_call(struct endpoint_calls *calls, struct client_call *call, const char *path,
+                       struct slice request)
+{
+    struct join_contact *contact = calls->contact;
+    *call = (struct client_call){
+        .path = path,
+        .request = request,
+        .deadline = loop_now(contact->loop) + RESPONSE_NS,
+        .remote = client_endpoint(contact->client, slice_str(calls->endpoint->text)),
+        .done = contact_on_response,
+        .ctx = calls,
+    };
+    calls->pending++;
+    client_call_start(contact->client, call);
+}
+
+static void contact_on_login(struct client *client, const struct client_result *result, void *ctx)
+{
+    struct join_contact *contact = ctx;
+    Etcdserverpb__MemberListRequest list = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    Etcdcpb__ReportRequest report = ETCDCPB__REPORT_REQUEST__INIT;
+    UNUSED(client);
+    if (result->status != GRPC_OK) {
+        note_failure(contact, result->status, result->error);
+        end_if_complete(contact);
+        return;
+    }
+    list.linearizable = true;
+    report.omits_activity = true;
+    contact->findings.failed_step = "list its members";
+    contact->is_asking = true;
+    for (size_t i = 0; i < contact->findings.count; i++) {
+        struct endpoint_calls *calls = &contact->calls[i];
+        start_call(calls, &calls->list, method_path(METHOD_MEMBER_LIST),
+                   pb_encode_arena(&list, &contact->arena));
+        if (contact->cluster_id == 0) {
+            start_call(calls, &calls->report, method_path(METHOD_REPORT),
+                       pb_encode_arena(&report, &contact->arena));
+            start_call(calls, &calls->poll, BOOTSTRAP_POLL_PATH, SLICE_EMPTY);
+        }
+    }
+    end_if_complete(contact);
+}
+
+static void contact_on_timer(struct timer *timer)
+{
+    struct join_contact *contact = CONTAINER_OF(timer, struct join_contact, timer);
+    contact->is_asking = false;
+    if (contact->findings.failure.status == GRPC_OK) {
+        note_failure(contact, GRPC_UNAVAILABLE, client_connection_error(contact->client));
+    }
+    contact->done(contact->ctx, &contact->findings);
+}
+
+FALLIBLE join_contact_start(struct env *env, struct loop *loop,
+                            const struct client_options *options, uint64_t cluster_id,
+                            join_contact_fn *done, void *ctx, struct join_contact **out,
+                            struct errbuf *why)
+{
+    struct join_contact *contact = NEW(struct join_contact);
+    struct client_options own = *options;
+    *contact = (struct join_contact){
+        .loop = loop, .log = options->log, .cluster_id = cluster_id, .done = done, .ctx = ctx};
+    arena_init(&contact->arena);
+    timer_init(&contact->timer, contact_on_timer);
+    own.log = NULL; /* The client would warn of every rejected call. */
+    own.dial_timeout_ns = RESPONSE_NS;
+    own.on_connection = contact_on_connection;
+    own.connection_ctx = contact;
+    enum err err = client_new(env, loop, &own, &contact->client, why);
+    if (err != ERR_OK) {
+        join_contact_free(&contact);
+        return err;
+    }
+    size_t count = client_endpoint_count(contact->client);
+    struct join_endpoint *endpoints = arena_zalloc(&contact->arena, count * sizeof(*endpoints));
+    contact->calls = arena_zalloc(&contact->arena, count * sizeof(*contact->calls));
+    for (size_t i = 0; i < count; i++) {
+        endpoints[i].text = client_endpoint_text(contact->client, i);
+        contact->calls[i].contact = contact;
+        contact->calls[i].endpoint = &endpoints[i];
+    }
+    contact->findings = (struct join_findings){
+        .endpoints = endpoints, .count = count, .failed_step = "authenticate this member"};
+    client_login(contact->client, contact_on_login, contact);
+    *out = contact;
+    return ERR_OK;
+}
+
+static void contact_on_changed(struct client_call *call, const struct client_result *result,
+                               struct slice reply)
+{
+    static const struct client_result invalid = {.status = GRPC_INTERNAL,
+                                                 .message = "the response is invalid",
+                                                 .error = "the response is invalid"};
+    struct join_contact *contact = call->ctx;
+    void *message =
+        keep_response(contact, method_get(contact->change_method)->spec.response, result, reply);
+    contact->change_done(contact->ctx,
+                         result->status == GRPC_OK && message == NULL ? &invalid : result, message);
+}
+
+void join_contact_change(struct join_contact *contact, enum method_id method, const void *request,
+                         client_rpc_fn *done)
+{
+    ASSERT(contact->source != NULL);
+    ASSERT(contact->change_done == NULL);
+    struct grpc_metadata *mark = ARENA_NEW(&contact->arena, struct grpc_metadata);
+    *mark =
+        (struct grpc_metadata){.name = SLICE(METHOD_AUTOMATIC_METADATA), .value = SLICE("true")};
+    contact->change_method = method;
+    contact->change_done = done;
+    contact->change = (struct client_call){
+        .path = method_path(method),
+        .request = pb_encode_arena(request, &contact->arena),
+        .deadline = loop_now(contact->loop) + RESPONSE_NS,
+        .remote = contact->source,
+        .metadata = mark,
+        .metadata_count = method == METHOD_MEMBER_REMOVE,
+        .done = contact_on_changed,
+        .ctx = contact,
+    };
+    client_call_start(contact->client, &contact->change);
+}
+
+void join_contact_free(struct join_contact **contact_ptr)
+{
+    struct join_contact *contact = *contact_ptr;
+    if (contact == NULL) {
+        return;
+    }
+    timer_stop(contact->loop, &contact->timer);
+    client_free(&contact->client);
+    for (size_t i = 0; i < contact->findings.count; i++) {
+        member_fini(&contact->calls[i].empty_host);
+    }
+    arena_fini(&contact->arena);
+    mem_free(contact);
+    *contact_ptr = NULL;
+}
+
+FALLIBLE join_read_password(const struct config *config, struct disk *disk, struct arena *arena,
+                            const char **out, struct errbuf *why)
+{
+    const char *path = config->join_password_file;
+    struct buf text = {0};
+    enum err err = disk_read_file(disk, path, PASSWORD_FILE_MAX, &text, why);
+    size_t len = text.len;
+    len -= len > 0 && text.data[len - 1] == '\n';
+    len -= len > 0 && len < text.len && text.data[len - 1] == '\r';
+    if (err == ERR_OK && len == 0) {
+        err = errf(why, ERR_INVALID, "%s is empty", path);
+    } else if (err == ERR_OK &&
+               (memchr(text.data, '\n', len) != NULL || memchr(text.data, 0, len) != NULL)) {
+        err = errf(why, ERR_INVALID, "%s must contain one line of text: the password", path);
+    } else if (err == ERR_OK) {
+        *out = arena_strndup(arena, (const char *)text.data, len);
+    }
+    buf_fini(&text);
+    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot use --join-password-file");
+}

@@ -1,0 +1,101 @@
+/* Format: the line "<member ID> <cluster ID> founder|joiner", with hexadecimal IDs, and then one line for each
+ * member, with its JSON row (state/membership/member.h). */
+#include "bootstrap/join_record.h"
+
+#include "base/mem.h"
+#include "state/membership/member.h"
+#include "storage/wal/wal.h"
+
+#include <inttypes.h>
+
+#define RECORD_FILE "join"
+#define RECORD_LEN_MAX ((size_t)1 << 20)
+
+static char *record_path(const struct config *config)
+{
+    return mem_printf("%s/" RECORD_FILE, config_wal_dir(config));
+}
+
+static FALLIBLE parse_record(struct slice text, struct joined *record)
+{
+    struct slice line;
+    struct slice word;
+    text = slice_split(text, '\n', &line);
+    line = slice_split(line, ' ', &word);
+    TRY(slice_hex_to_u64(word, &record->member_id));
+    line = slice_split(line, ' ', &word);
+    TRY(slice_hex_to_u64(word, &record->cluster_id));
+    record->is_founder = slice_eq_str(line, "founder");
+    record->members = member_set_new(record->cluster_id);
+    while (text.len > 0) {
+        struct member member = {0};
+        struct errbuf why;
+        text = slice_split(text, '\n', &line);
+        TRY(member_decode_row(line, &member, &why));
+        enum err err = member_set_add(record->members, &member);
+        member_fini(&member);
+        TRY(err);
+    }
+    return member_set_find(record->members, record->member_id) != NULL ? ERR_OK : ERR_CORRUPT;
+}
+
+FALLIBLE join_record_load(const struct config *config, struct disk *disk, struct joined *out,
+                          struct errbuf *why)
+{
+    char *path = record_path(config);
+    struct buf text = {0};
+    struct joined record = {0};
+    enum err err = ERR_OK;
+    if (disk_exists(disk, path)) {
+        err = disk_read_file(disk, path, RECORD_LEN_MAX, &text, why);
+        if (err == ERR_OK && parse_record(buf_slice(&text), &record) != ERR_OK) {
+            member_set_free(&record.members);
+            err = errf(why, ERR_CORRUPT,
+                       "the --join state file %s is corrupt; delete it and restart this member",
+                       path);
+        }
+    }
+    if (err == ERR_OK) {
+        *out = record;
+    }
+    buf_fini(&text);
+    mem_free(path);
+    return err;
+}
+
+FALLIBLE join_replace_file(struct disk *disk, const char *dir, const char *name, struct slice text,
+                           struct errbuf *why)
+{
+    char *path = mem_printf("%s/%s", dir, name);
+    char *temporary = mem_printf("%s.new", path);
+    enum err err = disk_write_file(disk, temporary, text, why);
+    err = err == ERR_OK ? disk_rename(disk, temporary, path, why) : err;
+    mem_free(temporary);
+    mem_free(path);
+    return err == ERR_OK ? disk_sync_dir(disk, dir, why) : err;
+}
+
+FALLIBLE join_record_save(const struct config *config, struct disk *disk,
+                          const struct joined *record, struct errbuf *why)
+{
+    const char *dir = config_wal_dir(config);
+    struct buf text = {0};
+    TRY(wal_create_dir(disk, dir, why));
+    buf_printf(&text, "%" PRIx64 " %" PRIx64 " %s\n", record->member_id, record->cluster_id,
+               record->is_founder ? "founder" : "joiner");
+    for (size_t i = 0; i < member_set_count(record->members); i++) {
+        member_encode_row(member_set_at(record->members, i), &text);
+        buf_append_byte(&text, '\n');
+    }
+    enum err err = join_replace_file(disk, dir, RECORD_FILE, buf_slice(&text), why);
+    buf_fini(&text);
+    return err;
+}
+
+FALLIBLE join_record_remove(const struct config *config, struct disk *disk, struct errbuf *why)
+{
+    char *path = record_path(config);
+    enum err err = disk_exists(disk, path) ? disk_unlink(disk, path, why) : ERR_OK;
+    mem_free(path);
+    return err;
+}

@@ -1,0 +1,326 @@
+/* Source: etcd's bootstrapExistingClusterNoWAL: the members are asked one after the other, in the order
+ * of their URLs. etcd believes the first that answers. Here the next one is asked when a list does not fit
+ * --initial-cluster: a member that has joined just before still reads what the log says of older times. */
+#include "bootstrap/joining.h"
+
+#include "base/mem.h"
+#include "base/version.h"
+#include "bootstrap/tls_settings.h"
+#include "codec/json/json.h"
+#include "config/same_urls.h"
+#include "net/client/http_fetch.h"
+#include "raft/types.h"
+#include "state/membership/member.h"
+#include "storage/wal/wal.h"
+
+#include <stdlib.h>
+
+#define ANSWER_NS (10 * NS_PER_SEC)
+#define ANSWER_MAX ((size_t)1 << 20)
+
+struct joining {
+    struct loop *loop;
+    struct log log;
+    const struct config *config;
+    struct arena arena;
+    struct url_map map; /* --initial-cluster */
+    const char **urls;  /* of the others, sorted */
+    size_t url_count;
+    size_t next;
+    struct http_client *client;
+    struct tls *tls;
+    struct http_fetch *fetch;
+    struct joined joined; /* as the list says; with members while the cluster's version is asked */
+    struct same_urls same;
+    struct errbuf
+        refusal;        /* why the flags, or the first list of members, do not fit; "": they may */
+    struct timer timer; /* for what is known to fail */
+    joining_done_fn *done;
+    void *ctx;
+};
+
+FALLIBLE joining_is_due(const struct config *config, struct disk *disk, bool *out,
+                        struct errbuf *why)
+{
+    bool has_log = false;
+    *out = false;
+    if (strcmp(config->initial_cluster_state, "existing") != 0) {
+        return ERR_OK;
+    }
+    TRY(wal_exists(disk, config_wal_dir(config), &has_log, why));
+    if (!has_log && config->discovery[0] != 0) {
+        return errf(why, ERR_INVALID,
+                    "discovery URL should not be set when joining existing initial cluster");
+    }
+    *out = !has_log;
+    return ERR_OK;
+}
+
+/* ---- the answer ------------------------------------------------------------------------------ */
+
+/* One entry of the list, in `out`, whose memory the caller releases. */
+static FALLIBLE read_member(struct joining *joining, const struct json *one, struct url_list *urls,
+                            struct member *out, struct errbuf *why)
+{
+    const struct json *texts = json_get(one, "peerURLs");
+    struct buf text = {0};
+    TRY(json_to_u64(json_get(one, "id"), &out->id));
+    if (texts != NULL && texts->kind == JSON_ARRAY) {
+        for (const struct json *url = texts->children.first; url != NULL; url = url->next) {
+            buf_append_str(&text, text.len == 0 ? "" : ",");
+            buf_append_slice(&text, json_string_or(url, SLICE_EMPTY));
+        }
+    }
+    enum err err = url_list_parse(&joining->arena, buf_slice(&text), urls, why);
+    buf_fini(&text);
+    for (size_t i = 0; err == ERR_OK && i < urls->count; i++) {
+        member_urls_add(&out->peer_urls, slice_str(urls->items[i].text));
+    }
+    return err;
+}
+
+/* The entry of --initial-cluster that has these URLs and no member yet. Texts come first: a name that
+ * cannot be resolved at the moment keeps no other member from being found. */
+static const struct url_map_entry *find_entry(struct joining *joining, const struct url_list *urls,
+                                              bool *is_taken, const char **reason)
+{
+    for (size_t i = 0; i < joining->map.count; i++) {
+        if (!is_taken[i] && same_urls_texts(urls, &joining->map.items[i].urls)) {
+            is_taken[i] = true;
+            return &joining->map.items[i];
+        }
+    }
+    for (size_t i = 0; i < joining->map.count; i++) {
+        *reason = is_taken[i] ? *reason
+                              : same_urls_differ(&joining->same, urls, &joining->map.items[i].urls);
+        if (!is_taken[i] && *reason == NULL) {
+            is_taken[i] = true;
+            return &joining->map.items[i];
+        }
+    }
+    return NULL;
+}
+
+static bool has_too_many_learners(const struct joining *joining, const struct json *members)
+{
+    int64_t count = 0;
+    for (const struct json *one = members->children.first; one != NULL; one = one->next) {
+        uint64_t id = 0;
+        bool is_replica = json_to_u64(json_get(one, "id"), &id) == ERR_OK && replica_id_matches(id);
+        count += !is_replica && json_bool_or(json_get(one, "isLearner"), false);
+    }
+    return count > joining->config->max_learners;
+}
+
+/* --initial-cluster must name exactly the members of the cluster. */
+static FALLIBLE match(struct joining *joining, const struct json *members, struct joined *joined,
+                      struct errbuf *why)
+{
+    bool *is_taken = arena_alloc(&joining->arena, joining->map.count * sizeof(*is_taken));
+    memset(is_taken, 0, joining->map.count * sizeof(*is_taken));
+    if (members->children.count != joining->map.count || joining->map.count > RAFT_MEMBERS_MAX) {
+        return errf(why, ERR_INVALID, "error validating peerURLs: member count is unequal");
+    }
+    for (const struct json *one = members->children.first; one != NULL; one = one->next) {
+        const struct url_map_entry *entry = NULL;
+        const char *reason = "the response contains no member list";
+        struct member member = {0};
+        struct url_list urls;
+        struct errbuf wrong = {""};
+        enum err err = read_member(joining, one, &urls, &member, &wrong);
+        if (err == ERR_OK) {
+            entry = find_entry(joining, &urls, is_taken, &reason);
+            err = member_set_add(joined->members, &member);
+        }
+        if (entry != NULL && strcmp(entry->name, joining->config->name) == 0) {
+            joined->member_id = member.id;
+        }
+        uint64_t id = member.id;
+        member_fini(&member);
+        if (err != ERR_OK || entry == NULL) {
+            return errf(why, ERR_INVALID,
+                        "error validating peerURLs: PeerURLs: no match found for existing member "
+                        "%llx, last resolver error (%s)",
+                        (unsigned long long)id, wrong.text[0] == 0 ? reason : wrong.text);
+        }
+    }
+    if (has_too_many_learners(joining, members)) {
+        return errf(why, ERR_INVALID, "membership: too many learner members in cluster");
+    }
+    /* Each entry has its member, and one entry is this one's; but a stranger may have sent the ids. */
+    return joined->member_id != 0
+               ? ERR_OK
+               : errf(why, ERR_INVALID,
+                      "the member list received from the cluster has no ID for this member");
+}
+
+static void ask_next(struct joining *joining);
+
+static void ask(struct joining *joining, const char *url, const char *target,
+                http_fetch_done_fn *done)
+{
+    const struct http_fetch_options options = {
+        .url = url,
+        .method = "GET",
+        .target = target,
+        .answer_max = ANSWER_MAX,
+        .total_ns = ANSWER_NS,
+        .done = done,
+        .ctx = joining,
+    };
+    joining->fetch = http_fetch_start(joining->client, &options);
+}
+
+/* The version of the cluster is above this member's. No answer is no objection: the log has the version,
+ * too, and a member that applies it ends there. */
+static bool is_too_new(struct joining *joining, const struct http_fetch_answer *answer)
+{
+    struct json *versions = NULL;
+    struct version cluster;
+    struct version own;
+    enum err err = version_read(SLICE(CONFIG_ETCD_VERSION), &own);
+    ASSERT(err == ERR_OK);
+    return answer->err == ERR_OK && answer->status == 200 &&
+           json_parse(&joining->arena, answer->body, &versions, NULL) == ERR_OK &&
+           version_read(json_string_or(json_get(versions, "etcdcluster"), SLICE_EMPTY), &cluster) ==
+               ERR_OK &&
+           version_cmp(cluster, own) > 0;
+}
+
+static void on_version(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+{
+    struct joining *joining = ctx;
+    struct joined joined = joining->joined;
+    UNUSED(fetch);
+    joining->fetch = NULL;
+    joining->joined.members = NULL;
+    if (is_too_new(joining, answer)) {
+        member_set_free(&joined.members);
+        joining->done(joining->ctx, NULL, "incompatible with current running cluster");
+        return;
+    }
+    joining->done(joining->ctx, &joined, NULL);
+}
+
+static void on_answer(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+{
+    struct joining *joining = ctx;
+    struct json *members = NULL;
+    struct slice cluster = SLICE_EMPTY;
+    struct joined joined = {0};
+    struct errbuf why = {""};
+    joining->fetch = NULL;
+    bool is_answer = answer->err == ERR_OK && answer->status == 200 &&
+                     http_fetch_field(fetch, "X-Etcd-Cluster-ID", &cluster) &&
+                     slice_hex_to_u64(cluster, &joined.cluster_id) == ERR_OK &&
+                     joined.cluster_id != 0 &&
+                     json_parse(&joining->arena, answer->body, &members, &why) == ERR_OK &&
+                     members->kind == JSON_ARRAY && members->children.count > 0;
+    if (!is_answer) {
+        errf(&why, ERR_INVALID, "%s",
+             answer->err == ERR_OK ? "the response contains no member list" : answer->why);
+    } else {
+        joined.members = member_set_new(joined.cluster_id);
+        if (match(joining, members, &joined, &why) == ERR_OK) {
+            joining->joined = joined;
+            ask(joining, joining->urls[joining->next - 1], "/version", on_version);
+            return;
+        }
+        member_set_free(&joined.members);
+        joining->refusal = joining->refusal.text[0] == 0 ? why : joining->refusal;
+    }
+    LOG_WARN(&joining->log, "failed to get cluster response",
+             log_str("address", joining->urls[joining->next - 1]), log_error(why.text));
+    ask_next(joining);
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static void on_nobody(struct timer *timer)
+{
+    struct joining *joining = CONTAINER_OF(timer, struct joining, timer);
+    joining->done(joining->ctx, NULL,
+                  joining->refusal.text[0] != 0
+                      ? joining->refusal.text
+                      : "cannot fetch cluster info from peer urls: could not retrieve cluster "
+                        "information from the given URLs");
+}
+
+static void ask_next(struct joining *joining)
+{
+    if (joining->next == joining->url_count) {
+        timer_start(joining->loop, &joining->timer, loop_now(joining->loop));
+        return;
+    }
+    ask(joining, joining->urls[joining->next++], "/members", on_answer);
+}
+
+static int by_text(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static void find_others(struct joining *joining)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < joining->map.count; i++) {
+        count += joining->map.items[i].urls.count;
+    }
+    joining->urls = arena_alloc(&joining->arena, (count + 1) * sizeof(*joining->urls));
+    for (size_t i = 0; i < joining->map.count; i++) {
+        const struct url_map_entry *entry = &joining->map.items[i];
+        bool is_self = strcmp(entry->name, joining->config->name) == 0;
+        for (size_t k = 0; k < entry->urls.count && !is_self; k++) {
+            joining->urls[joining->url_count++] = entry->urls.items[k].text;
+        }
+    }
+    qsort(joining->urls, joining->url_count, sizeof(*joining->urls), by_text);
+}
+
+struct joining *joining_start(struct env *env, struct loop *loop, const struct config *config,
+                              joining_done_fn *done, void *ctx)
+{
+    struct joining *joining = NEW(struct joining);
+    struct errbuf why;
+    joining->loop = loop;
+    joining->config = config;
+    joining->log = config_log(config);
+    joining->client = http_client_new(env, loop);
+    http_client_use_source(joining->client, config_local_address(config));
+    if (tls_to_peers(env, loop, config, &joining->log, &joining->tls, &why) == ERR_OK) {
+        http_client_use_tls(joining->client, joining->tls);
+    } else {
+        LOG_WARN(&joining->log,
+                 "cannot load the peer TLS configuration; contacting other members without TLS",
+                 log_error(why.text));
+    }
+    joining->done = done;
+    joining->ctx = ctx;
+    arena_init(&joining->arena);
+    timer_init(&joining->timer, on_nobody);
+    joining->same = (struct same_urls){.arena = &joining->arena,
+                                       .resolver = env->resolver,
+                                       .log = &joining->log,
+                                       .patience_s = SAME_URLS_PATIENCE_S};
+    if (config_bootstrap(config, env->resolver, &joining->map, &joining->refusal) == ERR_OK) {
+        find_others(joining);
+    }
+    ask_next(joining);
+    return joining;
+}
+
+void joining_free(struct joining **joining_ptr)
+{
+    struct joining *joining = *joining_ptr;
+    if (joining == NULL) {
+        return;
+    }
+    timer_stop(joining->loop, &joining->timer);
+    http_fetch_cancel(&joining->fetch);
+    member_set_free(&joining->joined.members);
+    http_client_free(&joining->client);
+    tls_free(&joining->tls);
+    arena_fini(&joining->arena);
+    mem_free(joining);
+    *joining_ptr = NULL;
+}

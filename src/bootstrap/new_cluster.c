@@ -1,0 +1,217 @@
+/* --force-new-cluster: a member of a cluster becomes a cluster of its own, with its data. The way
+ * out when the majority of a cluster is lost for good.
+ *
+ * Compatibility: as etcd, the log gets one ConfChange entry for each other member, which removes
+ * it, and all of them count as committed. They are applied like any others, so the log, the
+ * database and the membership agree afterwards; and a second start with the flag has nothing to do.
+ *
+ * Unlike etcd this keeps entries that are not known to be committed: the commit index on disk lags
+ * behind, and what the cluster has acknowledged may stand beyond it. */
+#include "bootstrap/new_cluster.h"
+
+#include "codec/proto/raftpb.h"
+#include "config/config.h"
+#include "raft/confchange.h"
+#include "state/membership/member.h"
+#include "storage/snap.h"
+#include "storage/wal/wal.h"
+
+struct forced {
+    const struct new_cluster_options *options;
+    struct wal *wal;
+    struct wal_contents contents;
+    raft_id self;
+    struct raft_id_set members; /* as of the last entry, learners too */
+    struct raft_id_set voters;
+    struct raft_entry entries[RAFT_MEMBERS_MAX + 2];
+    size_t count;
+    struct wal_write write;
+    bool is_written;
+};
+
+static void note_all(struct raft_id_set *set, const struct raft_id_set *more)
+{
+    for (size_t i = 0; i < more->count; i++) {
+        (void)raft_id_set_add(set, more->ids[i]);
+    }
+}
+
+static void note_change(struct forced *forced, const struct raft_conf_change *change)
+{
+    for (size_t i = 0; i < change->change_count; i++) {
+        const struct raft_conf_change_single *single = &change->changes[i];
+        raft_id id = single->node_id;
+        if (single->type == RAFT_CONF_ADD_NODE && id != 0) {
+            (void)raft_id_set_add(&forced->voters, id);
+            (void)raft_id_set_add(&forced->members, id);
+        } else if (single->type == RAFT_CONF_ADD_LEARNER_NODE && id != 0) {
+            (void)raft_id_set_add(&forced->members, id);
+        } else if (single->type == RAFT_CONF_REMOVE_NODE) {
+            raft_id_set_remove(&forced->voters, id);
+            raft_id_set_remove(&forced->members, id);
+        }
+    }
+}
+
+/* Finds the members as they are once the whole log is applied. */
+static FALLIBLE find_members(struct forced *forced, const struct snap *snap, struct errbuf *why)
+{
+    const struct raft_conf_state *state = &snap->conf_state;
+    note_all(&forced->voters, &state->voters);
+    note_all(&forced->members, &state->voters);
+    note_all(&forced->members, &state->voters_outgoing);
+    note_all(&forced->members, &state->learners);
+    note_all(&forced->members, &state->learners_next);
+    for (size_t i = 0; i < forced->contents.entry_count; i++) {
+        const struct raft_entry *entry = &forced->contents.entries[i];
+        struct raft_conf_change change;
+        if (entry->type == RAFT_ENTRY_NORMAL) {
+            continue;
+        }
+        if (raft_conf_change_decode(entry->type, raft_payload_slice(entry->payload), &change) !=
+            ERR_OK) {
+            return errf(why, ERR_CORRUPT,
+                        "log entry %llu is a membership change that cannot be read; restore this "
+                        "member from a snapshot",
+                        (unsigned long long)entry->index);
+        }
+        note_change(forced, &change);
+    }
+    return ERR_OK;
+}
+
+static void add_entry(struct forced *forced, raft_index last, enum raft_conf_change_type type,
+                      raft_id id, struct slice context)
+{
+    struct buf bytes = {0};
+    struct raft_conf_change change = {
+        .is_v1 = true,
+        .change_count = 1,
+        .changes = {{.type = type, .node_id = id}},
+        .context = context,
+    };
+    enum raft_entry_type entry_type = raft_conf_change_encode(&change, &bytes);
+    forced->entries[forced->count] = (struct raft_entry){
+        .index = last + 1 + forced->count,
+        .term = forced->contents.hard_state.term,
+        .type = entry_type,
+        .payload = raft_payload_copy(buf_slice(&bytes)),
+    };
+    forced->count++;
+    buf_fini(&bytes);
+}
+
+/* An entry about this member, with these peer URLs. */
+static void add_own_entry(struct forced *forced, raft_index last, enum raft_conf_change_type type,
+                          const struct url_list *peer_urls)
+{
+    struct member self = {.id = forced->self, .name = mem_strdup(forced->options->config->name)};
+    struct buf context = {0};
+    for (size_t i = 0; peer_urls != NULL && i < peer_urls->count; i++) {
+        member_urls_add(&self.peer_urls, slice_str(peer_urls->items[i].text));
+    }
+    member_encode_row(&self, &context);
+    add_entry(forced, last, type, forced->self, buf_slice(&context));
+    buf_fini(&context);
+    member_fini(&self);
+}
+
+static void promote_self(struct forced *forced, raft_index last)
+{
+    struct buf context = {0};
+    member_encode_promotion(forced->self, &context);
+    add_entry(forced, last, RAFT_CONF_ADD_NODE, forced->self, buf_slice(&context));
+    buf_fini(&context);
+}
+
+/* This member first: raft is never without a voter. It needs an entry when it is a learner, or when
+ * `etcdctl backup` gave it another id. The peer URLs of a new id follow at the end: until it is
+ * removed, a former member may have the same, and a change with a URL that is taken is refused. */
+static void make_entries(struct forced *forced, raft_index last)
+{
+    bool is_listed = raft_id_set_has(&forced->members, forced->self);
+    if (!is_listed) {
+        add_own_entry(forced, last, RAFT_CONF_ADD_NODE, NULL);
+    } else if (!raft_id_set_has(&forced->voters, forced->self)) {
+        promote_self(forced, last);
+    }
+    for (size_t i = 0; i < forced->members.count; i++) {
+        if (forced->members.ids[i] != forced->self) {
+            add_entry(forced, last, RAFT_CONF_REMOVE_NODE, forced->members.ids[i], SLICE_EMPTY);
+        }
+    }
+    if (!is_listed) {
+        add_own_entry(forced, last, RAFT_CONF_UPDATE_NODE,
+                      &forced->options->config->initial_advertise_peer_urls);
+    }
+}
+
+static void on_written(struct wal_write *write)
+{
+    CONTAINER_OF(write, struct forced, write)->is_written = true;
+}
+
+static void write_entries(struct forced *forced)
+{
+    struct raft_hard_state state = forced->contents.hard_state;
+    state.commit = forced->entries[forced->count - 1].index;
+    forced->write = (struct wal_write){
+        .entries = forced->entries,
+        .entry_count = forced->count,
+        .has_hard_state = true,
+        .hard_state = state,
+        .must_sync = true,
+        .done = on_written,
+    };
+    wal_append(forced->wal, &forced->write);
+    while (!forced->is_written) {
+        env_poll(forced->options->env, UINT64_MAX);
+    }
+}
+
+static FALLIBLE force(struct forced *forced, const struct snap *snap, struct errbuf *why)
+{
+    struct raftpb_metadata metadata;
+    const struct wal_contents *contents = &forced->contents;
+    raft_index last = snap->index + contents->entry_count;
+    if (raftpb_metadata_decode(buf_slice(&contents->metadata), &metadata) != ERR_OK || last == 0) {
+        return ERR_OK; /* the boot says what is wrong with it, or founds it */
+    }
+    forced->self = metadata.node_id;
+    TRY(find_members(forced, snap, why));
+    make_entries(forced, last);
+    if (forced->count > 0) {
+        write_entries(forced);
+    }
+    LOG_INFO(forced->options->log, "forcing restart member",
+             log_hex("cluster-id", metadata.cluster_id), log_hex("local-member-id", forced->self),
+             log_u64("wal-commit-index", contents->hard_state.commit),
+             log_u64("commit-index", last + forced->count));
+    return ERR_OK;
+}
+
+FALLIBLE new_cluster_force(const struct new_cluster_options *options, const struct snap *snap,
+                           struct errbuf *why)
+{
+    struct forced *forced = NEW(struct forced);
+    struct wal_config config = {
+        .env = options->env,
+        .dir = config_wal_dir(options->config),
+        .least_index = options->least_index,
+        .unsafe_no_fsync = options->config->unsafe_no_fsync,
+        .segment_bytes = options->wal_segment_bytes,
+    };
+    struct wal_position start = {.index = snap->index, .term = snap->term};
+    forced->options = options;
+    enum err err = wal_open(&config, start, &forced->wal, &forced->contents, why);
+    if (err == ERR_OK) {
+        err = force(forced, snap, why);
+    }
+    wal_close(&forced->wal);
+    wal_contents_fini(&forced->contents);
+    for (size_t i = 0; i < forced->count; i++) {
+        raft_payload_unref(&forced->entries[i].payload);
+    }
+    mem_free(forced);
+    return err;
+}

@@ -1,0 +1,199 @@
+#include "bootstrap/own_host.h"
+
+#include "base/mem.h"
+#include "bootstrap/join_record.h"
+#include "client/endpoint.h"
+#include "config/join.h"
+#include "env/resolver.h"
+#include "state/membership/member.h"
+#include "storage/bolt/bolt.h"
+
+#define HOST_LEN_MAX 64
+
+FALLIBLE own_host_save(const struct config *config, struct disk *disk, const char *host,
+                       struct errbuf *why)
+{
+    const char *dir = config_member_dir(config);
+    TRY(disk_mkdir_all(disk, dir, 0700, why));
+    return join_replace_file(disk, dir, CONFIG_HOST_FILE, slice_str(host), why);
+}
+
+/* Only an address of this host can be bound. */
+static bool is_local_address(struct env *env, const char *address)
+{
+    const struct listen_options options = {0};
+    struct listener *probe = NULL;
+    if (net_listen(env->net, address, "0", &options, NULL, NULL, &probe, NULL) != ERR_OK) {
+        return false;
+    }
+    listener_close(&probe);
+    return true;
+}
+
+FALLIBLE own_host_resolve(struct env *env, struct arena *arena, const char *hostname,
+                          const char **out, struct errbuf *why)
+{
+    struct resolved found = {.items = &hostname, .count = 1};
+    unsigned patience_s = 0;
+    if (ip_parse(slice_str(hostname), NULL) == 0 && env->resolver != NULL &&
+        env->resolver->addresses(arena, hostname, &patience_s, &found, why) != ERR_OK) {
+        return ERR_NOT_FOUND;
+    }
+    for (size_t i = 0; i < found.count; i++) {
+        if (is_local_address(env, found.items[i])) {
+            *out = arena_printf(arena, "%s", found.items[i]);
+            return ERR_OK;
+        }
+    }
+    return errf(why, ERR_INVALID, "%s is not an address of this host", hostname);
+}
+
+/* ---- the address of an earlier start --------------------------------------------------------- */
+
+/* Returns the first peer URL of the member called `name`, in the arena. */
+static FALLIBLE find_peer_url(struct bolt_tx *tx, const char *name, struct arena *arena,
+                              struct url *out, struct errbuf *why)
+{
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    errf(why, ERR_NOT_FOUND, "the database has no member named %s", name);
+    TRY(bolt_bucket(bolt_root(tx), SLICE("members"), &bucket));
+    bolt_cursor_init(&cursor, bucket);
+    for (enum err err = bolt_cursor_first(&cursor, &item);;
+         err = bolt_cursor_next(&cursor, &item)) {
+        struct member member = {0};
+        TRY(err);
+        TRY(member_decode_row(item.value, &member, why));
+        const char *text = strcmp(member.name, name) == 0 && member.peer_urls.count > 0
+                               ? arena_printf(arena, "%s", member.peer_urls.urls[0])
+                               : NULL;
+        member_fini(&member);
+        if (text != NULL) {
+            return url_parse(arena, slice_str(text), out, why);
+        }
+    }
+}
+
+static bool has_port(const struct url_list *urls, const char *port)
+{
+    for (size_t i = 0; i < urls->count; i++) {
+        if (strcmp(urls->items[i].port, port) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static FALLIBLE host_from_database(const struct config *config, struct env *env,
+                                   struct arena *arena, const char **out, struct errbuf *why)
+{
+    const struct bolt_options options = {.read_only = true, .no_freelist_sync = true};
+    struct bolt *db = NULL;
+    struct url url = {0};
+    TRY(bolt_open(env->disk, config_backend_path(config), &options, &db, why));
+    struct bolt_tx *tx = bolt_read_begin(db);
+    enum err err = find_peer_url(tx, config->name, arena, &url, why);
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    TRY(err);
+    if (!has_port(&config->listen_peer_urls, url.port)) {
+        return errf(why, ERR_INVALID,
+                    "--listen-peer-urls does not include the port of the recorded peer URL %s",
+                    url.text);
+    }
+    return own_host_resolve(env, arena, url.hostname, out, why);
+}
+
+FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *why)
+{
+    struct log log = config_log(config);
+    struct arena arena;
+    struct buf recorded = {0};
+    struct errbuf reason = {""};
+    const char *host = NULL;
+    bool joins = config->join.count > 0;
+    enum err err = ERR_OK;
+    /* A new cluster may be forced from a copy on another host. */
+    if (!joins && (config->force_new_cluster || !config_needs_host(config))) {
+        return ERR_OK;
+    }
+    arena_init(&arena);
+    const char *path = arena_printf(&arena, "%s/" CONFIG_HOST_FILE, config_member_dir(config));
+    if (disk_read_file(env->disk, path, HOST_LEN_MAX, &recorded, NULL) == ERR_OK &&
+        ip_parse(buf_slice(&recorded), NULL) != 0) {
+        err = config_set_host(config, buf_cstr(&recorded), why);
+    } else if (joins && config_needs_host(config)) {
+        if (host_from_database(config, env, &arena, &host, &reason) == ERR_OK) {
+            err = config_set_host(config, host, why);
+            err = err == ERR_OK ? own_host_save(config, env->disk, host, why) : err;
+        } else { /* The server refuses to start if the others cannot reach it now. */
+            LOG_WARN(&log, "cannot read this member's URLs from the member list in its database",
+                     log_error(reason.text));
+        }
+    }
+    buf_fini(&recorded);
+    arena_fini(&arena);
+    return err;
+}
+
+/* ---- the address in --join ------------------------------------------------------------------- */
+
+static bool listens_on(const struct config *config, const struct endpoint *endpoint)
+{
+    for (size_t i = 0; i < config->listen_client_urls.count; i++) {
+        const struct url *url = &config->listen_client_urls.items[i];
+        if (strcmp(url->hostname, endpoint->host) == 0 && strcmp(url->port, endpoint->port) == 0) {
+            return ip_parse(slice_str(url->hostname), NULL) != 0;
+        }
+    }
+    return false;
+}
+
+FALLIBLE own_host_find_listed(const struct config *config, struct env *env, struct arena *arena,
+                              const char **out, struct errbuf *why)
+{
+    const char *found = NULL;
+    const char *other = NULL;
+    bool has_remote = false;
+    errf(why, ERR_NOT_FOUND, "--join does not list this host's own address with its client port");
+    for (size_t i = 0; i < config->join.count; i++) {
+        struct endpoint endpoint;
+        struct errbuf reason = {""};
+        const char *address = NULL;
+        if (endpoint_parse(arena, config->join.items[i], &endpoint, NULL) != ERR_OK ||
+            !has_port(&config->listen_client_urls, endpoint.port)) {
+            continue; /* The client reports an invalid endpoint. */
+        }
+        if (listens_on(config, &endpoint)) {
+            *out = endpoint.host;
+            return ERR_OK;
+        }
+        enum err err = own_host_resolve(env, arena, endpoint.host, &address, &reason);
+        has_remote = has_remote || err != ERR_OK;
+        if (err == ERR_NOT_FOUND) {
+            *why = reason;
+        } else if (err == ERR_OK && found == NULL) {
+            found = address;
+        } else if (err == ERR_OK && strcmp(found, address) != 0) {
+            other = address;
+        }
+    }
+    if (other != NULL) {
+        return errf(why, ERR_NOT_FOUND,
+                    "%s and %s in --join are both addresses of this host: choose one with "
+                    "--listen-client-urls",
+                    found, other);
+    }
+    if (found != NULL && has_remote && config_is_loopback(found)) {
+        return errf(why, ERR_NOT_FOUND,
+                    "this host's name in --join resolves to the loopback address %s: correct "
+                    "/etc/hosts, or give the listen and advertise URLs",
+                    found);
+    }
+    if (found == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    *out = found;
+    return ERR_OK;
+}

@@ -1,0 +1,201 @@
+/* Source: etcd's server/embed (configurePeerListeners, configureClientListeners, ClientSelfCert)
+ * and client/pkg/transport (TLSInfo). */
+#include "bootstrap/tls_settings.h"
+
+#include "base/mem.h"
+#include "env/posix/posix.h"
+
+static bool has(const char *text)
+{
+    return text[0] != 0;
+}
+
+static const struct url *secure_url(const struct url_list *urls)
+{
+    for (size_t i = 0; i < urls->count; i++) {
+        if (strcmp(urls->items[i].scheme, "https") == 0 ||
+            strcmp(urls->items[i].scheme, "unixs") == 0) {
+            return &urls->items[i];
+        }
+    }
+    return NULL;
+}
+
+static struct tls_names names_of(const struct config_strings *strings)
+{
+    return (struct tls_names){.items = strings->items, .count = strings->count};
+}
+
+/* What both directions share. */
+static struct tls_options options_of(const struct config *config, const struct config_tls *tls,
+                                     const struct log *log)
+{
+    return (struct tls_options){
+        .cert_file = tls->cert_file,
+        .key_file = tls->key_file,
+        .ca_file = tls->trusted_ca_file,
+        .crl_file = tls->crl_file,
+        .allowed_cns = names_of(&tls->allowed_cns),
+        .allowed_hosts = names_of(&tls->allowed_hostnames),
+        .min_version = config->tls_min_version,
+        .max_version = config->tls_max_version,
+        .ciphers = names_of(&config->cipher_suites),
+        .log = log,
+    };
+}
+
+/* Makes the certificate for --auto-tls: `lists` are the addresses that it is for. */
+static FALLIBLE make_certificate(struct env *env, const struct config *config, const char *name,
+                                 const struct url_list *const lists[2], struct arena *arena,
+                                 struct tls_options *options, struct errbuf *why)
+{
+    const char *dir = arena_printf(arena, "%s/fixtures/%s", config->data_dir, name);
+    size_t count = 0;
+    const char **hosts =
+        arena_alloc(arena, (lists[0]->count + lists[1]->count + 1) * sizeof(*hosts));
+    for (size_t i = 0; i < 2; i++) {
+        for (size_t k = 0; k < lists[i]->count; k++) {
+            hosts[count++] = lists[i]->items[k].host;
+        }
+    }
+    options->cert_file = arena_printf(arena, "%s/cert.pem", dir);
+    options->key_file = arena_printf(arena, "%s/key.pem", dir);
+    TRY(disk_mkdir_all(env->disk, config->data_dir, 0700, why));
+    return tls_self_signed(env->disk, dir, &(struct tls_names){.items = hosts, .count = count},
+                           (unsigned)config->self_signed_cert_validity, env_now_wall(env), why);
+}
+
+static bool has_certificate(const struct tls_options *options)
+{
+    return has(options->cert_file) && has(options->key_file);
+}
+
+static FALLIBLE new_server(struct env *env, struct loop *loop, struct tls_options *options,
+                           const struct config_tls *tls, struct tls **out, struct errbuf *why)
+{
+    options->is_server = true;
+    options->wants_cert = tls->client_cert_auth || has(tls->trusted_ca_file);
+    return tls_new(env, loop, options, out, why);
+}
+
+FALLIBLE tls_for_clients(struct env *env, struct loop *loop, const struct config *config,
+                         const struct log *log, struct tls **out, struct errbuf *why)
+{
+    const struct config_tls *tls = &config->client_tls;
+    const struct url_list *const lists[] = {&config->listen_client_urls,
+                                            &config->listen_client_http_urls};
+    struct tls_options options = options_of(config, tls, log);
+    struct arena arena;
+    const struct url *secure = secure_url(lists[0]);
+    secure = secure == NULL ? secure_url(lists[1]) : secure;
+    bool is_metrics_only = secure == NULL;
+    secure = is_metrics_only ? secure_url(&config->listen_metrics_urls) : secure;
+    *out = NULL;
+    if (secure == NULL) {
+        return ERR_OK;
+    }
+    options.rejected = "rejected connection on client endpoint";
+    arena_init(&arena);
+    enum err err = ERR_OK;
+    if (tls->auto_tls && !has(tls->cert_file)) {
+        err = make_certificate(env, config, "client", lists, &arena, &options, why);
+    }
+    if (err == ERR_OK && !has_certificate(&options) && is_metrics_only) {
+        err = errf(why, ERR_INVALID,
+                   "client TLS key/cert (--cert-file, --key-file) must be provided for metrics "
+                   "secure url %s",
+                   secure->text);
+    } else if (err == ERR_OK && !has_certificate(&options)) {
+        err = errf(why, ERR_INVALID,
+                   "TLS key/cert (--cert-file, --key-file) must be provided for client url %s with "
+                   "HTTPS scheme",
+                   secure->text);
+    }
+    err = err == ERR_OK ? new_server(env, loop, &options, tls, out, why) : err;
+    arena_fini(&arena);
+    return err;
+}
+
+static FALLIBLE peer_options(struct env *env, const struct config *config, const struct log *log,
+                             struct arena *arena, struct tls_options *out, struct errbuf *why)
+{
+    const struct config_tls *tls = &config->peer_tls;
+    const struct url_list none = {0};
+    const struct url_list *const lists[] = {&config->listen_peer_urls, &none};
+    *out = options_of(config, tls, log);
+    return tls->auto_tls && !has(tls->cert_file)
+               ? make_certificate(env, config, "peer", lists, arena, out, why)
+               : ERR_OK;
+}
+
+FALLIBLE tls_for_peers(struct env *env, struct loop *loop, const struct config *config,
+                       const struct log *log, struct tls **out, struct errbuf *why)
+{
+    const struct config_tls *tls = &config->peer_tls;
+    const struct url *secure = secure_url(&config->listen_peer_urls);
+    struct tls_options options;
+    struct arena arena;
+    *out = NULL;
+    if (secure == NULL) {
+        return ERR_OK;
+    }
+    arena_init(&arena);
+    enum err err = peer_options(env, config, log, &arena, &options, why);
+    if (err == ERR_OK && !has_certificate(&options)) {
+        err = errf(why, ERR_INVALID,
+                   "cannot listen on TLS for %s: KeyFile and CertFile are not presented",
+                   secure->host);
+    }
+    if (err == ERR_OK) {
+        options.rejected = "rejected connection on peer endpoint";
+        options.checks_origin = !tls->skip_client_san_verify;
+        err = new_server(env, loop, &options, tls, out, why);
+    }
+    arena_fini(&arena);
+    return err;
+}
+
+FALLIBLE tls_to_peers(struct env *env, struct loop *loop, const struct config *config,
+                      const struct log *log, struct tls **out, struct errbuf *why)
+{
+    const struct config_tls *tls = &config->peer_tls;
+    struct tls_options options;
+    struct arena arena;
+    *out = NULL;
+    if (!tls->auto_tls && !has(tls->cert_file) && !has(tls->trusted_ca_file)) {
+        return ERR_OK;
+    }
+    arena_init(&arena);
+    enum err err = peer_options(env, config, log, &arena, &options, why);
+    if (err == ERR_OK) {
+        if (has(tls->client_cert_file)) {
+            options.cert_file = tls->client_cert_file;
+            options.key_file = tls->client_key_file;
+        }
+        /* Raft messages also travel over the connections that this member dials, so those must
+         * reject a revoked peer too. Without a TLS listener the flag is ignored, as upstream does. */
+        if (secure_url(&config->listen_peer_urls) == NULL) {
+            options.crl_file = NULL;
+        }
+        options.trusts_any = tls->auto_tls && !has(tls->cert_file);
+        err = tls_new(env, loop, &options, out, why);
+    }
+    arena_fini(&arena);
+    return err;
+}
+
+FALLIBLE tls_to_clients(struct env *env, struct loop *loop, const struct config *config,
+                        const struct log *log, struct tls **out, struct errbuf *why)
+{
+    const struct config_tls *tls = &config->client_tls;
+    bool is_given = has(tls->cert_file) || has(tls->key_file) || has(tls->trusted_ca_file);
+    struct tls_options options = options_of(config, is_given ? tls : &config->peer_tls, log);
+    if (has(tls->client_cert_file) && is_given) {
+        options.cert_file = tls->client_cert_file;
+        options.key_file = tls->client_key_file;
+    }
+    options.crl_file = NULL;
+    options.allowed_cns = options.allowed_hosts = (struct tls_names){0};
+    options.trusts_any = config->client_tls.auto_tls;
+    return tls_new(env, loop, &options, out, why);
+}

@@ -1,0 +1,99 @@
+/* Backpressure from storage: what a member does when its database, or the removal of compacted
+ * rows, is slower than its WAL. Entries that wait for cold rows (server_prefetch.c) count as well.
+ *
+ *   1. Applying pauses between two entries, which bounds the pending set. Writes are answered when they
+ *      are applied, so this member's clients slow down.
+ *   2. Committed entries then accumulate in the Raft log. A follower withholds its acknowledgements
+ *      until it has applied them, so the leader stops when its window of entries in flight is full.
+ *      To Raft that is a delayed message. The cluster continues if the others make a quorum.
+ *
+ * Heartbeats, votes, read indexes and serializable reads are not affected. A linearizable read waits
+ * for the entries before it, as always. */
+#include "server/background/duties.h"
+
+#include "base/planted.h"
+
+struct backpressure {
+    bool is_withholding;
+    bool has_ack;
+    struct raft_message ack; /* the one that says most; it borrows nothing */
+    bool is_paused;          /* as of the last iteration of the loop */
+    mono_ns turned_at;       /* when that was */
+    struct metric *paused_seconds;
+    struct metric *withheld;
+};
+
+bool backpressure_pauses_apply(const struct server *server)
+{
+    return (backend_is_congested(server->machine->backend) && !PLANTED(apply_never_pauses)) ||
+           server__compaction_lags(server) || server->is_prefetching;
+}
+
+bool backpressure_withholds(struct server *server, const struct raft_message *message)
+{
+    struct backpressure *state = server->backpressure;
+    if (!state->is_withholding || message->type != RAFT_MSG_APP_RESP || message->reject ||
+        PLANTED(acks_not_withheld)) {
+        return false;
+    }
+    if (!state->has_ack || message->term != state->ack.term || message->index > state->ack.index) {
+        state->ack = *message;
+        state->ack.context = SLICE_EMPTY;
+        state->has_ack = true;
+    }
+    metric_add(state->withheld, 1);
+    return true;
+}
+
+static raft_index unapplied_entries(const struct server *server)
+{
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    raft_index applied = server->machine->applied;
+    return raft.hard_state.commit > applied ? raft.hard_state.commit - applied : 0;
+}
+
+static void turn(struct server *server)
+{
+    struct backpressure *state = server->backpressure;
+    mono_ns now = loop_now(server->loop);
+    if (state->is_paused) {
+        metric_add(state->paused_seconds, (double)(now - state->turned_at) / (double)NS_PER_SEC);
+    }
+    state->turned_at = now;
+    state->is_paused = server->backlog.count > 0 && backpressure_pauses_apply(server);
+    if (!state->is_paused && !state->is_withholding) {
+        return;
+    }
+    /* Pauses for compaction and cold rows are frequent and take a turn or two: no reason to delay the quorum. */
+    if (!state->is_withholding && !backend_is_congested(server->machine->backend) &&
+        unapplied_entries(server) <= SERVER_APPLY_GAP_MAX) {
+        return;
+    }
+    /* A member that waits for a database applies nothing, and would never catch up. */
+    state->is_withholding = unapplied_entries(server) > 0 && !resync_pauses_apply(server);
+    if (!state->is_withholding && state->has_ack) {
+        state->has_ack = false;
+        server__send(server, &state->ack, 1);
+    }
+}
+
+static void load(struct server *server)
+{
+    struct backpressure *state = NEW(struct backpressure);
+    state->paused_seconds = metrics_counter(
+        server->options.metrics, "etcdc_server_apply_paused_seconds_total",
+        "Time for which committed entries have waited for the database or compaction.", "");
+    state->withheld = metrics_counter(
+        server->options.metrics, "etcdc_server_acks_withheld_total",
+        "Acknowledgements to the leader that were delayed until applying had caught up.", "");
+    server->backpressure = state;
+}
+
+static void free_backpressure(struct server *server)
+{
+    mem_free(server->backpressure);
+    server->backpressure = NULL;
+}
+
+const struct duty backpressure_duty = {.load = load, .turn = turn, .free = free_backpressure};

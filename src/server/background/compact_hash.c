@@ -1,0 +1,122 @@
+/* Hashes that compactions leave behind: of the rows up to the compaction's revision, as they were before it.
+ * The last few are kept. A question for the hash at such a revision gets the same answer as before the
+ * compaction, and members compare by them what they have compacted (server/background/corruption.c).
+ *
+ * Compatibility: etcd computes them while it removes the rows. Here a job hashes a view of the store that
+ * was taken before the first row went. */
+#include "server/background/duties.h"
+
+#define KEPT 10 /* Source: etcd's hashStorageMaxSize. */
+
+struct compact_hashes {
+    struct server *server;
+    struct mvcc_hash_result kept[KEPT]; /* ascending */
+    size_t count;
+    struct mvcc_hash *hash; /* under way, or NULL */
+    int64_t revision;       /* of the hash under way; 0: of a store that was replaced */
+    struct job job;
+};
+
+static void hash_run(struct job *job)
+{
+    mvcc_hash_run(CONTAINER_OF(job, struct compact_hashes, job)->hash);
+}
+
+static void keep(struct compact_hashes *hashes, const struct mvcc_hash_result *result)
+{
+    if (hashes->count == KEPT) {
+        memmove(hashes->kept, hashes->kept + 1, (KEPT - 1) * sizeof(hashes->kept[0]));
+        hashes->count--;
+    }
+    hashes->kept[hashes->count++] = *result;
+    LOG_INFO(&hashes->server->log, "storing new hash", log_u64("hash", result->hash),
+             log_i64("revision", result->hash_revision),
+             log_i64("compact-revision", result->compact_revision));
+}
+
+static void hash_done(struct job *job)
+{
+    struct compact_hashes *hashes = CONTAINER_OF(job, struct compact_hashes, job);
+    struct server *server = hashes->server;
+    struct mvcc_hash_result result;
+    mvcc_hash_end(&hashes->hash, &result);
+    ASSERT(server->working > 0);
+    server->working--;
+    if (hashes->revision != 0) {
+        keep(hashes, &result);
+    }
+    server__kick(server); /* questions for this hash wait */
+}
+
+/* The hash reads the whole file. Members that compare hashes skip one without it, because it reports
+ * another compact revision. */
+static bool is_too_costly(const struct server *server)
+{
+    struct backend_stats stats;
+    backend_stats(server->machine->backend, &stats);
+    return stats.size_in_use > server->compaction_hash_bytes_max &&
+           !server->config->gates[CONFIG_GATE_COMPACT_HASH_CHECK];
+}
+
+bool compact_hashes_begin(struct compact_hashes *hashes)
+{
+    struct server *server = hashes->server;
+    struct mvcc *store = server->machine->mvcc;
+    if (!mvcc_hash_compaction_is_due(store) || is_too_costly(server)) {
+        return true;
+    }
+    if (hashes->hash != NULL) {
+        return false;
+    }
+    mvcc_hash_compaction_begin(store, &hashes->hash);
+    hashes->revision = mvcc_compact_revision(store);
+    hashes->job = (struct job){.run = hash_run, .done = hash_done};
+    server->working++;
+    executor_submit(env_pool(server->options.env, POOL_HASH), &hashes->job);
+    return true;
+}
+
+bool compact_hashes_is_coming(const struct compact_hashes *hashes, int64_t revision)
+{
+    const struct mvcc *store = hashes->server->machine->mvcc;
+    return revision > 0 &&
+           ((hashes->hash != NULL && hashes->revision == revision) ||
+            (mvcc_hash_compaction_is_due(store) && mvcc_compact_revision(store) == revision));
+}
+
+void compact_hashes_forget(struct compact_hashes *hashes)
+{
+    hashes->count = 0;
+    hashes->revision = 0;
+}
+
+const struct mvcc_hash_result *compact_hashes_at(const struct compact_hashes *hashes, size_t age)
+{
+    return age < hashes->count ? &hashes->kept[hashes->count - 1 - age] : NULL;
+}
+
+const struct mvcc_hash_result *compact_hashes_find(const struct compact_hashes *hashes,
+                                                   int64_t revision)
+{
+    for (size_t i = 0; i < hashes->count; i++) {
+        if (hashes->kept[i].hash_revision == revision) {
+            return &hashes->kept[i];
+        }
+    }
+    return NULL;
+}
+
+static void load(struct server *server)
+{
+    server->compact_hashes = NEW(struct compact_hashes);
+    server->compact_hashes->server = server;
+}
+
+static void free_hashes(struct server *server)
+{
+    ASSERT(server->compact_hashes == NULL || server->compact_hashes->hash == NULL);
+    mem_free(server->compact_hashes);
+    server->compact_hashes = NULL;
+}
+
+const struct duty compact_hash_duty = {.load = load, .free = free_hashes};

@@ -1,0 +1,267 @@
+/* The leader's side of the comparison (comparison.c): it starts state checks, counts the reported hashes, and
+ * sends its database to members that a majority has outvoted. */
+#include "server/background/comparison_priv.h"
+
+#include "base/planted.h"
+#include "server/background/replicas.h"
+
+/* A check reads the whole database on every voter, so checks are this far apart, plus twice the time that the
+ * last one took. */
+#define CHECK_PAUSE_NS (300 * NS_PER_MS)
+/* A member that takes this much longer than ten times the leader's own hash no longer delays the next check or
+ * the report of a dispute. Its hash still counts if it arrives. */
+#define CHECK_PATIENCE_NS (30 * NS_PER_SEC)
+/* The database is not sent to the same member again before it could have reported the first one. */
+#define RESEND_NS (2 * NS_PER_SEC)
+
+static const struct state_hash *own_hash(const struct comparison *comparison)
+{
+    static const struct state_hash none;
+    return comparison->leader.check_id == 0 ? &none
+                                            : digests_state_hash(comparison->server->digests);
+}
+
+static bool is_voter(const struct server *server, member_id id)
+{
+    return raft_id_set_has(&server->machine->conf_state.voters, id);
+}
+
+static bool is_responsive(const struct server *server, const struct examinee *member)
+{
+    return loop_now(server->loop) - member->heard_at < 2 * server__election_ns(server);
+}
+
+/* Drops what belongs to earlier terms and to former members. */
+static void refresh(struct comparison *comparison)
+{
+    const struct server *server = comparison->server;
+    struct comparison_leader *leader = &comparison->leader;
+    raft_term term = raft_current_term(node_raft(server->node));
+    if (leader->term != term) {
+        *leader = (struct comparison_leader){.term = term};
+        comparison->wants_check |=
+            comparison->is_disputed || comparison->standing != STANDING_SOUND;
+    }
+    for (size_t i = leader->member_count; i-- > 0;) {
+        if (member_set_find(server->machine->members, leader->members[i].id) == NULL) {
+            leader->members[i] = leader->members[--leader->member_count];
+        }
+    }
+}
+
+/* ---- the verdict ----------------------------------------------------------------------------- */
+
+/* The majority is that of the configured voters: one that is silent counts against every hash. */
+static bool has_majority(const struct comparison *comparison, uint64_t hash)
+{
+    const struct server *server = comparison->server;
+    const struct raft_conf_state *configuration = &server->machine->conf_state;
+    bool is_own = own_hash(comparison)->hash == hash;
+    size_t votes = is_own && is_voter(server, server->machine->member_id);
+    size_t responses = 1;
+    for (size_t i = 0; i < comparison->leader.member_count; i++) {
+        const struct examinee *member = &comparison->leader.members[i];
+        votes += member->report.hash == hash && is_voter(server, member->id);
+        responses += member->report.hash != 0;
+    }
+    if (PLANTED(silence_agrees) && hash != 0 && is_own && responses == 1) {
+        return true;
+    }
+    return hash != 0 && configuration->voters_outgoing.count == 0 &&
+           votes > configuration->voters.count / 2;
+}
+
+static void find_verdict(struct comparison *comparison)
+{
+    struct comparison_leader *leader = &comparison->leader;
+    if (leader->verdict == 0 && has_majority(comparison, own_hash(comparison)->hash)) {
+        leader->verdict = own_hash(comparison)->hash;
+    }
+    for (size_t i = 0; i < leader->member_count && leader->verdict == 0; i++) {
+        uint64_t hash = leader->members[i].report.hash;
+        leader->verdict = has_majority(comparison, hash) ? hash : 0;
+    }
+}
+
+static void judge_self(struct comparison *comparison)
+{
+    const struct server *server = comparison->server;
+    struct comparison_leader *leader = &comparison->leader;
+    const struct state_hash *own = own_hash(comparison);
+    if (leader->verdict == 0 || own->hash == 0) {
+        return;
+    }
+    leader->is_confirmed = own->hash == leader->verdict;
+    comparison__set_standing(comparison, leader->is_confirmed ? STANDING_SOUND : STANDING_OUTVOTED);
+    /* Starting from the hash keeps the digests of different databases apart. */
+    if (leader->is_confirmed && !backend_digest(server->machine->backend).is_known) {
+        digests_rebase(server->digests, own->hash);
+    }
+}
+
+/* ---- checks ---------------------------------------------------------------------------------- */
+
+struct survey {
+    bool is_running; /* A member is still working on the current check. */
+    bool is_wanted;  /* A member needs another one. */
+    bool is_wanted_by_voter;
+    bool has_difference;
+};
+
+static struct survey survey_members(const struct comparison *comparison)
+{
+    const struct server *server = comparison->server;
+    const struct comparison_leader *leader = &comparison->leader;
+    const struct state_hash *own = own_hash(comparison);
+    bool is_overdue =
+        loop_now(server->loop) - leader->check_began > CHECK_PATIENCE_NS + 10 * own->took_ns;
+    bool wants = comparison->wants_check || own->status == STATE_HASH_MISSED;
+    struct survey survey = {.is_running = own->status == STATE_HASH_PENDING, .is_wanted = wants};
+    for (size_t i = 0; i < leader->member_count; i++) {
+        const struct examinee *member = &leader->members[i];
+        const struct report *report = &member->report;
+        survey.has_difference |= report->hash != 0 && report->hash != own->hash;
+        if (!is_responsive(server, member)) {
+            continue;
+        }
+        bool is_current = report->check_id == leader->check_id;
+        bool is_asking = is_current && (report->flags & REPORT_WANTS_CHECK) != 0;
+        survey.is_running |= !is_overdue && (!is_current || (report->flags & REPORT_HASHING) != 0);
+        survey.is_wanted |= is_asking;
+        survey.is_wanted_by_voter |= is_asking && report->hash == 0 && is_voter(server, member->id);
+    }
+    return survey;
+}
+
+/* No member can have applied an entry after the end of the leader's log. */
+static void begin_check(struct comparison *comparison)
+{
+    struct server *server = comparison->server;
+    struct comparison_leader *leader = &comparison->leader;
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    leader->check_id = env_random_u64(server->options.env) | 1;
+    leader->check_index = raft.last_index;
+    leader->verdict = 0;
+    leader->check_began = loop_now(server->loop);
+    for (size_t i = 0; i < leader->member_count; i++) {
+        leader->members[i].report.hash = 0;
+    }
+    comparison->wants_check = false;
+    digests_hash_at(server->digests, leader->check_index);
+    metric_add(comparison->checks_total, 1);
+    LOG_INFO(&server->log, "comparing the data hashes of the members",
+             log_u64("index", leader->check_index));
+}
+
+static void advance(struct comparison *comparison)
+{
+    const struct comparison_leader *leader = &comparison->leader;
+    find_verdict(comparison);
+    judge_self(comparison);
+    struct survey survey = survey_members(comparison);
+    const struct state_hash *own = own_hash(comparison);
+    if (leader->verdict != 0) {
+        comparison__set_disputed(comparison, false);
+    } else if (own->hash != 0 && !survey.is_running && !survey.is_wanted_by_voter) {
+        comparison__set_disputed(comparison, survey.has_difference);
+    }
+    mono_ns due = leader->check_began + CHECK_PAUSE_NS + 3 * own->took_ns;
+    if (survey.is_wanted && !survey.is_running && loop_now(comparison->server->loop) >= due) {
+        begin_check(comparison);
+    }
+}
+
+struct notice comparison__notice(struct comparison *comparison)
+{
+    const struct server *server = comparison->server;
+    const struct comparison_leader *leader = &comparison->leader;
+    struct raft_status raft;
+    refresh(comparison);
+    advance(comparison);
+    raft_status(node_raft(server->node), &raft);
+    struct notice notice = {
+        .flags = NOTICE_PRESENT,
+        .incarnation = comparison->incarnation,
+        .last_index = raft.last_index,
+        .check_id = leader->check_id,
+        .check_index = leader->check_index,
+        .hash = own_hash(comparison)->hash,
+        .digest = own_hash(comparison)->digest,
+        .verdict = leader->verdict,
+    };
+    if (digests_at(server->digests, digests_last(server->digests), &notice.sample_digest)) {
+        notice.sample_index = digests_last(server->digests);
+    }
+    notice.flags |= backend_digest(server->machine->backend).is_known ? NOTICE_DIGEST_KNOWN : 0;
+    notice.flags |= server_is_fenced(server) ? NOTICE_FENCED : 0;
+    notice.flags |= comparison->is_disputed ? NOTICE_DISPUTED : 0;
+    return notice;
+}
+
+/* ---- reports --------------------------------------------------------------------------------- */
+
+static void send_database(struct comparison *comparison, member_id id)
+{
+    struct server *server = comparison->server;
+    struct comparison_leader *leader = &comparison->leader;
+    mono_ns now = loop_now(server->loop);
+    const struct raft_message message = {
+        .type = RAFT_MSG_SNAP,
+        .to = id,
+        .from = server->machine->member_id,
+        .term = leader->term,
+    };
+    if (!leader->is_confirmed || server_is_fenced(server) || server__is_delivering(server, id) ||
+        (leader->repaired == id && now - leader->repaired_at < RESEND_NS) ||
+        replicas_withholds_message(server, &message)) {
+        return;
+    }
+    leader->repaired = id;
+    leader->repaired_at = now;
+    LOG_WARN(&server->log, "sending the database to a member with inconsistent data",
+             log_hex("remote-member-id", id));
+    server__deliver(server, &message);
+}
+
+bool comparison_is_member_fenced(const struct server *server, member_id id)
+{
+    const struct comparison_leader *leader = &server->comparison->leader;
+    for (size_t i = 0; i < leader->member_count; i++) {
+        if (leader->members[i].id == id) {
+            return (leader->members[i].report.flags & REPORT_FENCED) != 0;
+        }
+    }
+    return false;
+}
+
+void comparison__on_report(struct comparison *comparison, member_id from,
+                           const struct report *report)
+{
+    const struct server *server = comparison->server;
+    struct comparison_leader *leader = &comparison->leader;
+    size_t at = 0;
+    refresh(comparison);
+    while (at < leader->member_count && leader->members[at].id != from) {
+        at++;
+    }
+    if (at == ARRAY_LEN(leader->members) ||
+        member_set_find(server->machine->members, from) == NULL) {
+        return;
+    }
+    if (at == leader->member_count) {
+        leader->members[leader->member_count++] = (struct examinee){.id = from};
+    }
+    struct examinee *member = &leader->members[at];
+    uint64_t hash = report->check_id == leader->check_id ? report->hash : 0;
+    /* A restart makes a member forget its hash, but does not end its difference. */
+    if (hash == 0 && (report->flags & REPORT_SAME_DIGEST) == 0) {
+        hash = member->report.hash;
+    }
+    member->heard_at = loop_now(server->loop);
+    member->report = *report;
+    member->report.hash = leader->check_id == 0 ? 0 : hash;
+    if ((report->flags & REPORT_WANTS_DATABASE) != 0) {
+        send_database(comparison, from);
+    }
+}

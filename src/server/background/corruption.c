@@ -1,0 +1,552 @@
+/* Checks of the members' data against each other, as etcd makes them: at a restart
+ * (InitialCorruptCheck), every --corrupt-check-time, and of the hashes of compactions
+ * (CompactHashCheck).
+ *
+ *   initial    this member's hash against the others' at its revision; a difference ends the process
+ *   periodic   the leader hashes its own data twice, around the others' and a linearizable read
+ *   compacted  the leader compares the hashes that compactions have left (server/background/compact_hash.c), the
+ *              newest first, and looks for a majority
+ *   alarmed    while there is a CORRUPT alarm each member compares itself with the others. One that differs
+ *              from the majority requests a state check (server/background/comparison.c). Once that has replaced its
+ *              database, the alarm is wrong, and the member disarms it
+ *   replica    no member asks a read replica, whose alarm would stop the writes of the cluster. Every
+ *              --corrupt-check-time it compares itself with the others, and requests a state check if it differs
+ *
+ * A member whose data differ gets a CORRUPT alarm, under which writes are refused. A lone member has no other to
+ * compare with; that its own data stay the same is still looked at, and the pages' checksums are read
+ * as often as --corrupt-check-time says (server_boot.c). */
+#include "server/background/duties.h"
+
+#include "codec/proto/pb.h"
+#include "server/background/replicas.h"
+
+#include "rpc.pb-c.h"
+
+enum check {
+    CHECK_NONE,
+    CHECK_INITIAL,
+    CHECK_FIRST,
+    CHECK_SECOND,
+    CHECK_COMPACTED,
+    CHECK_ALARMED,
+    CHECK_REPLICA,
+};
+/* Between a CORRUPT alarm and the first comparison, and between two. Compatibility: monitoring, and upstream's
+ * tests, expect to find the alarm after the check that has raised it. */
+#define ALARMED_NS (10 * NS_PER_SEC)
+/* The same for a member that has taken over another's data. */
+#define HEALED_NS NS_PER_SEC
+
+struct checker {
+    struct server *server;
+    struct timer periodic;
+    struct timer compacted;
+    enum check step; /* one check at a time */
+    struct arena arena;
+    struct server_request request;
+    Etcdserverpb__HashKVResponse own; /* its header is not kept */
+    struct peer_hashes *peers;
+    bool holds_clients;  /* until the initial check is over */
+    size_t age;          /* of the compaction's hash that is compared: 0 the newest */
+    int64_t checked;     /* the newest revision whose hashes were the same everywhere */
+    bool is_healed;      /* the data are another member's; a CORRUPT alarm may be of those before */
+    bool is_sound;       /* under the present alarm this member was like the majority */
+    mono_ns compared_at; /* under an alarm; without one: now */
+};
+
+static void on_hash(struct server_request *request);
+
+static void ask(struct checker *checker, enum check step, int64_t revision)
+{
+    struct server *server = checker->server;
+    ASSERT(checker->step == CHECK_NONE); /* one request, one arena */
+    Etcdserverpb__HashKVRequest *message =
+        pb_new(&checker->arena, &etcdserverpb__hash_kvrequest__descriptor);
+    message->revision = revision;
+    checker->step = step;
+    checker->request = (struct server_request){
+        .who = server_own_identity(server),
+        .kind = REQUEST_HASH_KV,
+        .is_serializable = step != CHECK_SECOND,
+        .message = message,
+        .arena = &checker->arena,
+        .started = loop_now(server->loop),
+        .done = on_hash,
+    };
+    server_submit(server, &checker->request);
+}
+
+static void propose_corrupt(struct server *server, member_id id,
+                            Etcdserverpb__AlarmRequest__AlarmAction action)
+{
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    alarm.action = action;
+    alarm.memberid = id;
+    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
+    struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &alarm);
+    node_propose(server->node, payload, false);
+    raft_payload_unref(&payload);
+}
+
+/* 0: of the whole cluster, because it is not known whose data are wrong. */
+static void raise_corrupt(struct server *server, member_id id)
+{
+    propose_corrupt(server, id, ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE);
+}
+
+/* ---- initial --------------------------------------------------------------------------------- */
+
+static void check_initial(struct checker *checker)
+{
+    struct server *server = checker->server;
+    const Etcdserverpb__HashKVResponse *own = &checker->own;
+    bool differs = false;
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        if (!peer->is_there || peer->hash == own->hash) {
+            continue;
+        }
+        bool is_comparable = peer->compact_revision == own->compact_revision;
+        differs |= is_comparable;
+        LOG_WARN(&server->log,
+                 is_comparable ? "found different hash values from remote peer"
+                               : "found different compact revision values from remote peer",
+                 log_hex("local-member-id", server->machine->member_id),
+                 log_i64("local-member-revision", own->hash_revision),
+                 log_i64("local-member-compact-revision", own->compact_revision),
+                 log_u64("local-member-hash", own->hash), log_hex("remote-peer-id", peer->member),
+                 log_i64("remote-peer-revision", peer->revision),
+                 log_i64("remote-peer-compact-revision", peer->compact_revision),
+                 log_u64("remote-peer-hash", peer->hash));
+    }
+    if (differs) {
+        fatal("%llx found data inconsistency with peers; restore this member from a snapshot, or "
+              "replace it",
+              (unsigned long long)server->machine->member_id);
+    }
+    LOG_INFO(&server->log, "initial corruption checking passed; no corruption",
+             log_hex("local-member-id", server->machine->member_id));
+}
+
+/* ---- periodic -------------------------------------------------------------------------------- */
+
+/* What is wrong with a follower's answer, or NULL. `newest` is of the leader's second hash. */
+static const char *fault_of(const struct peer_hash *peer, const Etcdserverpb__HashKVResponse *own,
+                            const Etcdserverpb__HashKVResponse *newest)
+{
+    if (peer->revision > newest->header->revision) {
+        return "revision from follower must be less than or equal to leader's";
+    }
+    if (peer->compact_revision > newest->compact_revision) {
+        return "compact revision from follower must be less than or equal to leader's";
+    }
+    if (peer->compact_revision == own->compact_revision && peer->hash != own->hash) {
+        return "same compact revision then hashes must match";
+    }
+    return NULL;
+}
+
+static void check_periodic(struct checker *checker, const Etcdserverpb__HashKVResponse *second)
+{
+    struct server *server = checker->server;
+    const Etcdserverpb__HashKVResponse *first = &checker->own;
+    uint64_t checked = 0;
+    bool is_alarmed = false;
+    if (second->hash != first->hash && second->hash_revision == first->hash_revision &&
+        second->compact_revision == first->compact_revision) {
+        LOG_WARN(&server->log, "found hash mismatch", log_i64("revision-1", first->hash_revision),
+                 log_i64("compact-revision-1", first->compact_revision),
+                 log_u64("hash-1", first->hash), log_i64("revision-2", second->hash_revision),
+                 log_i64("compact-revision-2", second->compact_revision),
+                 log_u64("hash-2", second->hash));
+        raise_corrupt(server, server->machine->member_id);
+        is_alarmed = true;
+    }
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        const char *fault = peer->is_there ? fault_of(peer, first, second) : NULL;
+        checked += peer->is_there;
+        if (fault == NULL) {
+            continue;
+        }
+        LOG_WARN(&server->log, fault, log_i64("leader-revision", second->header->revision),
+                 log_i64("leader-compact-revision", second->compact_revision),
+                 log_u64("leader-hash", first->hash), log_i64("follower-revision", peer->revision),
+                 log_i64("follower-compact-revision", peer->compact_revision),
+                 log_u64("follower-hash", peer->hash), log_hex("follower-peer-id", peer->member));
+        if (!is_alarmed) { /* compatibility: one alarm a check */
+            raise_corrupt(server, peer->member);
+            is_alarmed = true;
+        }
+    }
+    LOG_INFO(&server->log, "finished peer corruption check",
+             log_u64("number-of-peers-checked", checked));
+}
+
+/* ---- after a compaction ---------------------------------------------------------------------- */
+
+/* Pause before a check is tried again while another one is under way. */
+#define BUSY_NS (100 * NS_PER_MS)
+
+static size_t count_of(const struct checker *checker, uint32_t hash)
+{
+    size_t count = checker->own.hash == hash;
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        count += peer->is_there && peer->hash == hash;
+    }
+    return count;
+}
+
+/* Members whose hash is not that of the majority. Without a majority none can be called wrong. */
+static void raise_minority(struct checker *checker, size_t quorum)
+{
+    struct server *server = checker->server;
+    bool has_majority = count_of(checker, checker->own.hash) >= quorum;
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        has_majority |= count_of(checker, checker->peers->of[i].hash) >= quorum;
+    }
+    LOG_ERROR(&server->log,
+              has_majority ? "Detected compaction hash mismatch"
+                           : "Detected compaction hash mismatch but cannot identify the corrupted "
+                             "members, so intentionally set the memberID as 0",
+              log_hex("leader-id", server->machine->member_id),
+              log_i64("leader-revision", checker->own.hash_revision),
+              log_i64("leader-compact-revision", checker->own.compact_revision),
+              log_u64("leader-hash", checker->own.hash));
+    if (!has_majority) {
+        raise_corrupt(server, 0);
+        return;
+    }
+    if (count_of(checker, checker->own.hash) < quorum) {
+        raise_corrupt(server, server->machine->member_id);
+    }
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        if (peer->is_there && count_of(checker, peer->hash) < quorum) {
+            raise_corrupt(server, peer->member);
+        }
+    }
+}
+
+/* False: a member could not be asked, and an older hash is to be compared. */
+static bool check_compacted(struct checker *checker)
+{
+    struct server *server = checker->server;
+    struct peer_hashes *peers = checker->peers;
+    size_t checked = 0;
+    for (size_t i = 0; i < peers->count; i++) {
+        struct peer_hash *peer = &peers->of[i];
+        peer->is_there &= peer->compact_revision == checker->own.compact_revision;
+        checked += peer->is_there;
+    }
+    if (count_of(checker, checker->own.hash) < checked + 1) {
+        raise_minority(checker, (peers->count + 1) / 2 + 1);
+        return true;
+    }
+    if (checked == peers->count) {
+        checker->checked = checker->own.hash_revision;
+        LOG_INFO(&server->log, "successfully checked hash on whole cluster",
+                 log_u64("number-of-peers-checked", checked),
+                 log_i64("revision", checker->own.hash_revision),
+                 log_i64("compactRevision", checker->own.compact_revision));
+        return true;
+    }
+    LOG_WARN(&server->log,
+             "skipped revision in compaction hash check; was not able to check all peers",
+             log_u64("number-of-peers-checked", checked), log_u64("number-of-peers", peers->count),
+             log_i64("revision", checker->own.hash_revision),
+             log_i64("compactRevision", checker->own.compact_revision));
+    return false;
+}
+
+static void log_compacted(const struct checker *checker, size_t count)
+{
+    LOG_INFO(&checker->server->log, "finished compaction hash check",
+             log_u64("number-of-hashes-checked", count));
+}
+
+/* ---- under an alarm -------------------------------------------------------------------------- */
+
+static void disarm(struct checker *checker, member_id id)
+{
+    struct server *server = checker->server;
+    LOG_INFO(&server->log, "disarming the CORRUPT alarm because this member's data was replaced",
+             log_str("alarm", "CORRUPT"), log_hex("from", id));
+    propose_corrupt(server, id, ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE);
+}
+
+/* The alarms of members whose hash is this one's: a damaged leader may have blamed a sound member. */
+static void disarm_equals(struct checker *checker)
+{
+    const struct server *server = checker->server;
+    const struct alarms *alarms = server->machine->alarms;
+    const struct peer_hashes *peers = checker->peers;
+    for (size_t i = 0; i < alarms_count(alarms); i++) {
+        struct alarm alarm = alarms_at(alarms, i);
+        bool is_equal = alarm.member_id == server->machine->member_id;
+        for (size_t j = 0; j < peers->count && !is_equal; j++) {
+            const struct peer_hash *peer = &peers->of[j];
+            is_equal = peer->member == alarm.member_id && peer->is_there &&
+                       peer->hash == checker->own.hash;
+        }
+        if (alarm.type == ALARM_CORRUPT && is_equal) {
+            disarm(checker, alarm.member_id);
+        }
+    }
+}
+
+/* Returns true if more than half of the configured voters have `hash`. */
+static bool is_hash_of_majority(const struct checker *checker, uint32_t hash)
+{
+    const struct machine *machine = checker->server->machine;
+    const struct raft_id_set *voters = &machine->conf_state.voters;
+    size_t count = checker->own.hash == hash && raft_id_set_has(voters, machine->member_id);
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        count += peer->is_there && peer->hash == hash && raft_id_set_has(voters, peer->member);
+    }
+    return count > voters->count / 2;
+}
+
+static bool differs_from_a_peer(const struct checker *checker)
+{
+    for (size_t i = 0; i < checker->peers->count; i++) {
+        const struct peer_hash *peer = &checker->peers->of[i];
+        if (peer->is_there && peer->hash != checker->own.hash) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* No write is taken under the alarm, so sound members soon have one revision. */
+static void check_alarmed(struct checker *checker)
+{
+    struct peer_hashes *peers = checker->peers;
+    for (size_t i = 0; i < peers->count; i++) {
+        struct peer_hash *peer = &peers->of[i];
+        peer->is_there &= peer->revision == checker->own.hash_revision &&
+                          peer->compact_revision == checker->own.compact_revision;
+    }
+    if (is_hash_of_majority(checker, checker->own.hash)) {
+        checker->is_sound = true;
+        if (checker->is_healed) {
+            disarm_equals(checker);
+        }
+    } else if (differs_from_a_peer(checker) && comparison_error(checker->server) == NULL) {
+        checker->is_healed = false;
+        comparison_request_check(checker->server);
+    }
+}
+
+static void check_replica(struct checker *checker)
+{
+    struct server *server = checker->server;
+    struct peer_hashes *peers = checker->peers;
+    for (size_t i = 0; i < peers->count; i++) {
+        peers->of[i].is_there &= peers->of[i].compact_revision == checker->own.compact_revision;
+    }
+    if (differs_from_a_peer(checker) && !is_hash_of_majority(checker, checker->own.hash) &&
+        comparison_error(server) == NULL) {
+        LOG_ERROR(&server->log,
+                  "data inconsistency detected on this read replica; requesting a comparison with "
+                  "the majority",
+                  log_i64("revision", checker->own.hash_revision),
+                  log_u64("hash", checker->own.hash));
+        comparison_request_check(server);
+    }
+}
+
+void checker_healed(struct checker *checker)
+{
+    if (checker != NULL) {
+        checker->is_healed = true;
+    }
+}
+
+static void tick(struct server *server)
+{
+    struct checker *checker = server->checker;
+    if (checker->step != CHECK_NONE || server->is_stopping || server__runs_as_replica(server)) {
+        return;
+    }
+    mono_ns now = loop_now(server->loop);
+    if (!alarms_any(server->machine->alarms, ALARM_CORRUPT)) {
+        checker->compared_at = now;
+        checker->is_sound = false;
+        return;
+    }
+    mono_ns pause = checker->is_healed ? HEALED_NS : ALARMED_NS;
+    if (now - checker->compared_at >= pause && (checker->is_healed || !checker->is_sound) &&
+        !server_is_fenced(server)) {
+        checker->compared_at = now;
+        ask(checker, CHECK_ALARMED, 0);
+    }
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void compare_compacted(struct checker *checker);
+
+static void on_peers(void *ctx)
+{
+    struct checker *checker = ctx;
+    enum check step = checker->step;
+    checker->step = CHECK_NONE;
+    if (step == CHECK_FIRST) {
+        ask(checker, CHECK_SECOND, 0);
+    } else if (step == CHECK_ALARMED) {
+        check_alarmed(checker);
+    } else if (step == CHECK_REPLICA) {
+        check_replica(checker);
+    } else if (step == CHECK_INITIAL) {
+        check_initial(checker);
+        checker->holds_clients = false;
+        server__kick(checker->server);
+    } else if (check_compacted(checker)) {
+        log_compacted(checker, checker->age + 1);
+    } else {
+        checker->age++;
+        compare_compacted(checker);
+    }
+}
+
+/* The next hash that a compaction has left; those of a lone member are not compared, only counted. */
+static void compare_compacted(struct checker *checker)
+{
+    struct server *server = checker->server;
+    const struct mvcc_hash_result *kept = compact_hashes_at(server->compact_hashes, checker->age);
+    while (kept != NULL && kept->hash_revision > checker->checked &&
+           machine_is_alone(server->machine)) {
+        kept = compact_hashes_at(server->compact_hashes, ++checker->age);
+    }
+    if (kept == NULL || kept->hash_revision <= checker->checked || !server->is_leader) {
+        log_compacted(checker, checker->age);
+        return;
+    }
+    ASSERT(checker->step == CHECK_NONE);
+    checker->step = CHECK_COMPACTED;
+    checker->own.hash = kept->hash;
+    checker->own.hash_revision = kept->hash_revision;
+    checker->own.compact_revision = kept->compact_revision;
+    peer_hashes_ask(checker->peers, kept->hash_revision, on_peers, checker);
+}
+
+static void on_hash(struct server_request *request)
+{
+    struct checker *checker = CONTAINER_OF(request, struct checker, request);
+    struct server *server = checker->server;
+    void *decoded = NULL;
+    if (server->is_stopping) {
+        return;
+    }
+    if (request->status != STATUS_OK ||
+        pb_decode(&checker->arena, &etcdserverpb__hash_kvresponse__descriptor, request->reply,
+                  &decoded, NULL) != ERR_OK) {
+        LOG_WARN(&server->log, "failed to check hash KV",
+                 log_error(status_row(request->status)->text));
+        checker->step = CHECK_NONE;
+        checker->holds_clients = false;
+    } else if (checker->step == CHECK_SECOND) {
+        check_periodic(checker, decoded);
+        checker->step = CHECK_NONE;
+    } else {
+        checker->own = *(const Etcdserverpb__HashKVResponse *)decoded;
+        arena_reset(&checker->arena);
+        /* 0: of the newest revision; at that of a compaction others may have kept an older hash. */
+        int64_t revision = checker->step == CHECK_ALARMED ? 0 : checker->own.hash_revision;
+        peer_hashes_ask(checker->peers, revision, on_peers, checker);
+        return;
+    }
+    arena_reset(&checker->arena);
+}
+
+static void on_periodic(struct timer *timer)
+{
+    struct checker *checker = CONTAINER_OF(timer, struct checker, periodic);
+    struct server *server = checker->server;
+    timer_start(server->loop, timer,
+                loop_now(server->loop) + (uint64_t)server->config->corrupt_check_time_ns);
+    if (server->is_leader && checker->step == CHECK_NONE) {
+        ask(checker, CHECK_FIRST, 0);
+    } else if (server__runs_as_replica(server) && checker->step == CHECK_NONE &&
+               !server_is_fenced(server)) {
+        ask(checker, CHECK_REPLICA, 0);
+    }
+}
+
+static void on_compacted(struct timer *timer)
+{
+    struct checker *checker = CONTAINER_OF(timer, struct checker, compacted);
+    struct server *server = checker->server;
+    mono_ns now = loop_now(server->loop);
+    if (server->is_leader && checker->step != CHECK_NONE) {
+        timer_start(server->loop, timer, now + BUSY_NS);
+        return;
+    }
+    timer_start(server->loop, timer, now + (uint64_t)server->config->compact_hash_check_time_ns);
+    if (server->is_leader) {
+        LOG_INFO(&server->log, "starting compact hash check",
+                 log_hex("local-member-id", server->machine->member_id),
+                 log_duration("timeout", config_request_timeout_ns(server->config)));
+        checker->age = 0;
+        compare_compacted(checker);
+    }
+}
+
+static void start(struct server *server)
+{
+    const struct config *config = server->config;
+    struct checker *checker = NEW(struct checker);
+    server->checker = checker;
+    checker->server = server;
+    checker->peers = peer_hashes_new(server);
+    arena_init(&checker->arena);
+    timer_init(&checker->periodic, on_periodic);
+    timer_init(&checker->compacted, on_compacted);
+    if (config->gates[CONFIG_GATE_INITIAL_CORRUPT_CHECK] && server->is_restarted) {
+        LOG_INFO(&server->log, "starting initial corruption check",
+                 log_hex("local-member-id", server->machine->member_id),
+                 log_duration("timeout", config_request_timeout_ns(config)));
+        checker->holds_clients = true;
+        ask(checker, CHECK_INITIAL, 0);
+    }
+    if (config->corrupt_check_time_ns > 0) {
+        LOG_INFO(&server->log, "enabled corruption checking",
+                 log_hex("local-member-id", server->machine->member_id),
+                 log_duration("interval", config->corrupt_check_time_ns));
+        timer_start(server->loop, &checker->periodic,
+                    loop_now(server->loop) + (uint64_t)config->corrupt_check_time_ns);
+    }
+    if (config->gates[CONFIG_GATE_COMPACT_HASH_CHECK]) {
+        timer_start(server->loop, &checker->compacted,
+                    loop_now(server->loop) + (uint64_t)config->compact_hash_check_time_ns);
+    }
+}
+
+bool checker_holds_clients(const struct checker *checker)
+{
+    return checker != NULL && checker->holds_clients;
+}
+
+static void stop(struct server *server)
+{
+    struct checker *checker = server->checker;
+    timer_stop(server->loop, &checker->periodic);
+    timer_stop(server->loop, &checker->compacted);
+    peer_hashes_cancel(checker->peers);
+}
+
+static void free_checker(struct server *server)
+{
+    struct checker *checker = server->checker;
+    if (checker != NULL) {
+        peer_hashes_free(&checker->peers);
+        arena_fini(&checker->arena);
+        mem_free(checker);
+        server->checker = NULL;
+    }
+}
+
+const struct duty checker_duty = {.start = start, .tick = tick, .stop = stop, .free = free_checker};

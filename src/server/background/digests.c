@@ -1,0 +1,189 @@
+#include "server/background/digests.h"
+
+#include "base/digest.h"
+#include "server/background/duties.h"
+
+/* This many entries are remembered, because a heartbeat can name one that is already applied. An older one is
+ * not compared, and a later heartbeat names another. */
+#define RECENT 4096
+
+struct recent_entry {
+    uint64_t digest;
+    int64_t revision;
+};
+
+struct digests {
+    struct server *server;
+    struct recent_entry recent[RECENT]; /* Entry i is at i % RECENT, for first <= i <= last. */
+    raft_index first;
+    raft_index last;
+    int64_t compact_revision;
+    raft_index compacted_at; /* The compact revision has not changed after this entry. */
+
+    struct state_hash result;
+    raft_index target; /* The hash at this entry has yet to begin; 0: none. */
+    struct job job;
+    struct mvcc_hash *running; /* The thread pool owns it; NULL: no job is in flight. */
+    bool is_obsolete;          /* Nobody wants the result of `running`. */
+    mono_ns began;
+};
+
+raft_index digests_last(const struct digests *digests)
+{
+    return digests->last;
+}
+
+static bool is_remembered(const struct digests *digests, raft_index index)
+{
+    return index >= digests->first && index <= digests->last && digests->last - index < RECENT;
+}
+
+bool digests_at(const struct digests *digests, raft_index index, uint64_t *out)
+{
+    if (!is_remembered(digests, index)) {
+        return false;
+    }
+    *out = digests->recent[index % RECENT].digest;
+    return true;
+}
+
+/* ---- the state hash -------------------------------------------------------------------------- */
+
+static void state_hash_run(struct job *job)
+{
+    mvcc_hash_run(CONTAINER_OF(job, struct digests, job)->running);
+}
+
+static void state_hash_done(struct job *job)
+{
+    struct digests *digests = CONTAINER_OF(job, struct digests, job);
+    struct server *server = digests->server;
+    struct mvcc_hash_result kv;
+    uint8_t fields[24];
+    mvcc_hash_end(&digests->running, &kv);
+    ASSERT(server->working > 0);
+    server->working--;
+    server__kick(server);
+    if (digests->is_obsolete) {
+        return;
+    }
+    put_le64(fields, kv.hash);
+    put_le64(fields + 8, (uint64_t)kv.hash_revision);
+    put_le64(fields + 16, (uint64_t)kv.compact_revision);
+    digests->result.status = STATE_HASH_DONE;
+    digests->result.hash = fnv1a64(fields, sizeof(fields)) | 1;
+    digests->result.took_ns = loop_now(server->loop) - digests->began;
+}
+
+static void begin_hash_if_due(struct digests *digests)
+{
+    struct server *server = digests->server;
+    raft_index index = digests->target;
+    if (index == 0 || index > digests->last || digests->running != NULL ||
+        server->machine->entry.is_on || server->is_stopping) {
+        return;
+    }
+    const struct recent_entry *entry = &digests->recent[index % RECENT];
+    digests->target = 0;
+    /* HashKV at an older revision depends on the current compact revision. */
+    if (!is_remembered(digests, index) || index < digests->compacted_at ||
+        mvcc_hash_begin(server->machine->mvcc, entry->revision, &digests->running) != ERR_OK) {
+        digests->result.status = STATE_HASH_MISSED;
+        return;
+    }
+    digests->result.digest = entry->digest;
+    digests->is_obsolete = false;
+    digests->began = loop_now(server->loop);
+    digests->job = (struct job){.run = state_hash_run, .done = state_hash_done};
+    server->working++;
+    executor_submit(env_pool(server->options.env, POOL_HASH), &digests->job);
+}
+
+void digests_hash_at(struct digests *digests, raft_index index)
+{
+    ASSERT(index > 0);
+    digests->result = (struct state_hash){.status = STATE_HASH_PENDING};
+    digests->target = index;
+    digests->is_obsolete = true;
+    server__kick(digests->server);
+}
+
+const struct state_hash *digests_state_hash(const struct digests *digests)
+{
+    return &digests->result;
+}
+
+/* ---- digests --------------------------------------------------------------------------------- */
+
+void digests_applied(struct digests *digests)
+{
+    const struct machine *machine = digests->server->machine;
+    raft_index index = machine->applied;
+    ASSERT(index >= digests->last);
+    /* After a start, or with another member's database, the database may contain later entries
+     * already. Its digest and revision are those of the last of them. */
+    bool is_repeated = index < backend_consistent_index(machine->backend);
+    if (index > digests->last + 1 || is_repeated) {
+        digests->first = index + is_repeated;
+    }
+    digests->last = index;
+    if (is_repeated) {
+        return;
+    }
+    digests->recent[index % RECENT] = (struct recent_entry){
+        .digest = backend_digest(machine->backend).sum,
+        .revision = mvcc_revision(machine->mvcc),
+    };
+    if (digests->compact_revision != mvcc_compact_revision(machine->mvcc)) {
+        digests->compact_revision = mvcc_compact_revision(machine->mvcc);
+        digests->compacted_at = index;
+    }
+    begin_hash_if_due(digests);
+}
+
+void digests_rebase(struct digests *digests, uint64_t digest)
+{
+    ASSERT(digests->result.status == STATE_HASH_DONE);
+    uint64_t offset = digest - digests->result.digest;
+    backend_correct_digest(digests->server->machine->backend, offset);
+    digests->result.digest = digest;
+    for (size_t i = 0; i < RECENT; i++) {
+        digests->recent[i].digest += offset;
+    }
+}
+
+void digests_forget(struct digests *digests)
+{
+    digests->result = (struct state_hash){.status = STATE_HASH_NONE};
+    digests->target = 0;
+    digests->is_obsolete = true;
+    digests->first = digests->server->machine->applied;
+    digests_applied(digests);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void digests_turn(struct server *server)
+{
+    struct digests *digests = server->digests;
+    if (digests->last != server->machine->applied && !server->machine->entry.is_on) {
+        digests_applied(digests); /* The member has started from a snapshot. */
+    }
+    begin_hash_if_due(digests);
+}
+
+static void digests_load(struct server *server)
+{
+    server->digests = NEW(struct digests);
+    server->digests->server = server;
+    server->digests->first = 1;
+}
+
+static void digests_free(struct server *server)
+{
+    ASSERT(server->digests == NULL || server->digests->running == NULL);
+    mem_free(server->digests);
+    server->digests = NULL;
+}
+
+const struct duty digests_duty = {.load = digests_load, .turn = digests_turn, .free = digests_free};

@@ -1,0 +1,188 @@
+#include "server/background/divergence.h"
+
+#include "base/planted.h"
+#include "server/background/duties.h"
+#include "server/background/guard.h"
+
+#include <inttypes.h>
+
+/* A contradicted leader gets no vote for this many election timeouts, in which the others can elect another. The
+ * limit matters for a deposed leader, whose old entries can conflict without any fault. */
+#define OPPOSITION_TIMEOUTS 5
+
+/* A leader whose history is in question. */
+struct rival {
+    raft_id id;
+    raft_term term;
+    bool is_contradicted; /* Otherwise only its log seems too short. */
+    raft_index commit;    /* This was the own commit index before the first request. */
+    uint64_t context;     /* It identifies the read index requests to this leader. */
+    mono_ns asked_at;
+    mono_ns until;
+};
+
+struct divergence {
+    struct rival rivals[RAFT_MEMBERS_MAX];
+    size_t count;
+};
+
+static struct rival *find_rival(const struct server *server, raft_id id)
+{
+    struct divergence *divergence = server->divergence;
+    for (size_t i = 0; i < divergence->count; i++) {
+        if (divergence->rivals[i].id == id) {
+            return &divergence->rivals[i];
+        }
+    }
+    return NULL;
+}
+
+/* The request bypasses Raft, which may follow another leader or none by now. */
+static void request_read_index(struct server *server, struct rival *rival)
+{
+    uint8_t context[8];
+    put_be64(context, rival->context);
+    struct raft_entry entry = {.payload = raft_payload_copy(slice_of(context, sizeof(context)))};
+    const struct raft_message request = {.type = RAFT_MSG_READ_INDEX,
+                                         .from = server->machine->member_id,
+                                         .to = rival->id,
+                                         .entries = &entry,
+                                         .entry_count = 1};
+    peers_send(server->peers, &request, 1);
+    raft_payload_unref(&entry.payload);
+    rival->asked_at = loop_now(server->loop);
+}
+
+static void question(struct server *server, raft_id id, raft_term term, bool is_contradicted)
+{
+    struct divergence *divergence = server->divergence;
+    struct rival *rival = find_rival(server, id);
+    struct raft_status raft;
+    if (rival == NULL && divergence->count == ARRAY_LEN(divergence->rivals)) {
+        return;
+    }
+    rival = rival != NULL ? rival : &divergence->rivals[divergence->count++];
+    raft_status(node_raft(server->node), &raft);
+    *rival = (struct rival){
+        .id = id,
+        .term = term,
+        .is_contradicted = is_contradicted,
+        .commit = raft.hard_state.commit,
+        .context = id_generator_next(&server->ids),
+        .until = loop_now(server->loop) + OPPOSITION_TIMEOUTS * server__election_ns(server),
+    };
+    request_read_index(server, rival);
+}
+
+static void stop_contradicted(struct server *server, raft_id leader, raft_term term)
+{
+    struct errbuf evidence;
+    errf(&evidence, ERR_OK,
+         "leader %" PRIx64 " of term %" PRIu64 " has committed different entries than this member",
+         leader, term);
+    guard_stop_diverged(server, leader, term, evidence.text);
+}
+
+void divergence_on_conflict(struct server *server, const struct raft_message *message)
+{
+    if (PLANTED(any_leader_is_right)) {
+        stop_contradicted(server, message->from, message->term);
+        return;
+    }
+    LOG_WARN(&server->log,
+             "a leader contradicts entries that this member has committed; ignoring it unless a "
+             "majority confirms it",
+             log_hex("leader-id", message->from), log_u64("term", message->term));
+    question(server, message->from, message->term, true);
+}
+
+void divergence_suspect(struct server *server, raft_id leader)
+{
+    if (find_rival(server, leader) == NULL) {
+        question(server, leader, raft_current_term(node_raft(server->node)), false);
+    }
+}
+
+bool divergence_rejects_read_index(struct server *server, raft_id leader, raft_index index,
+                                   raft_index commit)
+{
+    struct peer_program program;
+    struct errbuf evidence;
+    if (index >= commit || PLANTED(fork_serves)) {
+        return false;
+    }
+    errf(&evidence, ERR_OK,
+         "leader %" PRIx64 " has committed entries up to %" PRIu64
+         ", and this member up to %" PRIu64,
+         leader, index, commit);
+    /* Compatibility: an upstream leader that is the only voter responds before its first commit. */
+    if (peers_program(server->peers, leader, &program) && program.is_etcdc) {
+        guard_stop_diverged(server, leader, raft_current_term(node_raft(server->node)),
+                            evidence.text);
+    } else {
+        LOG_WARN(&server->log, "ignored a read index that is older than this member's data",
+                 log_error(evidence.text));
+    }
+    return true;
+}
+
+static bool is_response_to(const struct rival *rival, const struct raft_message *message)
+{
+    if (message->type != RAFT_MSG_READ_INDEX_RESP || message->entry_count != 1) {
+        return false;
+    }
+    struct slice context = raft_payload_slice(message->entries[0].payload);
+    return context.len == 8 && get_be64(context.data) == rival->context;
+}
+
+bool divergence_intercepts(struct server *server, const struct raft_message *message)
+{
+    struct rival *rival = find_rival(server, message->from);
+    if (rival == NULL) {
+        return false;
+    }
+    if (is_response_to(rival, message)) {
+        if (rival->is_contradicted && message->term == rival->term) {
+            stop_contradicted(server, rival->id, rival->term);
+        } else {
+            (void)divergence_rejects_read_index(server, rival->id, message->index, rival->commit);
+        }
+        return true;
+    }
+    if (message->type == RAFT_MSG_VOTE || message->type == RAFT_MSG_PRE_VOTE) {
+        return rival->is_contradicted;
+    }
+    /* Its responses still pass, so that this member can lead it. */
+    bool is_leading = message->type == RAFT_MSG_APP || message->type == RAFT_MSG_HEARTBEAT ||
+                      message->type == RAFT_MSG_SNAP || message->type == RAFT_MSG_TIMEOUT_NOW ||
+                      message->type == RAFT_MSG_READ_INDEX_RESP;
+    return rival->is_contradicted && is_leading && message->term == rival->term;
+}
+
+static void divergence_tick(struct server *server)
+{
+    struct divergence *divergence = server->divergence;
+    mono_ns now = loop_now(server->loop);
+    for (size_t i = divergence->count; i-- > 0;) {
+        struct rival *rival = &divergence->rivals[i];
+        if (now >= rival->until) {
+            *rival = divergence->rivals[--divergence->count];
+        } else if (now - rival->asked_at >= SERVER_READ_RETRY_NS) {
+            request_read_index(server, rival);
+        }
+    }
+}
+
+static void divergence_load(struct server *server)
+{
+    server->divergence = NEW(struct divergence);
+}
+
+static void divergence_free(struct server *server)
+{
+    mem_free(server->divergence);
+    server->divergence = NULL;
+}
+
+const struct duty divergence_duty = {
+    .load = divergence_load, .tick = divergence_tick, .free = divergence_free};

@@ -1,0 +1,165 @@
+/* Removing what a compaction has left behind: its rows go in steps, some in each turn of the loop.
+ * Clients that have asked for a physical compaction are answered when the rows are gone and the
+ * database has committed that.
+ *
+ * The removal keeps pace with the writes (state/mvcc/mvcc_compact.c): while it lags it gets more of each
+ * turn, and if that is not enough, applying pauses for some turns. */
+#include "server/background/duties.h"
+
+#include "base/knob.h"
+
+/* Steps of a compaction in one turn: some 0.3 ms, and no more begin when the turn is that old. */
+#define COMPACT_STEPS 6
+#define COMPACT_NS (400 * NS_PER_US)
+#define COMPACT_STEPS_LAGGING 64 /* while there is debt; COMPACT_NS still holds */
+/* Rows of debt at which applying pauses: more than the entries of one turn add. */
+#define DEBT_PAUSE KNOB(compaction_debt, 4096)
+
+/* Changes of past transactions that a turn lets go of: some 0.1 ms. */
+#define TIDY_ROWS 4096
+
+struct history {
+    struct server *server;
+    struct timer timer;  /* the next steps */
+    mono_ns began;       /* when the compaction under way began to remove rows */
+    bool waits_for_hash; /* as the timer last found */
+    size_t commits; /* under way, which physical compactions wait for; server->working has them */
+};
+
+/* Several steps a turn, as long as there is time. */
+static int compact_steps(struct server *server)
+{
+    int wait_ms = 0;
+    for (unsigned i = 0; i < COMPACT_STEPS_LAGGING && wait_ms == 0; i++) {
+        if ((i > 0 && loop_turn_ns(server->loop) >= COMPACT_NS) ||
+            (i >= COMPACT_STEPS && mvcc_compact_debt(server->machine->mvcc) == 0)) {
+            break;
+        }
+        wait_ms = mvcc_compact_step(server->machine->mvcc);
+    }
+    return wait_ms;
+}
+
+/* A large entry, or the search for its watchers, spans turns. Both end without further entries. */
+static bool is_store_busy(struct server *server)
+{
+    return server->machine->entry.is_on || watch_hub_is_looking(server_watch_hub(server));
+}
+
+static void on_timer(struct timer *timer)
+{
+    struct history *history = CONTAINER_OF(timer, struct history, timer);
+    struct server *server = history->server;
+    bool is_busy = is_store_busy(server);
+    if (!is_busy) {
+        history->waits_for_hash = !compact_hashes_begin(server->compact_hashes);
+    }
+    if (is_busy || history->waits_for_hash) {
+        timer_start(server->loop, timer, loop_now(server->loop) + NS_PER_MS);
+        return;
+    }
+    mono_ns begun = env_now_mono(server->options.env);
+    int wait_ms = compact_steps(server);
+    server_metrics_compact_steps(server->metrics, begun);
+    if (wait_ms >= 0 && !server->is_stopping) {
+        timer_start(server->loop, timer, loop_now(server->loop) + (uint64_t)wait_ms * NS_PER_MS);
+    }
+}
+
+void server__compact_soon(struct server *server)
+{
+    struct history *history = server->history;
+    if (!server->is_stopping && !timer_running(&history->timer)) {
+        history->began = loop_now(server->loop);
+        timer_start(server->loop, &history->timer, loop_now(server->loop));
+    }
+}
+
+/* What the next steps can pay off. */
+static uint64_t payable_debt(const struct server *server)
+{
+    const struct history *history = server->history;
+    bool is_stepping = timer_running(&history->timer) && !history->waits_for_hash;
+    return is_stepping ? mvcc_compact_debt(server->machine->mvcc) : 0;
+}
+
+bool server__compaction_lags(const struct server *server)
+{
+    return payable_debt(server) >= DEBT_PAUSE;
+}
+
+static void compaction_committed(void *ctx)
+{
+    struct server *server = ctx;
+    ASSERT(server->working > 0);
+    ASSERT(server->history->commits > 0);
+    server->working--;
+    server->history->commits--;
+    LIST_FOR_EACH (&server->requests[REQUEST_REMOVING], link) {
+        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
+        const Etcdserverpb__CompactionRequest *message = request->message;
+        if (mvcc_is_compacted(server->machine->mvcc, message->revision)) {
+            server__finish(server, request, STATUS_OK);
+        }
+    }
+}
+
+void server__compacted(void *ctx, int64_t revision)
+{
+    struct server *server = ctx;
+    struct backend_stats stats;
+    backend_stats(server->machine->backend, &stats);
+    LOG_INFO(&server->log, "finished scheduled compaction", log_i64("compact-revision", revision),
+             log_duration("took", (int64_t)(loop_now(server->loop) - server->history->began)),
+             log_u64("current-db-size-bytes", stats.size),
+             log_u64("current-db-size-in-use-bytes", stats.size_in_use));
+    server_metrics_compacted(server->metrics);
+    if (!list_empty(&server->requests[REQUEST_REMOVING])) {
+        server->working++;
+        server->history->commits++;
+        backend_force_commit(server->machine->backend, compaction_committed, server);
+    }
+}
+
+void server__compact_give_up(struct server *server)
+{
+    ASSERT(server->working >= server->history->commits);
+    server->working -= server->history->commits;
+    server->history->commits = 0;
+}
+
+static void turn(struct server *server)
+{
+    if (payable_debt(server) > 0 && !is_store_busy(server)) {
+        timer_start(server->loop, &server->history->timer, loop_now(server->loop));
+    }
+    if (mvcc_tidy(server->machine->mvcc, TIDY_ROWS)) {
+        server__kick(server);
+    }
+}
+
+static void load(struct server *server)
+{
+    server->history = NEW(struct history);
+    server->history->server = server;
+    timer_init(&server->history->timer, on_timer);
+}
+
+static void stop(struct server *server)
+{
+    timer_stop(server->loop, &server->history->timer);
+}
+
+static void free_history(struct server *server)
+{
+    mem_free(server->history);
+    server->history = NULL;
+}
+
+const struct duty history_duty = {
+    .load = load,
+    .start = server__compact_soon, /* one that was under way at the last stop goes on */
+    .turn = turn,
+    .stop = stop,
+    .free = free_history,
+};

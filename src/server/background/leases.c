@@ -1,0 +1,529 @@
+/* The leader's duties towards leases: to let them run out, to keep what is left of them in the
+ * log, and to answer who renews them or asks for their time.
+ *
+ * When this member is the primary. Leading is not enough: an entry of its own term must have been
+ * applied. Then every grant and revoke that any earlier leader acknowledged is applied here, too,
+ * and no client hears that a lease is unknown which somebody was granted; and what an earlier
+ * leader let run out is gone before this one gives leases their time again.
+ *
+ * When it is sure. A process that was stopped for a while may lead no more and not know it. When
+ * the clock of ticks shows a gap of more than DOUBT_TICKS, nothing runs out and nobody is answered
+ * until a read index has confirmed that this member leads (etcd issue 15247).
+ *
+ * The turn that notices such a gap lets nothing run out either: a wait that the stop has broken off
+ * returns without what lies in the sockets, and a renewal in there was sent in time.
+ *
+ * What it proposes, it proposes as the leader of this term (node_propose_leading): a revoke that
+ * comes too late is dropped, never forwarded to a leader that has given the lease more time.
+ *
+ * A renewal touches neither log nor disk, with one exception: of a lease that has a checkpoint the
+ * first renewal clears it, through the log, before it is answered (lease.h, LEASE_CLEAR). That is
+ * one entry for each checkpoint, and leases that are renewed within LEASE_CHECKPOINT_S have none.
+ *
+ * A member that does not lead asks the leader (server/request/lease_forward.c). */
+#include "server/background/duties.h"
+
+#include "base/failpoint.h"
+#include "base/knob.h"
+#include "base/planted.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
+
+/* Leases, and keys of theirs, that are let run out at a time. With a million others in memory each
+ * costs 3 to 4 us to name, to propose and to take away: below a millisecond. */
+#define WINDOW 256
+/* While earlier revokes wait for the network or the disk, further slices follow at this pace per
+ * lease or key. Expiry then takes up to half of the event loop, whatever the round trip is. */
+#define PACE_NS (8 * NS_PER_US)
+/* Leases and keys in flight at which expiry waits: the pace fills it in a round trip of 500 ms. */
+#define IN_FLIGHT_MAX 65536
+/* Compatibility: etcd's bound for the checkpoints of one entry. */
+#define CHECKPOINTS_MAX 1000
+/* Ticks that may be missed before this member doubts that it leads; etcd's number. */
+#define DOUBT_TICKS 3
+
+struct lease_desk {
+    struct server *server;
+    struct timer timer;   /* wakes the loop for the next thing due */
+    uint64_t term;        /* raft's term in which we are primary */
+    uint64_t ticked;      /* time of the last tick */
+    bool is_sure;         /* nothing makes us doubt that we lead */
+    bool was_stopped;     /* noticed in this turn */
+    uint64_t looked;      /* lessor_changes() when the waiting were last looked at */
+    raft_index looked_at; /* the last applied entry then */
+    bool was_ready;       /* is_ready() then */
+    mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
+
+    struct read_attempts doubt; /* whose response confirms that this member still leads */
+};
+
+static bool is_ready(const struct lease_desk *desk)
+{
+    return (desk->is_sure || PLANTED(zombie_revoke)) &&
+           lessor_is_primary(desk->server->machine->lessor);
+}
+
+/* Compatibility: no lease may expire within one and a half election timeouts. */
+static int64_t ttl_min_s(const struct config *config)
+{
+    uint64_t ms = 3 * config->election_ticks / 2 * config->heartbeat_ms;
+    return (int64_t)((ms + 999) / 1000);
+}
+
+/* ---- leading --------------------------------------------------------------------------------- */
+
+bool lease_desk_read_index(struct lease_desk *desk, struct slice context)
+{
+    if (!read_attempts_match(&desk->doubt, context)) {
+        return false;
+    }
+    desk->doubt.count = 0;
+    desk->is_sure = true;
+    return true;
+}
+
+static void leader_changed(struct server *server)
+{
+    struct lease_desk *desk = server->leases;
+    if (!server->is_leader) {
+        lessor_demote(server->machine->lessor);
+        desk->is_sure = false;
+        desk->doubt.count = 0;
+    }
+}
+
+static void lead(struct lease_desk *desk)
+{
+    struct server *server = desk->server;
+    uint64_t term = raft_current_term(node_raft(server->node));
+    bool leads = server->is_leader && server->machine->applied_term == term;
+    if (!leads || (lessor_is_primary(server->machine->lessor) && desk->term == term)) {
+        return;
+    }
+    desk->term = term;
+    desk->is_sure = true;
+    desk->doubt.count = 0;
+    lessor_demote(server->machine->lessor);
+    lessor_set_ttl_min(server->machine->lessor, ttl_min_s(server->config));
+    lessor_promote(server->machine->lessor,
+                   server->config->election_ticks * server->config->heartbeat_ms * NS_PER_MS);
+}
+
+static void wait_on(struct server *server, struct server_request *request)
+{
+    if (request->is_forwarded && !server->is_leader) {
+        server__finish(server, request, STATUS_NOT_LEADER);
+    } else {
+        server__ask_leader(server, request);
+    }
+}
+
+static void look_after_waiting(struct lease_desk *desk)
+{
+    struct server *server = desk->server;
+    mono_ns now = loop_now(server->loop);
+    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    LIST_FOR_EACH (&server->requests[REQUEST_WAITING], link) {
+        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
+        if (now - request->started >= patience) {
+            server__finish(server, request,
+                           server->leader == RAFT_NONE ? STATUS_NO_LEADER : STATUS_TIMEOUT);
+        } else {
+            wait_on(server, request);
+        }
+    }
+}
+
+static void tick(struct server *server)
+{
+    struct lease_desk *desk = server->leases;
+    uint64_t now = loop_now(server->loop);
+    uint64_t gap = DOUBT_TICKS * server->config->heartbeat_ms * NS_PER_MS;
+    desk->was_stopped = now - desk->ticked > gap;
+    if (lessor_is_primary(server->machine->lessor)) {
+        if (desk->was_stopped) {
+            desk->is_sure = false;
+            desk->doubt.count = 0; /* a confirmation requested before the gap proves nothing */
+        }
+        bool is_asked = desk->doubt.count > 0 && now - desk->doubt.sent_at < SERVER_READ_RETRY_NS;
+        if (!desk->is_sure && !is_asked) {
+            server__ask_read_index(server, &desk->doubt);
+        }
+    }
+    desk->ticked = now;
+    look_after_waiting(desk);
+}
+
+/* ---- proposing ------------------------------------------------------------------------------- */
+
+static void propose(struct lease_desk *desk, enum request_kind kind, const void *message)
+{
+    struct raft_payload *payload = server__encode_own(desk->server, kind, message);
+    if (PLANTED(zombie_revoke)) {
+        node_propose(desk->server->node, payload, false);
+    } else {
+        node_propose_leading(desk->server->node, payload, desk->term);
+    }
+    raft_payload_unref(&payload);
+}
+
+static void propose_checkpoints(struct lease_desk *desk, const struct lease_left *left,
+                                size_t count)
+{
+    Etcdserverpb__LeaseCheckpoint *all = mem_array(count, sizeof(*all));
+    Etcdserverpb__LeaseCheckpoint **each = mem_array(count, sizeof(*each));
+    Etcdserverpb__LeaseCheckpointRequest request = ETCDSERVERPB__LEASE_CHECKPOINT_REQUEST__INIT;
+    for (size_t i = 0; i < count; i++) {
+        etcdserverpb__lease_checkpoint__init(&all[i]);
+        all[i].id = left[i].id;
+        all[i].remaining_ttl = left[i].left;
+        each[i] = &all[i];
+    }
+    request.checkpoints = each;
+    request.n_checkpoints = count;
+    propose(desk, REQUEST_LEASE_CHECKPOINT, &request);
+    mem_free(each);
+    mem_free(all);
+}
+
+/* Only the leader's gate matters: every member stores the checkpoints that it finds in the log, and
+ * a leader without the gate still resets them at a renewal. */
+static bool makes_checkpoints(const struct server *server)
+{
+    return server->config->gates[CONFIG_GATE_LEASE_CHECKPOINT] || machine_is_alone(server->machine);
+}
+
+/* Takes one slice of expired leases although WINDOW is full. Returns how many. */
+static size_t expire_beyond_window(struct lease_desk *desk, lease_id ids[WINDOW])
+{
+    struct lessor *lessor = desk->server->machine->lessor;
+    uint64_t work_max = lessor_ending_work(lessor) + WINDOW;
+    size_t count = 0;
+    while (lessor_expire(lessor, IN_FLIGHT_MAX, &ids[count], 1) == 1) {
+        count++;
+        if (count == WINDOW || lessor_ending_work(lessor) >= work_max ||
+            !server__has_time(desk->server)) {
+            break;
+        }
+    }
+    return count;
+}
+
+/* Returns how many. */
+static size_t let_run_out(struct lease_desk *desk)
+{
+    struct server *server = desk->server;
+    struct lessor *lessor = server->machine->lessor;
+    mono_ns now = loop_now(server->loop);
+    uint64_t work_before = lessor_ending_work(lessor);
+    lease_id ids[WINDOW];
+    size_t count = lessor_expire(lessor, KNOB(expiry_window, WINDOW), ids, ARRAY_LEN(ids));
+    /* If applying is the bottleneck, more revokes would only delay the writes of clients. */
+    if (count == 0 && now >= desk->paced_until && !server__is_applying(server) &&
+        !PLANTED(expiry_per_round_trip)) {
+        count = expire_beyond_window(desk, ids);
+    }
+    if (count > 0) {
+        desk->paced_until = now + (lessor_ending_work(lessor) - work_before) * PACE_NS;
+    }
+    for (size_t i = 0; i < count; i++) {
+        Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+        request.id = ids[i];
+        propose(desk, REQUEST_LEASE_REVOKE, &request);
+    }
+    return count;
+}
+
+static void keep_what_is_left(struct lease_desk *desk)
+{
+    struct lease_left left[CHECKPOINTS_MAX];
+    struct lessor *lessor = desk->server->machine->lessor;
+    size_t due = lessor_checkpoints(lessor, left, ARRAY_LEN(left));
+    size_t count = 0;
+    for (size_t i = 0; i < due && makes_checkpoints(desk->server); i++) {
+        if (lessor_checkpoint_begin(lessor, left[i].id)) {
+            left[count++] = left[i];
+        }
+    }
+    if (count > 0) {
+        propose_checkpoints(desk, left, count);
+    }
+}
+
+/* After the turn's renewals, so that those that came in time count.
+ *
+ * One slice of what is due, and the timer for the next. What the window holds up goes on when
+ * revokes have been applied, when the pace allows it, or when one that got lost is due again. */
+static void turn_late(struct server *server)
+{
+    struct lease_desk *desk = server->leases;
+    struct lessor *lessor = server->machine->lessor;
+    uint64_t now = loop_now(server->loop);
+    if (!is_ready(desk) || server->is_stopping) {
+        timer_stop(server->loop, &desk->timer);
+        return;
+    }
+    if (desk->was_stopped && !PLANTED(zombie_revoke)) {
+        desk->was_stopped = false;
+        timer_start(server->loop, &desk->timer, now);
+        return;
+    }
+    bool is_held_up = false;
+    if (lessor_due(lessor) <= now) {
+        lessor_step(lessor);
+        is_held_up = let_run_out(desk) == 0 && lessor_ending(lessor) > 0;
+        keep_what_is_left(desk);
+    }
+    uint64_t due = lessor_due(lessor);
+    if (due <= now && is_held_up) {
+        due = desk->paced_until > now ? desk->paced_until : now + LEASE_RETRY_S * NS_PER_SEC;
+    }
+    if (due == UINT64_MAX) {
+        timer_stop(server->loop, &desk->timer);
+    } else if (!timer_running(&desk->timer) || desk->timer.deadline != due) {
+        timer_start(server->loop, &desk->timer, due);
+    }
+}
+
+/* ---- answering ------------------------------------------------------------------------------- */
+
+void lease_desk_complete_grant(struct lease_desk *desk, struct server_request *request)
+{
+    enum { GRANT_TTL = 1, GRANT_ID = 2 };
+    const Etcdserverpb__LeaseGrantRequest *asked = request->message;
+    int64_t ttl_min = ttl_min_s(desk->server->config);
+    if (asked->id != 0 && asked->ttl >= ttl_min) {
+        return;
+    }
+    Etcdserverpb__LeaseGrantRequest *chosen = arena_dup(request->arena, asked, sizeof(*asked));
+    chosen->ttl = asked->ttl < ttl_min ? ttl_min : asked->ttl;
+    while (chosen->id == 0) {
+        chosen->id = (int64_t)(id_generator_next(&desk->server->ids) & INT64_MAX);
+    }
+    /* The last field of a number is the one that counts. */
+    size_t len = request->encoded.len;
+    len += chosen->ttl == asked->ttl ? 0 : pbwire_uint_size(GRANT_TTL, (uint64_t)chosen->ttl);
+    len += chosen->id == asked->id ? 0 : pbwire_uint_size(GRANT_ID, (uint64_t)chosen->id);
+    uint8_t *encoded = arena_alloc(request->arena, len);
+    if (request->encoded.len > 0) {
+        memcpy(encoded, request->encoded.data, request->encoded.len);
+    }
+    uint8_t *end = encoded + request->encoded.len;
+    if (chosen->ttl != asked->ttl) {
+        end = pbwire_put_uint(end, GRANT_TTL, (uint64_t)chosen->ttl);
+    }
+    if (chosen->id != asked->id) {
+        end = pbwire_put_uint(end, GRANT_ID, (uint64_t)chosen->id);
+    }
+    ASSERT(end == encoded + len);
+    request->message = chosen;
+    request->encoded = slice_of(encoded, len);
+}
+
+void server__reply_lease_time(struct server *server, struct server_request *request,
+                              struct slice fields)
+{
+    const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
+    struct buf out = {0};
+    struct reply_header header = apply_header(server->machine->apply);
+    reply_put_header(&out, 1, &header);
+    reply_put_uint(&out, 2, (uint64_t)message->id);
+    buf_append_slice(&out, fields);
+    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
+    buf_fini(&out);
+    server__finish(server, request, STATUS_OK);
+}
+
+void server__reply_renewed(struct server *server, struct server_request *request, int64_t ttl)
+{
+    const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
+    uint8_t bytes[96];
+    struct buf out = {.data = bytes, .cap = sizeof(bytes)}; /* six numbers: never grows */
+    struct reply_header header = apply_header(server->machine->apply);
+    header.revision = (int64_t)request->index;
+    reply_put_header(&out, 1, &header);
+    reply_put_uint(&out, 2, (uint64_t)message->id);
+    reply_put_uint(&out, 3, (uint64_t)ttl);
+    ASSERT(out.data == bytes);
+    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
+    server__finish(server, request, STATUS_OK);
+}
+
+/* Answers that the lease is not there. A member that has forwarded the question is told by the
+ * status, a client by the reply. */
+void server__reply_no_lease(struct server *server, struct server_request *request)
+{
+    if (request->is_forwarded) {
+        server__finish(server, request, STATUS_LEASE_NOT_FOUND);
+    } else if (request->kind == REQUEST_LEASE_RENEW) {
+        server__reply_renewed(server, request, 0);
+    } else {
+        struct buf fields = {0};
+        reply_put_uint(&fields, 3, (uint64_t)-1);
+        server__reply_lease_time(server, request, buf_slice(&fields));
+        buf_fini(&fields);
+    }
+}
+
+/* Another member may have told its client of a grant that this one has not applied yet. A lease that is
+ * known needs no such wait. */
+static bool may_come(struct server *server, struct server_request *request)
+{
+    if (request->committed == 0) {
+        struct raft_status status;
+        raft_status(node_raft(server->node), &status);
+        request->committed = status.hard_state.commit;
+    }
+    return server->machine->applied < request->committed;
+}
+
+/* False: it waits on. */
+static bool try_renew(struct lease_desk *desk, struct server_request *request)
+{
+    struct server *server = desk->server;
+    const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
+    int64_t ttl = 0;
+    FAILPOINT(beforeCheckpointInLeaseRenew);
+    switch (lessor_renew(server->machine->lessor, message->id, &ttl)) {
+    case LEASE_UNKNOWN:
+        if (may_come(server, request)) {
+            return false;
+        }
+        server__reply_no_lease(server, request);
+        return true;
+    case LEASE_RENEWED:
+        server__reply_renewed(server, request, ttl);
+        return true;
+    case LEASE_CLEAR:
+        propose_checkpoints(desk, &(struct lease_left){.id = message->id}, 1);
+        return false;
+    case LEASE_CLEARING:
+    case LEASE_ENDING:
+        return false;
+    }
+    UNREACHABLE();
+}
+
+static void answer_time(struct lease_desk *desk, struct server_request *request)
+{
+    struct server *server = desk->server;
+    const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
+    struct lease_info info;
+    if (!lessor_get(server->machine->lessor, message->id, &info)) {
+        server__reply_no_lease(server, request);
+        return;
+    }
+    if (message->keys) {
+        server__lease_keys(server, request);
+        return;
+    }
+    struct buf fields = {0};
+    reply_put_uint(&fields, 3, (uint64_t)lessor_remaining_s(server->machine->lessor, &info));
+    reply_put_uint(&fields, 4, (uint64_t)info.ttl);
+    server__reply_lease_time(server, request, buf_slice(&fields));
+    buf_fini(&fields);
+}
+
+static bool try_answer(struct lease_desk *desk, struct server_request *request)
+{
+    if (!is_ready(desk)) {
+        return false;
+    }
+    if (request->kind == REQUEST_LEASE_RENEW) {
+        return try_renew(desk, request);
+    }
+    answer_time(desk, request);
+    return true;
+}
+
+void lease_desk_run(struct lease_desk *desk, struct server_request *request)
+{
+    /* Compatibility: a renewal's header is taken before it is done, so that a lease revoked at
+     * revision 3 is not said to live at 4. */
+    request->index = (uint64_t)mvcc_revision(desk->server->machine->mvcc);
+    if (!try_answer(desk, request)) {
+        server__move(desk->server, request, REQUEST_WAITING);
+        wait_on(desk->server, request);
+    }
+}
+
+/* ---- turns ----------------------------------------------------------------------------------- */
+
+static void turn_begin(struct server *server)
+{
+    uint64_t now = loop_now(server->loop);
+    if (PLANTED(wall_clock_leases)) {
+        /* In the simulator both clocks begin together, this much apart. */
+        now = (uint64_t)env_now_wall(server->options.env) - 1599999999 * NS_PER_SEC;
+    }
+    lessor_advance(server->machine->lessor, now);
+}
+
+/* Goes on with requests that have waited for this member to be ready, for a revoke or for a
+ * checkpoint. */
+static void look_at_waiting(struct lease_desk *desk)
+{
+    uint64_t changes = lessor_changes(desk->server->machine->lessor);
+    raft_index applied = desk->server->machine->applied;
+    bool has_changed =
+        changes != desk->looked || applied != desk->looked_at || is_ready(desk) != desk->was_ready;
+    desk->looked = changes;
+    desk->looked_at = applied;
+    desk->was_ready = is_ready(desk);
+    if (!has_changed) {
+        return;
+    }
+    LIST_FOR_EACH (&desk->server->requests[REQUEST_WAITING], link) {
+        (void)try_answer(desk, CONTAINER_OF(link, struct server_request, link));
+    }
+}
+
+static void turn(struct server *server)
+{
+    lead(server->leases);
+    if (!list_empty(&server->requests[REQUEST_WAITING])) {
+        look_at_waiting(server->leases);
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------- */
+
+static void woken(struct timer *timer)
+{
+    UNUSED(timer); /* the turn does it */
+}
+
+static void load(struct server *server)
+{
+    struct lease_desk *desk = NEW(struct lease_desk);
+    desk->server = server;
+    desk->ticked = loop_now(server->loop);
+    timer_init(&desk->timer, woken);
+    server->leases = desk;
+}
+
+static void stop(struct server *server)
+{
+    timer_stop(server->loop, &server->leases->timer);
+    server__finish_all(server, REQUEST_WAITING, STATUS_STOPPED);
+}
+
+static void free_desk(struct server *server)
+{
+    if (server->leases != NULL) {
+        timer_stop(server->loop, &server->leases->timer);
+        mem_free(server->leases);
+        server->leases = NULL;
+    }
+}
+
+const struct duty lease_duty = {
+    .load = load,
+    .turn_begin = turn_begin,
+    .turn = turn,
+    .turn_late = turn_late,
+    .tick = tick,
+    .leader_changed = leader_changed,
+    .stop = stop,
+    .free = free_desk,
+};

@@ -1,0 +1,111 @@
+/* Hashes of the other members' data at one revision, as their peer ports give them out: GET
+ * /members/hashkv with {"revision":N} (api/etcdhttp/peer_hash.c answers there). */
+#include "server/server_priv.h"
+
+#include "codec/json/json.h"
+
+#include <stdio.h>
+
+#define ANSWER_MAX ((size_t)64 * 1024)
+
+struct peer_hashes *peer_hashes_new(struct server *server)
+{
+    struct peer_hashes *hashes = NEW(struct peer_hashes);
+    hashes->server = server;
+    return hashes;
+}
+
+void peer_hashes_free(struct peer_hashes **hashes)
+{
+    if (*hashes != NULL) {
+        peer_hashes_cancel(*hashes);
+        mem_free(*hashes);
+        *hashes = NULL;
+    }
+}
+
+void peer_hashes_cancel(struct peer_hashes *hashes)
+{
+    for (size_t i = 0; i < hashes->count; i++) {
+        peer_call_cancel(&hashes->of[i].call);
+    }
+    hashes->waiting = 0;
+    hashes->count = 0;
+}
+
+/* A compact revision may be -1; Go leaves zeros out. */
+static int64_t number(const struct json *json, const char *name)
+{
+    const struct json *value = json_get(json, name);
+    return value != NULL && value->kind == JSON_INT ? value->integer : 0;
+}
+
+static bool read_answer(struct peer_hash *hash, struct slice body)
+{
+    struct arena arena;
+    struct json *json = NULL;
+    arena_init(&arena);
+    bool is_read = json_parse(&arena, body, &json, NULL) == ERR_OK && json->kind == JSON_OBJECT;
+    if (is_read) {
+        hash->revision = number(json_get(json, "header"), "revision");
+        hash->compact_revision = number(json, "compact_revision");
+        hash->hash = (uint32_t)number(json, "hash");
+    }
+    arena_fini(&arena);
+    return is_read;
+}
+
+static void on_answer(void *ctx, const struct peer_answer *answer)
+{
+    struct peer_hash *hash = ctx;
+    struct peer_hashes *hashes = hash->hashes;
+    hash->call = NULL;
+    hash->is_there = answer->status == 200 && read_answer(hash, answer->body);
+    if (!hash->is_there) {
+        struct errbuf why;
+        errf(&why, ERR_IO, "%.*s", (int)(answer->body.len < 200 ? answer->body.len : 200),
+             answer->why != NULL ? answer->why : (const char *)answer->body.data);
+        LOG_WARN(&hashes->server->log, "failed hash kv request",
+                 log_hex("local-member-id", hashes->server->machine->member_id),
+                 log_i64("requested-revision", hashes->revision),
+                 log_hex("remote-peer-id", hash->member), log_error(why.text));
+    }
+    ASSERT(hashes->waiting > 0);
+    if (--hashes->waiting == 0) {
+        hashes->done(hashes->ctx);
+    }
+}
+
+void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
+                     void *ctx)
+{
+    struct server *server = hashes->server;
+    const struct member_set *members = server->machine->members;
+    char body[48];
+    int len = snprintf(body, sizeof(body), "{\"revision\":%lld}", (long long)revision);
+    const struct peer_question question = {
+        .method = "GET",
+        .path = "/members/hashkv",
+        .content_type = "application/json",
+        .body = slice_of(body, (size_t)len),
+        .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
+        .answer_max = ANSWER_MAX,
+    };
+    peer_hashes_cancel(hashes);
+    hashes->revision = revision;
+    hashes->done = done;
+    hashes->ctx = ctx;
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        raft_id id = member_set_at(members, i)->id;
+        if (id != server->machine->member_id && !member_is_replica(member_set_at(members, i)) &&
+            hashes->count < ARRAY_LEN(hashes->of)) {
+            struct peer_hash *hash = &hashes->of[hashes->count++];
+            *hash = (struct peer_hash){.hashes = hashes, .member = id};
+            hashes->waiting++;
+            hash->call = peers_ask(server->peers, id, &question, on_answer, hash);
+        }
+    }
+    if (hashes->waiting == 0) {
+        done(ctx);
+    }
+}

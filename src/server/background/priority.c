@@ -1,0 +1,590 @@
+/* Members announce their priorities when they connect (peer/peers.h). The leader rates each voter in
+ * every tick (enum fitness), and hands over to the best one that has been fit for its waiting time.
+ *
+ * Leadership does not flap, because:
+ *
+ *   1. A transfer goes only to a strictly higher priority.
+ *   2. The waiting time restarts whenever the voter is unfit, and includes at least one write, so a slow
+ *      disk shows in an idle cluster too.
+ *   3. The waiting time doubles with each strike: a transfer that failed, or leadership that was soon lost
+ *      to a lower priority. Every member counts strikes, since any may lead next. The longest waiting time
+ *      exceeds the tenure that clears them, so a crash loop ends up with no transfers.
+ *   4. Nothing moves while a voter does not support priorities: it would not pass a hold on, and nobody
+ *      would hand leadership back to it.
+ *
+ * Members that support priorities exchange two words in fields that Raft leaves empty:
+ *
+ *   vote    of MsgHeartbeat, MsgHeartbeatResp and MsgTimeoutNow: the newest hold, or 0
+ *             bits 24-63  its serial number
+ *             bit  23     the operator chose a member with priority 0
+ *             bits 0-22   the seconds that remain, rounded up
+ *   commit  of MsgHeartbeatResp: the follower's health
+ *             bit  0      it can lead
+ *             bits 1-63   the voters that it does not reach, by position in the configuration */
+#include "server/background/priority.h"
+
+#include "base/planted.h"
+#include "server/background/duties.h"
+#include "server/background/replicas.h"
+
+/* These times are in election timeouts, which operators scale with their network and disks. */
+#define WAIT_TIMEOUTS 10
+#define WAIT_TIMEOUTS_AT_ZERO 1 /* applies when the leader has priority 0 */
+#define STABLE_TIMEOUTS 600     /* a tenure of this length clears the strikes */
+#define ATTEMPT_TIMEOUTS 3      /* a transfer that has not succeeded by then has failed */
+#define CAMPAIGN_DELAY_TIMEOUTS 2
+#define STRIKES_MAX 6
+_Static_assert(WAIT_TIMEOUTS << STRIKES_MAX > STABLE_TIMEOUTS, "a crash loop must stop transfers");
+
+/* The reason why leadership does not move is logged at this interval. */
+#define EXPLAIN_NS (60 * NS_PER_SEC)
+
+#define HOLD_SERIAL_SHIFT 24
+#define HOLD_AT_ZERO_BIT (UINT64_C(1) << 23)
+#define HOLD_SECONDS_MASK (HOLD_AT_ZERO_BIT - 1)
+/* Serial numbers start from the term times this, so they also grow after restarts. */
+#define HOLDS_PER_TERM 256
+#define HEALTH_CAN_LEAD UINT64_C(1)
+_Static_assert(CONFIG_MOVE_LEADER_HOLD_MAX_S <= HOLD_SECONDS_MASK, "a hold must fit its field");
+
+/* The values are in ascending order of fitness. */
+enum fitness {
+    FITNESS_SILENT,
+    FITNESS_UNHEALTHY,
+    FITNESS_LAGGING,
+    FITNESS_ISOLATED,
+    FITNESS_PARTIAL, /* reaches a quorum, but not all voters that the leader reaches */
+    FITNESS_FULL,
+};
+
+static const char *const fitness_reasons[] = {
+    [FITNESS_SILENT] = "the member does not respond",
+    [FITNESS_UNHEALTHY] = "the member is starting, stopping, or has a storage problem",
+    [FITNESS_LAGGING] = "the member's Raft log lags by more than half an election timeout",
+    [FITNESS_ISOLATED] = "the member cannot reach a quorum",
+    [FITNESS_PARTIAL] = "the member cannot reach all voters that the leader reaches",
+    [FITNESS_FULL] = "the member has not been healthy for long enough",
+};
+
+/* Measures for how long one index has trailed another. */
+struct lag {
+    raft_index goal;
+    mono_ns since;
+};
+
+struct voter {
+    member_id id; /* 0: the slot is free */
+    unsigned strikes;
+    /* Only the leader maintains the remaining fields. */
+    uint64_t health;
+    mono_ns health_at; /* 0: no report has arrived in this tenure */
+    struct lag lag;
+    enum fitness fitness;
+    mono_ns fit_since;     /* 0: it is not fit to take over from this leader */
+    raft_index fit_commit; /* the commit index at `fit_since` */
+};
+
+struct priorities {
+    struct voter voters[RAFT_MEMBERS_MAX];
+    bool is_active;           /* the voters' priorities differ, and all support them */
+    member_id unsupported_by; /* a voter that disables priorities although they differ, or 0 */
+    uint64_t health;          /* this member's, as of the last tick */
+    struct lag apply_lag;
+
+    member_id last_leader;
+    mono_ns last_leader_since;
+    member_id attempt; /* the target of the transfer in progress, or 0 */
+    mono_ns attempt_at;
+    mono_ns explain_at;
+
+    uint64_t hold_serial; /* 0: there has been no hold */
+    mono_ns hold_until;
+    bool is_hold_at_zero;
+
+    struct metric *succeeded;
+    struct metric *failed;
+    struct metric *hold_seconds;
+    struct metric *disabled;
+    struct metric *outranked;
+};
+
+/* ---- voters ---------------------------------------------------------------------------------- */
+
+static const struct raft_id_set *voter_ids(const struct server *server)
+{
+    return &server->machine->conf_state.voters;
+}
+
+/* Returns NULL unless `id` is a voter. A slot is reused once its member is no voter any more. */
+static struct voter *voter_of(const struct server *server, member_id id)
+{
+    struct voter *voters = server->priorities->voters;
+    if (!raft_id_set_has(voter_ids(server), id)) {
+        return NULL;
+    }
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        if (voters[i].id == id) {
+            return &voters[i];
+        }
+    }
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        if (!raft_id_set_has(voter_ids(server), voters[i].id)) {
+            voters[i] = (struct voter){.id = id};
+            return &voters[i];
+        }
+    }
+    UNREACHABLE();
+}
+
+static bool supports_priorities(const struct server *server, member_id id)
+{
+    struct peer_program program;
+    return peers_program(server->peers, id, &program) && program.has_placement;
+}
+
+/* A member that has not announced a priority has the default one. */
+static uint64_t priority_of(const struct server *server, member_id id)
+{
+    struct peer_program program;
+    if (id == server->machine->member_id) {
+        return server->config->leader_priority;
+    }
+    if (!peers_program(server->peers, id, &program) || !program.has_placement) {
+        return CONFIG_LEADER_PRIORITY_DEFAULT;
+    }
+    return program.leader_priority < CONFIG_LEADER_PRIORITY_MAX ? program.leader_priority
+                                                                : CONFIG_LEADER_PRIORITY_MAX;
+}
+
+static void survey_voters(struct server *server)
+{
+    struct priorities *state = server->priorities;
+    const struct raft_id_set *ids = voter_ids(server);
+    member_id unsupported_by = 0;
+    bool differ = false;
+    for (size_t i = 0; i < ids->count; i++) {
+        struct peer_program program;
+        differ |= priority_of(server, ids->ids[i]) != priority_of(server, ids->ids[0]);
+        if (peers_program(server->peers, ids->ids[i], &program) && !program.has_placement) {
+            unsupported_by = ids->ids[i];
+        }
+    }
+    unsupported_by = differ ? unsupported_by : 0;
+    if (unsupported_by != 0 && state->unsupported_by == 0) {
+        LOG_WARN(&server->log,
+                 "ignoring --leader-priority, because a voting member runs a version that does not "
+                 "support it",
+                 log_hex("member-id", unsupported_by),
+                 log_str("remedy", "upgrade that member, or remove the flag from all members"));
+    } else if (unsupported_by == 0 && state->unsupported_by != 0 && differ) {
+        LOG_INFO(&server->log, "--leader-priority is now in effect: every voting member runs a "
+                               "version that supports it");
+    }
+    state->unsupported_by = unsupported_by;
+    state->is_active = differ && unsupported_by == 0;
+}
+
+/* ---- health ---------------------------------------------------------------------------------- */
+
+/* Returns the time for which `index` has been below an earlier value of `leading`. */
+static mono_ns lag_update(struct lag *lag, raft_index index, raft_index leading, mono_ns now)
+{
+    if (index >= lag->goal) {
+        *lag = (struct lag){.goal = leading, .since = now};
+    }
+    return now - lag->since;
+}
+
+static uint64_t unreached_bit(size_t position)
+{
+    return UINT64_C(2) << (position % 63);
+}
+
+static uint64_t measure_health(struct server *server)
+{
+    const struct raft_id_set *ids = voter_ids(server);
+    mono_ns apply_lag = lag_update(&server->priorities->apply_lag, server->machine->applied,
+                                   server_commit_index(server), loop_now(server->loop));
+    bool can_lead = server->has_published && !server->is_stopping &&
+                    !server__is_handing_over(server) && !server_is_fenced(server) &&
+                    !server__is_replacing(server) && !server_space_is_low(server) &&
+                    server_log_hangs_ns(server) == 0 && apply_lag <= server__election_ns(server);
+    uint64_t health = can_lead ? HEALTH_CAN_LEAD : 0;
+    for (size_t i = 0; i < ids->count; i++) {
+        if (ids->ids[i] != server->machine->member_id && !server__reaches(server, ids->ids[i])) {
+            health |= unreached_bit(i);
+        }
+    }
+    return health;
+}
+
+static enum fitness rate(struct server *server, struct voter *voter, raft_index match)
+{
+    mono_ns now = loop_now(server->loop);
+    mono_ns limit = server__election_ns(server) / 2;
+    mono_ns lag = lag_update(&voter->lag, match, server_commit_index(server), now);
+    uint64_t unreached = PLANTED(priority_ignores_links) ? 0 : voter->health & ~HEALTH_CAN_LEAD;
+    size_t count = voter_ids(server)->count;
+    if (voter->health_at == 0 || now - voter->health_at > limit ||
+        !server__reaches(server, voter->id)) {
+        return FITNESS_SILENT;
+    }
+    if ((voter->health & HEALTH_CAN_LEAD) == 0) {
+        return FITNESS_UNHEALTHY;
+    }
+    if (lag > limit) {
+        return FITNESS_LAGGING;
+    }
+    if (2 * (size_t)__builtin_popcountll(unreached) >= count) {
+        return FITNESS_ISOLATED;
+    }
+    return (unreached & ~server->priorities->health) != 0 ? FITNESS_PARTIAL : FITNESS_FULL;
+}
+
+/* ---- holds ----------------------------------------------------------------------------------- */
+
+static uint64_t hold_left_s(const struct server *server)
+{
+    mono_ns now = loop_now(server->loop);
+    mono_ns until = server->priorities->hold_until;
+    return until > now ? (until - now + NS_PER_SEC - 1) / NS_PER_SEC : 0;
+}
+
+/* A leader with priority 0 stays only if the operator has chosen such a member. */
+static bool is_held(const struct server *server)
+{
+    return hold_left_s(server) > 0 &&
+           (server->config->leader_priority > 0 || server->priorities->is_hold_at_zero);
+}
+
+void priority_hold(struct server *server, member_id target)
+{
+    struct priorities *state = server->priorities;
+    uint64_t first = raft_current_term(node_raft(server->node)) * HOLDS_PER_TERM;
+    state->hold_serial = state->hold_serial < first ? first : state->hold_serial + 1;
+    state->hold_until = loop_now(server->loop) + (mono_ns)server->config->move_leader_hold_ns;
+    state->is_hold_at_zero = priority_of(server, target) == 0;
+    state->attempt = 0;
+    if (state->is_active) {
+        LOG_INFO(&server->log,
+                 "leadership is being moved manually; --leader-priority will not move it back "
+                 "until --move-leader-hold has passed",
+                 log_hex("transferee-member-id", target),
+                 log_duration("hold", server->config->move_leader_hold_ns));
+    }
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+void priority_write(const struct server *server, struct raft_message *message)
+{
+    const struct priorities *state = server->priorities;
+    if (!supports_priorities(server, message->to)) {
+        return;
+    }
+    if (state->hold_serial != 0 && !PLANTED(hold_not_shared)) {
+        message->vote = state->hold_serial << HOLD_SERIAL_SHIFT |
+                        (state->is_hold_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold_left_s(server);
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
+        message->commit = state->health;
+    }
+}
+
+void priority_read(struct server *server, struct raft_message *message)
+{
+    struct priorities *state = server->priorities;
+    mono_ns now = loop_now(server->loop);
+    /* Each hold is adopted once. Otherwise every round trip would extend it. */
+    if (message->vote >> HOLD_SERIAL_SHIFT > state->hold_serial) {
+        state->hold_serial = message->vote >> HOLD_SERIAL_SHIFT;
+        state->hold_until = now + (message->vote & HOLD_SECONDS_MASK) * NS_PER_SEC;
+        state->is_hold_at_zero = (message->vote & HOLD_AT_ZERO_BIT) != 0;
+    }
+    message->vote = 0;
+    if (message->type != RAFT_MSG_HEARTBEAT_RESP) {
+        return;
+    }
+    struct voter *voter = state->is_active ? voter_of(server, message->from) : NULL;
+    if (voter != NULL) {
+        voter->health = message->commit;
+        voter->health_at = now;
+    }
+    message->commit = 0;
+}
+
+/* ---- strikes --------------------------------------------------------------------------------- */
+
+static mono_ns waiting_ns(const struct server *server, const struct voter *voter)
+{
+    mono_ns timeouts = server->config->leader_priority == 0 ? WAIT_TIMEOUTS_AT_ZERO : WAIT_TIMEOUTS;
+    return timeouts * server__election_ns(server) << voter->strikes;
+}
+
+static void strike(const struct server *server, member_id id)
+{
+    struct voter *voter = voter_of(server, id);
+    if (voter != NULL) {
+        voter->fit_since = 0;
+        voter->strikes += voter->strikes < STRIKES_MAX && !PLANTED(priority_no_backoff);
+    }
+}
+
+static bool is_tenure_stable(const struct server *server)
+{
+    return loop_now(server->loop) - server->priorities->last_leader_since >=
+           STABLE_TIMEOUTS * server__election_ns(server);
+}
+
+static void leader_changed(struct server *server)
+{
+    struct priorities *state = server->priorities;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        struct voter *voter = &state->voters[i];
+        *voter = (struct voter){.id = voter->id, .strikes = voter->strikes};
+    }
+    if (server->leader == RAFT_NONE || server->leader == state->last_leader) {
+        return;
+    }
+    if (state->attempt == server->leader) {
+        state->attempt = 0;
+        metric_add(state->succeeded, 1);
+    }
+    if (!is_tenure_stable(server) && hold_left_s(server) == 0 &&
+        priority_of(server, state->last_leader) > priority_of(server, server->leader)) {
+        strike(server, state->last_leader);
+    }
+    state->last_leader = server->leader;
+    state->last_leader_since = loop_now(server->loop);
+    state->explain_at =
+        state->last_leader_since + (WAIT_TIMEOUTS + 2) * server__election_ns(server);
+}
+
+static void settle_strikes(struct server *server)
+{
+    struct priorities *state = server->priorities;
+    mono_ns patience = ATTEMPT_TIMEOUTS * server__election_ns(server);
+    struct voter *leader = is_tenure_stable(server) ? voter_of(server, server->leader) : NULL;
+    if (leader != NULL) {
+        leader->strikes = 0;
+    }
+    if (state->attempt != 0 && loop_now(server->loop) - state->attempt_at >= patience) {
+        LOG_WARN(&server->log, "failed to transfer leadership to a member with a higher priority",
+                 log_hex("transferee-member-id", state->attempt));
+        metric_add(state->failed, 1);
+        strike(server, state->attempt);
+        state->attempt = 0;
+    }
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+uint64_t priority_rank(void *ctx, raft_id member)
+{
+    enum { RANK_UNFIT, RANK_ZERO, RANK_DOUBTFUL };
+    const struct server *server = ctx;
+    const struct voter *voter = server->priorities->is_active ? voter_of(server, member) : NULL;
+    uint64_t priority = priority_of(server, member);
+    if (voter == NULL || voter->fitness < FITNESS_PARTIAL) {
+        return RANK_UNFIT;
+    }
+    if (priority == 0) {
+        return RANK_ZERO;
+    }
+    bool is_waiting =
+        voter->strikes > 0 && loop_now(server->loop) - voter->fit_since < waiting_ns(server, voter);
+    return voter->fitness == FITNESS_PARTIAL || is_waiting ? RANK_DOUBTFUL
+                                                           : RANK_DOUBTFUL + priority;
+}
+
+raft_id priority_successor(struct server *server)
+{
+    const struct raft_id_set *ids = voter_ids(server);
+    if (server->is_leader) {
+        return node_successor(server->node);
+    }
+    raft_id self = server->machine->member_id;
+    raft_id best = raft_id_set_has(ids, self) ? self : RAFT_NONE;
+    for (size_t i = 0; i < ids->count; i++) {
+        raft_id id = ids->ids[i];
+        bool is_better = best == RAFT_NONE || (server->priorities->is_active &&
+                                               priority_of(server, id) > priority_of(server, best));
+        if (is_better && id != server->leader && server__reaches(server, id)) {
+            best = id;
+        }
+    }
+    return best;
+}
+
+/* Updates the rating of a voter. Returns true if it has been fit for its waiting time. */
+static bool track_fitness(struct server *server, struct voter *voter, raft_index match)
+{
+    mono_ns now = loop_now(server->loop);
+    enum fitness needed = server->config->leader_priority == 0 ? FITNESS_PARTIAL : FITNESS_FULL;
+    voter->fitness = rate(server, voter, match);
+    if (voter->fitness < needed) {
+        voter->fit_since = 0;
+    } else if (voter->fit_since == 0) {
+        voter->fit_since = now;
+        voter->fit_commit = server_commit_index(server);
+    }
+    return voter->fit_since != 0 && now - voter->fit_since >= waiting_ns(server, voter);
+}
+
+/* A transfer would abort a membership change, another transfer, or a snapshot for a future voter. */
+static bool is_busy(const struct server *server, const struct raft_status *raft)
+{
+    for (size_t i = 0; i < server->connected.count; i++) {
+        raft_id id = server->connected.ids[i];
+        if (!server__is_replica(server, id) && server__is_delivering(server, id)) {
+            return true;
+        }
+    }
+    return server->priorities->attempt != 0 || raft->lead_transferee != RAFT_NONE ||
+           !raft_takes_conf_change(node_raft(server->node)) || server->is_stopping ||
+           server__is_handing_over(server);
+}
+
+static void hand_over_to(struct server *server, const struct voter *voter, raft_index match)
+{
+    struct priorities *state = server->priorities;
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    if (is_held(server) || is_busy(server, &raft)) {
+        return;
+    }
+    if (raft.last_index == voter->fit_commit && node_pending(server->node) == 0) {
+        /* The cluster is idle, so an empty entry has to test the voter's disk. */
+        struct raft_payload *probe = raft_payload_new(0);
+        node_propose_leading(server->node, probe, raft.hard_state.term);
+        raft_payload_unref(&probe);
+    } else if (match > voter->fit_commit) {
+        LOG_INFO(&server->log, "transferring leadership to a member with a higher priority",
+                 log_hex("transferee-member-id", voter->id),
+                 log_u64("transferee-priority", priority_of(server, voter->id)),
+                 log_u64("local-priority", server->config->leader_priority));
+        state->attempt = voter->id;
+        state->attempt_at = loop_now(server->loop);
+        server__transfer(server, voter->id);
+    }
+}
+
+static void explain_wait(struct server *server, const struct voter *voter)
+{
+    struct priorities *state = server->priorities;
+    mono_ns now = loop_now(server->loop);
+    if (now < state->explain_at) {
+        return;
+    }
+    state->explain_at = now + EXPLAIN_NS;
+    LOG_INFO(&server->log,
+             "postponing the leadership transfer to a member with a higher --leader-priority",
+             log_hex("member-id", voter->id),
+             log_str("reason", is_held(server) ? "leadership was moved manually"
+                                               : fitness_reasons[voter->fitness]),
+             log_duration("required-healthy-time", (int64_t)waiting_ns(server, voter)));
+}
+
+/* Returns true if a voter has a higher priority than this leader. */
+static bool lead(struct server *server)
+{
+    const struct raft *raft = node_raft(server->node);
+    const struct voter *highest = NULL;
+    const struct voter *ready = NULL;
+    uint64_t highest_priority = server->config->leader_priority;
+    uint64_t ready_priority = highest_priority;
+    raft_index ready_match = 0;
+    for (size_t i = 0; i < raft_peer_count(raft); i++) {
+        struct raft_peer_status peer;
+        raft_peer(raft, i, &peer);
+        struct voter *voter = voter_of(server, peer.id);
+        if (voter == NULL || peer.id == server->machine->member_id) {
+            continue;
+        }
+        uint64_t priority = priority_of(server, peer.id);
+        if (priority > highest_priority) {
+            highest = voter;
+            highest_priority = priority;
+        }
+        if (track_fitness(server, voter, peer.match) && priority > ready_priority) {
+            ready = voter;
+            ready_priority = priority;
+            ready_match = peer.match;
+        }
+    }
+    if (ready != NULL) {
+        hand_over_to(server, ready, ready_match);
+    }
+    if (highest != NULL && server->priorities->attempt == 0) {
+        explain_wait(server, highest);
+    }
+    return highest != NULL;
+}
+
+static void tick(struct server *server)
+{
+    struct priorities *state = server->priorities;
+    struct raft *raft = node_raft(server->node);
+    survey_voters(server);
+    settle_strikes(server);
+    state->health = measure_health(server);
+    bool defers = state->is_active && server->config->leader_priority == 0;
+    raft_set_campaign_delay(
+        raft, defers ? CAMPAIGN_DELAY_TIMEOUTS * (uint32_t)server->config->election_ticks : 0);
+    bool is_outranked = false;
+    if (state->is_active && raft_get_state(raft) == RAFT_LEADER) {
+        is_outranked = lead(server);
+    }
+    metric_set(state->outranked, is_outranked);
+    metric_set(state->hold_seconds, (double)server_leadership(server).hold_s);
+    metric_set(state->disabled, state->unsupported_by != 0);
+}
+
+struct server_leadership server_leadership(const struct server *server)
+{
+    const struct priorities *state = server->priorities;
+    return (struct server_leadership){
+        .priority = server->config->leader_priority,
+        .hold_s = state->is_active ? hold_left_s(server) : 0,
+        .unsupported_by = state->unsupported_by,
+    };
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static struct metric *transfer_counter(struct metrics *metrics, const char *labels)
+{
+    return metrics_counter(metrics, "etcdc_server_leader_priority_transfers_total",
+                           "Leadership transfers that this member started because of priorities.",
+                           labels);
+}
+
+static void load(struct server *server)
+{
+    struct metrics *metrics = server->options.metrics;
+    struct priorities *state = NEW(struct priorities);
+    metric_set(metrics_gauge(metrics, "etcdc_server_leader_priority",
+                             "The value of --leader-priority on this member.", ""),
+               (double)server->config->leader_priority);
+    state->succeeded = transfer_counter(metrics, "result=\"success\"");
+    state->failed = transfer_counter(metrics, "result=\"failure\"");
+    state->hold_seconds =
+        metrics_gauge(metrics, "etcdc_server_leader_priority_hold_seconds",
+                      "Remaining time for which a manual move-leader suspends priorities.", "");
+    state->disabled =
+        metrics_gauge(metrics, "etcdc_server_leader_priority_disabled",
+                      "1 if a voter that does not support priorities disables them.", "");
+    state->outranked =
+        metrics_gauge(metrics, "etcdc_server_leader_priority_outranked",
+                      "1 if this member leads although a voter has a higher priority.", "");
+    server->priorities = state;
+}
+
+static void free_priorities(struct server *server)
+{
+    mem_free(server->priorities);
+    server->priorities = NULL;
+}
+
+const struct duty priority_duty = {
+    .load = load, .tick = tick, .leader_changed = leader_changed, .free = free_priorities};

@@ -1,0 +1,74 @@
+/* Publishing: once there is a leader, an entry tells all members this one's name and client URLs.
+ * When that entry is applied here, clients may be served. */
+#include "server/background/duties.h"
+
+struct publisher {
+    bool is_on;          /* an entry of ours is on its way */
+    bool is_v3;          /* in the form that etcd 3.7 needs */
+    bool is_done_v3;     /* such an entry was applied */
+    mono_ns proposed_at; /* it may be lost with a leader */
+};
+
+static void publish(struct server *server)
+{
+    ASSERT(server->leader != RAFT_NONE);
+    bool is_v3 = versions_is_v3(server);
+    struct raft_payload *payload = server__encode_publish(server, is_v3);
+    server->publisher->is_on = true;
+    server->publisher->is_v3 = is_v3;
+    server->publisher->proposed_at = loop_now(server->loop);
+    node_propose(server->node, payload, false);
+    raft_payload_unref(&payload);
+    if (machine_is_alone(server->machine)) {
+        versions_found(server->versions);
+    }
+}
+
+/* For the first time, or again: a member that joins learns the version of the cluster, on which the form
+ * depends, after it has published. */
+static void tick(struct server *server)
+{
+    const struct publisher *publisher = server->publisher;
+    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    bool is_late = loop_now(server->loop) - publisher->proposed_at >= patience;
+    bool lacks_v3 = !publisher->is_done_v3 && versions_is_v3(server);
+    if (server->leader != RAFT_NONE &&
+        ((!server->has_published && is_late) || (lacks_v3 && (is_late || !publisher->is_v3)))) {
+        publish(server);
+    }
+}
+
+static void leader_changed(struct server *server)
+{
+    if (server->leader != RAFT_NONE && !server->has_published) {
+        publish(server);
+    }
+}
+
+void server__published(void *ctx, member_id id)
+{
+    struct server *server = ctx;
+    if (id == server->machine->member_id && server->publisher->is_on) {
+        struct startup_log_member self = server__log_identity(server);
+        startup_log_published(server->config, &self);
+        server->publisher->is_done_v3 |= server->publisher->is_v3;
+        if (!server->has_published) {
+            server->has_published = true;
+            server->options.on_ready(server->options.ctx);
+        }
+    }
+}
+
+static void open(struct server *server)
+{
+    server->publisher = NEW(struct publisher);
+}
+
+static void free_publisher(struct server *server)
+{
+    mem_free(server->publisher);
+    server->publisher = NULL;
+}
+
+const struct duty publish_duty = {
+    .open = open, .tick = tick, .leader_changed = leader_changed, .free = free_publisher};

@@ -1,0 +1,321 @@
+/* The leader limits what it sends to replicas:
+ *
+ *   heartbeats  Those that only confirm a read index are skipped, because replicas are no part of the
+ *               quorum.
+ *   snapshots   A transfer waits for those to other members. After a transfer, its replica waits for as
+ *               long as it took, so one that can never catch up uses the uplink half of the time at most.
+ *
+ * Other background tasks have their own rules for replicas: snapshots.c for the retention of the Raft
+ * log, space.c for NOSPACE, comparison.c and corruption.c for data checks, versions.c for downgrades. */
+#include "server/background/replicas.h"
+
+#include "server/background/duties.h"
+
+#include <inttypes.h>
+
+/* A snapshot transfer to one replica delays that to another by at most this long. */
+#define SNAPSHOT_TURN_NS (60 * NS_PER_SEC)
+/* A lasting problem is logged at this interval. */
+#define WARN_NS (30 * NS_PER_SEC)
+
+/* This is the leader's record of one replica. */
+struct replica {
+    member_id id; /* 0: the slot is free */
+    mono_ns heartbeat_at;
+    mono_ns snapshot_began; /* 0: no transfer is in progress */
+    mono_ns snapshot_not_before;
+    bool is_snapshot_deferred;
+};
+
+struct replicas {
+    struct replica of[MEMBER_REPLICAS_MAX];
+    bool has_checked_flag;
+    mono_ns leader_seen_at;
+    mono_ns warn_at;
+    struct metric *is_replica;
+    struct metric *count;
+    struct metric *unsupported;
+    struct metric *lag;
+    struct metric *deferred;
+};
+
+bool server__is_replica(const struct server *server, member_id id)
+{
+    if (!replica_id_matches(id)) {
+        return false;
+    }
+    const struct member *member = member_set_find(server->machine->members, id);
+    return member == NULL || member_is_replica(member);
+}
+
+/* ---- unsupported members --------------------------------------------------------------------- */
+
+/* Returns a member that has announced no support for replicas, or NULL. */
+static const struct member *find_unsupported(const struct server *server)
+{
+    const struct member_set *members = server->machine->members;
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        struct peer_program program;
+        if (peers_program(server->peers, member->id, &program) && !program.has_placement) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+enum status replicas_may_add(const struct server *server, struct server_request *request)
+{
+    const struct member_set *members = server->machine->members;
+    const struct member *unsupported = find_unsupported(server);
+    if (unsupported != NULL) {
+        request->text = arena_printf(
+            request->arena, "etcdserver: member %" PRIx64 " (%s) does not support read replicas",
+            unsupported->id, unsupported->name);
+        return STATUS_REPLICAS_UNSUPPORTED;
+    }
+    if (server->machine->downgrade.major != 0) {
+        return STATUS_DOWNGRADE_UNDER_WAY;
+    }
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        struct peer_program program;
+        if (member->id != server->machine->member_id && !member_is_replica(member) &&
+            !peers_program(server->peers, member->id, &program)) {
+            request->text = arena_printf(request->arena,
+                                         "etcdserver: member %" PRIx64
+                                         " (%s) has not connected, so it may not support read "
+                                         "replicas; start or remove it",
+                                         member->id, member->name);
+            return STATUS_UNHEALTHY;
+        }
+    }
+    return STATUS_OK;
+}
+
+void replicas_encode_addition(const struct server *server, const struct member *member,
+                              struct buf *out)
+{
+    bool has_replicas =
+        member_is_replica(member) || member_set_replica_count(server->machine->members) > 0;
+    if (member->is_learner && has_replicas && find_unsupported(server) == NULL) {
+        member_encode_exempt_addition(member, out);
+    } else {
+        member_encode_row(member, out);
+    }
+}
+
+bool replicas_ignores_message(const struct server *server, const struct raft_message *message)
+{
+    struct peer_program program;
+    if (!server__runs_as_replica(server)) {
+        return false;
+    }
+    return server_space_is_low(server) || !peers_program(server->peers, message->from, &program) ||
+           !program.has_placement;
+}
+
+/* ---- what the leader sends ------------------------------------------------------------------- */
+
+/* Returns NULL if all slots are taken, which lasts until the tick after a removal. */
+static struct replica *record_of(struct replicas *replicas, member_id id)
+{
+    struct replica *vacant = NULL;
+    for (size_t i = 0; i < ARRAY_LEN(replicas->of); i++) {
+        if (replicas->of[i].id == id) {
+            return &replicas->of[i];
+        }
+        vacant = vacant == NULL && replicas->of[i].id == 0 ? &replicas->of[i] : vacant;
+    }
+    if (vacant != NULL) {
+        vacant->id = id;
+    }
+    return vacant;
+}
+
+static bool may_send_snapshot(const struct server *server, const struct replica *replica)
+{
+    const struct replicas *replicas = server->replicas;
+    mono_ns now = loop_now(server->loop);
+    for (size_t i = 0; i < server->connected.count; i++) {
+        raft_id id = server->connected.ids[i];
+        if (!server__is_replica(server, id) && server__is_delivering(server, id)) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < ARRAY_LEN(replicas->of); i++) {
+        mono_ns began = replicas->of[i].snapshot_began;
+        if (began != 0 && (&replicas->of[i] == replica || now - began < SNAPSHOT_TURN_NS)) {
+            return false;
+        }
+    }
+    return now >= replica->snapshot_not_before;
+}
+
+bool replicas_withholds_message(struct server *server, const struct raft_message *message)
+{
+    mono_ns now = loop_now(server->loop);
+    struct replica *replica =
+        server__is_replica(server, message->to) ? record_of(server->replicas, message->to) : NULL;
+    if (replica == NULL) {
+        return false;
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT) {
+        if (now - replica->heartbeat_at < server->config->heartbeat_ms * NS_PER_MS / 2) {
+            return true;
+        }
+        replica->heartbeat_at = now;
+    } else if (message->type == RAFT_MSG_SNAP) {
+        if (!may_send_snapshot(server, replica)) {
+            metric_add(server->replicas->deferred, !replica->is_snapshot_deferred);
+            replica->is_snapshot_deferred = true;
+            return true;
+        }
+        replica->is_snapshot_deferred = false;
+        replica->snapshot_began = now;
+    }
+    return false;
+}
+
+static void track_snapshots(struct server *server)
+{
+    mono_ns now = loop_now(server->loop);
+    for (size_t i = 0; i < ARRAY_LEN(server->replicas->of); i++) {
+        struct replica *replica = &server->replicas->of[i];
+        if (replica->id == 0 || member_set_find(server->machine->members, replica->id) == NULL) {
+            *replica = (struct replica){0};
+            continue;
+        }
+        if (replica->snapshot_began != 0 && !server__is_delivering(server, replica->id)) {
+            replica->snapshot_not_before = now + (now - replica->snapshot_began);
+            replica->snapshot_began = 0;
+        }
+        if (replica->is_snapshot_deferred && may_send_snapshot(server, replica)) {
+            replica->is_snapshot_deferred = false;
+            raft_report_snapshot(node_raft(server->node), replica->id, false);
+        }
+    }
+}
+
+/* ---- logs and metrics ------------------------------------------------------------------------ */
+
+static void check_flag(const struct server *server)
+{
+    bool is_replica = server__runs_as_replica(server);
+    if (server->config->read_replica && !is_replica) {
+        LOG_ERROR(&server->log,
+                  "ignoring --read-replica: this member did not join as a read replica",
+                  log_str("remedy", "remove the flag, or remove the member, delete its data "
+                                    "directory and join again"));
+    } else if (is_replica && !server->config->read_replica) {
+        LOG_WARN(&server->log,
+                 "--read-replica is not set, but this member is still a read replica, because it "
+                 "joined as one",
+                 log_str("remedy", "add the flag, or delete the data directory and join again"));
+    }
+}
+
+static void warn(struct server *server, const struct member *unsupported)
+{
+    struct replicas *replicas = server->replicas;
+    mono_ns now = loop_now(server->loop);
+    if (server->leader != RAFT_NONE && server__reaches(server, server->leader)) {
+        replicas->leader_seen_at = now;
+    }
+    if (now < replicas->warn_at) {
+        return;
+    }
+    if (unsupported != NULL) {
+        replicas->warn_at = now + WARN_NS;
+        LOG_ERROR(&server->log,
+                  "a member runs a version without support for read replicas; they cannot serve "
+                  "requests whenever it is the leader",
+                  log_hex("member-id", unsupported->id), log_str("name", unsupported->name),
+                  log_str("remedy", "upgrade that member, or remove the read replicas"));
+    } else if (server__runs_as_replica(server) && now - replicas->leader_seen_at >= WARN_NS) {
+        replicas->warn_at = now + WARN_NS;
+        LOG_WARN(&server->log, "this read replica has no leader",
+                 log_duration("for", (int64_t)(now - replicas->leader_seen_at)),
+                 log_str("remedy", "check the voters and this member's disk; if the voters were "
+                                   "restored from a backup, delete "
+                                   "this member's data directory and join again"));
+    }
+}
+
+/* Returns the number of committed entries that the slowest replica lacks; 0 on a follower. */
+static raft_index largest_lag(const struct server *server)
+{
+    const struct raft *raft = node_raft(server->node);
+    raft_index commit = server_commit_index(server);
+    raft_index lag = 0;
+    for (size_t i = 0; server->is_leader && i < raft_peer_count(raft); i++) {
+        struct raft_peer_status peer;
+        raft_peer(raft, i, &peer);
+        if (server__is_replica(server, peer.id) && peer.match + lag < commit) {
+            lag = commit - peer.match;
+        }
+    }
+    return lag;
+}
+
+/* A replica never campaigns, so Raft alone would name a lost leader forever, and requests that require
+ * a leader would not fail. */
+static void forget_silent_leader(struct server *server)
+{
+    struct raft *raft = node_raft(server->node);
+    if (server__runs_as_replica(server) && raft_leader(raft) != RAFT_NONE &&
+        raft_leaderless_ticks(raft) >= 2 * server->config->election_ticks) {
+        raft_forget_leader(raft);
+        server__kick(server);
+    }
+}
+
+static void tick(struct server *server)
+{
+    struct replicas *replicas = server->replicas;
+    size_t count = member_set_replica_count(server->machine->members);
+    const struct member *unsupported = count > 0 ? find_unsupported(server) : NULL;
+    if (server->has_published && !replicas->has_checked_flag) {
+        replicas->has_checked_flag = true;
+        check_flag(server);
+    }
+    track_snapshots(server);
+    forget_silent_leader(server);
+    warn(server, unsupported);
+    metric_set(replicas->is_replica, server__runs_as_replica(server));
+    metric_set(replicas->count, (double)count);
+    metric_set(replicas->unsupported, unsupported != NULL);
+    metric_set(replicas->lag, count > 0 ? (double)largest_lag(server) : 0);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void load(struct server *server)
+{
+    struct metrics *metrics = server->options.metrics;
+    struct replicas *replicas = NEW(struct replicas);
+    replicas->leader_seen_at = loop_now(server->loop);
+    replicas->is_replica = metrics_gauge(metrics, "etcdc_server_is_read_replica",
+                                         "1 if this member is a read replica, 0 otherwise.", "");
+    replicas->count = metrics_gauge(metrics, "etcdc_server_read_replicas",
+                                    "The number of read replicas in the cluster.", "");
+    replicas->unsupported = metrics_gauge(
+        metrics, "etcdc_server_read_replicas_unsupported",
+        "1 if the cluster has read replicas and a member that does not support them.", "");
+    replicas->lag = metrics_gauge(
+        metrics, "etcdc_server_read_replica_lag_entries",
+        "Committed entries that the slowest read replica lacks. Only the leader reports it.", "");
+    replicas->deferred = metrics_counter(
+        metrics, "etcdc_server_read_replica_snapshots_deferred_total",
+        "Snapshots for read replicas that were postponed to protect the leader's uplink.", "");
+    metric_set(replicas->is_replica, server__runs_as_replica(server));
+    server->replicas = replicas;
+}
+
+static void free_replicas(struct server *server)
+{
+    mem_free(server->replicas);
+    server->replicas = NULL;
+}
+
+const struct duty replicas_duty = {.load = load, .tick = tick, .free = free_replicas};

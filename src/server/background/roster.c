@@ -1,0 +1,601 @@
+/* Who votes, as far as the cluster decides that by itself. One change at a time, and each is judged as an
+ * operator's would be (server/request/membership.c).
+ *
+ *   --join                 this member is a learner: it asks the leader to make a voter of it
+ *   --auto-promote         the leader makes voters of all learners that have caught up
+ *   --dead-member-timeout  a member that no other has reached for this long is dead. A dead learner is
+ *                          removed. While a voter is dead, learners are promoted too, and when more than
+ *                          --cluster-size members vote, a dead one is removed
+ *
+ * No automatic promotion reduces the failure tolerance (links.c) or duplicates a voter's identity. Read
+ * replicas are not promoted, and never count as dead.
+ *
+ * Every automatic removal passes check_removal(), also the one with which a joining host replaces the member at
+ * its peer URL. A member that anybody reaches is never removed that way, so the failure tolerance cannot drop.
+ *
+ * So a dead voter goes only after another has taken its place: the cluster is never smaller than its
+ * operator wants it, and needs no memory of what was under way when the leader changes. On the way it has one
+ * voter more, which costs no safety: of 4 members with a dead one 3 have to live, of 3 with a dead one 2.
+ *
+ * Only the leader's own time counts: a new leader waits for the whole timeout. */
+#include "server/background/duties.h"
+
+#include "base/planted.h"
+#include "bootstrap/join_match.h"
+#include "bootstrap/joining.h"
+
+#include "rpc.pb-c.h"
+
+#include <inttypes.h>
+
+#define PAUSE_NS NS_PER_SEC /* between two changes; doubled while the cluster refuses */
+#define PAUSE_MAX_NS (30 * NS_PER_SEC)
+#define RETRY_NS (500 * NS_PER_MS) /* A learner that is not ready asks again this soon. */
+/* Every learner needs a moment to connect and catch up, so a shorter obstacle or absence is not logged. */
+#define QUIET_NS (3 * NS_PER_SEC)
+#define LOG_REPEAT_NS (30 * NS_PER_SEC)
+
+enum roster_action {
+    ROSTER_BOOTSTRAP,
+    ROSTER_JOIN,
+    ROSTER_PROMOTE,
+    ROSTER_REPLACE,
+    ROSTER_REMOVE_DEAD,
+    ROSTER_ACTION_COUNT,
+};
+
+/* A member that the leader does not reach. */
+struct absence {
+    member_id id;
+    bool is_learner;
+    bool is_replica;
+    bool is_logged;
+    member_id witness; /* This other member reaches it, or RAFT_NONE. */
+    mono_ns lost_at;   /* The leader has reached it until this time. */
+    mono_ns since;     /* Some member has reached it until this time. */
+};
+
+/* The last vote request of a member. */
+struct campaign {
+    member_id id;
+    mono_ns at;
+};
+
+/* The reason for which a learner is not promoted. */
+struct obstacle {
+    mono_ns last_at; /* A longer gap than QUIET_NS begins a new obstacle. */
+    mono_ns logged_at;
+    struct errbuf logged;
+};
+
+struct roster {
+    struct server *server;
+    struct server_request request; /* the change under way */
+    struct arena arena;
+    Etcdserverpb__MemberPromoteRequest promote;
+    Etcdserverpb__MemberRemoveRequest remove;
+    bool has_begun;
+    bool is_busy;
+    mono_ns next_at; /* no change before */
+    mono_ns pause_ns;
+    struct absence absences[RAFT_MEMBERS_MAX]; /* noted by the leader */
+    size_t absence_count;
+    mono_ns noted_at;
+    mono_ns started_at;
+    struct campaign campaigns[RAFT_MEMBERS_MAX]; /* The oldest makes room for a new one. */
+    struct obstacle obstacle;
+    member_id announced; /* This learner's promotion was logged last. */
+    mono_ns refusal_logged_at;
+    struct metric *actions[ROSTER_ACTION_COUNT];
+    struct metric *refusals;
+};
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void note_obstacle(struct roster *roster, member_id id, const char *reason)
+{
+    struct obstacle *obstacle = &roster->obstacle;
+    mono_ns now = loop_now(roster->server->loop);
+    if (obstacle->last_at == 0 || now - obstacle->last_at > QUIET_NS) {
+        *obstacle = (struct obstacle){.logged_at = now};
+    }
+    obstacle->last_at = now;
+    bool is_new = strcmp(obstacle->logged.text, reason) != 0;
+    if (now - obstacle->logged_at >= (is_new ? QUIET_NS : LOG_REPEAT_NS)) {
+        LOG_WARN(&roster->server->log,
+                 "postponing the automatic promotion of a learner to a voting member",
+                 log_hex("member-id", id), log_str("reason", reason));
+        errf(&obstacle->logged, ERR_OK, "%s", reason);
+        obstacle->logged_at = now;
+    }
+}
+
+static void on_done(struct server_request *request)
+{
+    struct roster *roster = CONTAINER_OF(request, struct roster, request);
+    bool is_done = request->status == STATUS_OK;
+    bool is_promotion = request->kind == REQUEST_MEMBER_PROMOTE;
+    roster->is_busy = false;
+    metric_add(roster->actions[is_promotion ? ROSTER_PROMOTE : ROSTER_REMOVE_DEAD], is_done);
+    if (request->status == STATUS_LEARNER_NOT_READY && request->text != NULL) {
+        note_obstacle(roster, roster->promote.id, request->text);
+        roster->next_at = loop_now(roster->server->loop) + RETRY_NS;
+        return;
+    }
+    roster->pause_ns = is_done                               ? PAUSE_NS
+                       : roster->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS
+                                                             : roster->pause_ns * 2;
+    roster->next_at = loop_now(roster->server->loop) + roster->pause_ns;
+}
+
+static void change(struct roster *roster, enum request_kind kind, const void *message)
+{
+    arena_reset(&roster->arena);
+    roster->is_busy = true;
+    roster->request = (struct server_request){
+        .kind = kind,
+        .is_automatic = true,
+        .who = server_own_identity(roster->server),
+        .message = message,
+        .arena = &roster->arena,
+        .started = loop_now(roster->server->loop),
+        .done = on_done,
+    };
+    server_submit(roster->server, &roster->request);
+}
+
+static void promote(struct roster *roster, member_id id)
+{
+    if (roster->announced != id) {
+        LOG_INFO(&roster->server->log, "promoting a learner that has caught up",
+                 log_hex("member-id", id));
+        roster->announced = id;
+    }
+    roster->promote =
+        (Etcdserverpb__MemberPromoteRequest)ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+    roster->promote.id = id;
+    change(roster, REQUEST_MEMBER_PROMOTE, &roster->promote);
+}
+
+static void remove_dead(struct roster *roster, const struct absence *absence)
+{
+    mono_ns away_ns = loop_now(roster->server->loop) - absence->since;
+    LOG_WARN(&roster->server->log,
+             absence->is_learner ? "removing a learner that was unreachable for too long"
+                                 : "removing a voter that was unreachable for too long",
+             log_hex("member-id", absence->id), log_duration("away", (int64_t)away_ns));
+    roster->remove = (Etcdserverpb__MemberRemoveRequest)ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    roster->remove.id = absence->id;
+    change(roster, REQUEST_MEMBER_REMOVE, &roster->remove);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+static void ask_witnesses(struct roster *roster, struct absence *absence, member_id witness)
+{
+    const struct server *server = roster->server;
+    mono_ns now = loop_now(server->loop);
+    absence->witness = witness;
+    absence->since = witness != RAFT_NONE ? now : absence->since;
+    /* The others notice a dead member only when their streams time out. */
+    mono_ns patience_ns =
+        QUIET_NS + (witness == RAFT_NONE ? 0 : 2 * (mono_ns)server->config->raft_read_timeout_ns);
+    if (absence->is_logged || absence->is_replica || now - absence->lost_at < patience_ns) {
+        return;
+    }
+    if (witness != RAFT_NONE) {
+        LOG_WARN(
+            &server->log,
+            "the leader cannot reach a member, but another member can; not treating it as failed",
+            log_hex("member-id", absence->id), log_hex("reached-by", witness));
+        absence->is_logged = true;
+    } else if (absence->is_learner) {
+        LOG_WARN(
+            &server->log,
+            "a learner is unreachable; it counts against --max-learners and may block joins",
+            log_hex("member-id", absence->id),
+            log_str(
+                "remedy",
+                "start it, remove it with `etcdctl member remove`, or set --dead-member-timeout"));
+        absence->is_logged = true;
+    }
+}
+
+void roster_note_message(struct server *server, const struct raft_message *message)
+{
+    if (message->type != RAFT_MSG_PRE_VOTE && message->type != RAFT_MSG_VOTE) {
+        return;
+    }
+    struct campaign *campaigns = server->roster->campaigns;
+    struct campaign *slot = &campaigns[0];
+    for (size_t i = 1; i < RAFT_MEMBERS_MAX && slot->id != message->from; i++) {
+        bool is_better = campaigns[i].id == message->from || campaigns[i].at < slot->at;
+        slot = is_better ? &campaigns[i] : slot;
+    }
+    *slot = (struct campaign){.id = message->from, .at = loop_now(server->loop)};
+}
+
+/* A voter that the leader's messages do not reach sends no responses, but it campaigns at least once in two
+ * election timeouts. */
+static bool is_campaigning(const struct server *server, member_id id)
+{
+    const struct campaign *campaigns = server->roster->campaigns;
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        if (campaigns[i].id == id) {
+            return loop_now(server->loop) - campaigns[i].at < 3 * server__election_ns(server);
+        }
+    }
+    return false;
+}
+
+static bool is_heard(struct server *server, member_id id)
+{
+    const struct raft *raft = node_raft(server->node);
+    for (size_t i = 0; server->is_leader && i < raft_peer_count(raft); i++) {
+        struct raft_peer_status peer;
+        raft_peer(raft, i, &peer);
+        if (peer.id == id && peer.freshness > 0) {
+            return true;
+        }
+    }
+    return id == server->machine->member_id || id == server->leader ||
+           server__reaches(server, id) || is_campaigning(server, id);
+}
+
+static const struct absence *find_absence(const struct roster *roster, member_id id)
+{
+    for (size_t i = 0; i < roster->absence_count; i++) {
+        if (roster->absences[i].id == id) {
+            return &roster->absences[i];
+        }
+    }
+    return NULL;
+}
+
+/* Time during which this process stood still says nothing about the others. */
+static bool has_been_paused(const struct roster *roster)
+{
+    return loop_now(roster->server->loop) - roster->noted_at > server__election_ns(roster->server);
+}
+
+/* Brings the absences up to date, in the order of the members. */
+static void note_absences(struct roster *roster)
+{
+    struct server *server = roster->server;
+    const struct member_set *members = server->machine->members;
+    struct absence now[RAFT_MEMBERS_MAX] = {0};
+    size_t count = 0;
+    roster->absence_count = has_been_paused(roster) ? 0 : roster->absence_count;
+    roster->noted_at = loop_now(server->loop);
+    roster->started_at = roster->started_at == 0 ? roster->noted_at : roster->started_at;
+    for (size_t i = 0; server->is_leader && i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        const struct absence *known = find_absence(roster, member->id);
+        if (is_heard(server, member->id) || count == RAFT_MEMBERS_MAX) {
+            continue;
+        }
+        const struct absence fresh = {
+            .id = member->id, .lost_at = roster->noted_at, .since = roster->noted_at};
+        now[count] = known != NULL ? *known : fresh;
+        now[count].is_learner = member->is_learner;
+        now[count].is_replica = member_is_replica(member);
+        ask_witnesses(roster, &now[count++], links_witness(server, member->id));
+    }
+    memcpy(roster->absences, now, count * sizeof(*now));
+    roster->absence_count = count;
+}
+
+static bool is_dead(const struct roster *roster, const struct absence *absence)
+{
+    int64_t timeout_ns = roster->server->config->dead_member_timeout_ns;
+    mono_ns now = loop_now(roster->server->loop);
+    return timeout_ns > 0 && !absence->is_replica && now - absence->since >= (mono_ns)timeout_ns;
+}
+
+/* Returns the learner or voter that has been dead for longest, or NULL. */
+static const struct absence *find_dead(const struct roster *roster, bool is_learner)
+{
+    const struct absence *dead = NULL;
+    for (size_t i = 0; i < roster->absence_count; i++) {
+        const struct absence *absence = &roster->absences[i];
+        if (absence->is_learner == is_learner && is_dead(roster, absence) &&
+            (dead == NULL || absence->since < dead->since)) {
+            dead = absence;
+        }
+    }
+    return dead;
+}
+
+/* ---- removals -------------------------------------------------------------------------------- */
+
+/* A leader that has just been elected has heard nobody yet, and one that is cut off hears nobody either. So the
+ * member's silence counts only after two election timeouts of leadership, and while a quorum responds. After
+ * this process has restarted, the member may connect again only when its old streams time out. */
+static FALLIBLE check_removal(const struct roster *roster, member_id id, struct errbuf *why)
+{
+    struct server *server = roster->server;
+    const struct absence *absence = find_absence(roster, id);
+    mono_ns now = loop_now(server->loop);
+    mono_ns election_ns = server__election_ns(server);
+    ASSERT(server->is_leader);
+    if (is_heard(server, id)) {
+        return errf(why, ERR_AGAIN, "it is running and connected to the leader");
+    }
+    if (absence != NULL && absence->witness != RAFT_NONE) {
+        return errf(why, ERR_AGAIN, "member %" PRIx64 " is connected to it", absence->witness);
+    }
+    if (absence == NULL || has_been_paused(roster) || now - absence->lost_at < election_ns ||
+        now - server->leader_since < 2 * election_ns ||
+        now - roster->started_at < (mono_ns)server->config->raft_read_timeout_ns + election_ns) {
+        return errf(why, ERR_AGAIN, "the leader has not missed it for long enough");
+    }
+    if (!links_has_quorum(server)) {
+        return errf(why, ERR_AGAIN, "too few other voters respond to the leader");
+    }
+    /* The change would wait in a queue, and might be proposed after the member has returned. */
+    if (!raft_takes_conf_change(node_raft(server->node))) {
+        return errf(why, ERR_AGAIN, "another membership change is in progress");
+    }
+    return ERR_OK;
+}
+
+enum status roster_judge_removal(struct server *server, struct server_request *request,
+                                 member_id id)
+{
+    struct roster *roster = server->roster;
+    bool decides = server->is_leader || request->has_old_leader;
+    mono_ns now = loop_now(server->loop);
+    struct errbuf why;
+    enum err err = ERR_OK;
+    if (PLANTED(replace_heard)) {
+        return STATUS_OK;
+    }
+    if (!decides) {
+        return STATUS_NOT_LEADER;
+    }
+    if (member_set_find(server->machine->members, id) == NULL) {
+        return STATUS_MEMBER_NOT_FOUND;
+    }
+    if (request != &roster->request && !server->config->join_replace) {
+        err = errf(&why, ERR_AGAIN, "member %" PRIx64 " runs with --join-replace=false",
+                   server->machine->member_id);
+    } else if (server->is_leader) {
+        err = check_removal(roster, id, &why);
+    } else if (is_heard(server, id)) {
+        err = errf(&why, ERR_AGAIN, "it is running and connected to member %" PRIx64,
+                   server->machine->member_id);
+    }
+    if (err == ERR_OK) {
+        return STATUS_OK;
+    }
+    metric_add(roster->refusals, 1);
+    if (roster->refusal_logged_at == 0 || now - roster->refusal_logged_at >= LOG_REPEAT_NS) {
+        roster->refusal_logged_at = now;
+        LOG_WARN(&server->log, "refusing to let a joining host replace a member",
+                 log_hex("member-id", id), log_str("reason", why.text));
+    }
+    request->text = arena_printf(
+        request->arena, "etcdserver: refusing to replace member %" PRIx64 ": %s", id, why.text);
+    return STATUS_UNHEALTHY;
+}
+
+void roster_note_proposal(struct server *server, const struct server_request *request)
+{
+    if (request->kind == REQUEST_MEMBER_REMOVE && request->is_automatic &&
+        request != &server->roster->request) {
+        metric_add(server->roster->actions[ROSTER_REPLACE], 1);
+        LOG_WARN(&server->log, "removing a member because a joining host has taken its peer URL",
+                 log_hex("member-id", request->index));
+    }
+}
+
+/* ---- promotions ------------------------------------------------------------------------------ */
+
+static bool has_client_url(const struct member *member, const char *url)
+{
+    for (size_t i = 0; i < member->client_urls.count; i++) {
+        if (strcmp(member->client_urls.urls[i], url) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A URL that every voter advertises, such as that of a load balancer, identifies none of them. */
+static bool is_common_client_url(const struct member_set *members, const char *url)
+{
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        if (!member->is_learner && member->client_urls.count > 0 && !has_client_url(member, url)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A learner may have the identity of a dead voter, which it is about to replace. */
+static FALLIBLE check_identity(const struct roster *roster, const struct member *learner,
+                               struct errbuf *why)
+{
+    const struct member_set *members = roster->server->machine->members;
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *voter = member_set_at(members, i);
+        const char *shared = strcmp(voter->name, learner->name) == 0 ? learner->name : NULL;
+        bool is_exempt = voter->is_learner;
+        for (size_t k = 0; k < learner->client_urls.count && shared == NULL; k++) {
+            const char *url = learner->client_urls.urls[k];
+            shared = has_client_url(voter, url) && !is_common_client_url(members, url) ? url : NULL;
+        }
+        const struct absence *absence = find_absence(roster, voter->id);
+        is_exempt |= absence != NULL && is_dead(roster, absence);
+        if (shared != NULL && shared[0] != 0 && !is_exempt) {
+            return errf(
+                why, ERR_AGAIN,
+                "the learner cannot be promoted while its %s duplicates that of voter %" PRIx64
+                " (%.200s): change it, or remove one of the two members with `etcdctl "
+                "member remove`",
+                shared == learner->name ? "name" : "client URL", voter->id, shared);
+        }
+    }
+    return ERR_OK;
+}
+
+bool roster_allows_promotion(struct server *server, const struct member *learner,
+                             struct errbuf *why)
+{
+    bool is_allowed = check_identity(server->roster, learner, why) == ERR_OK &&
+                      links_check_promotion(server, learner->id, why) == ERR_OK;
+    if (!is_allowed) {
+        note_obstacle(server->roster, learner->id, why->text);
+    }
+    return is_allowed;
+}
+
+/* An upstream leader, or one of an older release, checks neither identity nor links. The learner cannot tell a
+ * dead voter from one that only it does not reach, so it then needs streams with all of them. */
+static FALLIBLE check_for_leader(const struct roster *roster, const struct member *self,
+                                 struct errbuf *why)
+{
+    const struct server *server = roster->server;
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    struct peer_program leader;
+    if (peers_program(server->peers, server->leader, &leader) && leader.has_placement) {
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < voters->count; i++) {
+        struct peer_streams streams = peers_streams(server->peers, voters->ids[i]);
+        if (!streams.is_dialed || !streams.is_accepted) {
+            return errf(why, ERR_AGAIN, "the learner has no %s peer connection with voter %" PRIx64,
+                        streams.is_dialed ? "incoming" : "outgoing", voters->ids[i]);
+        }
+    }
+    return check_identity(roster, self, why);
+}
+
+static void promote_self(struct roster *roster, const struct member *self)
+{
+    struct errbuf why;
+    if (check_for_leader(roster, self, &why) == ERR_OK) {
+        promote(roster, self->id);
+    } else {
+        note_obstacle(roster, self->id, why.text);
+    }
+}
+
+static void lead(struct roster *roster)
+{
+    struct server *server = roster->server;
+    const struct member_set *members = server->machine->members;
+    const struct absence *dead = find_dead(roster, false);
+    bool has_surplus =
+        dead != NULL && server->machine->conf_state.voters.count > server->config->cluster_size;
+    const struct absence *removed = has_surplus ? dead : find_dead(roster, true);
+    if (removed != NULL) {
+        struct errbuf why;
+        if (server__spares(server, removed->id) &&
+            check_removal(roster, removed->id, &why) == ERR_OK) {
+            remove_dead(roster, removed);
+        }
+        return;
+    }
+    for (size_t i = 0;
+         (server->config->auto_promote || dead != NULL) && i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        struct errbuf why;
+        if (member->is_learner && !member_is_replica(member) && member->name[0] != 0 &&
+            roster_allows_promotion(server, member, &why) &&
+            server__is_ready_to_vote(server, member)) {
+            promote(roster, member->id);
+            return;
+        }
+    }
+}
+
+void server_join_settings(const struct server *server, struct Etcdcpb__JoinSettings *out)
+{
+    join_match_settings(server->config, out);
+}
+
+/* A member that was first started alone stays alone, whatever --initial-cluster says later. Started so on each
+ * host, members serve clients and share no data, which nobody notices. */
+static void warn_if_alone(const struct server *server)
+{
+    struct arena arena;
+    struct url_map map;
+    arena_init(&arena);
+    if (member_set_count(server->machine->members) == 1 &&
+        url_map_parse(&arena, slice_str(server->config->initial_cluster), &map, NULL) == ERR_OK &&
+        map.count > 1) {
+        LOG_ERROR(&server->log,
+                  "this member was first started as a single-member cluster and has not joined the "
+                  "other members in --initial-cluster: that flag is ignored after the first start",
+                  log_hex("cluster-id", server->machine->cluster_id),
+                  log_str("initial-cluster", server->config->initial_cluster),
+                  log_str("remedy", "start the others with an empty data directory and --join, or "
+                                    "add them with `etcdctl member add`"));
+    }
+    arena_fini(&arena);
+}
+
+static void tick(struct server *server)
+{
+    struct roster *roster = server->roster;
+    const struct member *self =
+        member_set_find(server->machine->members, server->machine->member_id);
+    note_absences(roster);
+    if (server->has_published && !roster->has_begun) { /* it knows the membership of today */
+        roster->has_begun = true;
+        warn_if_alone(server);
+        const struct joined *joined = server->options.joined;
+        if (joined != NULL && server->config->join.count > 0) {
+            metric_add(roster->actions[joined->is_founder ? ROSTER_BOOTSTRAP : ROSTER_JOIN], 1);
+        }
+    }
+    if (server->is_stopping || roster->is_busy || loop_now(server->loop) < roster->next_at ||
+        server->leader == RAFT_NONE || self == NULL) {
+        return;
+    }
+    if (server->is_leader) {
+        lead(roster);
+    } else if (self->is_learner && !member_is_replica(self) && server->config->join.count > 0 &&
+               server->has_published && !server__is_replacing(server)) {
+        /* What it has published came back through the log: so it has caught up. */
+        promote_self(roster, self);
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void load(struct server *server)
+{
+    static const char *const labels[ROSTER_ACTION_COUNT] = {
+        [ROSTER_BOOTSTRAP] = "action=\"bootstrap\"",     [ROSTER_JOIN] = "action=\"join\"",
+        [ROSTER_PROMOTE] = "action=\"promote\"",         [ROSTER_REPLACE] = "action=\"replace\"",
+        [ROSTER_REMOVE_DEAD] = "action=\"remove_dead\"",
+    };
+    struct roster *roster = NEW(struct roster);
+    for (size_t i = 0; i < ARRAY_LEN(labels); i++) {
+        roster->actions[i] = metrics_counter(
+            server->options.metrics, "etcdc_server_automatic_member_changes_total",
+            "Membership changes that this member has made without an operator's request.",
+            labels[i]);
+    }
+    roster->refusals = metrics_counter(
+        server->options.metrics, "etcdc_server_member_replacements_refused_total",
+        "Requests of joining hosts to replace a member that this member has refused.", "");
+    roster->server = server;
+    roster->pause_ns = PAUSE_NS;
+    arena_init(&roster->arena);
+    server->roster = roster;
+}
+
+static void free_roster(struct server *server)
+{
+    if (server->roster != NULL) {
+        arena_fini(&server->roster->arena);
+        mem_free(server->roster);
+        server->roster = NULL;
+    }
+}
+
+const struct duty roster_duty = {.load = load, .tick = tick, .free = free_roster};

@@ -1,0 +1,327 @@
+/* Out of space while running: what is refused, who is told, and how it ends.
+ *
+ * Log, database and snapshots meet a full disk before they write anything: a refused allocation can
+ * be tried again, a failed sync never. They put off what did not fit and say so here. Two levels:
+ *
+ *   low   something made in advance could not be: the next segment of the log, the database's
+ *         reserve, a .snap file. The NOSPACE alarm is raised through the log, for which there is
+ *         room, and what takes space (a put, a Txn with one) is refused, also when the alarm is
+ *         disarmed too early. Reads, deletes and compactions go on out of the reserves.
+ *   out   the reserves are nearly used up: every write of a client is refused, but for alarms.
+ *
+ * A defragmentation takes as much of the disk as the database, for a while, and gives it back when
+ * it is given up. So it is given up before the alarm is raised, which lasts until somebody disarms
+ * it: only if it is still low when that is back, the alarm follows; until then the reserves serve.
+ *
+ * Before that, while the log's last segment has still to be filled, the lack of a next one is no
+ * trouble (tight): a lone member makes a snapshot and removes the segments that it makes needless.
+ *
+ * Every second it is looked whether there is room again. Then the reserves are made up, and when
+ * the alarm has been disarmed, everything goes on; nothing has to be restarted.
+ *
+ * The operator disarms it, or, with --nospace-disarm-threshold-percent, the member itself, its own
+ * alarm only, in the order of the list: so one at a time, and none while an earlier member still
+ * lacks space, which keeps all from writing anyway. */
+#include "server/background/duties.h"
+
+#include "server/background/replicas.h"
+
+#define RETRY_NS NS_PER_SEC
+/* The first one asks for the space that is back, the second has the answer. */
+#define PUT_OFF_RETRIES 2
+/* Operations that may wait in memory for a database that cannot grow. */
+#define PENDING_OPS_MAX 100000
+/* More than a .snap file has, which is a list of the members. */
+#define SNAPSHOT_BYTES ((uint64_t)1 << 20)
+
+/* A read replica logs its lack of space at this interval. */
+#define REPLICA_WARN_NS (60 * NS_PER_SEC)
+
+static void warn_as_replica(struct server *server)
+{
+    mono_ns now = loop_now(server->loop);
+    mono_ns *warned_at = &server->space->replica_warned_at;
+    if (*warned_at == 0 || now - *warned_at >= REPLICA_WARN_NS) {
+        *warned_at = now;
+        LOG_WARN(
+            &server->log,
+            server_space_is_low(server)
+                ? "the disk of this read replica is full; replication pauses until space is freed"
+                : "this read replica exceeds --quota-backend-bytes; rejecting its clients' writes",
+            log_i64("quota-size-bytes", config_quota(server->config)));
+    }
+}
+
+void server__raise_nospace(struct server *server)
+{
+    if (server__runs_as_replica(server)) {
+        warn_as_replica(server);
+        return;
+    }
+    if (server->space->is_alarm_proposed || server->is_stopping) {
+        return;
+    }
+    struct raft_payload *payload = server__encode_nospace(server);
+    server->space->is_alarm_proposed = true;
+    server->space->alarm_proposed_at = loop_now(server->loop);
+    LOG_WARN(&server->log, "alarm raised", log_str("alarm", "NOSPACE"),
+             log_hex("from", server->machine->member_id));
+    node_propose(server->node, payload, false);
+    raft_payload_unref(&payload);
+}
+
+static bool is_raised(const struct server *server)
+{
+    for (size_t i = 0; i < alarms_count(server->machine->alarms); i++) {
+        struct alarm alarm = alarms_at(server->machine->alarms, i);
+        if (alarm.type == ALARM_NOSPACE && alarm.member_id == server->machine->member_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_low(const struct space *space)
+{
+    return space->wal >= WAL_SPACE_LOW || space->backend != BACKEND_SPACE_OK ||
+           (space->is_snapshot_short && space->wal != WAL_SPACE_TIGHT);
+}
+
+/* The member whose NOSPACE alarm is disarmed next; 0: no such alarm is raised. */
+static uint64_t first_raised(const struct server *server)
+{
+    for (size_t i = 0; i < alarms_count(server->machine->alarms); i++) {
+        struct alarm alarm = alarms_at(server->machine->alarms, i);
+        if (alarm.type == ALARM_NOSPACE) {
+            return alarm.member_id;
+        }
+    }
+    return 0;
+}
+
+/* The quota looks at the whole file, so that has to be smaller, too: at least half of what is above
+ * the mark can be written before the alarm comes back. */
+static bool is_below_mark(const struct server *server, uint64_t *in_use_out)
+{
+    struct backend_stats stats;
+    uint64_t quota = (uint64_t)config_quota(server->config);
+    uint64_t mark = quota / 100 * server->config->nospace_disarm_threshold_percent;
+    backend_stats(server->machine->backend, &stats);
+    *in_use_out = stats.size_in_use;
+    return stats.size_in_use < mark && stats.size < mark + (quota - mark) / 2;
+}
+
+static void disarm(struct server *server, uint64_t in_use)
+{
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    alarm.memberid = server->machine->member_id;
+    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
+    struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &alarm);
+    server->space->disarmed_at = loop_now(server->loop);
+    LOG_INFO(&server->log, "space is available again; disarming the NOSPACE alarm",
+             log_str("alarm", "NOSPACE"), log_hex("from", server->machine->member_id),
+             log_u64("db-size-in-use-bytes", in_use),
+             log_u64("threshold-percent", server->config->nospace_disarm_threshold_percent));
+    node_propose(server->node, payload, false);
+    raft_payload_unref(&payload);
+}
+
+/* Called in each tick. While the alarm keeps everybody from writing, free pages are of no use in
+ * the file. */
+static void mind_mark(struct server *server)
+{
+    const struct config *config = server->config;
+    uint64_t in_use = 0;
+    int64_t delay = config->backend_shrink_delay_ns > 0 ? config->backend_shrink_delay_ns : 0;
+    bool is_waiting = config->nospace_disarm_threshold_percent > 0 && is_raised(server);
+    backend_set_shrink(server->machine->backend, (uint64_t)delay, is_waiting);
+    mono_ns patience = (mono_ns)config_request_timeout_ns(config);
+    bool is_proposed = server->space->disarmed_at > 0 &&
+                       loop_now(server->loop) - server->space->disarmed_at < patience;
+    if (!is_waiting || is_proposed || is_low(server->space) || server->is_stopping ||
+        first_raised(server) != server->machine->member_id || !is_below_mark(server, &in_use)) {
+        return;
+    }
+    disarm(server, in_use);
+}
+
+/* Proposes the alarm again when it was lost with a leader, or proposes to disarm it. */
+static void tick(struct server *server)
+{
+    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    mind_mark(server);
+    if (server->space->is_alarm_proposed &&
+        loop_now(server->loop) - server->space->alarm_proposed_at >= patience &&
+        !is_raised(server)) {
+        server->space->is_alarm_proposed = false;
+        server__raise_nospace(server);
+    }
+}
+
+static bool is_out(const struct server *server)
+{
+    struct backend_stats stats;
+    if (server->space->wal == WAL_SPACE_OUT) {
+        return true;
+    }
+    if (server->space->backend != BACKEND_SPACE_OUT) {
+        return false;
+    }
+    backend_stats(server->machine->backend, &stats);
+    return stats.pending_ops > PENDING_OPS_MAX;
+}
+
+static void retry_soon(struct server *server)
+{
+    if (!timer_running(&server->space->retry) && !server->is_stopping) {
+        timer_start(server->loop, &server->space->retry, loop_now(server->loop) + RETRY_NS);
+    }
+}
+
+/* Acts on the change that one of the reports below has told of. */
+static void changed(struct server *server, const char *what, const char *why)
+{
+    struct space *space = server->space;
+    space->is_logged_full = is_low(space);
+    if (!is_low(space)) {
+        space->alarm_put_off = 0;
+        LOG_INFO(&server->log,
+                 "disk space is available again; disarm the NOSPACE alarm to resume writes",
+                 log_str("alarm", "NOSPACE"));
+        return;
+    }
+    LOG_WARN(&server->log, "the disk is full; free disk space", log_str("for", what),
+             log_str("path", why));
+    if (backend_is_defragmenting(server->machine->backend)) {
+        space->alarm_put_off = server->space->is_alarm_proposed ? 0 : PUT_OFF_RETRIES;
+        backend_defrag_cancel(
+            server->machine->backend, ERR_NOSPACE,
+            "the disk is full, and the remaining space is reserved for other writes");
+    } else {
+        server__raise_nospace(server);
+    }
+    retry_soon(server);
+}
+
+void server_space_wal(enum wal_space space, void *ctx)
+{
+    struct server *server = ctx;
+    enum wal_space before = server->space->wal;
+    server->space->wal = space;
+    if (before >= WAL_SPACE_LOW || space >= WAL_SPACE_LOW) {
+        changed(server, "the log", config_wal_dir(server->config));
+    }
+    if (space == WAL_SPACE_TIGHT) {
+        snapshotter_make_room(server->snapshotter);
+        retry_soon(server);
+    }
+}
+
+void server_space_backend(void *ctx, enum backend_space space, const char *why)
+{
+    struct server *server = ctx;
+    server->space->backend = space;
+    changed(server, "the database", why);
+}
+
+void server_space_snapshot(struct server *server, bool is_short, const char *why)
+{
+    if (server->space->is_snapshot_short != is_short) {
+        bool was_low = is_low(server->space);
+        server->space->is_snapshot_short = is_short;
+        /* The shortage may have ended unlogged, when the WAL gave its reserve to the snapshot. */
+        if (was_low || is_low(server->space) || server->space->is_logged_full) {
+            changed(server, "a snapshot", why);
+        }
+    }
+}
+
+/* What the log holds in advance is the last reserve of a database that cannot write, and of a
+ * snapshot: without them the log cannot be made shorter. */
+void server_space_retry_wal(struct server *server)
+{
+    if (server->space->backend == BACKEND_SPACE_OUT) {
+        wal_give_back(node_wal(server->node), UINT64_MAX);
+    } else if (server->space->is_snapshot_short) {
+        wal_give_back(node_wal(server->node), SNAPSHOT_BYTES);
+    } else {
+        wal_retry(node_wal(server->node));
+    }
+}
+
+static void on_retry(struct timer *timer)
+{
+    struct server *server = CONTAINER_OF(timer, struct space, retry)->server;
+    if (server->is_stopping || (!is_low(server->space) && server->space->wal == WAL_SPACE_OK)) {
+        return;
+    }
+    timer_start(server->loop, timer, loop_now(server->loop) + RETRY_NS);
+    if (server->space->alarm_put_off > 0 && !backend_is_defragmenting(server->machine->backend) &&
+        --server->space->alarm_put_off == 0) {
+        server__raise_nospace(server);
+    }
+    server_space_retry_wal(server);
+    backend_retry(server->machine->backend);
+    snapshotter_make_room(server->snapshotter);
+}
+
+bool server_space_is_low(const struct server *server)
+{
+    return is_low(server->space);
+}
+
+bool server_space_fits_quota(const struct server *server, uint64_t cost)
+{
+    struct backend_stats stats;
+    if (cost == 0) {
+        return true;
+    }
+    backend_stats(server->machine->backend, &stats);
+    return stats.size + cost < (uint64_t)config_quota(server->config);
+}
+
+bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost)
+{
+    if (!is_low(server->space) || (server->space->alarm_put_off > 0 && !is_out(server))) {
+        return true;
+    }
+    return cost == 0 && (kind == REQUEST_ALARM || !is_out(server));
+}
+
+void server_space_alarm_applied(struct server *server, bool is_raised)
+{
+    server->space->is_alarm_proposed = is_raised;
+}
+
+static void open(struct server *server)
+{
+    server->space = NEW(struct space);
+    server->space->server = server;
+    timer_init(&server->space->retry, on_retry);
+}
+
+/* What waits for the database to grow would hold up the stop for ever; the log has it. */
+static bool is_stopped(struct server *server)
+{
+    timer_stop(server->loop, &server->space->retry);
+    if (server->space->backend == BACKEND_SPACE_OUT) {
+        backend_forget_waiters(server->machine->backend);
+        server__compact_give_up(server);
+        snapshotter_give_up(server->snapshotter);
+        server__give_up_pins(server);
+    }
+    return true;
+}
+
+static void free_space(struct server *server)
+{
+    if (server->space != NULL) {
+        timer_stop(server->loop, &server->space->retry);
+        mem_free(server->space);
+        server->space = NULL;
+    }
+}
+
+const struct duty space_duty = {
+    .open = open, .tick = tick, .is_stopped = is_stopped, .free = free_space};

@@ -1,0 +1,303 @@
+/* The state of another member takes the place of this one's. Two ask for it: raft, when the leader's
+ * log no longer leads to this member, and the comparison of members, when this one differs
+ * (resync.c). For raft it goes like this:
+ *
+ *   1. its database has come (peer/peer_snapshot_in.c), and raft wants it
+ *   2. its .snap file is written and synced, and the database and the document read (on the pool)
+ *   3. its record is in the log, with the hard state that makes it count
+ *   4. what was committed before is applied, then the machine takes the database over: in steps,
+ *      between which this member answers from its old state
+ *   5. raft goes on behind it
+ *
+ * A crash before 3 leaves files that are never used; one between 3 and 4 a database that the next
+ * start puts in place (server_boot.c). Files of snapshots that raft did not want go with the old
+ * ones (snapshots.c). */
+#include "server/background/duties.h"
+
+#include "base/failpoint.h"
+#include "base/planted.h"
+#include "server/received_index.h"
+#include "server/replaced_database.h"
+#include "storage/bolt/bolt.h"
+
+/* What raft wants. */
+struct installer {
+    struct server *server;
+    struct takeover takeover;
+    bool is_recorded; /* step 4 is due */
+    mono_ns began;
+    struct job save_job;
+    struct snap snap;
+    enum err save_err;
+    struct metric *kept_total;
+};
+
+/* ---- for raft and for the comparison ---------------------------------------------------------- */
+
+const char *server__received_database(const struct config *config, raft_index index,
+                                      struct arena *arena)
+{
+    return arena_printf(arena, "%s/%s", config_snap_dir(config), snap_db_name(arena, index));
+}
+
+void takeover_begin(struct takeover *takeover, struct server *server,
+                    const struct raft_snapshot *snapshot)
+{
+    ASSERT(takeover->snapshot == NULL);
+    ASSERT(snapshot->index > 0);
+    *takeover = (struct takeover){
+        .snapshot = snapshot,
+        .hash_seed = env_random_u64(server->options.env),
+        .state = {.index = snapshot->index,
+                  .term = snapshot->term,
+                  .conf_state = snapshot->conf_state},
+        .own_backend = server->machine->backend,
+        .own = backend_snapshot_begin(server->machine->backend),
+        .is_doubted = comparison_has_doubt(server),
+        .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
+    };
+}
+
+/* Lets the member start with a database that is ahead of its snapshot, and so of the WAL. */
+static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const struct server *server,
+                                struct errbuf *why)
+{
+    struct bolt_tx *tx = bolt_read_begin(state->file);
+    raft_index index = backend_snapshot_index(tx);
+    bolt_read_end(&tx);
+    if (index <= state->index) {
+        return ERR_OK;
+    }
+    return received_index_raise(server->options.env->disk, config_member_dir(server->config), index,
+                                why);
+}
+
+/* An ordinary snapshot is a later state of this database, which then need not be kept. */
+static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server *server)
+{
+    struct bolt_tx *received = bolt_read_begin(takeover->state.file);
+    bool has_diverged =
+        takeover->is_doubted || replaced_database_has_diverged(takeover->own, received);
+    bolt_read_end(&received);
+    if (!has_diverged || PLANTED(replaced_not_kept)) {
+        return ERR_OK;
+    }
+    return replaced_database_keep(server->options.env->disk, server->config, takeover->unix_time,
+                                  &takeover->kept_path, &takeover->why);
+}
+
+void takeover_read(struct takeover *takeover, const struct server *server)
+{
+    ASSERT(takeover->snapshot != NULL);
+    struct machine_snapshot *state = &takeover->state;
+    struct arena arena;
+    arena_init(&arena);
+    takeover->err = machine_open_received(
+        server->machine, server__received_database(server->config, state->index, &arena),
+        &state->file, &takeover->why);
+    arena_fini(&arena);
+    if (takeover->err == ERR_OK) {
+        takeover->err = machine_snapshot_read(server->machine->cluster_id, takeover->hash_seed,
+                                              raft_payload_slice(takeover->snapshot->data), state,
+                                              &takeover->why);
+    }
+    if (takeover->err == ERR_OK) {
+        takeover->err = record_if_ahead(state, server, &takeover->why);
+    }
+    if (takeover->err == ERR_OK) {
+        takeover->err = keep_if_diverged(takeover, server);
+    }
+}
+
+void takeover_end_read(struct takeover *takeover, const struct server *server)
+{
+    backend_snapshot_end(takeover->own_backend, &takeover->own);
+    if (takeover->kept_path != NULL) {
+        LOG_WARN(
+            &server->log,
+            "keeping this member's database, which differs from the leader's that replaces it; "
+            "it may hold the only copy of acknowledged writes",
+            log_str("path", takeover->kept_path));
+    }
+}
+
+void takeover_abandon(struct takeover *takeover, const struct server *server)
+{
+    struct errbuf why;
+    if (takeover->kept_path != NULL &&
+        disk_unlink(server->options.env->disk, takeover->kept_path, &why) != ERR_OK) {
+        LOG_WARN(&server->log, "cannot remove an unneeded link to the database",
+                 log_error(why.text));
+    }
+}
+
+void takeover_drop(struct takeover *takeover)
+{
+    ASSERT(takeover->own == NULL);
+    machine_snapshot_fini(&takeover->state);
+    mem_free(takeover->kept_path);
+    takeover->kept_path = NULL;
+    takeover->snapshot = NULL;
+}
+
+FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
+{
+    ASSERT(takeover->snapshot != NULL);
+    ASSERT(takeover->err == ERR_OK);
+    uint64_t auth_revision = server_auth_revision(server);
+    enum err err = machine_install(server->machine, &takeover->state, &takeover->why);
+    if (err == ERR_OK) {
+        metric_add(server->installer->kept_total, takeover->kept_path != NULL);
+        takeover_drop(takeover);
+        comparison_on_install(server);
+        server->has_new_members = true;
+        server->has_new_urls = true;
+        compact_hashes_forget(server->compact_hashes);
+        checker_healed(server->checker);
+        server__preload(server);
+        server__auth_installed(server, auth_revision);
+        server__compact_soon(server); /* one that was under way where the database came from */
+    }
+    if (err == ERR_OK || err == ERR_AGAIN) {
+        server__kick(server);
+    }
+    return err;
+}
+
+/* ---- the file --------------------------------------------------------------------------------- */
+
+static void save_run(struct job *job)
+{
+    struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
+    const struct server *server = installer->server;
+    FAILPOINT(raftBeforeSaveSnap);
+    installer->save_err = snap_save(server->options.env->disk, config_snap_dir(server->config),
+                                    &installer->snap, &installer->takeover.why);
+    if (installer->save_err == ERR_OK) {
+        takeover_read(&installer->takeover, server);
+    }
+}
+
+__attribute__((noreturn)) static void cannot_take_over(const struct installer *installer)
+{
+    fatal("cannot install the snapshot of another member: %s; replace this member if the error "
+          "persists",
+          installer->takeover.why.text);
+}
+
+static void save_done(struct job *job)
+{
+    struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
+    takeover_end_read(&installer->takeover, installer->server);
+    if (installer->save_err != ERR_OK) {
+        fatal("cannot save the snapshot of another member: %s; free disk space or repair the disk, "
+              "then restart",
+              installer->takeover.why.text);
+    }
+    if (installer->takeover.err != ERR_OK) {
+        cannot_take_over(installer);
+    }
+    FAILPOINT(raftBeforeWALSaveSnaphot);
+    node_snapshot_saved(installer->server->node);
+}
+
+void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
+{
+    struct server *server = ctx;
+    struct installer *installer = server->installer;
+    LOG_INFO(&server->log, "applying snapshot",
+             log_u64("current-snapshot-index", server->machine->applied),
+             log_u64("incoming-leader-snapshot-index", snapshot->index),
+             log_u64("incoming-leader-snapshot-term", snapshot->term));
+    takeover_begin(&installer->takeover, server, snapshot);
+    installer->began = loop_now(server->loop);
+    installer->snap = (struct snap){.index = snapshot->index,
+                                    .term = snapshot->term,
+                                    .conf_state = snapshot->conf_state,
+                                    .data = raft_payload_slice(snapshot->data)};
+    installer->save_job = (struct job){.run = save_run, .done = save_done};
+    executor_submit(server->options.env->pool, &installer->save_job);
+}
+
+/* ---- the state -------------------------------------------------------------------------------- */
+
+void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
+{
+    struct server *server = ctx;
+    struct installer *installer = server->installer;
+    FAILPOINT(raftAfterSaveSnap);
+    ASSERT(installer->takeover.snapshot == snapshot);
+    installer->is_recorded = true;
+    server__kick(server);
+}
+
+static void installed(struct server *server, raft_index index)
+{
+    struct installer *installer = server->installer;
+    ASSERT(server->machine->applied == index);
+    uint64_t took = env_now_mono(server->options.env) - installer->began;
+    installer->is_recorded = false;
+    FAILPOINT(raftBeforeApplySnap);
+    node_snapshot_installed(server->node);
+    FAILPOINT(raftAfterApplySnap);
+    snapshotter_installed(server->snapshotter, index);
+    FAILPOINT(raftAfterWALRelease);
+    LOG_INFO(&server->log, "applied snapshot", log_u64("snapshot-index", index),
+             log_duration("took", (int64_t)took));
+}
+
+static void turn(struct server *server)
+{
+    struct installer *installer = server->installer;
+    (void)machine_tidy(server->machine);
+    if (!installer->is_recorded || server__is_applying(server)) {
+        return;
+    }
+    raft_index index = installer->takeover.state.index;
+    FAILPOINT(applyBeforeOpenSnapshot);
+    enum err err = takeover_step(&installer->takeover, server);
+    FAILPOINT_IF(err == ERR_OK, applyAfterOpenSnapshot);
+    if (err == ERR_OK) {
+        installed(server, index);
+    } else if (err != ERR_AGAIN) {
+        cannot_take_over(installer);
+    }
+}
+
+bool server__is_installing(const struct server *server)
+{
+    return server->installer->takeover.snapshot != NULL;
+}
+
+bool server__is_replacing(const struct server *server)
+{
+    return server__is_installing(server) || resync_is_placing(server) ||
+           machine_is_replaced(server->machine);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------- */
+
+static void open(struct server *server)
+{
+    server->installer = NEW(struct installer);
+    server->installer->server = server;
+    server->installer->kept_total = metrics_counter(
+        server->options.metrics, "etcdc_server_replaced_databases_total",
+        "Databases of this member that differed from the leader's, and were replaced and kept.",
+        "");
+}
+
+static bool is_stopped(struct server *server)
+{
+    return !server__is_replacing(server);
+}
+
+static void free_installer(struct server *server)
+{
+    ASSERT(server->installer == NULL || !server__is_installing(server));
+    mem_free(server->installer);
+    server->installer = NULL;
+}
+
+const struct duty takeover_duty = {
+    .open = open, .turn = turn, .is_stopped = is_stopped, .free = free_installer};

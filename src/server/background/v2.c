@@ -1,0 +1,112 @@
+/* The v2 store's place in the server (machine/apply_v2.h). Members answer from their own; the leader
+ * tells them what has expired.
+ *
+ * An entry of the v2 API ends etcd 3.6 and newer. So none is proposed where such a one is a member, or
+ * may take this directory over because the cluster has its version. */
+#include "server/background/duties.h"
+
+#include "base/budget.h"
+#include "codec/proto/pb.h"
+#include "machine/apply_v2.h"
+
+/* Period at which the leader looks for expired keys. Compatibility: etcd's. */
+#define EXPIRE_NS (500 * NS_PER_MS)
+/* Budget of one step of copying a large directory, between two looks at the clock: some 0.1 ms. */
+#define STEP_UNITS ((uint64_t)1000)
+/* Bytes of an answer's JSON that count as one unit of work. */
+#define TEXT_UNIT_BYTES 64
+
+struct v2_expiry {
+    mono_ns proposed_at; /* the last removal of expired keys; 0: none yet */
+};
+
+static bool is_without_v2(const char *version)
+{
+    static const struct version first = {3, 6};
+    struct version read = {0};
+    return version_read(slice_str(version), &read) == ERR_OK && version_cmp(read, first) >= 0;
+}
+
+bool server__may_propose_v2(const struct server *server)
+{
+    return !is_without_v2(member_set_cluster_version(server->machine->members)) &&
+           !versions_has_newer_etcd(server, (struct version){3, 6});
+}
+
+/* Proposes to remove the keys that have expired. */
+static void tick(struct server *server)
+{
+    static char sync[] = "SYNC";
+    mono_ns now = loop_now(server->loop);
+    wall_ns cutoff = env_now_wall(server->options.env);
+    if (!server->is_leader || v2store_next_expiry(server->machine->v2) > cutoff ||
+        (server->v2_expiry->proposed_at != 0 && now - server->v2_expiry->proposed_at < EXPIRE_NS) ||
+        !server__may_propose_v2(server)) {
+        return;
+    }
+    server->v2_expiry->proposed_at = now;
+    struct raft_payload *payload =
+        server__encode_v2(server, sync, SLICE_EMPTY, SLICE_EMPTY, cutoff);
+    node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
+    raft_payload_unref(&payload);
+}
+
+/* A large directory is copied over several turns, and entries that come meanwhile wait. So that one
+ * listing after the other cannot hold them up, none begins before those that wait. */
+bool server__read_v2(struct server *server, struct server_request *request)
+{
+    ASSERT(request->kind == REQUEST_V2_READ);
+    bool is_hasty = server->backlog.count > 0;
+    if (!machine_read_v2(server->machine, request->message, is_hasty, request->arena,
+                         &request->reply)) {
+        budget_spend(&server->left.reads, STEP_UNITS);
+        return false;
+    }
+    const struct v2_answer *answer = (const void *)request->reply.data;
+    budget_spend(&server->left.reads, answer->image != NULL
+                                          ? STEP_UNITS
+                                          : RANGE_ROW_UNITS + answer->text.len / TEXT_UNIT_BYTES);
+    return true;
+}
+
+/* Goes on with large directories that are copied or were removed. */
+static void turn_end(struct server *server)
+{
+    bool has_more = true;
+    do {
+        uint64_t units = STEP_UNITS;
+        has_more = v2store_step(server->machine->v2, &units);
+    } while (has_more && server__has_time(server));
+    if (has_more || server__can_continue_entries(server)) {
+        server__kick(server);
+    }
+}
+
+struct v2store *server_v2store(struct server *server)
+{
+    return server->machine->v2;
+}
+
+static void load(struct server *server)
+{
+    server->v2_expiry = NEW(struct v2_expiry);
+}
+
+static bool is_stopped(struct server *server)
+{
+    return !machine_is_copying(server->machine);
+}
+
+static void free_expiry(struct server *server)
+{
+    mem_free(server->v2_expiry);
+    server->v2_expiry = NULL;
+}
+
+const struct duty v2_duty = {
+    .load = load,
+    .turn_end = turn_end,
+    .tick = tick,
+    .is_stopped = is_stopped,
+    .free = free_expiry,
+};

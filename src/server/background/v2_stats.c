@@ -1,0 +1,263 @@
+/* /v2/stats/self and /v2/stats/leader: how many entries' messages go and come, and how long the others
+ * take for them. Kept only while the v2 API is served.
+ *
+ * Compatibility: fields and rates as in etcd's v2stats. Its latency is that of writing a message to a
+ * socket; this one is the time until the follower has acknowledged it. */
+#include "server/background/duties.h"
+
+#include "base/text/gotext.h"
+#include "base/text/gotime.h"
+#include "codec/json/json.h"
+
+#include <inttypes.h>
+#include <math.h>
+
+#define SAMPLES_MAX 200
+
+/* The last messages of one direction. */
+struct traffic {
+    struct {
+        mono_ns at;
+        uint64_t len;
+    } samples[SAMPLES_MAX];
+    size_t first;
+    size_t count;
+    uint64_t total; /* messages ever */
+};
+
+struct follower {
+    raft_id id;
+    uint64_t failures;
+    uint64_t successes;
+    double current; /* ms, as all of them */
+    double average;
+    double average_square;
+    double minimum;
+    double maximum;
+    mono_ns sent_at; /* the oldest message without an answer; 0: there is none */
+};
+
+struct server_stats {
+    wall_ns started_at;
+    raft_id leader;
+    wall_ns leader_since;
+    struct traffic sent;
+    struct traffic received;
+    struct follower followers[RAFT_MEMBERS_MAX];
+    size_t follower_count;
+};
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+static uint64_t len_of(const struct raft_message *message)
+{
+    uint64_t len = sizeof(*message);
+    for (size_t i = 0; i < message->entry_count; i++) {
+        len += raft_payload_slice(message->entries[i].payload).len;
+    }
+    return len;
+}
+
+static void add_sample(struct traffic *traffic, mono_ns now, uint64_t len)
+{
+    if (traffic->count == SAMPLES_MAX) {
+        traffic->first = (traffic->first + 1) % SAMPLES_MAX;
+        traffic->count--;
+    }
+    size_t at = (traffic->first + traffic->count++) % SAMPLES_MAX;
+    traffic->samples[at].at = now;
+    traffic->samples[at].len = len;
+    traffic->total++;
+}
+
+/* NULL: there are too many. */
+static struct follower *follower_of(struct server_stats *stats, raft_id id)
+{
+    for (size_t i = 0; i < stats->follower_count; i++) {
+        if (stats->followers[i].id == id) {
+            return &stats->followers[i];
+        }
+    }
+    if (stats->follower_count == RAFT_MEMBERS_MAX) {
+        return NULL;
+    }
+    struct follower *follower = &stats->followers[stats->follower_count++];
+    *follower = (struct follower){.id = id};
+    return follower;
+}
+
+void server_stats_sent(struct server *server, const struct raft_message *messages, size_t count)
+{
+    struct server_stats *stats = server->stats;
+    mono_ns now = loop_now(server->loop);
+    for (size_t i = 0; stats != NULL && i < count; i++) {
+        struct follower *follower =
+            messages[i].type == RAFT_MSG_APP ? follower_of(stats, messages[i].to) : NULL;
+        if (follower != NULL) {
+            add_sample(&stats->sent, now, len_of(&messages[i]));
+            follower->sent_at = follower->sent_at == 0 ? now : follower->sent_at;
+        }
+    }
+}
+
+static void acknowledged(struct follower *follower, mono_ns now)
+{
+    double count = (double)follower->successes;
+    double took = (double)(now - follower->sent_at) / (double)NS_PER_MS;
+    follower->current = took;
+    follower->minimum = count == 0 || took < follower->minimum ? took : follower->minimum;
+    follower->maximum = took > follower->maximum ? took : follower->maximum;
+    follower->average = (follower->average * count + took) / (count + 1);
+    follower->average_square = (follower->average_square * count + took * took) / (count + 1);
+    follower->successes++;
+    follower->sent_at = 0;
+}
+
+void server_stats_received(struct server *server, const struct raft_message *message)
+{
+    struct server_stats *stats = server->stats;
+    mono_ns now = loop_now(server->loop);
+    if (stats == NULL) {
+        return;
+    }
+    if (message->type == RAFT_MSG_APP) {
+        add_sample(&stats->received, now, len_of(message));
+    } else if (message->type == RAFT_MSG_APP_RESP) {
+        struct follower *follower = follower_of(stats, message->from);
+        if (follower != NULL && follower->sent_at != 0) {
+            acknowledged(follower, now);
+        }
+    }
+}
+
+void server_stats_unreachable(struct server *server, raft_id id)
+{
+    struct follower *follower = server->stats == NULL ? NULL : follower_of(server->stats, id);
+    if (follower != NULL) {
+        follower->failures++;
+        follower->sent_at = 0;
+    }
+}
+
+/* ---- texts ----------------------------------------------------------------------------------- */
+
+static void write_number(struct buf *out, const char *name, double number)
+{
+    buf_printf(out, "\"%s\":", name);
+    go_format_float(number, out);
+}
+
+/* Messages and bytes a second, unless there were none within the last. */
+static void write_rates(struct buf *out, const struct traffic *traffic, mono_ns now,
+                        const char *messages, const char *bytes)
+{
+    uint64_t sum = 0;
+    if (traffic->count < 2) {
+        return;
+    }
+    mono_ns first = traffic->samples[traffic->first].at;
+    mono_ns last = traffic->samples[(traffic->first + traffic->count - 1) % SAMPLES_MAX].at;
+    if (last == first || now - last > NS_PER_SEC) {
+        return;
+    }
+    for (size_t i = 0; i < traffic->count; i++) {
+        sum += traffic->samples[(traffic->first + i) % SAMPLES_MAX].len;
+    }
+    double seconds = (double)(last - first) / (double)NS_PER_SEC;
+    buf_append_byte(out, ',');
+    write_number(out, messages, (double)traffic->count / seconds);
+    buf_append_byte(out, ',');
+    write_number(out, bytes, (double)sum / seconds);
+}
+
+void server_write_self_stats(const struct server *server, struct buf *out)
+{
+    const struct server_stats *stats = server->stats;
+    wall_ns now = env_now_wall(server->options.env);
+    buf_append_str(out, "{\"name\":");
+    json_append_string(out, slice_str(server->config->name));
+    buf_printf(out, ",\"id\":\"%" PRIx64 "\",\"state\":\"%s\",\"startTime\":\"",
+               server->machine->member_id, server->is_leader ? "StateLeader" : "StateFollower");
+    go_format_time(stats->started_at, out);
+    buf_append_str(out, "\",\"leaderInfo\":{\"leader\":\"");
+    if (stats->leader != RAFT_NONE) {
+        buf_printf(out, "%" PRIx64, stats->leader);
+    }
+    buf_append_str(out, "\",\"uptime\":\"");
+    go_format_duration(now - stats->leader_since, out);
+    buf_append_str(out, "\",\"startTime\":\"");
+    go_format_time(stats->leader_since, out);
+    buf_printf(out, "\"},\"recvAppendRequestCnt\":%" PRIu64, stats->received.total);
+    write_rates(out, &stats->received, loop_now(server->loop), "recvPkgRate", "recvBandwidthRate");
+    buf_printf(out, ",\"sendAppendRequestCnt\":%" PRIu64, stats->sent.total);
+    write_rates(out, &stats->sent, loop_now(server->loop), "sendPkgRate", "sendBandwidthRate");
+    buf_append_byte(out, '}');
+}
+
+static void write_follower(struct buf *out, const struct follower *follower)
+{
+    double variance = follower->average_square - follower->average * follower->average;
+    buf_printf(out, "\"%" PRIx64 "\":{\"latency\":{", follower->id);
+    write_number(out, "current", follower->current);
+    buf_append_byte(out, ',');
+    write_number(out, "average", follower->average);
+    buf_append_byte(out, ',');
+    write_number(out, "standardDeviation", variance > 0 ? sqrt(variance) : 0);
+    buf_append_byte(out, ',');
+    write_number(out, "minimum", follower->minimum);
+    buf_append_byte(out, ',');
+    write_number(out, "maximum", follower->maximum);
+    buf_printf(out, "},\"counts\":{\"fail\":%" PRIu64 ",\"success\":%" PRIu64 "}}",
+               follower->failures, follower->successes);
+}
+
+bool server_write_leader_stats(const struct server *server, struct buf *out)
+{
+    const struct member_set *members = server->machine->members;
+    bool is_first = true;
+    if (!server->is_leader) {
+        return false;
+    }
+    buf_printf(out, "{\"leader\":\"%" PRIx64 "\",\"followers\":{", server->machine->member_id);
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        member_id id = member_set_at(members, i)->id;
+        const struct follower *follower =
+            id == server->machine->member_id ? NULL : follower_of(server->stats, id);
+        if (follower != NULL) {
+            buf_append_str(out, is_first ? "" : ",");
+            write_follower(out, follower);
+            is_first = false;
+        }
+    }
+    buf_append_str(out, "}}");
+    return true;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------- */
+
+static void open(struct server *server)
+{
+    if (server->config->enable_v2) {
+        server->stats = NEW(struct server_stats);
+        server->stats->started_at = env_now_wall(server->options.env);
+        server->stats->leader_since = server->stats->started_at;
+    }
+}
+
+static void leader_changed(struct server *server)
+{
+    struct server_stats *stats = server->stats;
+    if (stats != NULL && server->leader != RAFT_NONE && server->leader != stats->leader) {
+        stats->leader = server->leader;
+        stats->leader_since = env_now_wall(server->options.env);
+    }
+}
+
+static void free_stats(struct server *server)
+{
+    mem_free(server->stats);
+    server->stats = NULL;
+}
+
+const struct duty v2_stats_duty = {
+    .open = open, .leader_changed = leader_changed, .free = free_stats};

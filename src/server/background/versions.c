@@ -1,0 +1,422 @@
+/* The version of the cluster: what all of its members understand. Each member says its own when it
+ * connects to another (peer/peers.h); the leader takes the lowest and writes it into the log.
+ *
+ * Two versions are kept apart:
+ *
+ *   recorded   in the log and the database. An etcd refuses a directory with a higher one than its own,
+ *              so a cluster of etcd.c alone records SERVER_FILES_VERSION. Go's etcds tell their clients what
+ *              is recorded: while there is one among the members it is the lowest version of all
+ *   told       to clients, which choose features by it: the lowest of the members, or what is recorded
+ *              where Go's etcds are among them and that is higher
+ *
+ * A downgrade (Maintenance.Downgrade) limits both to one minor version below, after which members of that
+ * version may take over. Where etcd.c is alone an older one may do so without it. When a snapshot is on disk behind it, no older program meets an entry that it
+ * does not know, and this member says that it is ready.
+ *
+ * Compatibility: etcd's rules and log lines. Who is not connected leaves the version undecided: a new
+ * cluster then begins with VERSION_MIN. */
+#include "server/background/duties.h"
+
+#include "codec/proto/pb.h"
+
+#include "membership.pb-c.h"
+
+#include <stdio.h>
+
+#define VERSION_MIN ((struct version){3, 0})
+#define VERSION_V3 ((struct version){3, 5}) /* requests about the cluster have a v3 form */
+/* How long a new cluster waits for its last members, and the leader for the version that it has proposed. */
+#define PATIENCE_NS (2 * NS_PER_SEC)
+
+struct versions {
+    struct server *server;
+    char told[VERSION_TEXT];  /* "" while undecided */
+    struct version downgrade; /* as of the last look */
+    struct version recorded;  /* the same */
+    raft_index since;         /* the entry behind which a snapshot makes this member ready for it */
+    bool is_ready;
+    raft_term term; /* in which this member began to lead */
+    mono_ns leads_since;
+    mono_ns proposed_at;
+};
+
+static struct version version_of(const char *text)
+{
+    struct version version = {0};
+    enum err err = version_read(slice_str(text), &version);
+    UNUSED(err); /* none, then */
+    return version;
+}
+
+static bool is_set(struct version version)
+{
+    return version.major != 0;
+}
+
+static struct version older(struct version a, struct version b)
+{
+    return version_cmp(a, b) < 0 ? a : b;
+}
+
+/* "3.6" */
+static const char *minor_text(struct version version, char out[VERSION_TEXT])
+{
+    snprintf(out, VERSION_TEXT, "%u.%u", version.major, version.minor);
+    return out;
+}
+
+/* ---- what the members say -------------------------------------------------------------------- */
+
+struct survey {
+    struct version lowest;
+    bool is_whole;   /* all have said it */
+    bool has_others; /* Go's etcds */
+};
+
+static struct survey survey_of(const struct server *server)
+{
+    const struct member_set *members = server->machine->members;
+    struct survey survey = {.lowest = version_of(CONFIG_ETCD_VERSION), .is_whole = true};
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        struct peer_program program;
+        raft_id id = member_set_at(members, i)->id;
+        if (id == server->machine->member_id) {
+            continue;
+        }
+        if (!peers_program(server->peers, id, &program)) {
+            /* A replica that is down delays no decision: it ignores the leaders of older versions. */
+            survey.is_whole &= member_is_replica(member_set_at(members, i));
+            continue;
+        }
+        survey.lowest = older(survey.lowest, program.version);
+        survey.has_others |= !program.is_etcdc;
+    }
+    return survey;
+}
+
+bool versions_has_newer_etcd(const struct server *server, struct version version)
+{
+    const struct member_set *members = server->machine->members;
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        struct peer_program program;
+        raft_id id = member_set_at(members, i)->id;
+        if (id != server->machine->member_id && peers_program(server->peers, id, &program) &&
+            !program.is_etcdc && version_cmp(program.version, version) >= 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What all members understand, and those that a downgrade lets in. */
+static struct version common_version(const struct server *server, const struct survey *survey)
+{
+    struct version target = server->machine->downgrade;
+    return is_set(target) ? older(survey->lowest, target) : survey->lowest;
+}
+
+/* What clients are told when `recorded` is. */
+static struct version told_with(const struct server *server, struct version recorded)
+{
+    struct survey survey = survey_of(server);
+    struct version common = common_version(server, &survey);
+    if (version_cmp(recorded, version_of(SERVER_FILES_VERSION)) < 0) {
+        return recorded;
+    }
+    if (!survey.has_others) {
+        return common;
+    }
+    return survey.is_whole && version_cmp(common, recorded) > 0 ? common : recorded;
+}
+
+static struct version recorded_of(const struct server *server)
+{
+    return version_of(member_set_cluster_version(server->machine->members));
+}
+
+bool versions_is_v3(const struct server *server)
+{
+    return version_cmp(recorded_of(server), VERSION_V3) >= 0;
+}
+
+/* ---- what is told ---------------------------------------------------------------------------- */
+
+static void log_change(const struct server *server, const char *from, const char *to)
+{
+    struct startup_log_member self = server__log_identity(server);
+    char from_text[VERSION_TEXT];
+    char to_text[VERSION_TEXT];
+    minor_text(version_of(to), to_text);
+    if (from[0] == '\0') {
+        startup_log_cluster_version(server->config, &self, to_text);
+    } else {
+        startup_log_new_cluster_version(server->config, &self,
+                                        minor_text(version_of(from), from_text), to_text);
+    }
+}
+
+static void set_told(struct versions *versions, struct version version)
+{
+    if (is_set(version)) {
+        version_write(version, versions->told);
+        server_metrics_cluster_version(versions->server->metrics, versions->told);
+    }
+}
+
+/* Looks again at what clients are to be told. */
+static void tell(struct versions *versions)
+{
+    struct server *server = versions->server;
+    struct version version = told_with(server, recorded_of(server));
+    char text[VERSION_TEXT];
+    version_write(version, text);
+    if (is_set(version) && strcmp(text, versions->told) != 0) {
+        log_change(server, versions->told, text);
+        set_told(versions, version);
+    }
+}
+
+const char *server_cluster_version(const struct server *server)
+{
+    return server->versions->told;
+}
+
+const char *server_storage_version(const struct server *server)
+{
+    return server->versions->is_ready ? server->versions->told : CONFIG_ETCD_VERSION;
+}
+
+struct version server_downgrade(const struct server *server)
+{
+    return server->machine->downgrade;
+}
+
+/* ---- what is recorded ------------------------------------------------------------------------ */
+
+static void propose(struct server *server, struct version version)
+{
+    char from[VERSION_TEXT];
+    char to[VERSION_TEXT];
+    struct version recorded = recorded_of(server);
+    ASSERT(is_set(version));
+    minor_text(told_with(server, version), to);
+    if (is_set(recorded)) {
+        LOG_INFO(&server->log, "updating cluster version using v3 API",
+                 log_str("from", minor_text(recorded, from)), log_str("to", to));
+    } else {
+        LOG_INFO(&server->log, "setting up initial cluster version using v3 API",
+                 log_str("cluster-version", to));
+    }
+    version_write(version, to);
+    struct raft_payload *payload =
+        server__encode_version(server, to, version_cmp(version, VERSION_V3) >= 0);
+    node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
+    raft_payload_unref(&payload);
+    server->versions->proposed_at = loop_now(server->loop);
+}
+
+void versions_found(struct versions *versions)
+{
+    if (!is_set(recorded_of(versions->server))) {
+        propose(versions->server, version_of(SERVER_FILES_VERSION));
+    }
+}
+
+/* The version to record, by its leader; zero: it stays. */
+static struct version decide(const struct versions *versions, struct version recorded)
+{
+    static const struct version none = {0};
+    const struct server *server = versions->server;
+    struct version target = server->machine->downgrade;
+    struct version files = version_of(SERVER_FILES_VERSION);
+    struct survey survey = survey_of(server);
+    struct version common = common_version(server, &survey);
+    if (survey.is_whole && !survey.has_others) {
+        return version_cmp(recorded, files) == 0 ? none : files;
+    }
+    if (survey.is_whole) {
+        bool is_above = is_set(target) && version_cmp(recorded, target) > 0;
+        return is_above || version_cmp(common, recorded) > 0 ? common : none;
+    }
+    bool is_late = loop_now(server->loop) - versions->leads_since >= PATIENCE_NS;
+    return !is_set(target) && is_late && !is_set(recorded) ? VERSION_MIN : none;
+}
+
+static void tick(struct server *server)
+{
+    struct versions *versions = server->versions;
+    raft_term term = raft_current_term(node_raft(server->node));
+    mono_ns now = loop_now(server->loop);
+    tell(versions);
+    if (!server->is_leader || server->machine->applied_term != term) {
+        return;
+    }
+    if (versions->term != term) {
+        versions->term = term;
+        versions->leads_since = now;
+    }
+    struct version wanted = decide(versions, recorded_of(server));
+    if (is_set(wanted) &&
+        (versions->proposed_at == 0 || now - versions->proposed_at >= PATIENCE_NS)) {
+        propose(server, wanted);
+    }
+}
+
+/* ---- downgrades ------------------------------------------------------------------------------ */
+
+void server__versions_applied(void *ctx, bool is_new)
+{
+    struct server *server = ctx;
+    struct versions *versions = server->versions;
+    struct version target = server->machine->downgrade;
+    struct version recorded = recorded_of(server);
+    /* Also when the log repeats it: then no snapshot is behind it yet. */
+    bool is_lowered = version_cmp(recorded, versions->recorded) < 0;
+    tell(versions);
+    if (is_lowered || (is_new && (is_set(target) || is_set(versions->downgrade)))) {
+        versions->is_ready = false;
+        versions->since = server->machine->applied + 1; /* the entry under way */
+        snapshotter_force(server->snapshotter);
+    }
+    versions->downgrade = target;
+    versions->recorded = recorded;
+    versions->proposed_at = 0;
+}
+
+void versions_saved(struct versions *versions, raft_index index)
+{
+    struct server *server = versions->server;
+    struct version target = server->machine->downgrade;
+    char text[VERSION_TEXT];
+    if (is_set(target) && !versions->is_ready && index >= versions->since &&
+        version_cmp(recorded_of(server), target) <= 0) {
+        versions->is_ready = true;
+        version_write(target, text);
+        LOG_INFO(&server->log, "The server is ready to downgrade", log_str("target-version", text),
+                 log_str("server-version", CONFIG_ETCD_VERSION));
+    }
+}
+
+/* Compatibility: one minor version below the cluster's. Without Go's etcds among the members nothing is
+ * recorded that 3.5, the first one to know of downgrades, could not read: then that will do, too. */
+static bool is_target(const struct server *server, struct version current, struct version target)
+{
+    static const struct version first = {3, 5};
+    bool is_below = target.major == current.major && target.minor < current.minor;
+    bool is_next = is_below && target.minor + 1 == current.minor;
+    return is_next ||
+           (is_below && version_cmp(target, first) >= 0 && !survey_of(server).has_others);
+}
+
+/* Not while another is under way. */
+static enum status judge(const struct server *server, struct version target)
+{
+    struct version current = version_of(server->versions->told);
+    struct version files = version_of(SERVER_FILES_VERSION);
+    if (member_set_replica_count(server->machine->members) > 0) {
+        return STATUS_DOWNGRADE_WITH_REPLICAS;
+    }
+    /* An etcd 3.4 ends at an entry about a downgrade: who has not said its version could be one,
+     * unless the cluster has had a higher one since. */
+    if (!is_set(current) ||
+        (!survey_of(server).is_whole && version_cmp(recorded_of(server), files) <= 0)) {
+        return STATUS_VERSION_UNKNOWN;
+    }
+    if (!is_target(server, current, target) || version_cmp(target, files) < 0) {
+        return STATUS_DOWNGRADE_BAD_TARGET;
+    }
+    return is_set(server->machine->downgrade) ? STATUS_DOWNGRADE_UNDER_WAY : STATUS_OK;
+}
+
+/* Compatibility: the answer has the version of before. */
+static struct slice downgrade_reply(struct server *server, struct arena *arena)
+{
+    char version[VERSION_TEXT];
+    struct reply_header header = apply_header(server->machine->apply);
+    Etcdserverpb__DowngradeResponse *out =
+        pb_new(arena, &etcdserverpb__downgrade_response__descriptor);
+    out->header = pb_new(arena, &etcdserverpb__response_header__descriptor);
+    out->header->cluster_id = header.cluster_id;
+    out->header->member_id = header.member_id;
+    out->header->revision = header.revision;
+    out->header->raft_term = header.raft_term;
+    minor_text(version_of(server->versions->told), version);
+    out->version = version;
+    return pb_encode_arena(out, arena);
+}
+
+/* The request becomes one that goes through the log. */
+static void propose_downgrade(struct server *server, struct server_request *request,
+                              struct version target)
+{
+    Membershippb__DowngradeInfoSetRequest *set =
+        pb_new(request->arena, &membershippb__downgrade_info_set_request__descriptor);
+    char *text = arena_alloc(request->arena, VERSION_TEXT);
+    text[0] = '\0';
+    if (is_set(target)) {
+        version_write(target, text);
+    }
+    set->enabled = is_set(target);
+    set->ver = text;
+    request->kind = REQUEST_DOWNGRADE_SET;
+    request->message = set;
+    request->encoded = pb_encode_arena(set, request->arena);
+    struct raft_payload *payload = server__encode(server, request);
+    server__attach(server, request, payload);
+    server__move(server, request, REQUEST_PROPOSED);
+    node_propose(server->node, payload, true);
+    server__kick(server);
+}
+
+void server__downgrade(struct server *server, struct server_request *request)
+{
+    const Etcdserverpb__DowngradeRequest *downgrade = request->message;
+    bool cancels = downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL;
+    bool enables = downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE;
+    bool asks = downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE;
+    struct version target = {0};
+    enum status status = STATUS_OK;
+    if (!cancels && !enables && !asks) {
+        status = STATUS_UNKNOWN_METHOD;
+    } else if (!cancels) {
+        enum err err = version_read_short(slice_str(downgrade->version), &target);
+        status = err == ERR_OK ? judge(server, target) : STATUS_DOWNGRADE_BAD_FORMAT;
+    }
+    if (status == STATUS_OK) {
+        request->reply = downgrade_reply(server, request->arena);
+    }
+    if (enables && status != STATUS_OK) {
+        LOG_WARN(&server->log, "reject downgrade request", log_error(status_row(status)->text));
+    } else if (cancels && !is_set(server->machine->downgrade)) {
+        LOG_WARN(&server->log, "failed to cancel downgrade",
+                 log_error("etcdserver: no inflight downgrade job"));
+    } else if (status == STATUS_OK && (enables || cancels)) {
+        propose_downgrade(server, request, target);
+        return;
+    }
+    server__finish(server, request, status);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void load(struct server *server)
+{
+    struct versions *versions = NEW(struct versions);
+    struct version told = told_with(server, recorded_of(server));
+    versions->server = server;
+    versions->downgrade = server->machine->downgrade;
+    versions->recorded = recorded_of(server);
+    set_told(versions, told);
+    if (is_set(versions->downgrade)) {
+        snapshotter_force(server->snapshotter); /* the last one may be older than the downgrade */
+    }
+    server->versions = versions;
+}
+
+static void free_versions(struct server *server)
+{
+    mem_free(server->versions);
+    server->versions = NULL;
+}
+
+const struct duty versions_duty = {.load = load, .tick = tick, .free = free_versions};
