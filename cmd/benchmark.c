@@ -1,8 +1,8 @@
 /* benchmark: joins bench_main() to the process. */
-#include "bench/bench.h"
 #include "env/posix/posix.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
+#include "programs/benchmark/bench.h"
 
 #include <stdio.h>
 

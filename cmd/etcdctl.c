@@ -1,10 +1,10 @@
 /* etcdctl: joins ctl_main(), or with ETCDCTL_API=2 ctl2_main(), to the process. */
 #include "cli/environment.h"
-#include "ctl/ctl.h"
-#include "ctl2/ctl2.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
 #include "env/resolver.h"
+#include "programs/common/ctl.h"
+#include "programs/etcdctl_v2/ctl2.h"
 
 #include "etcdctl_member.h"
 

@@ -1,8 +1,8 @@
 /* etcdutl: joins utl_main() to the process. */
-#include "ctl/utl/utl.h"
 #include "env/posix/posix.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
+#include "programs/etcdutl/utl.h"
 
 #include <stdio.h>
 

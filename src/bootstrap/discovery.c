@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "base/text/gotext.h"
 #include "bootstrap/founding.h"
-#include "client2/keys2.h"
+#include "client/v2/keys2.h"
 #include "raft/types.h"
 #include "storage/wal/wal.h"
 

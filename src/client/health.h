@@ -93,7 +93,7 @@ const char *health_inconsistency(const Etcdserverpb__StatusResponse *status);
 /* Reads the links from a complete response to GET /metrics. */
 void health_links_parse(struct slice metrics, struct health_links *out);
 
-/* These return the names that ui/members.h documents. */
+/* These return the names that programs/ui/members.h documents. */
 const char *health_state_name(enum health_state state);
 const char *health_member_state_name(enum health_member_state state);
 

@@ -4,7 +4,7 @@
 #include "offline/migrate.h"
 
 #include "base/mem.h"
-#include "client2/keys2.h"
+#include "client/v2/keys2.h"
 #include "codec/json/json.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"

@@ -1,4 +1,4 @@
-// ESLint's rules for src/ui/page: likely bugs, not layout. tools/lint-js runs it.
+// ESLint's rules for src/programs/ui/page: likely bugs, not layout. tools/lint-js runs it.
 import js from '@eslint/js';
 
 export default [

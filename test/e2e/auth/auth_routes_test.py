@@ -203,11 +203,11 @@ def in_table_order(methods):
 
 
 MEMBER = ("metrics", "debug", "v2", "peer")
-LISTENERS = {"src/api": MEMBER, "src/peer": ("peer",), "src/ui": ("ui",), "src/proxy": ("grpc-proxy", "v2-proxy")}
+LISTENERS = {"src/api": MEMBER, "src/peer": ("peer",), "src/programs/ui": ("ui",), "src/proxy": ("grpc-proxy", "v2-proxy")}
 MOUNTS = {"src/api/v2http/v2_auth.c": "/v2/auth", "src/api/v2http/v2_admin.c": "/v2/stats"}  # their paths are relative
 # Literals that look like routes: keys of the v2 store, and paths that the program requests from others.
 NOT_ROUTES = re.compile(r"/[02](/|$)|/_etcd|/_config|/v3/?$|/etcdserverpb\.")
-REQUESTED = {("src/ui/scrape.c", "/metrics")}
+REQUESTED = {("src/programs/ui/scrape.c", "/metrics")}
 
 
 def routed_paths():

@@ -312,7 +312,7 @@ def it_appears_at_once():
 
 @test
 def the_binary_has_all_files_of_the_page():
-    folder = os.path.join(harness.ROOT, "src/ui/page")
+    folder = os.path.join(harness.ROOT, "src/programs/ui/page")
     with open(os.path.join(folder, "meson.build"), encoding="utf-8") as file:
         named = re.findall(r"'([\w./-]+)'", file.read())
     pages = sorted(os.path.basename(name) for name in named if name.endswith(".md"))

@@ -19,7 +19,7 @@ from ui_common import call, encoded, put
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 KEYS = ["t/key", "t/a", "t/b", "t/sub/x", "t/sub/y", "t/other/z", "u"]
 OPEN_KEY = "t/key"
-# A view may differ from the store without a mark for its interval and grace period (src/ui/page/follow.js).
+# A view may differ from the store without a mark for its interval and grace period (src/programs/ui/page/follow.js).
 UNMARKED_SECONDS = 8
 LIVE_ROWS = 15
 

@@ -1,0 +1,98 @@
+/* The commands below `etcdctl backup`. */
+#include "programs/etcdctl/commands.h"
+
+#include "programs/backup_service/backup_commands.h"
+
+static const struct pflag_spec backup_run_flags[] = {
+    {"delete-sent", 0, PFLAG_BOOL, "false",
+     "delete local backup files after --exec has uploaded them, except the newest snapshot and the "
+     "newest change file",
+     NULL},
+    {"exec", 0, PFLAG_NONEMPTY, "",
+     "shell command to upload each finished backup file; {} is replaced by the file's path, {name} "
+     "by its name",
+     NULL},
+    {"exec-timeout", 0, PFLAG_INTERVAL, "5m",
+     "timeout after which the --exec command is killed and retried; 4 seconds are added per MB of "
+     "the uploaded file",
+     NULL},
+    {"flush-interval", 0, PFLAG_STRING, "1s",
+     "maximum time that changes are buffered before they are saved to a backup file", NULL},
+    {"keep", 0, PFLAG_STRING, "24h",
+     "retention period for point-in-time recovery to any revision (0: forever)", NULL},
+    {"keep-daily", 0, PFLAG_STRING, "90d", "retention period of daily snapshots", NULL},
+    {"keep-hourly", 0, PFLAG_STRING, "7d", "retention period of hourly snapshots", NULL},
+    {"listen-metrics", 0, PFLAG_STRING, "",
+     "listen address for Prometheus metrics, such as 127.0.0.1:2390", NULL},
+    {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "interval between snapshots", NULL},
+    {"to", 0, PFLAG_STRING, "", "backup directory; it is created if necessary", NULL},
+};
+static const char backup_run_long[] =
+    "Takes periodic snapshots and records every change in between, until it is stopped. After a\n"
+    "restart or a reconnect it verifies that the cluster continues the recorded history. If the\n"
+    "cluster was restored or rebuilt, it starts a new timeline. If the cluster has compacted "
+    "changes\n"
+    "that are not recorded, it takes a new snapshot, and `backup list` shows the gap. With\n"
+    "authentication enabled, it needs a user with the root role. Keys of the v2 API are not "
+    "included.\n"
+    "\n"
+    "The --exec command gets one file at a time, in the order in which a restore needs them. It "
+    "is\n"
+    "retried until it succeeds, and no file is deleted before that. A larger --flush-interval\n"
+    "produces fewer files. The files are not encrypted, and contain every value.";
+static const struct pflag_spec backup_status_flags[] = {
+    {"older-than", 0, PFLAG_INTERVAL, "5m",
+     "exit with status 1 if the backup, or its off-site copy, is older than this", NULL},
+};
+static const struct pflag_spec backup_verify_flags[] = {
+    {"cluster", 0, PFLAG_BOOL, "false",
+     "also compare the backup's latest revision with the same revision in the cluster at "
+     "--endpoints",
+     NULL},
+};
+static const char backup_verify_long[] = "Reads all files, restores them to a temporary directory "
+                                         "($TMPDIR or /var/tmp), and compares the result\n"
+                                         "with the HashKV values recorded from the cluster during "
+                                         "the backup. Prints one line per problem, and\n"
+                                         "exits with status 1 if there is any.";
+static const struct command backup_commands[] = {
+    {.name = "list",
+     .use = "list <directory>",
+     .summary = "Lists the time ranges that a backup can restore",
+     .example = "etcdctl backup list /var/backups/etcd",
+     .long_text =
+         "Each line is a period in which every revision can be restored, or a single snapshot.\n"
+         "\"missing\" names revisions that were compacted before they were recorded, or whose file "
+         "is lost.",
+     .run = ctl__backup_list_run},
+    {.name = "run",
+     .use = "run --to=<directory> [options]",
+     .summary = "Runs a continuous backup for point-in-time recovery",
+     .example = "etcdctl backup run --to=/var/backups/etcd\n"
+                "etcdctl backup run --to=/var/backups/etcd --exec='./encrypt-and-upload {}'",
+     .long_text = backup_run_long,
+     FLAGS(backup_run_flags),
+     .run = ctl__backup_run_run},
+    {.name = "status",
+     .use = "status <directory> [options]",
+     .summary = "Prints how up to date a continuous backup is, and its current errors",
+     .example = "etcdctl backup status /var/backups/etcd --older-than=1m",
+     FLAGS(backup_status_flags),
+     .run = ctl__backup_status_run},
+    {.name = "verify",
+     .use = "verify [options] <directory>",
+     .summary = "Verifies that a backup is restorable and matches the cluster's history",
+     .example = "etcdctl backup verify /var/backups/etcd",
+     .long_text = backup_verify_long,
+     FLAGS(backup_verify_flags),
+     .run = ctl__backup_verify_run},
+};
+
+const struct command ctl__backup_command = {
+    .name = "backup",
+    .group = GROUP_STORED,
+    .is_extra = true,
+    .use = "backup <subcommand>",
+    .summary = "Manages continuous backups for point-in-time recovery",
+    CHILDREN(backup_commands),
+};

@@ -1,0 +1,195 @@
+/* --exec: a command of the user's that gets each finished file, one at a time. */
+#include "programs/backup_service/backup_priv.h"
+
+/* The pause after a failure starts at one poll interval and doubles up to this many. */
+#define PAUSE_MAX_POLLS 60
+/* The timeout grows with the file, so that a large snapshot can pass a link of 2 Mbit/s. */
+#define BYTES_PER_SEC_MIN 250000
+#define KILL_AFTER_NS (2 * NS_PER_SEC)
+
+struct hook_runner {
+    struct backup *backup;
+    struct backup_file file; /* of the last run */
+    struct timer again;
+    struct timer deadline;
+    uint64_t pause_ns;
+    int group; /* the command's process group, while it runs */
+    bool is_running;
+    bool is_terminated; /* it has got SIGTERM */
+    bool is_aborted;
+};
+
+/* For a shell: 'it'\''s'. */
+static void append_quoted(struct buf *out, const char *text)
+{
+    buf_append_byte(out, '\'');
+    for (; *text != '\0'; text++) {
+        if (*text == '\'') {
+            buf_append_str(out, "'\\''");
+        } else {
+            buf_append_byte(out, (uint8_t)*text);
+        }
+    }
+    buf_append_byte(out, '\'');
+}
+
+/* {} is the file's path, {name} its name. */
+static void make_command(const char *pattern, const char *path, const char *name, struct buf *out)
+{
+    static const char path_mark[] = "{}";
+    static const char name_mark[] = "{name}";
+    while (*pattern != '\0') {
+        if (strncmp(pattern, path_mark, strlen(path_mark)) == 0) {
+            append_quoted(out, path);
+            pattern += strlen(path_mark);
+        } else if (strncmp(pattern, name_mark, strlen(name_mark)) == 0) {
+            append_quoted(out, name);
+            pattern += strlen(name_mark);
+        } else {
+            buf_append_byte(out, (uint8_t)*pattern++);
+        }
+    }
+}
+
+static void on_again(struct timer *timer)
+{
+    upkeep_begin(CONTAINER_OF(timer, struct hook_runner, again)->backup->upkeep);
+}
+
+static void failed(struct hook_runner *runner, const char *why)
+{
+    struct loop *loop = runner->backup->ctl->loop;
+    backup__trouble(runner->backup, TROUBLE_HOOK, why);
+    runner->backup->hook_failures++;
+    timer_start(loop, &runner->again, loop_now(loop) + runner->pause_ns);
+    uint64_t max = PAUSE_MAX_POLLS * runner->backup->poll_ns;
+    runner->pause_ns = 2 * runner->pause_ns > max ? max : 2 * runner->pause_ns;
+    reporter_write(runner->backup->reporter);
+}
+
+static void on_deadline(struct timer *timer)
+{
+    struct hook_runner *runner = CONTAINER_OF(timer, struct hook_runner, deadline);
+    struct ctl *ctl = runner->backup->ctl;
+    ctl->terminal->stop_group(runner->group, runner->is_terminated);
+    if (!runner->is_terminated) {
+        runner->is_terminated = true;
+        timer_start(ctl->loop, timer, loop_now(ctl->loop) + KILL_AFTER_NS);
+    }
+}
+
+static void on_exit(void *arg, int status, int signum)
+{
+    struct hook_runner *runner = arg;
+    struct backup *backup = runner->backup;
+    runner->is_running = false;
+    timer_stop(backup->ctl->loop, &runner->deadline);
+    if (runner->is_terminated) {
+        backup->ctl->terminal->stop_group(runner->group,
+                                          true); /* the shell's children may remain */
+    }
+    if (runner->is_terminated && runner->is_aborted) {
+        return;
+    }
+    /* A command that handles SIGTERM may exit with 0 without having finished. */
+    if (status != 0 || signum != 0 || runner->is_terminated) {
+        char how[64] = "the command exceeded --exec-timeout";
+        struct errbuf why;
+        if (!runner->is_terminated) {
+            backup->ctl->terminal->exit_text(status, signum, how, sizeof(how));
+        }
+        errf(&why, ERR_IO, "the command of --exec failed for revision %lld: %s",
+             (long long)runner->file.last, how);
+        failed(runner, why.text);
+        return;
+    }
+    runner->pause_ns = backup->poll_ns;
+    backup__trouble(backup, TROUBLE_HOOK, NULL);
+    uploads_add(&backup->status.uploads, &runner->file);
+    backup->status.unsent -= backup->status.unsent > 0;
+    if (runner->file.is_snapshot) {
+        backup->status.sent.ms = runner->file.ms;
+    } else {
+        backup->status.sent.revision = runner->file.last;
+    }
+    reporter_write(backup->reporter);
+    upkeep_begin(backup->upkeep);
+}
+
+bool hook_is_ready(const struct hook_runner *runner)
+{
+    return !runner->is_running && !timer_running(&runner->again) && !runner->is_aborted;
+}
+
+void hook_offer(struct hook_runner *runner, const struct backup_file *file)
+{
+    struct backup *backup = runner->backup;
+    struct ctl *ctl = backup->ctl;
+    if (!hook_is_ready(runner)) {
+        return;
+    }
+    struct buf path = {0};
+    struct buf command = {0};
+    struct errbuf why = {{0}};
+    buf_printf(&path, "%s/%s", backup->path, file->name);
+    make_command(backup->hook, buf_cstr(&path), file->name, &command);
+    const char *const argv[] = {"sh", "-c", buf_cstr(&command), NULL};
+    const struct terminal_process process = {.argv = argv,
+                                             .environment = ctl->environment,
+                                             .done = on_exit,
+                                             .arg = runner,
+                                             .group_out = &runner->group};
+    runner->file = *file;
+    runner->file.name = NULL; /* the listing owns it */
+    runner->is_running = true;
+    runner->is_terminated = false;
+    if (ctl->terminal->run(ctl->terminal->ctx, ctl->env, &process, &why) != ERR_OK) {
+        runner->is_running = false;
+        failed(runner, why.text);
+    } else {
+        timer_start(ctl->loop, &runner->deadline,
+                    loop_now(ctl->loop) + backup->hook_timeout_ns +
+                        file->size / BYTES_PER_SEC_MIN * NS_PER_SEC);
+    }
+    buf_fini(&path);
+    buf_fini(&command);
+}
+
+bool hook_is_running(const struct hook_runner *runner, struct backup_file *file_out)
+{
+    *file_out = runner->file;
+    return runner->is_running;
+}
+
+void hook_hurry(struct hook_runner *runner)
+{
+    timer_stop(runner->backup->ctl->loop, &runner->again);
+}
+
+void hook_abort(struct hook_runner *runner)
+{
+    runner->is_aborted = true;
+    if (runner->is_running && !runner->is_terminated) {
+        on_deadline(&runner->deadline);
+    }
+}
+
+struct hook_runner *hook_runner_new(struct backup *backup)
+{
+    struct hook_runner *runner = NEW(struct hook_runner);
+    runner->backup = backup;
+    runner->pause_ns = backup->poll_ns;
+    timer_init(&runner->again, on_again);
+    timer_init(&runner->deadline, on_deadline);
+    return runner;
+}
+
+void hook_runner_free(struct hook_runner **runner)
+{
+    if (*runner != NULL) {
+        ASSERT(!(*runner)->is_running);
+        timer_stop((*runner)->backup->ctl->loop, &(*runner)->again);
+        mem_free(*runner);
+        *runner = NULL;
+    }
+}

@@ -1,0 +1,304 @@
+/* `etcdctl backup list` and `backup status`: what there is in a backup's folder. They ask no server. */
+#include "backup/folder.h"
+#include "backup/status.h"
+#include "cli/humanize.h"
+#include "programs/common/ctl_priv.h"
+#include "programs/common/input/time_text.h"
+
+#include "programs/backup_service/backup_commands.h"
+
+#include <inttypes.h>
+
+#define MS_PER_SEC 1000
+
+/* A backup as it was found. */
+struct found {
+    struct backup_folder folder;
+    struct backup_status status;
+    enum err status_err;
+    struct errbuf status_why;
+};
+
+static int look(struct ctl *ctl, const struct command_call *call, struct found *out)
+{
+    struct errbuf why = {{0}};
+    if (pflag_narg(call->flags) != 1) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "backup %s requires one argument: the backup directory",
+                         command_of(call->path)->name);
+    }
+    int code = ctl__setup(ctl, call);
+    if (code == CTL_OK && ctl->printer.format != PRINT_JSON &&
+        ctl->printer.format != PRINT_SIMPLE) {
+        return ctl__shown(ctl, ERR_UNSUPPORTED);
+    }
+    const char *path = pflag_arg(call->flags, 0);
+    struct disk *disk = ctl->env->disk;
+    if (code != CTL_OK) {
+        return code;
+    }
+    out->status_err = backup_status_read(disk, path, &ctl->arena, &out->status, &out->status_why);
+    if (backup_folder_open(disk, path, &out->folder, &why) != ERR_OK) {
+        backup_status_fini(&out->status);
+        return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+    }
+    return CTL_OK;
+}
+
+static void found_fini(struct found *found)
+{
+    backup_folder_fini(&found->folder);
+    backup_status_fini(&found->status);
+}
+
+/* Only status.json can show that the newest files are lost. */
+static bool find_gap(struct found *found, const struct backup_span *span, int64_t *first_out,
+                     int64_t *last_out)
+{
+    const struct backup_status *status = &found->status;
+    if (backup_gap_behind(&found->folder, span, first_out, last_out)) {
+        return true;
+    }
+    *first_out = span->last + 1;
+    *last_out = status->covered.revision;
+    return status->timeline == found->folder.timeline && *first_out <= *last_out &&
+           span->last == backup_folder_last(&found->folder);
+}
+
+/* ---- list ------------------------------------------------------------------------------------ */
+
+static void json_point(const char *name, int64_t revision, int64_t ms, struct buf *out)
+{
+    buf_printf(out, "\"%s\":{\"revision\":%" PRId64 ",\"time\":\"", name, revision);
+    time_text_print_utc(ms, out);
+    buf_append_str(out, "\"}");
+}
+
+static void json_span(struct found *found, const struct backup_span *span, struct buf *out)
+{
+    int64_t first = 0;
+    int64_t last = 0;
+    const char *separator = "";
+    char id[BACKUP_TIMELINE_LEN + 1];
+    buf_printf(out, "{\"timeline\":\"%s\",", backup_timeline_text(found->folder.timeline, id));
+    json_point("from", span->first->last, span->first->ms, out);
+    buf_append_byte(out, ',');
+    json_point("to", span->last, span->last_ms, out);
+    buf_printf(out, ",\"bytes\":%" PRIu64 ",\"snapshots\":[", span->size);
+    for (size_t i = 0; i < found->folder.count; i++) {
+        const struct backup_file *file = &found->folder.files[i];
+        if (file->is_snapshot && file->last >= span->first->last && file->last <= span->last) {
+            buf_printf(out, "%s\"%s\"", separator, file->name);
+            separator = ",";
+        }
+    }
+    buf_append_byte(out, ']');
+    if (find_gap(found, span, &first, &last)) {
+        buf_printf(out, ",\"missing_behind\":{\"first\":%" PRId64 ",\"last\":%" PRId64 "}", first,
+                   last);
+    }
+    buf_append_byte(out, '}');
+}
+
+static void show_line(struct found *found, const struct backup_span *span, struct buf *out)
+{
+    struct buf revisions = {0};
+    struct buf size = {0};
+    char id[BACKUP_TIMELINE_LEN + 1];
+    int64_t first = 0;
+    int64_t last = 0;
+    buf_printf(&revisions, "%" PRId64, span->first->last);
+    if (span->last > span->first->last) {
+        buf_printf(&revisions, "-%" PRId64, span->last);
+    }
+    humanize_bytes(span->size, &size);
+    time_text_print(span->first->ms, out);
+    buf_append_str(out, "  ");
+    time_text_print(span->last_ms, out);
+    buf_printf(out, "  %-25s  %9zu  %8s  %s\n", buf_cstr(&revisions), span->snapshots,
+               buf_cstr(&size), backup_timeline_text(found->folder.timeline, id));
+    if (find_gap(found, span, &first, &last)) {
+        buf_printf(out, "missing: revisions %" PRId64 " to %" PRId64 "\n", first, last);
+    }
+    buf_fini(&revisions);
+    buf_fini(&size);
+}
+
+/* While nothing is written no file comes, and the backup is current even so. */
+static void add_quiet_time(const struct found *found, struct backup_span *span)
+{
+    const struct changefile_point *covered = &found->status.covered;
+    if (found->status.timeline == found->folder.timeline && covered->revision == span->last &&
+        covered->ms > span->last_ms) {
+        span->last_ms = covered->ms;
+    }
+}
+
+static void list_timeline(struct ctl *ctl, struct found *found, const char **separator)
+{
+    struct backup_span span = {.last = -1};
+    char id[BACKUP_TIMELINE_LEN + 1];
+    while (backup_span_behind(&found->folder, span.last, &span)) {
+        add_quiet_time(found, &span);
+        if (ctl->printer.format == PRINT_JSON) {
+            buf_append_str(&ctl->out, *separator);
+            json_span(found, &span, &ctl->out);
+            *separator = ",";
+        } else {
+            show_line(found, &span, &ctl->out);
+        }
+    }
+    if (span.last < 0) {
+        buf_printf(&ctl->err,
+                   "Timeline %s has no snapshot, so its change files cannot be restored.\n",
+                   backup_timeline_text(found->folder.timeline, id));
+    }
+}
+
+int ctl__backup_list_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct found found = {0};
+    int code = look(ctl, call, &found);
+    if (code != CTL_OK) {
+        return code;
+    }
+    bool is_json = ctl->printer.format == PRINT_JSON;
+    const char *separator = "";
+    if (is_json) {
+        buf_append_str(&ctl->out, "{\"spans\":[");
+    } else {
+        buf_printf(&ctl->out, "%-*s  %-*s  %-25s  SNAPSHOTS      SIZE  TIMELINE\n",
+                   TIME_TEXT_COLUMNS, "FROM", TIME_TEXT_COLUMNS, "TO", "REVISIONS");
+    }
+    for (bool has = backup_folder_select_first(&found.folder); has;
+         has = backup_folder_select_next(&found.folder)) {
+        list_timeline(ctl, &found, &separator);
+    }
+    buf_append_str(&ctl->out, is_json ? "]}\n" : "");
+    found_fini(&found);
+    return CTL_OK;
+}
+
+/* ---- status ---------------------------------------------------------------------------------- */
+
+static void show_point(const char *what, struct changefile_point point, struct buf *out)
+{
+    buf_append_str(out, what);
+    if (point.ms == 0) {
+        buf_append_str(out, "none yet\n");
+        return;
+    }
+    time_text_print(point.ms, out);
+    buf_printf(out, ", revision %" PRId64 "\n", point.revision);
+}
+
+static void show_gaps(struct found *found, struct buf *out)
+{
+    struct backup_span span = {.last = -1};
+    int64_t first = 0;
+    int64_t last = 0;
+    while (!found->status.deletes_sent && backup_span_behind(&found->folder, span.last, &span)) {
+        if (find_gap(found, &span, &first, &last)) {
+            buf_printf(out, "missing:    revisions %" PRId64 " to %" PRId64 "\n", first, last);
+        }
+    }
+}
+
+static void show_status(struct found *found, struct buf *out)
+{
+    const struct backup_status *status = &found->status;
+    char id[BACKUP_TIMELINE_LEN + 1];
+    show_point("current to: ", status->covered, out);
+    show_point("snapshot:   ", status->snapshot, out);
+    if (status->has_hook) {
+        show_point("uploaded:   ", status->uploaded, out);
+    }
+    buf_printf(out, "timeline:   %s\n", backup_timeline_text(status->timeline, id));
+    show_gaps(found, out);
+    if (status->unsent > 0) {
+        buf_printf(out, "unsent:     %" PRIu64 " files\n", status->unsent);
+    }
+    if (status->has_v2_keys) {
+        buf_append_str(out, "warning:    " BACKUP_V2_WARNING "\n");
+    }
+    for (size_t i = 0; i < status->trouble_count; i++) {
+        buf_printf(out, "trouble:    %s\n", status->troubles[i]);
+    }
+}
+
+/* A time in the future would hide a service that has stopped. */
+static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t limit_ms,
+                          struct errbuf *why)
+{
+    if (ms == 0) {
+        return errf(why, ERR_AGAIN, "%s is not complete yet", what);
+    }
+    if (now_ms - ms > limit_ms) {
+        return errf(why, ERR_TIMEOUT,
+                    "%s is out of date: it was last updated %" PRId64
+                    " seconds ago, which exceeds --older-than",
+                    what, (now_ms - ms) / MS_PER_SEC);
+    }
+    if (ms - now_ms > limit_ms + MS_PER_SEC) {
+        return errf(why, ERR_TIMEOUT,
+                    "%s has a timestamp %" PRId64 " seconds in the future: check the clock", what,
+                    (ms - now_ms) / MS_PER_SEC);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, struct errbuf *why)
+{
+    const struct backup_status *status = &found->status;
+    struct backup_folder *folder = &found->folder;
+    TRY(check_age("the backup", status->covered.ms, now_ms, limit_ms, why));
+    if (folder->timeline > status->timeline) {
+        return errf(why, ERR_AGAIN,
+                    "the backup is starting over from a new snapshot (a new timeline), which is "
+                    "not complete yet; check again later");
+    }
+    backup_folder_select(folder, status->timeline);
+    TRY(backup_check_newest(folder, status->covered.revision, status->snapshot,
+                            status->deletes_sent ? &status->uploads : NULL, why));
+    /* A service of a release without timelines reports failing uploads only as a trouble. */
+    for (size_t i = 0; i < status->trouble_count && !status->has_hook; i++) {
+        if (strstr(status->troubles[i], "--exec failed") != NULL) {
+            return errf(why, ERR_IO, "%s", status->troubles[i]);
+        }
+    }
+    return status->has_hook
+               ? check_age("the off-site copy", status->uploaded.ms, now_ms, limit_ms, why)
+               : ERR_OK;
+}
+
+int ctl__backup_status_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct found found = {0};
+    struct errbuf why = {{0}};
+    int code = look(ctl, call, &found);
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (found.status_err == ERR_NOT_FOUND) {
+        code = ctl__fail(
+            ctl, CTL_ERROR,
+            "%s has no backup status file: `etcdctl backup run` has not used this directory",
+            found.folder.path);
+    } else if (found.status_err != ERR_OK) {
+        code = ctl__fail(ctl, CTL_ERROR, "%s", found.status_why.text);
+    } else {
+        int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+        int64_t limit_ms = pflag_i64(call->flags, "older-than") / (int64_t)NS_PER_MS;
+        if (ctl->printer.format == PRINT_JSON) {
+            backup_status_write(&found.status, &ctl->out);
+        } else {
+            show_status(&found, &ctl->out);
+        }
+        if (judge(&found, now_ms, limit_ms, &why) != ERR_OK) {
+            code = ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+        }
+    }
+    found_fini(&found);
+    return code;
+}

@@ -1,0 +1,271 @@
+/* Polls the state that a watch does not report: the compact revision, users and roles, and keys of the v2 API. */
+#include "programs/backup_service/backup_priv.h"
+
+#include "client/client_rpc.h"
+#include "codec/proto/pb.h"
+#include "net/client/http_fetch.h"
+
+#define V2_INTERVAL_NS (600 * NS_PER_SEC)
+#define V2_RESPONSE_MAX ((size_t)64 << 10)
+/* A restore may be twice as large as the cluster's data, plus this, before it is worth a snapshot. */
+#define OVERSIZE_SLACK_BYTES ((uint64_t)1 << 20)
+
+struct probes {
+    struct backup *backup;
+    uint64_t polls;
+
+    /* A binary search for the compact revision, which is in [low, high]. */
+    struct client_rpc *read;
+    uint64_t read_connects; /* backup->connects when the search began */
+    int64_t low;
+    int64_t high;
+    int64_t tried;
+
+    struct client_rpc *status;
+    int64_t idle_revision; /* The cluster had this revision at the previous slow poll. */
+
+    struct client_call auth;
+    bool is_auth_in_flight;
+    bool has_no_auth_status;
+
+    struct tls *tls;
+    struct http_client *http;
+    struct http_fetch *fetch;
+    mono_ns v2_due;
+    size_t v2_endpoint;
+};
+
+/* ---- the compact revision -------------------------------------------------------------------- */
+
+/* No cheap call returns the compact revision, but a read below it fails. A restore compacts to the same revision,
+ * so that the restored database is no larger than the cluster's. */
+static void try_read(struct probes *probes, int64_t revision);
+
+static void on_read(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probes *probes = ctx;
+    struct backup *backup = probes->backup;
+    bool is_compacted = strstr(result->error, "has been compacted") != NULL;
+    UNUSED(reply);
+    probes->read = NULL;
+    /* The poll of the revision reports a cluster that fails, and the next poll searches again. */
+    if ((result->status != GRPC_OK && !is_compacted) || backup->is_stopping ||
+        !recorder_is_proven(backup->recorder) || probes->read_connects != backup->connects) {
+        return;
+    }
+    if (is_compacted) {
+        probes->low = probes->tried + 1;
+        backup->compact_revision = probes->low;
+    } else {
+        probes->high = probes->tried;
+    }
+    if (probes->low < probes->high) {
+        try_read(probes, probes->low + (probes->high - probes->low) / 2);
+    }
+}
+
+static void try_read(struct probes *probes, int64_t revision)
+{
+    struct ctl *ctl = probes->backup->ctl;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(SLICE("\0"));
+    request.count_only = true;
+    request.revision = revision;
+    probes->tried = revision;
+    probes->read = client_rpc_start(ctl->client, METHOD_RANGE, &request,
+                                    loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_read, probes);
+}
+
+static void probe_compaction(struct probes *probes, int64_t revision)
+{
+    const struct backup *backup = probes->backup;
+    if (probes->read != NULL) {
+        return;
+    }
+    probes->low = backup->compact_revision > 1 ? backup->compact_revision : 1;
+    probes->high = revision;
+    probes->read_connects = backup->connects;
+    if (probes->low < probes->high) {
+        try_read(probes, probes->low);
+    }
+}
+
+static void on_status(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probes *probes = ctx;
+    struct backup *backup = probes->backup;
+    const Etcdserverpb__StatusResponse *status = reply;
+    probes->status = NULL;
+    /* The poll of the revision reports a cluster that fails, and the next slow poll tries again. */
+    if (result->status == GRPC_OK && status->dbsizeinuse > 0 && !backup->is_stopping &&
+        backup->compact_revision > backup->filed_compaction &&
+        backup->restore_bytes > 2 * (uint64_t)status->dbsizeinuse + OVERSIZE_SLACK_BYTES) {
+        LOG_INFO(&backup->ctl->log, "taking a new backup snapshot after a compaction, so that a "
+                                    "restore does not bring back the compacted history");
+        backup->is_oversized = true;
+        snapshots_plan(backup->snapshots, 0);
+    }
+}
+
+/* A compaction after the last write is only in status.json, which is not uploaded. */
+static void probe_size(struct probes *probes, int64_t revision)
+{
+    struct backup *backup = probes->backup;
+    struct ctl *ctl = backup->ctl;
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    bool is_idle = revision == probes->idle_revision && recorder_is_idle(backup->recorder);
+    probes->idle_revision = revision;
+    if (is_idle && backup->status.has_hook && backup->compact_revision > backup->filed_compaction &&
+        probes->status == NULL && !backup->is_oversized && !snapshots_is_busy(backup->snapshots)) {
+        probes->status =
+            client_rpc_start(ctl->client, METHOD_STATUS, &request,
+                             loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, probes);
+    }
+}
+
+/* ---- users and roles ------------------------------------------------------------------------- */
+
+/* A store that never had users reports revision 0 or 1, depending on the server. */
+static bool is_same_auth(const struct backup_auth *known,
+                         const Etcdserverpb__AuthStatusResponse *now)
+{
+    return known->is_enabled == (now->enabled != 0) &&
+           (known->revision == now->authrevision ||
+            (known->revision <= 1 && now->authrevision <= 1));
+}
+
+static void on_auth(struct client_call *call, const struct client_result *result,
+                    struct slice reply)
+{
+    struct probes *probes = CONTAINER_OF(call, struct probes, auth);
+    struct backup *backup = probes->backup;
+    Etcdserverpb__AuthStatusResponse *status = NULL;
+    struct arena arena;
+    struct errbuf why;
+    probes->is_auth_in_flight = false;
+    arena_init(&arena);
+    if (result->status == GRPC_UNIMPLEMENTED) {
+        LOG_WARN(&backup->ctl->log, "the server is too old (etcd 3.4) to report changes of users "
+                                    "and roles, so only scheduled snapshots back them up");
+        probes->has_no_auth_status = true;
+    } else if (result->status != GRPC_OK ||
+               pb_decode(&arena, &etcdserverpb__auth_status_response__descriptor, reply, &status,
+                         NULL) != ERR_OK) {
+        errf(&why, ERR_IO,
+             "the backup service cannot check whether users or roles have changed: %s",
+             result->status == GRPC_OK ? "invalid response" : result->error);
+        backup__trouble(backup, TROUBLE_AUTH, why.text);
+    } else {
+        backup__trouble(backup, TROUBLE_AUTH, NULL);
+        if (!is_same_auth(&backup->auth, status) && !backup->is_stopping && backup->needed == 0) {
+            LOG_INFO(&backup->ctl->log,
+                     "taking a new backup snapshot to capture changed users or roles");
+            backup->is_auth_stale = true;
+            snapshots_plan(backup->snapshots, 0);
+        }
+    }
+    arena_fini(&arena);
+}
+
+static void probe_auth(struct probes *probes)
+{
+    struct backup *backup = probes->backup;
+    struct ctl *ctl = backup->ctl;
+    if (probes->is_auth_in_flight || probes->has_no_auth_status || backup->is_auth_stale ||
+        backup->needed != 0 || snapshots_is_busy(backup->snapshots)) {
+        return;
+    }
+    probes->auth =
+        (struct client_call){CLIENT_CALL_OF(METHOD_AUTH_STATUS),
+                             .deadline = loop_now(ctl->loop) + BACKUP_RESPONSE_NS, .done = on_auth};
+    probes->is_auth_in_flight = true;
+    client_call_start(ctl->client, &probes->auth);
+}
+
+/* ---- the v2 API ------------------------------------------------------------------------------ */
+
+/* The root directory lists "nodes" only if it has keys. Status 401 means that v2 users exist. */
+static void on_v2(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+{
+    struct probes *probes = ctx;
+    struct backup *backup = probes->backup;
+    static const char nodes[] = "\"nodes\":[{";
+    UNUSED(fetch);
+    probes->fetch = NULL;
+    if (answer->err != ERR_OK && answer->err != ERR_TOO_LARGE) {
+        LOG_INFO(
+            &backup->ctl->log,
+            "cannot check whether the cluster has v2 API keys, which the backup would not include",
+            log_error(answer->why));
+        return;
+    }
+    bool has_keys = answer->err == ERR_TOO_LARGE || answer->status == 401 ||
+                    (answer->status == 200 && answer->body.len > 0 &&
+                     memmem(answer->body.data, answer->body.len, nodes, strlen(nodes)) != NULL);
+    if (has_keys && !backup->status.has_v2_keys) {
+        LOG_WARN(&backup->ctl->log, BACKUP_V2_WARNING);
+    }
+    backup->status.has_v2_keys = has_keys;
+}
+
+static void probe_v2(struct probes *probes)
+{
+    struct ctl *ctl = probes->backup->ctl;
+    const char *endpoint = client_endpoint_text(ctl->client, probes->v2_endpoint);
+    if (probes->fetch != NULL || loop_now(ctl->loop) < probes->v2_due) {
+        return;
+    }
+    const char *scheme = strstr(endpoint, "://") != NULL ? ""
+                         : ctl->options.wants_tls        ? "https://"
+                                                         : "http://";
+    char *url = mem_printf("%s%s", scheme, endpoint);
+    const struct http_fetch_options options = {.url = url,
+                                               .method = "GET",
+                                               .target = "/v2/keys/",
+                                               .answer_max = V2_RESPONSE_MAX,
+                                               .total_ns = BACKUP_RESPONSE_NS,
+                                               .done = on_v2,
+                                               .ctx = probes};
+    probes->v2_endpoint++;
+    probes->v2_due = loop_now(ctl->loop) + V2_INTERVAL_NS;
+    probes->fetch = http_fetch_start(probes->http, &options);
+    mem_free(url);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+void probes_poll(struct probes *probes, int64_t revision)
+{
+    probe_compaction(probes, revision);
+    /* AuthStatus goes through the Raft log, so it is sent less often. */
+    if (probes->polls++ % BACKUP_SLOW_POLLS == 0) {
+        probe_auth(probes);
+        probe_v2(probes);
+        probe_size(probes, revision);
+    }
+}
+
+struct probes *probes_new(struct backup *backup)
+{
+    struct ctl *ctl = backup->ctl;
+    struct probes *probes = NEW(struct probes);
+    probes->backup = backup;
+    probes->http = http_client_new(ctl->env, ctl->loop);
+    /* The client has loaded the same files. Without TLS, only the check for v2 keys fails, and logs that. */
+    if (tls_new(ctl->env, ctl->loop, &ctl->options.tls, &probes->tls, NULL) == ERR_OK) {
+        http_client_use_tls(probes->http, probes->tls);
+    }
+    return probes;
+}
+
+/* The client must have been freed: it holds the calls. */
+void probes_free(struct probes **probes)
+{
+    if (*probes != NULL) {
+        http_fetch_cancel(&(*probes)->fetch);
+        http_client_free(&(*probes)->http);
+        tls_free(&(*probes)->tls);
+        mem_free(*probes);
+        *probes = NULL;
+    }
+}

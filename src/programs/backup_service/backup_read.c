@@ -1,0 +1,266 @@
+#include "programs/backup_service/backup_read.h"
+
+#include "backup/extract.h"
+#include "client/client_rpc.h"
+#include "offline/restore.h"
+#include "programs/backup_service/restore_point.h"
+#include "programs/common/scratch.h"
+
+#include <inttypes.h>
+
+/* While a command reads a backup. */
+struct backup_reading {
+    struct backup_read wanted;
+    struct client_options options; /* of the cluster */
+    const char *scratch;           /* the temporary folder; NULL: there is none */
+    bool is_served;
+    struct timeline times;
+};
+
+void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
+{
+    ASSERT(ctl->reading == NULL);
+    if (pflag_changed(wanted->flags, "backup") || pflag_changed(wanted->flags, "timeline")) {
+        ctl->reading = arena_zalloc(&ctl->arena, sizeof(*ctl->reading));
+        ctl->reading->wanted = *wanted;
+    }
+}
+
+struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix)
+{
+    struct backup_range range = {.key = key};
+    if (is_prefix) {
+        range.end = client_prefix_end(&ctl->arena, key);
+    }
+    return range;
+}
+
+/* ---- the database ---------------------------------------------------------------------------- */
+
+static void add_point(void *ctx, const struct changefile_point *point)
+{
+    struct backup_reading *reading = ctx;
+    timeline_add(&reading->times,
+                 (struct timeline_point){.ms = point->ms, .revision = point->revision});
+}
+
+static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
+                              const struct backup_chain *chain, int64_t revision,
+                              const char *database, struct errbuf *why)
+{
+    const struct backup_replay replay = {
+        .folder = folder,
+        .chain = chain,
+        .revision = revision,
+        .database = database,
+        .range = &ctl->reading->wanted.range,
+        .point = add_point,
+        .ctx = ctl->reading,
+        .now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS,
+    };
+    return backup_extract(&replay, disk_exists(folder->disk, database), why);
+}
+
+static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *moment, const char *database,
+                              struct errbuf *why)
+{
+    struct backup_reading *reading = ctl->reading;
+    TRY(extract_chain(ctl, &moment->folder, &moment->chain, moment->revision, database, why));
+    if (moment->ms != 0) {
+        /* The command asks for that time again. */
+        timeline_fini(&reading->times);
+        add_point(reading,
+                  &(struct changefile_point){.revision = moment->revision, .ms = moment->ms});
+    }
+    return ERR_OK;
+}
+
+/* Extracts every span of the timeline into one database. The hourly and daily snapshots before the first change file
+ * are left out: each would have to be read completely, for no history. */
+static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, const char *database,
+                                struct errbuf *why)
+{
+    struct backup_span span;
+    struct backup_span next;
+    struct backup_chain chain;
+    bool has_begun = false;
+    bool has_more = backup_span_behind(folder, -1, &next);
+    if (!has_more) {
+        return backup_chain_to(folder, INT64_MAX, &chain, why);
+    }
+    while (has_more) {
+        int64_t first = 0;
+        int64_t last = 0;
+        span = next;
+        has_more = backup_span_behind(folder, span.last, &next);
+        has_begun = has_begun || span.changes > 0 || !has_more;
+        if (!has_begun) {
+            continue;
+        }
+        backup_chain_on(folder, span.first->last, INT64_MAX, &chain);
+        chain.snapshot = span.first;
+        TRY(extract_chain(ctl, folder, &chain, chain.last, database, why));
+        if (backup_gap_behind(folder, &span, &first, &last)) {
+            buf_printf(&ctl->err,
+                       "Warning: the backup lacks revisions %" PRId64 " to %" PRId64
+                       ", so changes from that period may be missing.\n",
+                       first, last);
+            if (ctl->reading->wanted.origin != NULL) {
+                ctl->reading->wanted.origin->before_gap = span.last;
+            }
+        }
+    }
+    return ERR_OK;
+}
+
+/* A timeline belongs to one cluster. Snapshots do not record its ID, and an off-site copy has no
+ * status file. A corrupt file is skipped here; the extraction reports it if it is needed. */
+static uint64_t cluster_id_of(struct restore_point *moment)
+{
+    struct backup_folder *folder = &moment->folder;
+    uint64_t id = 0;
+    for (size_t i = folder->count; i > 0 && id == 0; i--) {
+        const struct backup_file *file = &folder->files[i - 1];
+        struct changefile_reader *reader = NULL;
+        struct changefile_record record = {0};
+        struct errbuf why;
+        if (!file->is_snapshot &&
+            changefile_reader_open(folder->disk, backup_folder_path(folder, file), &reader, &why) ==
+                ERR_OK &&
+            changefile_reader_next(reader, &record, &why) == ERR_OK) {
+            id = record.origin.cluster_id;
+        }
+        changefile_reader_free(&reader);
+    }
+    return id == 0 && moment->status.timeline == folder->timeline ? moment->status.cluster_id : id;
+}
+
+static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_outdated_out,
+                              struct errbuf *why)
+{
+    const struct backup_read *wanted = &ctl->reading->wanted;
+    const struct restore_point_wish wish = {.directory = pflag_str(wanted->flags, "backup"),
+                                            .timeline = pflag_str(wanted->flags, "timeline"),
+                                            .revision = wanted->revision,
+                                            .needs_exact_time = wanted->origin != NULL,
+                                            .time = wanted->time == NULL ? "" : wanted->time};
+    struct restore_point moment;
+    enum err err;
+    *is_outdated_out = false;
+    TRY(wanted->with_history ? restore_point_open_timeline(ctl, &wish, &moment, why)
+                             : restore_point_open(ctl, &wish, &moment, why));
+    if (wanted->with_history && wish.timeline[0] == '\0' &&
+        moment.folder.count < moment.folder.all_count) {
+        buf_append_str(&ctl->err, "This is the newest timeline. `etcdctl backup list` shows older "
+                                  "ones for --timeline.\n");
+    }
+    do {
+        (void)!disk_unlink(ctl->env->disk, database, NULL); /* left by the previous attempt */
+        timeline_fini(&ctl->reading->times);
+        err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
+                                   : extract_state(ctl, &moment, database, why);
+    } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, why));
+    if (err == ERR_OK && wanted->origin != NULL) {
+        wanted->origin->cluster_id = cluster_id_of(&moment);
+        wanted->origin->timeline = moment.folder.timeline;
+        wanted->origin->is_past_end = moment.is_past_end;
+    }
+    *is_outdated_out = restore_point_is_outdated(&moment, err);
+    restore_point_fini(&moment);
+    return err;
+}
+
+/* ---- the member ------------------------------------------------------------------------------ */
+
+static FALLIBLE restore(struct ctl *ctl, const char *database, const char *data_dir,
+                        struct errbuf *why)
+{
+    const struct restore_options options = {
+        .env = ctl->env,
+        .log = &ctl->log,
+        .snapshot_path = database,
+        .data_dir = data_dir,
+        .name = "default",
+        .peer_urls = "http://localhost:2380",
+        .initial_cluster = "default=http://localhost:2380",
+        .initial_cluster_token = "etcd-cluster",
+        .skip_hash_check = true,
+        .is_temporary = true,
+        .times = &ctl->reading->times,
+    };
+    enum log_level level = log_level_get(ctl->log_core);
+    log_level_set(ctl->log_core, LOG_LEVEL_ERROR);
+    enum err err = restore_run(&options, why);
+    log_level_set(ctl->log_core, level);
+    return err;
+}
+
+static FALLIBLE serve(struct ctl *ctl, const char *socket, struct errbuf *why)
+{
+    const struct terminal *terminal = ctl->terminal;
+    const char *folder = ctl->reading->scratch;
+    const char *database = arena_printf(&ctl->arena, "%s/db", folder);
+    const char *data_dir = arena_printf(&ctl->arena, "%s/data", folder);
+    enum err err = ERR_OK;
+    bool is_outdated = true;
+    for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
+        err = make_database(ctl, database, &is_outdated, why);
+    }
+    TRY(err);
+    TRY(restore(ctl, database, data_dir, why));
+    return terminal->serve(terminal->ctx, ctl->env, ctl->loop, data_dir, socket, why);
+}
+
+/* The cluster's users, certificates and limits of time mean nothing here. */
+static void connect_to(struct ctl *ctl, const char *socket)
+{
+    const char **endpoints = arena_alloc(&ctl->arena, sizeof(*endpoints));
+    endpoints[0] = arena_printf(&ctl->arena, "unix://%s", socket);
+    ctl->options = (struct client_options){
+        .endpoints = endpoints,
+        .endpoint_count = 1,
+        .reply_max = ctl->options.reply_max,
+    };
+}
+
+int backup_read_begin(struct ctl *ctl)
+{
+    struct backup_reading *reading = ctl->reading;
+    struct errbuf why = {{0}};
+    if (!pflag_changed(reading->wanted.flags, "backup")) {
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "--timeline selects one of the histories in a backup, so it requires --backup");
+    }
+    if (ctl->terminal->serve == NULL) {
+        return ctl__fail(ctl, CTL_BAD_FEATURE, "--backup is not available in this build");
+    }
+    reading->options = ctl->options;
+    if (scratch_make(ctl, &reading->scratch, &why) != ERR_OK) {
+        return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+    }
+    const char *socket = arena_printf(&ctl->arena, "%s/socket", reading->scratch);
+    if (serve(ctl, socket, &why) != ERR_OK) {
+        return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+    }
+    reading->is_served = true;
+    connect_to(ctl, socket);
+    return CTL_OK;
+}
+
+void backup_read_end(struct ctl *ctl)
+{
+    struct backup_reading *reading = ctl->reading;
+    if (reading == NULL) {
+        return;
+    }
+    ctl->reading = NULL;
+    if (reading->is_served) {
+        ctl->terminal->end_serving(ctl->terminal->ctx);
+        ctl->options = reading->options;
+    }
+    if (reading->scratch != NULL) {
+        scratch_remove(ctl, reading->scratch);
+    }
+    timeline_fini(&reading->times);
+}

@@ -1,0 +1,44 @@
+/* --backup: commands that read a cluster read the folder of a backup instead.
+ *
+ * The keys that the command is about are taken out of the backup into a database of their own, in a temporary
+ * folder. A member of etcd inside of this process serves it (struct terminal), so that commands see no
+ * difference: ctl__connect() connects to that member.
+ *
+ * Threads: the loop's. */
+#ifndef CTL_COMMAND_BACKUP_BACKUP_READ_H
+#define CTL_COMMAND_BACKUP_BACKUP_READ_H
+
+#include "backup/replay.h"
+#include "programs/common/ctl_priv.h"
+
+/* What a command that writes to a cluster has to know about the state that it has read. */
+struct backup_origin {
+    uint64_t cluster_id; /* 0: the backup does not record it */
+    uint64_t timeline;
+    bool is_past_end;   /* The time is after the end of the backup. */
+    int64_t before_gap; /* with history: the revision before the last gap; 0: there is no gap */
+};
+
+/* What a command wants to see. */
+struct backup_read {
+    const struct pflag_set
+        *flags; /* with --backup and --timeline; without --backup the cluster is read */
+    struct backup_range range;
+    int64_t revision;  /* of the store; 0: the newest */
+    const char *time;  /* instead of a revision, as people write it; "" or NULL: none */
+    bool with_history; /* of all revisions, not only what the store had at that one */
+    /* A command that writes sets this to receive the origin. A time in a gap is then an error. */
+    struct backup_origin *origin;
+};
+
+/* Makes the next ctl__connect() go to the backup, if the command has been given one. */
+void backup_read_want(struct ctl *ctl, const struct backup_read *wanted);
+/* The range of a key, or of all keys that begin with it. */
+struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix);
+
+/* For ctl__connect(): CTL_OK, or an exit code after the error has been printed. */
+int backup_read_begin(struct ctl *ctl);
+/* Goes back to the cluster's endpoints: no client may be connected. Deletes the temporary folder. */
+void backup_read_end(struct ctl *ctl);
+
+#endif

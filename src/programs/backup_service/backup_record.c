@@ -1,0 +1,703 @@
+/* One watch over all keys, and the change files that are made of it.
+ *
+ * What has come and is not in a file yet is in one of three places: a revision that is not whole, the writer of the next
+ * file, and files that wait for the disk. When these are too many, the watch is paused, and the server keeps the history.
+ *
+ * Whenever a server creates the watch, it is paused until backup_prove.c has shown that the cluster continues the timeline.
+ *
+ * A gRPC proxy resumes the watch on a restored cluster without any sign: the cluster ID and the Raft term can be the same.
+ * Through a proxy, finished files are therefore held in memory. An audit restarts the watch, and its proof releases them.
+ *
+ * A write that changes something makes one revision, so a watch over all keys is told of each revision.
+ * Servers before 3.4.31 and 3.5.13 can leave some out when a watch is resumed (etcd's pull request 15237): then
+ * it is begun again behind the last revision that has come. */
+#include "programs/backup_service/backup_priv.h"
+
+#include "backup/store.h"
+#include "client/watcher.h"
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
+
+#define FILE_BYTES_MAX ((uint64_t)16 << 20)  /* of changes, not compressed */
+#define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */
+#define AGAIN_NS NS_PER_SEC
+#define LEASES_NS (500 * NS_PER_MS)
+/* A proof reads the whole database. The pause after one is this many times its duration, up to the maximum, so that
+ * audits take about a tenth of the time. */
+#define AUDIT_PAUSE_FACTOR 9
+#define AUDIT_PAUSE_MAX_NS (60 * NS_PER_SEC)
+/* An idle cluster is audited too, because a restore can end at the recorded revision. */
+#define AUDIT_IDLE_POLLS 60
+
+/* A finished change file that has to be written. */
+struct waiting_file {
+    struct list link;
+    struct backup_file file;
+    struct buf bytes;
+    bool is_held; /* The file waits for a proof, and so do all later ones. */
+};
+
+enum proof {
+    PROOF_AWAITED, /* no server has created the watch yet */
+    PROOF_RUNNING,
+    PROOF_DONE,
+};
+
+struct recorder {
+    struct backup *backup;
+    struct client_watcher *watcher;
+    struct client_watch *watch;
+    struct timer flush;
+    struct timer again;
+    int64_t last;       /* has come, whole */
+    int64_t stored;     /* is in a file */
+    int64_t skipped_at; /* the watch was begun again behind this one: revisions were left out */
+    enum proof proof;
+    uint64_t term;        /* of the last response; 0: not known */
+    uint64_t proven_term; /* at the last proof; 0: there was none */
+    bool may_be_restored; /* the term has not risen since then */
+    bool needs_proof;     /* false for the first watch after a gap or in a new timeline */
+    bool is_audit;        /* An audit has restarted the watch. */
+    int64_t released;     /* The changes up to this revision need no further proof. */
+    mono_ns proof_ended;
+    mono_ns audit_due;               /* No audit starts before this time. */
+    struct changefile_origin origin; /* of the next file */
+    struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
+    struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
+    bool has_compared;               /* a poll has shown since the proof whether the watch lags */
+    uint64_t clock_steps;            /* that the times in the files already reflect */
+    bool is_after_step;              /* for the next time that is written */
+    int64_t latest_ms;               /* of the times in the writer */
+    /* The cluster was here, the watch was not yet; revision 0: none. */
+    struct changefile_point ahead;
+    int64_t ahead_latency_ms;         /* of the poll that returned it */
+    struct changefile_writer *writer; /* NULL: no changes since the last file */
+    int64_t begin;                    /* the writer's changes are behind it */
+    bool is_late;                     /* it should be complete already */
+    struct changefile_hash hash;      /* for the next file; revision 0: none */
+    int64_t incoming_revision;        /* its changes are coming; 0: none */
+    struct buf incoming;              /* these */
+    struct list waiting;              /* files for the disk, in their order */
+    size_t waiting_bytes;
+    struct timer retry;
+    struct job store;
+    const struct waiting_file *storing; /* the first one, while the job has it; else NULL */
+    enum err store_err;
+    struct errbuf store_why;
+};
+
+/* ---- storing files --------------------------------------------------------------------------- */
+
+static struct waiting_file *first_waiting(const struct recorder *recorder)
+{
+    return CONTAINER_OF(recorder->waiting.next, struct waiting_file, link);
+}
+
+static void waiting_free(struct waiting_file *waiting)
+{
+    list_del(&waiting->link);
+    buf_fini(&waiting->bytes);
+    mem_free(waiting);
+}
+
+static bool has_storable(const struct recorder *recorder)
+{
+    return !list_empty(&recorder->waiting) && !first_waiting(recorder)->is_held;
+}
+
+static void update_pause(struct recorder *recorder)
+{
+    /* Only a proof frees held files, and it cannot start before the server's response to a new watch is read. */
+    bool is_full = recorder->waiting_bytes > WAITING_BYTES_MAX &&
+                   (recorder->proof == PROOF_DONE || has_storable(recorder));
+    client_watcher_pause(recorder->watcher, recorder->proof == PROOF_RUNNING || is_full);
+}
+
+static void run_store(struct job *job)
+{
+    struct recorder *recorder = CONTAINER_OF(job, struct recorder, store);
+    struct buf path = {0};
+    buf_printf(&path, "%s/", recorder->backup->path);
+    backup_file_name(&recorder->storing->file, &path);
+    recorder->store_err = backup_store(recorder->backup->ctl->env->disk, buf_cstr(&path),
+                                       buf_slice(&recorder->storing->bytes), &recorder->store_why);
+    buf_fini(&path);
+}
+
+static void store_next(struct recorder *recorder)
+{
+    if (recorder->backup->writer != NULL && recorder->storing == NULL &&
+        !timer_running(&recorder->retry) && has_storable(recorder)) {
+        recorder->storing = first_waiting(recorder);
+        executor_submit(recorder->backup->writer, &recorder->store);
+    }
+}
+
+static void on_retry(struct timer *timer)
+{
+    store_next(CONTAINER_OF(timer, struct recorder, retry));
+}
+
+static void on_stored(struct job *job)
+{
+    struct recorder *recorder = CONTAINER_OF(job, struct recorder, store);
+    struct backup *backup = recorder->backup;
+    struct waiting_file *waiting = first_waiting(recorder);
+    recorder->storing = NULL;
+    if (recorder->store_err != ERR_OK) {
+        backup__trouble(backup, TROUBLE_CHANGES, recorder->store_why.text);
+        timer_start(backup->ctl->loop, &recorder->retry, loop_now(backup->ctl->loop) + AGAIN_NS);
+        return;
+    }
+    backup__trouble(backup, TROUBLE_CHANGES, NULL);
+    struct backup_file file = waiting->file;
+    /* The recorder may have restarted, after a gap or in a new timeline, while this file waited. */
+    if (file.timeline == recorder->origin.timeline && file.last > recorder->stored) {
+        recorder->stored = file.last;
+    }
+    recorder->waiting_bytes -= waiting->bytes.len;
+    waiting_free(waiting);
+    update_pause(recorder);
+    store_next(recorder);
+    backup__stored(backup, &file);
+}
+
+/* ---- making files ---------------------------------------------------------------------------- */
+
+/* Returns the latest time at which the last revision is known to have been current. */
+static struct changefile_point at_last(const struct recorder *recorder)
+{
+    if (recorder->known.revision == recorder->last) {
+        return recorder->known;
+    }
+    return recorder->arrived.revision == recorder->last
+               ? recorder->arrived
+               : (struct changefile_point){.revision = recorder->last};
+}
+
+static int64_t compacted_by(const struct recorder *recorder, int64_t revision)
+{
+    int64_t compacted = recorder->backup->compact_revision;
+    return compacted < revision ? compacted : revision;
+}
+
+/* Completes a point that is about to be written. */
+static struct changefile_point stamp(struct recorder *recorder, struct changefile_point point)
+{
+    point.compact_revision = compacted_by(recorder, point.revision);
+    if (point.ms != 0) {
+        point.is_after_step = recorder->is_after_step;
+        recorder->is_after_step = false;
+        recorder->latest_ms = point.ms > recorder->latest_ms ? point.ms : recorder->latest_ms;
+    }
+    return point;
+}
+
+static void begin_file(struct recorder *recorder)
+{
+    struct backup *backup = recorder->backup;
+    recorder->latest_ms = 0;
+    recorder->writer = changefile_writer_new(&recorder->origin, stamp(recorder, at_last(recorder)));
+    recorder->arrived.revision = 0;
+    recorder->begin = recorder->last;
+    recorder->is_late = false;
+    timer_start(backup->ctl->loop, &recorder->flush,
+                loop_now(backup->ctl->loop) + backup->flush_ns);
+}
+
+/* Behind a whole revision. */
+static void end_file(struct recorder *recorder)
+{
+    struct waiting_file *waiting = NEW(struct waiting_file);
+    timer_stop(recorder->backup->ctl->loop, &recorder->flush);
+    struct changefile_point end = stamp(recorder, at_last(recorder));
+    /* While the watch catches up, its changes were made by the time that it is catching up to. */
+    int64_t ms = end.ms != 0                     ? end.ms
+                 : recorder->ahead.revision != 0 ? recorder->ahead.ms
+                                                 : backup__now(recorder->backup);
+    waiting->file = (struct backup_file){
+        .timeline = recorder->origin.timeline,
+        .after = recorder->begin,
+        .last = recorder->last,
+        .ms = ms > recorder->latest_ms ? ms : recorder->latest_ms,
+    };
+    recorder->origin.checksum = changefile_writer_checksum(recorder->writer);
+    recorder->backup->restore_bytes += changefile_writer_len(recorder->writer);
+    if (end.compact_revision > recorder->backup->filed_compaction) {
+        recorder->backup->filed_compaction = end.compact_revision;
+    }
+    leases_write(recorder->backup->leases, recorder->writer);
+    if (recorder->hash.revision != 0) {
+        changefile_writer_hash(recorder->writer, &recorder->hash);
+        recorder->hash.revision = 0;
+    }
+    changefile_writer_finish(recorder->writer, end, &waiting->bytes);
+    changefile_writer_free(&recorder->writer);
+    waiting->file.size = waiting->bytes.len;
+    waiting->is_held = recorder->backup->is_proxied;
+    recorder->released = waiting->is_held ? recorder->released : recorder->last;
+    list_add_tail(&recorder->waiting, &waiting->link);
+    recorder->waiting_bytes += waiting->bytes.len;
+    update_pause(recorder);
+    store_next(recorder);
+}
+
+/* The file waits a little for what the cluster says of its leases. */
+static void on_flush(struct timer *timer)
+{
+    struct recorder *recorder = CONTAINER_OF(timer, struct recorder, flush);
+    struct loop *loop = recorder->backup->ctl->loop;
+    if (!recorder->is_late && !leases_are_answered(recorder->backup->leases)) {
+        recorder->is_late = true;
+        timer_start(loop, timer, loop_now(loop) + LEASES_NS);
+    } else {
+        end_file(recorder);
+    }
+}
+
+/* A clock step ends the file, so that the times within a file are in order. */
+static int64_t read_clock(struct recorder *recorder)
+{
+    int64_t now_ms = backup__now(recorder->backup);
+    if (recorder->clock_steps != recorder->backup->clock_steps) {
+        recorder->clock_steps = recorder->backup->clock_steps;
+        if (recorder->writer != NULL) {
+            end_file(recorder);
+        }
+        recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
+        recorder->has_compared = false;
+        recorder->is_after_step = true;
+    }
+    return now_ms;
+}
+
+/* A write during the poll may be missing from its response, so coverage counts only up to the request. */
+static void reach(struct recorder *recorder, struct changefile_point point, int64_t latency_ms)
+{
+    if (recorder->writer != NULL) {
+        if (recorder->arrived.revision == point.revision) {
+            changefile_writer_point(recorder->writer, stamp(recorder, recorder->arrived));
+        }
+        changefile_writer_point(recorder->writer, stamp(recorder, point));
+    }
+    recorder->arrived.revision = 0;
+    recorder->known = point;
+    point.ms -= latency_ms;
+    point.compact_revision = compacted_by(recorder, point.revision);
+    backup__reached(recorder->backup, point);
+}
+
+void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms)
+{
+    int64_t now_ms = read_clock(recorder);
+    recorder->has_compared = true;
+    if (revision <= recorder->last) {
+        reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms},
+              latency_ms);
+    } else if (recorder->ahead.revision == 0) {
+        recorder->ahead = (struct changefile_point){.revision = revision, .ms = now_ms};
+        recorder->ahead_latency_ms = latency_ms;
+    }
+}
+
+/* ---- the watch ------------------------------------------------------------------------------- */
+
+/* In front of each row of `incoming`. */
+struct row_head {
+    size_t len;
+    bool is_delete;
+};
+
+static void take_change(struct recorder *recorder, const Mvccpb__Event *event)
+{
+    const Mvccpb__KeyValue *kv = event->kv;
+    struct kv_row row = {.key = pb_bytes(kv->key)};
+    struct row_head head = {.is_delete = event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE};
+    if (!head.is_delete) {
+        row.create_revision = kv->create_revision;
+        row.mod_revision = kv->mod_revision;
+        row.version = kv->version;
+        row.value = pb_bytes(kv->value);
+        row.lease = kv->lease;
+        leases_see(recorder->backup->leases, kv->lease);
+    }
+    head.len = kv_row_size(&row);
+    buf_append(&recorder->incoming, &head, sizeof(head));
+    kv_row_encode(&row, &recorder->incoming);
+}
+
+static void discard_revision(struct recorder *recorder)
+{
+    recorder->incoming_revision = 0;
+    buf_reset(&recorder->incoming);
+}
+
+/* All changes of the revision have come. */
+static void end_revision(struct recorder *recorder)
+{
+    struct revision revision = {.main = recorder->incoming_revision};
+    struct slice rest = buf_slice(&recorder->incoming);
+    if (revision.main == 0) {
+        return;
+    }
+    if (recorder->writer == NULL) {
+        begin_file(recorder);
+    }
+    for (; rest.len > 0; revision.sub++) {
+        struct row_head head;
+        memcpy(&head, rest.data, sizeof(head));
+        rest = slice_skip(rest, sizeof(head));
+        changefile_writer_change(recorder->writer, revision, head.is_delete,
+                                 slice_of(rest.data, head.len));
+        rest = slice_skip(rest, head.len);
+    }
+    discard_revision(recorder);
+    recorder->last = revision.main;
+    if (recorder->ahead.revision != 0 && recorder->ahead.revision <= recorder->last) {
+        struct changefile_point point = recorder->ahead;
+        recorder->ahead.revision = 0;
+        reach(recorder, point, recorder->ahead_latency_ms);
+    }
+    if (changefile_writer_len(recorder->writer) >= FILE_BYTES_MAX) {
+        end_file(recorder);
+    }
+}
+
+static void end_watch(struct recorder *recorder)
+{
+    client_watch_free(&recorder->watch);
+    timer_stop(recorder->backup->ctl->loop, &recorder->again);
+    if (recorder->proof == PROOF_RUNNING) {
+        prover_cancel(recorder->backup->prover);
+    }
+    recorder->proof = PROOF_AWAITED;
+    update_pause(recorder);
+}
+
+static void retry_watch(struct recorder *recorder, const char *why)
+{
+    struct backup *backup = recorder->backup;
+    backup__trouble(backup, TROUBLE_WATCH, why);
+    end_watch(recorder);
+    timer_start(backup->ctl->loop, &recorder->again, loop_now(backup->ctl->loop) + backup->poll_ns);
+}
+
+static void on_update(struct client_watch *watch, const struct client_watch_update *update,
+                      void *ctx);
+
+static void start_watch(struct recorder *recorder)
+{
+    const struct client_watch_options options = {.key = SLICE("\0"),
+                                                 .range_end = SLICE("\0"),
+                                                 .start_revision = recorder->last + 1,
+                                                 .fragment = true,
+                                                 .by_fragment = true};
+    discard_revision(recorder);
+    recorder->watch = client_watch_start(recorder->watcher, &options, on_update, recorder);
+}
+
+static void on_again(struct timer *timer)
+{
+    start_watch(CONTAINER_OF(timer, struct recorder, again));
+}
+
+static void on_ended(struct recorder *recorder, const struct client_watch_update *update)
+{
+    struct errbuf why;
+    if (update->response->compact_revision != 0) {
+        backup__lost(recorder->backup);
+        return;
+    }
+    errf(&why, ERR_IO, "the cluster canceled the watch: %s", update->error);
+    retry_watch(recorder, why.text);
+}
+
+static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHeader *header)
+{
+    struct backup *backup = recorder->backup;
+    if (header != NULL && header->cluster_id != 0 &&
+        header->cluster_id != recorder->origin.cluster_id) {
+        backup__other_cluster(backup, header->cluster_id);
+        return;
+    }
+    backup__trouble(backup, TROUBLE_WATCH, NULL);
+    backup->connects++;
+    recorder->term = header != NULL && header->raft_term != 0 ? header->raft_term : recorder->term;
+    discard_revision(recorder); /* it comes again */
+    if (recorder->writer != NULL) {
+        end_file(recorder);
+    }
+    recorder->ahead.revision = 0;
+    recorder->has_compared = false;
+    recorder->may_be_restored =
+        recorder->needs_proof && !recorder->is_audit &&
+        (recorder->proven_term == 0 || recorder->term <= recorder->proven_term);
+    recorder->is_audit = false;
+    if (recorder->needs_proof) {
+        recorder->proof = PROOF_RUNNING;
+        update_pause(recorder);
+        prover_begin(backup->prover);
+    } else {
+        recorder->needs_proof = true;
+        recorder_confirm(recorder, 0);
+    }
+}
+
+/* If the watch does not lag, a revision was current when it arrived. That is more precise than the next poll. */
+static void note_arrival(struct recorder *recorder, const Etcdserverpb__ResponseHeader *header,
+                         int64_t now_ms)
+{
+    if (recorder->has_compared && recorder->ahead.revision == 0 && header != NULL &&
+        header->revision <= recorder->last && recorder->known.revision != recorder->last) {
+        recorder->arrived = (struct changefile_point){.revision = recorder->last, .ms = now_ms};
+    }
+}
+
+/* Revisions between the last one and this one were not told of. */
+static void on_skipped(struct recorder *recorder, int64_t revision)
+{
+    struct ctl *ctl = recorder->backup->ctl;
+    LOG_WARN(
+        &ctl->log,
+        "the backup's watch on the cluster skipped revisions, so their changes were not received",
+        log_i64("after", recorder->last), log_i64("before", revision));
+    if (recorder->skipped_at == recorder->last) {
+        backup__lost(recorder->backup); /* it does not have them */
+        return;
+    }
+    recorder->skipped_at = recorder->last;
+    end_watch(recorder);
+    start_watch(recorder);
+}
+
+static void on_update(struct client_watch *watch, const struct client_watch_update *update,
+                      void *ctx)
+{
+    struct recorder *recorder = ctx;
+    const Etcdserverpb__WatchResponse *response = update->response;
+    UNUSED(watch);
+    if (update->is_end) {
+        on_ended(recorder, update);
+        return;
+    }
+    if (response->created) {
+        on_created(recorder, response->header);
+        return;
+    }
+    if (recorder->proof != PROOF_DONE) {
+        return; /* the server sends changes before it has created the watch */
+    }
+    if (response->header != NULL && recorder_check_term(recorder, response->header->raft_term)) {
+        return;
+    }
+    int64_t now_ms = read_clock(recorder);
+    for (size_t i = 0; i < response->n_events; i++) {
+        int64_t revision = response->events[i]->kv->mod_revision;
+        if (revision != recorder->incoming_revision) {
+            end_revision(recorder);
+            if (revision <= recorder->last) {
+                continue; /* it is there already */
+            }
+            if (revision > recorder->last + 1) {
+                on_skipped(recorder, revision);
+                return;
+            }
+            recorder->incoming_revision = revision;
+        }
+        take_change(recorder, response->events[i]);
+    }
+    if (response->n_events > 0 && !response->fragment) {
+        end_revision(recorder);
+        note_arrival(recorder, response->header, now_ms);
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct recorder *recorder_new(struct backup *backup)
+{
+    struct recorder *recorder = NEW(struct recorder);
+    recorder->backup = backup;
+    recorder->watcher = client_watcher_new(backup->ctl->client, true);
+    recorder->store = (struct job){.run = run_store, .done = on_stored};
+    list_init(&recorder->waiting);
+    timer_init(&recorder->flush, on_flush);
+    timer_init(&recorder->again, on_again);
+    timer_init(&recorder->retry, on_retry);
+    return recorder;
+}
+
+void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checksum,
+                    bool needs_proof)
+{
+    const struct backup_status *status = &recorder->backup->status;
+    ASSERT(!recorder_is_running(recorder));
+    ASSERT(recorder->writer == NULL);
+    recorder->origin = (struct changefile_origin){
+        .cluster_id = status->cluster_id,
+        .timeline = status->timeline,
+        .checksum = checksum != 0 ? checksum : changefile_checksum_start(revision)};
+    recorder->needs_proof = needs_proof;
+    recorder->is_after_step = true;
+    recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
+    recorder->hash.revision = 0;
+    recorder->last = revision;
+    recorder->stored = revision;
+    recorder->released = revision;
+    recorder->is_audit = false;
+    recorder->skipped_at = 0;
+    start_watch(recorder);
+}
+
+bool recorder_is_running(const struct recorder *recorder)
+{
+    return recorder->watch != NULL || timer_running(&recorder->again);
+}
+
+bool recorder_is_proven(const struct recorder *recorder)
+{
+    return recorder->proof == PROOF_DONE && client_watch_is_active(recorder->watch);
+}
+
+void recorder_confirm(struct recorder *recorder, uint64_t cost_ns)
+{
+    uint64_t pause_ns = AUDIT_PAUSE_FACTOR * cost_ns;
+    recorder->proof = PROOF_DONE;
+    recorder->proof_ended = loop_now(recorder->backup->ctl->loop);
+    recorder->audit_due =
+        recorder->proof_ended + (pause_ns < AUDIT_PAUSE_MAX_NS ? pause_ns : AUDIT_PAUSE_MAX_NS);
+    recorder->released = recorder->last;
+    LIST_FOR_EACH (&recorder->waiting, node) {
+        CONTAINER_OF(node, struct waiting_file, link)->is_held = false;
+    }
+    store_next(recorder);
+    update_pause(recorder);
+    backup__proven(recorder->backup, recorder->may_be_restored);
+    recorder->proven_term = recorder->term;
+}
+
+void recorder_doubt(struct recorder *recorder)
+{
+    recorder->is_audit = false;
+    if (recorder_is_proven(recorder)) {
+        end_watch(recorder);
+        start_watch(recorder);
+    }
+}
+
+void recorder_audit(struct recorder *recorder)
+{
+    const struct backup *backup = recorder->backup;
+    mono_ns now = loop_now(backup->ctl->loop);
+    bool is_wanted = (recorder_is_holding(recorder) && !list_empty(&recorder->waiting)) ||
+                     snapshots_is_held(backup->snapshots) ||
+                     (recorder->writer == NULL &&
+                      now >= recorder->proof_ended + AUDIT_IDLE_POLLS * backup->poll_ns);
+    if (is_wanted && now >= recorder->audit_due) {
+        recorder_audit_now(recorder);
+    }
+}
+
+void recorder_audit_now(struct recorder *recorder)
+{
+    /* A proof needs a snapshot. */
+    if (recorder_is_proven(recorder) && recorder->backup->needed == 0) {
+        recorder_doubt(recorder);
+        recorder->is_audit = true;
+    }
+}
+
+bool recorder_is_holding(const struct recorder *recorder)
+{
+    return recorder->backup->is_proxied && recorder->released < recorder->last;
+}
+
+int64_t recorder_copy_held(const struct recorder *recorder, struct buf *out)
+{
+    for (const struct list *node = recorder->waiting.next; node != &recorder->waiting;
+         node = node->next) {
+        const struct waiting_file *waiting = CONTAINER_OF_CONST(node, struct waiting_file, link);
+        if (waiting->is_held) {
+            buf_append_slice(out, buf_slice(&waiting->bytes));
+        }
+    }
+    return recorder->released;
+}
+
+bool recorder_check_term(struct recorder *recorder, uint64_t term)
+{
+    bool has_changed = term != 0 && recorder->term != 0 && term != recorder->term;
+    recorder->term = term != 0 ? term : recorder->term;
+    if (!has_changed || recorder->proof == PROOF_AWAITED) {
+        return false;
+    }
+    end_watch(recorder);
+    start_watch(recorder);
+    return true;
+}
+
+void recorder_stop(struct recorder *recorder)
+{
+    end_watch(recorder);
+    if (recorder->writer != NULL) {
+        end_file(recorder);
+    }
+    if (recorder_is_holding(recorder)) {
+        LOG_WARN(&recorder->backup->ctl->log,
+                 "not adding the newest changes to the backup: they came through a gRPC proxy and "
+                 "could not be verified against the cluster",
+                 log_i64("after-revision", recorder->released));
+        recorder->last = recorder->released;
+    }
+    LIST_FOR_EACH (&recorder->waiting, node) {
+        struct waiting_file *waiting = CONTAINER_OF(node, struct waiting_file, link);
+        if (waiting->is_held) {
+            recorder->waiting_bytes -= waiting->bytes.len;
+            waiting_free(waiting);
+        }
+    }
+    update_pause(recorder);
+}
+
+bool recorder_is_idle(const struct recorder *recorder)
+{
+    return recorder->writer == NULL && !has_storable(recorder);
+}
+
+int64_t recorder_last(const struct recorder *recorder)
+{
+    return recorder->last;
+}
+
+int64_t recorder_stored(const struct recorder *recorder)
+{
+    return recorder->stored;
+}
+
+void recorder_add_hash(struct recorder *recorder, const struct changefile_hash *hash)
+{
+    recorder->hash = *hash;
+}
+
+/* No job of it may be running. */
+void recorder_free(struct recorder **out)
+{
+    struct recorder *recorder = *out;
+    if (recorder == NULL) {
+        return;
+    }
+    struct loop *loop = recorder->backup->ctl->loop;
+    ASSERT(recorder->storing == NULL);
+    client_watch_free(&recorder->watch);
+    client_watcher_free(&recorder->watcher);
+    timer_stop(loop, &recorder->flush);
+    timer_stop(loop, &recorder->again);
+    timer_stop(loop, &recorder->retry);
+    while (!list_empty(&recorder->waiting)) {
+        waiting_free(first_waiting(recorder));
+    }
+    changefile_writer_free(&recorder->writer);
+    buf_fini(&recorder->incoming);
+    mem_free(recorder);
+    *out = NULL;
+}

@@ -1,0 +1,261 @@
+/* What the service tells of itself: status.json, log lines when trouble begins and ends, metrics. */
+#include "programs/backup_service/backup_priv.h"
+
+#include "backup/store.h"
+#include "base/metrics.h"
+#include "base/text/url.h"
+#include "net/server/http.h"
+
+struct reporter {
+    struct backup *backup;
+    struct timer write;
+    struct job job;
+    struct buf text;    /* the job's */
+    struct buf written; /* as it stands in the file */
+    struct errbuf why;  /* of the job; "": it succeeded */
+    bool is_writing;
+    bool is_wanted; /* once more, with what has changed since it began */
+    struct metrics *metrics;
+    struct metric *covered;
+    struct metric *revision;
+    struct metric *snapshot;
+    struct metric *unsent;
+    struct metric *hook_failures;
+    struct metric *timelines;
+    struct metric *deleted;
+    struct metric *timeline;    /* This is NULL until the directory has a timeline. */
+    struct metric *uploaded;    /* NULL without --exec */
+    struct http_server *server; /* for --listen-metrics; else NULL */
+};
+
+/* ---- trouble --------------------------------------------------------------------------------- */
+
+void backup__trouble(struct backup *backup, enum backup_trouble kind, const char *why)
+{
+    static const char *const over[] = {
+        [TROUBLE_CLUSTER] = "the cluster is responding again",
+        [TROUBLE_WATCH] = "receiving changes again",
+        [TROUBLE_PROOF] = "recording has resumed",
+        [TROUBLE_AUTH] = "checks for changes of users and roles have resumed",
+        [TROUBLE_STATUS] = "writing the status file has resumed",
+        [TROUBLE_CHANGES] = "writing changes has resumed",
+        [TROUBLE_SNAPSHOT] = "taking snapshots has resumed",
+        [TROUBLE_FOLDER] = "maintenance of the backup directory has resumed",
+        [TROUBLE_HOOK] = "the --exec command is succeeding again",
+    };
+    char **said = &backup->troubles[kind];
+    if (why == NULL && *said != NULL) {
+        LOG_INFO(&backup->ctl->log, over[kind]);
+    } else if (why != NULL && (*said == NULL || strcmp(*said, why) != 0)) {
+        LOG_ERROR(&backup->ctl->log, "a backup operation failed; retrying", log_error(why));
+    }
+    char *next = why == NULL ? NULL : mem_strdup(why);
+    mem_free(*said);
+    *said = next;
+}
+
+/* ---- status.json ----------------------------------------------------------------------------- */
+
+static void run_write(struct job *job)
+{
+    struct reporter *reporter = CONTAINER_OF(job, struct reporter, job);
+    struct buf path = {0};
+    buf_printf(&path, "%s/" BACKUP_STATUS_NAME, reporter->backup->path);
+    reporter->why.text[0] = '\0';
+    if (backup_store(reporter->backup->ctl->env->disk, buf_cstr(&path), buf_slice(&reporter->text),
+                     &reporter->why) != ERR_OK) {
+        buf_reset(&reporter->text);
+    }
+    buf_fini(&path);
+}
+
+static void on_written(struct job *job)
+{
+    struct reporter *reporter = CONTAINER_OF(job, struct reporter, job);
+    reporter->is_writing = false;
+    backup__trouble(reporter->backup, TROUBLE_STATUS,
+                    reporter->text.len > 0 ? NULL : reporter->why.text);
+    buf_reset(&reporter->written);
+    buf_append_slice(&reporter->written, buf_slice(&reporter->text));
+    if (reporter->is_wanted) {
+        reporter_write(reporter);
+    }
+}
+
+/* The off-site copy is as current as the directory if it has the same files, and else as its newest file. */
+static void update_uploaded(struct backup_status *status)
+{
+    const struct backup_file snapshot = {.timeline = status->timeline,
+                                         .is_snapshot = true,
+                                         .after = status->snapshot.revision,
+                                         .last = status->snapshot.revision,
+                                         .ms = status->snapshot.ms};
+    struct changefile_point reach = uploads_reach(&status->uploads, status->timeline);
+    if (status->covered.ms != 0 && reach.revision >= status->covered.revision &&
+        uploads_has(&status->uploads, &snapshot)) {
+        status->uploaded = status->covered;
+    } else if (reach.revision > status->uploaded.revision) {
+        status->uploaded = reach;
+    }
+}
+
+static void make_text(struct backup *backup, struct buf *out)
+{
+    struct backup_status *status = &backup->status;
+    update_uploaded(status);
+    status->trouble_count = 0;
+    for (size_t i = 0; i < TROUBLE_COUNT; i++) {
+        if (backup->troubles[i] != NULL) {
+            status->troubles[status->trouble_count++] = backup->troubles[i];
+        }
+    }
+    backup_status_write(status, out);
+}
+
+void reporter_write(struct reporter *reporter)
+{
+    struct backup *backup = reporter->backup;
+    struct buf text = {0};
+    reporter->is_wanted = reporter->is_writing;
+    if (reporter->is_writing || backup->writer == NULL) {
+        return;
+    }
+    make_text(backup, &text);
+    if (!slice_eq(buf_slice(&text), buf_slice(&reporter->written))) {
+        buf_reset(&reporter->text);
+        buf_append_slice(&reporter->text, buf_slice(&text));
+        reporter->is_writing = true;
+        executor_submit(backup->writer, &reporter->job);
+    }
+    buf_fini(&text);
+}
+
+bool reporter_is_idle(const struct reporter *reporter)
+{
+    return !reporter->is_writing;
+}
+
+static void on_write(struct timer *timer)
+{
+    struct reporter *reporter = CONTAINER_OF(timer, struct reporter, write);
+    struct loop *loop = reporter->backup->ctl->loop;
+    reporter_write(reporter);
+    timer_start(loop, timer, loop_now(loop) + BACKUP_SLOW_POLLS * reporter->backup->poll_ns);
+}
+
+/* ---- metrics --------------------------------------------------------------------------------- */
+
+static void collect(void *ctx)
+{
+    struct reporter *reporter = ctx;
+    struct backup_status *status = &reporter->backup->status;
+    if (reporter->uploaded != NULL) {
+        update_uploaded(status);
+        metric_set(reporter->uploaded, (double)status->uploaded.ms / 1000);
+    }
+    /* Unlike the counter, this gauge survives a restart. The first timeline must not look like a change of it. */
+    if (reporter->timeline == NULL && (status->timeline != 0 || status->cluster_id != 0)) {
+        reporter->timeline =
+            metrics_gauge(reporter->metrics, "etcdc_backup_timeline_time_seconds",
+                          "Timestamp in the ID of the current timeline, in Unix seconds.", "");
+    }
+    if (reporter->timeline != NULL) {
+        metric_set(reporter->timeline, (double)backup_timeline_ms(status->timeline) / 1000);
+    }
+    metric_set(reporter->timelines, (double)reporter->backup->timelines_started);
+    metric_set(reporter->deleted, (double)reporter->backup->files_deleted);
+    metric_set(reporter->covered, (double)status->covered.ms / 1000);
+    metric_set(reporter->revision, (double)status->covered.revision);
+    metric_set(reporter->snapshot, (double)status->snapshot.ms / 1000);
+    metric_set(reporter->unsent, (double)status->unsent);
+    metric_set(reporter->hook_failures, (double)reporter->backup->hook_failures);
+}
+
+static void make_metrics(struct reporter *reporter)
+{
+    struct metrics *metrics = metrics_new();
+    reporter->metrics = metrics;
+    reporter->covered =
+        metrics_gauge(metrics, "etcdc_backup_covered_time_seconds",
+                      "Time up to which the backup contains all writes, in Unix seconds.", "");
+    reporter->revision =
+        metrics_gauge(metrics, "etcdc_backup_covered_revision",
+                      "Cluster revision up to which the backup contains all writes.", "");
+    reporter->snapshot = metrics_gauge(metrics, "etcdc_backup_snapshot_time_seconds",
+                                       "Time of the newest snapshot, in Unix seconds.", "");
+    reporter->unsent = metrics_gauge(metrics, "etcdc_backup_unsent_files",
+                                     "Number of files waiting for the --exec command.", "");
+    reporter->hook_failures =
+        metrics_counter(metrics, "etcdc_backup_exec_failures_total",
+                        "Total number of failures of the --exec command.", "");
+    reporter->deleted = metrics_counter(metrics, "etcdc_backup_deleted_files_total",
+                                        "Backup files deleted by retention or --delete-sent.", "");
+    reporter->timelines = metrics_counter(metrics, "etcdc_backup_timelines_started_total",
+                                          "New timelines, started because the cluster did not "
+                                          "provably continue the recorded history.",
+                                          "");
+    if (reporter->backup->status.has_hook) {
+        reporter->uploaded = metrics_gauge(
+            metrics, "etcdc_backup_uploaded_time_seconds",
+            "The off-site copy has all writes up to this time, in seconds since 1970.", "");
+    }
+    metrics_on_collect(metrics, collect, reporter);
+}
+
+static void on_request(struct http_request *request, void *ctx)
+{
+    struct reporter *reporter = ctx;
+    static const char type[] = "text/plain; version=0.0.4; charset=utf-8";
+    const struct http_field field = {SLICE("Content-Type"), slice_str(type)};
+    struct buf text = {0};
+    if (!slice_eq_str(http_path(request), "/metrics")) {
+        http_reply_error(request, 404, "404 page not found");
+        return;
+    }
+    metrics_write(reporter->metrics, &text);
+    http_reply(request, 200, &field, 1, buf_slice(&text));
+    buf_fini(&text);
+}
+
+FALLIBLE reporter_listen(struct reporter *reporter, const char *address, struct errbuf *why)
+{
+    struct ctl *ctl = reporter->backup->ctl;
+    const struct http_options options = {
+        .grpc_off = true, .on_request = on_request, .ctx = reporter};
+    struct slice host;
+    struct slice port;
+    TRY(host_port_split(slice_str(address), &host, &port, why));
+    reporter->server = http_server_new(ctl->env, ctl->loop, &options);
+    return http_server_listen(
+        reporter->server, arena_strndup(&ctl->arena, (const char *)host.data, host.len),
+        arena_strndup(&ctl->arena, (const char *)port.data, port.len), NULL, why);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct reporter *reporter_new(struct backup *backup)
+{
+    struct reporter *reporter = NEW(struct reporter);
+    reporter->backup = backup;
+    reporter->job = (struct job){.run = run_write, .done = on_written};
+    make_metrics(reporter);
+    timer_init(&reporter->write, on_write);
+    timer_start(backup->ctl->loop, &reporter->write, loop_now(backup->ctl->loop));
+    return reporter;
+}
+
+void reporter_free(struct reporter **out)
+{
+    struct reporter *reporter = *out;
+    if (reporter == NULL) {
+        return;
+    }
+    ASSERT(!reporter->is_writing);
+    http_server_free(&reporter->server);
+    metrics_free(&reporter->metrics);
+    timer_stop(reporter->backup->ctl->loop, &reporter->write);
+    buf_fini(&reporter->text);
+    buf_fini(&reporter->written);
+    mem_free(reporter);
+    *out = NULL;
+}

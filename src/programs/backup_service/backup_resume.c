@@ -1,0 +1,160 @@
+/* Reads a backup directory when the service starts, and decides where recording continues. */
+#include "programs/backup_service/backup_priv.h"
+
+#include "base/digest.h"
+
+/* Releases without a record of uploads kept only the last uploaded revision and snapshot time, and not the command.
+ * The target may be new, so the newest snapshot and the changes after it are uploaded again. */
+static void convert_sent(struct backup_status *status, struct backup_folder *folder)
+{
+    backup_folder_select(folder, 0);
+    const struct backup_file *newest = backup_folder_newest_snapshot(folder);
+    if (newest == NULL) {
+        return;
+    }
+    int64_t last = status->sent.revision < newest->last ? status->sent.revision : newest->last;
+    if (last > 0) {
+        uploads_add(&status->uploads, &(struct backup_file){.last = last});
+    }
+    for (const struct backup_file *file = folder->files; file < newest; file++) {
+        if (file->is_snapshot && file->ms <= status->sent.ms) {
+            uploads_add(&status->uploads, file);
+        }
+    }
+}
+
+/* A different command may have a different target, which has none of the files. */
+static void adopt_hook(struct backup *backup, struct backup_folder *folder)
+{
+    struct backup_status *status = &backup->status;
+    uint64_t checksum = 1 + (uint64_t)crc32c(0, backup->hook, strlen(backup->hook));
+    status->has_hook = backup->hook[0] != '\0';
+    if (!status->has_hook) {
+        status->unsent = 0;
+        return;
+    }
+    if (status->hook_checksum == 0) {
+        convert_sent(status, folder);
+    } else if (status->hook_checksum != checksum) {
+        LOG_INFO(&backup->ctl->log,
+                 "the upload command (--exec) has changed; uploading all backup files again");
+        uploads_fini(&status->uploads);
+        status->uploaded = (struct changefile_point){0};
+    }
+    status->hook_checksum = checksum;
+}
+
+static const struct backup_file *newest_changes(const struct backup_folder *folder)
+{
+    const struct backup_file *newest = NULL;
+    for (size_t i = 0; i < folder->count; i++) {
+        const struct backup_file *file = &folder->files[i];
+        if (!file->is_snapshot && (newest == NULL || file->last >= newest->last)) {
+            newest = file;
+        }
+    }
+    return newest;
+}
+
+/* Returns the reason why the newest timeline cannot be continued, or NULL. */
+static const char *find_obstacle(const struct backup_status *status, struct backup_folder *folder)
+{
+    if (folder->count == 0) {
+        return "the directory has no backup files";
+    }
+    /* Recording those revisions again could give the off-site copy two versions of them. */
+    if (status->timeline > folder->timeline ||
+        uploads_after(&status->uploads, folder->timeline, backup_folder_last(folder)) != NULL) {
+        return "the newest files are missing from the directory";
+    }
+    return backup_check_newest(folder, 0, (struct changefile_point){0}, NULL, NULL) == ERR_OK
+               ? NULL
+               : "the directory lacks files that are needed to verify the cluster's history";
+}
+
+static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
+                            struct backup_resume *out, struct errbuf *why)
+{
+    const struct backup_file *snapshot = backup_folder_newest_snapshot(folder);
+    const struct backup_file *changes = newest_changes(folder);
+    struct backup_status *status = &backup->status;
+    struct backup_snapshot_info info;
+    TRY(backup_snapshot_read_info(folder->disk, backup_folder_path(folder, snapshot), &info, why));
+    backup->auth = info.auth;
+    backup->snapshot_index = info.index;
+    backup->filed_compaction = info.compact_revision;
+    /* The changes are compressed, so this is a lower bound. */
+    backup->restore_bytes = snapshot->size;
+    for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
+         file++) {
+        backup->restore_bytes += file->last > snapshot->last ? file->size : 0;
+    }
+    status->snapshot = (struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms};
+    /* A snapshot may be newer than the changes that were written before a crash. If there is no change file, or all
+     * have expired, the off-site copy can still need the revisions before that snapshot. */
+    int64_t covered = status->covered.revision;
+    out->from = covered > 0 && covered < snapshot->last ? covered : snapshot->last;
+    if (changes != NULL) {
+        struct changefile_record end;
+        TRY(changefile_read_end(folder->disk, backup_folder_path(folder, changes), &end, why));
+        out->from = changes->last;
+        out->checksum = end.checksum;
+        status->cluster_id = end.origin.cluster_id;
+    }
+    int64_t age_ms = backup__now(backup) - snapshot->ms;
+    uint64_t age_ns = age_ms < 0 ? 0 : (uint64_t)age_ms * NS_PER_MS;
+    out->wait_ns = age_ns < backup->snapshot_ns ? backup->snapshot_ns - age_ns : 0;
+    return ERR_OK;
+}
+
+static void plan(struct backup *backup, struct backup_folder *folder, struct backup_resume *out)
+{
+    struct backup_status *status = &backup->status;
+    struct errbuf why = {{0}};
+    *out = (struct backup_resume){.why_branch = find_obstacle(status, folder)};
+    if (status->timeline < folder->timeline) {
+        /* The service was killed before it reported its new timeline, or status.json was lost. */
+        status->timeline = folder->timeline;
+        status->cluster_id = 0;
+        status->covered = status->snapshot = status->uploaded = (struct changefile_point){0};
+    }
+    if (out->why_branch == NULL && read_newest(backup, folder, out, &why) != ERR_OK) {
+        out->why_branch = arena_printf(&backup->ctl->arena, "%s", why.text);
+    }
+    if (out->why_branch == NULL && status->covered.revision > backup_folder_last(folder)) {
+        LOG_ERROR(&backup->ctl->log,
+                  "the newest incremental backup files are missing from the backup directory; "
+                  "fetching their "
+                  "revisions from the cluster again",
+                  log_i64("after-revision", out->from));
+    }
+}
+
+FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, struct errbuf *why)
+{
+    struct ctl *ctl = backup->ctl;
+    struct backup_folder folder;
+    struct file_info info;
+    enum err err =
+        backup_status_read(ctl->env->disk, backup->path, &ctl->arena, &backup->status, why);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        LOG_WARN(
+            &ctl->log,
+            "cannot read the backup status file; treating all backup files as not yet uploaded",
+            log_error(why->text));
+    }
+    TRY(disk_stat(ctl->env->disk, backup->path, &info, why));
+    TRY(backup_folder_open_with_sent(ctl->env->disk, backup->path, &folder, why));
+    plan(backup, &folder, out);
+    /* The original may have uploaded later revisions, of a history that the cluster has since left. */
+    if (out->why_branch == NULL && backup->hook[0] != '\0' && folder.timeline != 0 &&
+        backup->status.inode != info.inode) {
+        out->why_branch = "the backup directory is a copy, or has lost its status file";
+    } else {
+        backup->status.inode = info.inode;
+    }
+    out->inode = info.inode;
+    adopt_hook(backup, &folder);
+    backup_folder_fini(&folder);
+    return ERR_OK;
+}

@@ -1,0 +1,317 @@
+/* Snapshots for a backup, one from time to time. The watch goes on meanwhile. */
+#include "programs/backup_service/backup_priv.h"
+
+#include "backup/store.h"
+#include "client/client_rpc.h"
+#include "programs/common/download.h"
+#include "storage/bolt/bolt.h"
+
+/* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
+#define AGAIN_MIN_POLLS 2
+#define AGAIN_MAX_NS (600 * NS_PER_SEC)
+
+enum snapshot_state {
+    SNAPSHOT_IDLE,
+    SNAPSHOT_DOWNLOADING,
+    SNAPSHOT_HELD, /* until the cluster is proven to continue the timeline */
+    SNAPSHOT_STORING,
+};
+
+struct snapshots {
+    struct backup *backup;
+    struct timer due;
+    uint64_t again_ns; /* after the next failure */
+    struct download download;
+    const char *part; /* path of what is downloaded */
+    enum snapshot_state state;
+    int64_t limit;          /* a snapshot of a higher revision may be of an abandoned history */
+    bool is_overdue;        /* the next download waits for the proof */
+    int64_t hashed;         /* the revision whose hash was asked for */
+    uint64_t hash_connects; /* backup->connects at that time */
+    /* The job owns the following in SNAPSHOT_STORING. */
+    struct job store;
+    int64_t lowest; /* the range of acceptable revisions */
+    int64_t highest;
+    struct changefile_point previous; /* the newest snapshot so far */
+    struct backup_auth previous_auth;
+    bool is_repair; /* the file of that snapshot may be lost or outdated */
+    struct backup_snapshot_info info;
+    struct backup_file file;
+    enum err err;
+    struct errbuf why;
+};
+
+/* ---- HashKV ---------------------------------------------------------------------------------- */
+
+static void on_hash(void *ctx, const struct client_result *result, void *reply)
+{
+    const struct snapshots *snapshots = ctx;
+    struct backup *backup = snapshots->backup;
+    const Etcdserverpb__HashKVResponse *hash = reply;
+    if (result->status != GRPC_OK) {
+        LOG_WARN(&backup->ctl->log,
+                 "the HashKV request failed; the backup snapshot is usable, but has no hash to "
+                 "verify it against",
+                 log_error(result->error));
+        return;
+    }
+    if (snapshots->hash_connects != backup->connects || !recorder_is_proven(backup->recorder)) {
+        return; /* the hash may be of another history */
+    }
+    recorder_add_hash(backup->recorder,
+                      &(struct changefile_hash){.revision = snapshots->hashed,
+                                                .compact_revision = hash->compact_revision,
+                                                .hash = hash->hash});
+}
+
+/* To compare a restored database with. */
+static void ask_hash(struct snapshots *snapshots)
+{
+    struct backup *backup = snapshots->backup;
+    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    snapshots->hashed = recorder_last(backup->recorder);
+    snapshots->hash_connects = backup->connects;
+    request.revision = snapshots->hashed;
+    client_rpc_start(backup->ctl->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
+}
+
+/* ---- one snapshot ---------------------------------------------------------------------------- */
+
+static void plan(struct snapshots *snapshots, uint64_t wait_ns)
+{
+    struct loop *loop = snapshots->backup->ctl->loop;
+    snapshots->is_overdue = false;
+    timer_start(loop, &snapshots->due, loop_now(loop) + wait_ns);
+}
+
+static void discard(struct snapshots *snapshots)
+{
+    (void)!disk_unlink(snapshots->backup->ctl->env->disk, snapshots->part, NULL);
+    snapshots->state = SNAPSHOT_IDLE;
+}
+
+static void failed(struct snapshots *snapshots, const char *why)
+{
+    backup__trouble(snapshots->backup, TROUBLE_SNAPSHOT, why);
+    discard(snapshots);
+    plan(snapshots, snapshots->again_ns);
+    snapshots->again_ns *= 2;
+    snapshots->again_ns = snapshots->again_ns > AGAIN_MAX_NS ? AGAIN_MAX_NS : snapshots->again_ns;
+}
+
+static bool is_same_auth(const struct backup_auth *a, const struct backup_auth *b)
+{
+    return a->revision == b->revision && a->is_enabled == b->is_enabled;
+}
+
+/* Returns ERR_AGAIN if the snapshot's revision is not acceptable. */
+static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
+{
+    struct disk *disk = snapshots->backup->ctl->env->disk;
+    struct backup_file *file = &snapshots->file;
+    struct buf path = {0};
+    TRY(backup_snapshot_read_info(disk, snapshots->part, &snapshots->info, why));
+    file->after = file->last = snapshots->info.revision;
+    if (file->last < snapshots->lowest || file->last > snapshots->highest) {
+        return ERR_AGAIN;
+    }
+    /* Snapshots of one revision are ordered by the second in their names, and the last one is restored. */
+    int64_t next_second = (snapshots->previous.ms / 1000 + 1) * 1000;
+    if (file->last == snapshots->previous.revision && file->ms < next_second &&
+        (snapshots->is_repair || !is_same_auth(&snapshots->info.auth, &snapshots->previous_auth))) {
+        file->ms = next_second;
+    }
+    TRY(bolt_check_file(disk, snapshots->part, why));
+    TRY(backup_snapshot_label(disk, snapshots->part, file, why));
+    buf_printf(&path, "%s/", snapshots->backup->path);
+    backup_file_name(file, &path);
+    enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
+    buf_fini(&path);
+    return err;
+}
+
+static void run_store(struct job *job)
+{
+    struct snapshots *snapshots = CONTAINER_OF(job, struct snapshots, store);
+    snapshots->err = store(snapshots, &snapshots->why);
+}
+
+static void adopt(struct snapshots *snapshots)
+{
+    struct backup *backup = snapshots->backup;
+    const struct backup_file *file = &snapshots->file;
+    struct changefile_point *newest = &backup->status.snapshot;
+    if (file->last > newest->revision || file->ms > newest->ms) {
+        *newest = (struct changefile_point){.revision = file->last, .ms = file->ms};
+    }
+    backup->auth = snapshots->info.auth;
+    backup->snapshot_index = snapshots->info.index;
+    backup->is_auth_stale = backup->is_oversized = false;
+    backup->filed_compaction = snapshots->info.compact_revision;
+    backup->restore_bytes = file->size;
+    backup->needed = file->last >= backup->needed ? 0 : backup->needed;
+}
+
+static void on_stored(struct job *job)
+{
+    struct snapshots *snapshots = CONTAINER_OF(job, struct snapshots, store);
+    struct backup *backup = snapshots->backup;
+    if (snapshots->err == ERR_AGAIN) {
+        LOG_INFO(&backup->ctl->log,
+                 "downloading the backup snapshot again, because it may be outdated: the member "
+                 "that sent it is lagging, or the client reconnected during the download",
+                 log_i64("revision", snapshots->file.last));
+        discard(snapshots);
+        plan(snapshots, backup->poll_ns);
+        return;
+    }
+    if (snapshots->err != ERR_OK) {
+        failed(snapshots, snapshots->why.text);
+        return;
+    }
+    snapshots->state = SNAPSHOT_IDLE;
+    snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
+    backup__trouble(backup, TROUBLE_SNAPSHOT, NULL);
+    LOG_INFO(&backup->ctl->log, "took a snapshot", log_i64("revision", snapshots->file.last),
+             log_u64("size", snapshots->file.size));
+    if (snapshots->file.timeline == backup->status.timeline) {
+        adopt(snapshots);
+    }
+    backup__stored(backup, &snapshots->file);
+    plan(snapshots, backup->needed != 0 ? 0 : backup->snapshot_ns);
+    if (backup->needed == 0 && !backup->is_stopping) {
+        ask_hash(snapshots);
+    }
+}
+
+void snapshots_resume(struct snapshots *snapshots)
+{
+    struct backup *backup = snapshots->backup;
+    const struct backup_status *status = &backup->status;
+    if (snapshots->is_overdue) {
+        plan(snapshots, 0);
+    }
+    if (snapshots->state != SNAPSHOT_HELD || !recorder_is_proven(backup->recorder)) {
+        return;
+    }
+    uint64_t age_ns = env_now_mono(backup->ctl->env) - snapshots->download.first_byte;
+    snapshots->file =
+        (struct backup_file){.timeline = status->timeline,
+                             .is_snapshot = true,
+                             .ms = backup__now(backup) - (int64_t)(age_ns / NS_PER_MS),
+                             .size = snapshots->download.digest.size};
+    snapshots->previous = status->snapshot;
+    snapshots->previous_auth = backup->auth;
+    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale || backup->is_oversized;
+    snapshots->lowest =
+        backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
+    snapshots->highest = snapshots->limit;
+    snapshots->state = SNAPSHOT_STORING;
+    executor_submit(backup->receiver, &snapshots->store);
+}
+
+static void on_downloaded(struct download *download)
+{
+    struct snapshots *snapshots = CONTAINER_OF(download, struct snapshots, download);
+    file_close(&download->file);
+    if (download->has_failed) {
+        failed(snapshots, download->why.text);
+        return;
+    }
+    snapshots->state = SNAPSHOT_HELD;
+    /* Through a proxy, a snapshot waits for the next proof, unless the proof needs that snapshot. */
+    if (!snapshots->backup->is_proxied || snapshots->backup->needed != 0) {
+        snapshots_resume(snapshots);
+    }
+}
+
+static void on_due(struct timer *timer)
+{
+    struct snapshots *snapshots = CONTAINER_OF(timer, struct snapshots, due);
+    struct ctl *ctl = snapshots->backup->ctl;
+    struct errbuf why = {{0}};
+    if (snapshots->backup->is_stopping) {
+        return;
+    }
+    if (!recorder_is_proven(snapshots->backup->recorder)) {
+        snapshots->is_overdue = true;
+        return;
+    }
+    snapshots->state = SNAPSHOT_DOWNLOADING;
+    snapshots->limit = INT64_MAX;
+    snapshots->download = (struct download){.loop = ctl->loop,
+                                            .client = ctl->client,
+                                            .log = &ctl->log,
+                                            .deadline = UINT64_MAX,
+                                            .done = on_downloaded};
+    if (disk_open(ctl->env->disk, snapshots->part,
+                  FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &snapshots->download.file,
+                  &why) != ERR_OK) {
+        failed(snapshots, why.text);
+        return;
+    }
+    leases_forget(snapshots->backup->leases);
+    download_start(&snapshots->download);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct snapshots *snapshots_new(struct backup *backup)
+{
+    struct snapshots *snapshots = NEW(struct snapshots);
+    snapshots->backup = backup;
+    snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
+    snapshots->part = arena_printf(&backup->ctl->arena, "%s/" BACKUP_SNAPSHOT_PART, backup->path);
+    snapshots->store = (struct job){.run = run_store, .done = on_stored};
+    timer_init(&snapshots->due, on_due);
+    return snapshots;
+}
+
+void snapshots_plan(struct snapshots *snapshots, uint64_t wait_ns)
+{
+    if (snapshots->state == SNAPSHOT_IDLE) {
+        plan(snapshots, wait_ns);
+    }
+}
+
+void snapshots_limit(struct snapshots *snapshots, int64_t revision)
+{
+    snapshots->limit = revision < snapshots->limit ? revision : snapshots->limit;
+}
+
+void snapshots_cancel(struct snapshots *snapshots)
+{
+    timer_stop(snapshots->backup->ctl->loop, &snapshots->due);
+    snapshots->is_overdue = false;
+    if (snapshots->state == SNAPSHOT_DOWNLOADING || snapshots->state == SNAPSHOT_HELD) {
+        download_cancel(&snapshots->download);
+        file_close(&snapshots->download.file);
+        discard(snapshots);
+    }
+}
+
+bool snapshots_is_busy(const struct snapshots *snapshots)
+{
+    return snapshots->state != SNAPSHOT_IDLE;
+}
+
+bool snapshots_is_held(const struct snapshots *snapshots)
+{
+    return snapshots->state == SNAPSHOT_HELD;
+}
+
+bool snapshots_is_storing(const struct snapshots *snapshots)
+{
+    return snapshots->state == SNAPSHOT_STORING;
+}
+
+/* No job of it may be running. */
+void snapshots_free(struct snapshots **snapshots)
+{
+    if (*snapshots != NULL) {
+        ASSERT(!snapshots_is_storing(*snapshots));
+        snapshots_cancel(*snapshots);
+        mem_free(*snapshots);
+        *snapshots = NULL;
+    }
+}

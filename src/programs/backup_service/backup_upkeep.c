@@ -1,0 +1,357 @@
+/* Maintains the directory after each new file, and periodically: deletes expired files, merges small ones, finds the
+ * next file to upload, and notices lost files. */
+#include "programs/backup_service/backup_priv.h"
+
+#include "backup/joining.h"
+#include "backup/sent.h"
+
+#define CORRUPT_END ".corrupt"
+/* A merge that fails on a full disk takes the remaining space from new change files for a moment. */
+#define MERGE_PAUSE_NS (60 * NS_PER_SEC)
+/* After a clock step nothing expires for this long, or for --keep if that is shorter. */
+#define STEP_PAUSE_MS INT64_C(3600000)
+
+struct upkeep {
+    struct backup *backup;
+    struct timer timer;
+    struct job job;
+    bool is_running;
+    bool is_wanted;    /* files have changed since the job began */
+    mono_ns merge_due; /* no merge starts before this time */
+    /* The job owns the following while is_running. */
+    bool has_hook;
+    bool deletes_sent;
+    bool may_have_sent; /* the directory may hold files of backup/sent.h */
+    bool may_expire;
+    bool may_merge;
+    bool may_upload;              /* the hook waits for a file, so the job validates the next one */
+    struct backup_file attempted; /* by the hook, which may still be reading it */
+    struct uploads uploads;
+    struct retention_clock clock;
+    uint64_t timeline;
+    int64_t stored; /* the files of that timeline must lead at least here; 0: no check */
+    struct changefile_point snapshot; /* its newest one */
+    int64_t joined;                   /* its newest change files were merged up to this revision */
+    struct backup_folder folder;
+    uint64_t deleted; /* files that this job has deleted, other than by merging */
+    bool is_listed;
+    bool has_merge_failed;
+    enum err err;
+    struct errbuf why;
+};
+
+/* Returns the position in folder->all of the first file that waits for its upload, or all_count. */
+static size_t first_unsent(const struct backup_folder *folder, const struct uploads *uploads)
+{
+    size_t i = 0;
+    while (i < folder->all_count && uploads_has(uploads, &folder->all[i])) {
+        i++;
+    }
+    return i;
+}
+
+/* ---- deleting -------------------------------------------------------------------------------- */
+
+static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folder *folder,
+                          bool *drops)
+{
+    bool has_snapshot = false;
+    bool has_changes = false;
+    for (size_t i = folder->all_count; i-- > 0;) {
+        const struct backup_file *file = &folder->all[i];
+        bool *has_newer = file->is_snapshot ? &has_snapshot : &has_changes;
+        bool is_superseded =
+            *has_newer || (!file->is_snapshot && file->timeline != upkeep->timeline);
+        *has_newer = *has_newer || !drops[i];
+        drops[i] = drops[i] || (is_superseded && uploads_has(&upkeep->uploads, file));
+    }
+}
+
+static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder, struct errbuf *why)
+{
+    bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
+    size_t protected =
+        upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
+    enum err result = ERR_OK;
+    if (upkeep->may_expire) {
+        retention_choose(&upkeep->backup->retention, folder->all, folder->all_count, protected,
+                         upkeep->clock, drops);
+    }
+    for (bool has = backup_folder_select_first(folder); has;
+         has = backup_folder_select_next(folder)) {
+        for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
+             file++) {
+            drops[file - folder->all] =
+                drops[file - folder->all] || joining_has_twice(folder, file);
+        }
+    }
+    if (upkeep->deletes_sent) {
+        drop_uploaded(upkeep, folder, drops);
+    }
+    /* Older files go first, so that a crash in between leaves no gap. */
+    for (size_t i = 0; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        bool is_in_use =
+            backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file);
+        enum err err = ERR_OK;
+        if (drops[i] && !is_in_use) {
+            err = upkeep->deletes_sent
+                      ? backup_sent_remove(folder, file, why)
+                      : disk_unlink(folder->disk, backup_folder_path(folder, file), why);
+        }
+        drops[i] = drops[i] && !is_in_use && (err == ERR_OK || err == ERR_NOT_FOUND);
+        upkeep->deleted += drops[i];
+        result = err == ERR_OK || err == ERR_NOT_FOUND ? result : err;
+    }
+    backup_folder_forget(folder, drops);
+    return result;
+}
+
+/* ---- merging --------------------------------------------------------------------------------- */
+
+/* An upload that failed may have left a partial copy. The file keeps its name until a retry has replaced that. */
+static const char *pinned_name(const struct upkeep *upkeep, const struct backup_folder *folder)
+{
+    size_t first = upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
+    for (size_t i = first; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        if (backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file)) {
+            return file->name;
+        }
+    }
+    return first < folder->all_count ? folder->all[first].name : NULL;
+}
+
+/* Once it has another name, the file counts as lost, and a new snapshot repairs the chain. */
+static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
+{
+    struct backup_folder *folder = &upkeep->folder;
+    const char *path = backup_folder_path(folder, folder->unreadable);
+    LOG_ERROR(&upkeep->backup->ctl->log,
+              "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_END,
+              log_error(why->text));
+    return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
+                       why);
+}
+
+/* Returns ERR_AGAIN if it has changed the directory. */
+static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
+{
+    struct backup_folder *folder = &upkeep->folder;
+    struct joining joining;
+    backup_folder_select(folder, upkeep->timeline);
+    if (!upkeep->may_merge || upkeep->has_merge_failed ||
+        !joining_choose(folder, upkeep->joined, pinned_name(upkeep, folder), &joining)) {
+        return ERR_OK;
+    }
+    int64_t last = joining.files[joining.count - 1]->last;
+    enum err err = joining_do(folder, &joining, why);
+    if (err == ERR_OK) {
+        upkeep->joined = last > upkeep->joined ? last : upkeep->joined;
+    } else if (folder->unreadable != NULL) {
+        err = quarantine(upkeep, why);
+    }
+    upkeep->has_merge_failed = err != ERR_OK;
+    return err == ERR_OK ? ERR_AGAIN : err;
+}
+
+/* ---- uploading ------------------------------------------------------------------------------- */
+
+/* A corrupt file must neither count as uploaded nor replace a good off-site copy. Returns ERR_AGAIN if it has changed
+ * the directory. */
+static FALLIBLE validate_next(struct upkeep *upkeep, struct errbuf *why)
+{
+    struct backup_folder *folder = &upkeep->folder;
+    struct changefile_record end;
+    size_t next = first_unsent(folder, &upkeep->uploads);
+    if (next == folder->all_count) {
+        return ERR_OK;
+    }
+    const struct backup_file *file = &folder->all[next];
+    const char *path = backup_folder_path(folder, file);
+    enum err err = file->is_snapshot ? backup_snapshot_copy(folder->disk, path, NULL, why)
+                                     : changefile_read_end(folder->disk, path, &end, why);
+    if (err == ERR_OK && !file->is_snapshot && end.point.revision != file->last) {
+        err = errf(why, ERR_CORRUPT, "%s: the file is truncated", path);
+    }
+    if (err != ERR_CORRUPT) {
+        return err;
+    }
+    folder->unreadable = file;
+    TRY(quarantine(upkeep, why));
+    return ERR_AGAIN;
+}
+
+static void run_job(struct job *job)
+{
+    struct upkeep *upkeep = CONTAINER_OF(job, struct upkeep, job);
+    const struct backup *backup = upkeep->backup;
+    do {
+        backup_folder_fini(&upkeep->folder);
+        upkeep->err =
+            backup_folder_open(backup->ctl->env->disk, backup->path, &upkeep->folder, &upkeep->why);
+        upkeep->is_listed = upkeep->err == ERR_OK;
+        upkeep->err =
+            upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
+        upkeep->err = upkeep->err == ERR_OK ? merge_some(upkeep, &upkeep->why) : upkeep->err;
+        /* Uploads continue after a failure above: on a full disk they let files expire. */
+        if (upkeep->is_listed && upkeep->may_upload && upkeep->err != ERR_AGAIN) {
+            struct errbuf why = {{0}};
+            enum err err = validate_next(upkeep, &why);
+            upkeep->err = err == ERR_OK ? upkeep->err : err;
+            upkeep->why = err == ERR_OK ? upkeep->why : why;
+        }
+    } while (upkeep->err == ERR_AGAIN);
+    if (upkeep->is_listed && (upkeep->deletes_sent || upkeep->may_have_sent)) {
+        enum err err = backup_sent_prune(upkeep->folder.disk, backup->path, &upkeep->may_have_sent,
+                                         upkeep->err == ERR_OK ? &upkeep->why : NULL);
+        upkeep->err = upkeep->err == ERR_OK ? err : upkeep->err;
+    }
+}
+
+/* ---- the result ------------------------------------------------------------------------------ */
+
+static void check_chain(struct upkeep *upkeep)
+{
+    struct backup *backup = upkeep->backup;
+    const struct backup_status *status = &backup->status;
+    struct errbuf why = {{0}};
+    if (upkeep->stored == 0 || upkeep->timeline != status->timeline || backup->needed != 0 ||
+        upkeep->snapshot.ms != status->snapshot.ms || backup->is_stopping) {
+        return;
+    }
+    backup_folder_select(&upkeep->folder, upkeep->timeline);
+    if (backup_check_newest(&upkeep->folder, upkeep->stored, upkeep->snapshot,
+                            status->deletes_sent ? &status->uploads : NULL, &why) != ERR_OK) {
+        int64_t last = backup_folder_last(&upkeep->folder);
+        if (backup->is_proxied) {
+            backup__diverged(backup, why.text); /* The held changes can no longer be proven. */
+            return;
+        }
+        LOG_ERROR(&backup->ctl->log, "the backup is incomplete; taking a snapshot to repair it",
+                  log_error(why.text));
+        backup->needed = last > upkeep->stored ? last : upkeep->stored;
+        snapshots_plan(backup->snapshots, 0);
+    }
+}
+
+/* Files are uploaded in the order in which a restore needs them. */
+static void offer_next(struct upkeep *upkeep)
+{
+    struct backup *backup = upkeep->backup;
+    struct backup_status *status = &backup->status;
+    const struct backup_folder *folder = &upkeep->folder;
+    size_t first = first_unsent(folder, &status->uploads);
+    status->unsent = 0;
+    for (size_t i = first; i < folder->all_count; i++) {
+        status->unsent += !uploads_has(&status->uploads, &folder->all[i]);
+    }
+    if (first == folder->all_count) {
+        backup__trouble(backup, TROUBLE_HOOK, NULL);
+    } else if (upkeep->may_upload) {
+        hook_offer(backup->hook_runner, &folder->all[first]);
+    }
+}
+
+static void on_done(struct job *job)
+{
+    struct upkeep *upkeep = CONTAINER_OF(job, struct upkeep, job);
+    struct backup *backup = upkeep->backup;
+    struct loop *loop = backup->ctl->loop;
+    upkeep->is_running = false;
+    backup->files_deleted += upkeep->deleted;
+    upkeep->deleted = 0;
+    if (upkeep->err != ERR_OK || upkeep->may_merge) {
+        backup__trouble(backup, TROUBLE_FOLDER, upkeep->err == ERR_OK ? NULL : upkeep->why.text);
+    }
+    if (upkeep->has_merge_failed) {
+        upkeep->merge_due = loop_now(loop) + MERGE_PAUSE_NS;
+    }
+    if (upkeep->is_listed && backup->keeper != NULL) {
+        check_chain(upkeep);
+        uploads_prune(&backup->status.uploads, &upkeep->folder);
+        if (backup->status.has_hook) {
+            offer_next(upkeep);
+        }
+    }
+    backup_folder_fini(&upkeep->folder);
+    if (upkeep->is_wanted) {
+        upkeep_begin(upkeep);
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static bool is_clock_settled(const struct backup *backup, mono_ns now)
+{
+    int64_t keep_ms = backup->retention.all_ms;
+    int64_t pause_ms = keep_ms < STEP_PAUSE_MS ? keep_ms : STEP_PAUSE_MS;
+    return backup->clock_steps == 0 || now >= backup->stepped + (uint64_t)pause_ms * NS_PER_MS;
+}
+
+void upkeep_begin(struct upkeep *upkeep)
+{
+    struct backup *backup = upkeep->backup;
+    const struct backup_status *status = &backup->status;
+    upkeep->is_wanted = upkeep->is_running;
+    if (upkeep->is_running || backup->keeper == NULL) {
+        return;
+    }
+    upkeep->clock.now_ms = backup__now(backup);
+    mono_ns now = env_now_mono(backup->ctl->env);
+    upkeep->clock.uptime_ms = (int64_t)((now - backup->started) / NS_PER_MS);
+    upkeep->may_expire = is_clock_settled(backup, now);
+    upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
+    upkeep->has_merge_failed = false;
+    upkeep->has_hook = status->has_hook;
+    upkeep->deletes_sent = status->deletes_sent;
+    upkeep->may_upload = status->has_hook && hook_is_ready(backup->hook_runner);
+    hook_is_running(backup->hook_runner, &upkeep->attempted);
+    uploads_copy(&status->uploads, &upkeep->uploads);
+    upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;
+    upkeep->timeline = status->timeline;
+    upkeep->snapshot = status->snapshot;
+    upkeep->stored = recorder_is_proven(backup->recorder) && backup->needed == 0
+                         ? recorder_stored(backup->recorder)
+                         : 0;
+    upkeep->is_running = true;
+    executor_submit(backup->keeper, &upkeep->job);
+}
+
+bool upkeep_is_idle(const struct upkeep *upkeep)
+{
+    return !upkeep->is_running;
+}
+
+/* On a full disk no new file arrives, and only expiry can free space. */
+static void on_timer(struct timer *timer)
+{
+    struct upkeep *upkeep = CONTAINER_OF(timer, struct upkeep, timer);
+    struct loop *loop = upkeep->backup->ctl->loop;
+    if (!upkeep->backup->is_stopping) {
+        upkeep_begin(upkeep);
+        timer_start(loop, timer, loop_now(loop) + BACKUP_SLOW_POLLS * upkeep->backup->poll_ns);
+    }
+}
+
+struct upkeep *upkeep_new(struct backup *backup)
+{
+    struct upkeep *upkeep = NEW(struct upkeep);
+    upkeep->backup = backup;
+    upkeep->may_have_sent = true;
+    upkeep->job = (struct job){.run = run_job, .done = on_done};
+    timer_init(&upkeep->timer, on_timer);
+    timer_start(backup->ctl->loop, &upkeep->timer, loop_now(backup->ctl->loop));
+    return upkeep;
+}
+
+void upkeep_free(struct upkeep **upkeep)
+{
+    if (*upkeep != NULL) {
+        ASSERT(!(*upkeep)->is_running);
+        timer_stop((*upkeep)->backup->ctl->loop, &(*upkeep)->timer);
+        uploads_fini(&(*upkeep)->uploads);
+        mem_free(*upkeep);
+        *upkeep = NULL;
+    }
+}

@@ -1,0 +1,574 @@
+/* `etcdctl backup verify`: checks that every timeline can be restored, and that it holds what the cluster had.
+ *
+ *   1. Every file is read: digests of snapshots, gzip checksums, revisions that match the names.
+ *   2. No revisions are missing, between snapshots or after the last one.
+ *   3. The first snapshot is copied, and the changes after it are replayed. Wherever the backup has a HashKV of the
+ *      cluster, the copy must have the same.
+ *   4. The newest snapshot, which a restore really uses, leads to the same state as that copy.
+ *   5. Releases without timelines could splice two histories, so their files get further checks (backup/splice.h).
+ *
+ * A running service merges and expires files meanwhile. If one vanishes, the timeline is checked again with a new
+ * listing, and step 1 skips the files that have passed it. */
+#include "programs/common/ctl_priv.h"
+
+#include "backup/latest.h"
+#include "backup/replay.h"
+#include "backup/rows.h"
+#include "backup/snapshot.h"
+#include "backup/splice.h"
+#include "backup/status.h"
+#include "codec/proto/pb.h"
+#include "programs/backup_service/backup_commands.h"
+#include "programs/common/output/progress.h"
+#include "programs/common/scratch.h"
+#include "programs/etcdutl/utl_priv.h"
+#include "state/mvcc/mvcc.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define LIST_TRIES 5
+
+/* The history checksum that one file has at the first change of a revision. */
+struct link {
+    int64_t revision;
+    uint64_t checksum;
+    const struct backup_file *file;
+};
+
+struct verification {
+    struct ctl *ctl;
+    struct backup_folder folder;
+    struct backup_status status; /* zero if there is no status.json */
+    struct progress progress;
+    uint64_t done; /* bytes of files that have been read */
+    uint64_t total;
+    unsigned findings;
+    struct buf report; /* The findings of an attempt are printed only if it is the last one. */
+    struct buf
+        passed; /* These are the struct backup_file of the timeline that have passed step 1. */
+    bool has_vanished; /* A listed file was gone in this attempt. */
+    size_t file_count;
+    int64_t confirmed; /* The last hash that matched in the current span has this revision. */
+    bool is_live_compared;
+    struct changefile_hash *hashes; /* of the selected timeline, by revision */
+    size_t hash_count;
+    size_t hash_cap;
+    size_t hash_checked;
+    struct changefile_hash live; /* from --cluster; revision 0: none */
+    struct buf links;            /* of struct link, from the files that overlap others */
+    const char *scratch;
+    const char *database; /* the copy */
+};
+
+__attribute__((format(printf, 2, 3))) static void found(struct verification *v, const char *format,
+                                                        ...)
+{
+    struct errbuf text = {{0}};
+    char id[BACKUP_TIMELINE_LEN + 1];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text.text, sizeof(text.text), format, args);
+    va_end(args);
+    if (v->folder.count < v->folder.all_count) {
+        buf_printf(&v->report, "timeline %s: ", backup_timeline_text(v->folder.timeline, id));
+    }
+    buf_printf(&v->report, "%s\n", text.text);
+    v->findings++;
+}
+
+/* Also the time to notice an interrupt: scratch_make(). */
+static void show_progress(struct verification *v, uint64_t done, uint64_t total)
+{
+    progress_show(&v->progress, done, total);
+    loop_turn(v->ctl->loop, false);
+}
+
+/* ---- 1. files -------------------------------------------------------------------------------- */
+
+static void add_hash(struct verification *v, const struct changefile_hash *hash)
+{
+    if (v->hash_count == v->hash_cap) {
+        v->hash_cap = v->hash_cap == 0 ? 64 : 2 * v->hash_cap;
+        v->hashes = mem_realloc(v->hashes, v->hash_cap * sizeof(v->hashes[0]));
+    }
+    v->hashes[v->hash_count++] = *hash;
+}
+
+static FALLIBLE read_changes(struct verification *v, const struct backup_file *file,
+                             const char *path, bool overlaps, struct errbuf *why)
+{
+    struct changefile_reader *reader = NULL;
+    struct changefile_record record;
+    int64_t first = INT64_MAX;
+    int64_t last = 0;
+    TRY(changefile_reader_open(v->folder.disk, path, &reader, why));
+    enum err err;
+    while ((err = changefile_reader_next(reader, &record, why)) == ERR_OK) {
+        if (record.kind == CHANGEFILE_BEGIN && record.point.revision < first) {
+            first = record.point.revision;
+        } else if (record.kind == CHANGEFILE_END && record.point.revision > last) {
+            last = record.point.revision;
+        } else if (record.kind == CHANGEFILE_HASH) {
+            add_hash(v, &record.hash);
+        } else if (record.kind == CHANGEFILE_CHANGE && overlaps && record.revision.sub == 0) {
+            const struct link link = {
+                .revision = record.revision.main, .checksum = record.checksum, .file = file};
+            buf_append(&v->links, &link, sizeof(link));
+        }
+    }
+    changefile_reader_free(&reader);
+    if (err == ERR_EOF && (first != file->after || last != file->last)) {
+        return errf(why, ERR_CORRUPT,
+                    "%s: the file name does not match its contents, which are revisions %" PRId64
+                    " to %" PRId64,
+                    path, first + 1, last);
+    }
+    return err == ERR_EOF ? ERR_OK : err;
+}
+
+/* `reached` is the last revision of the change files before this one. */
+static bool overlaps(const struct backup_folder *folder, size_t at, int64_t reached)
+{
+    size_t next = at + 1;
+    while (next < folder->count && folder->files[next].is_snapshot) {
+        next++;
+    }
+    return folder->files[at].after < reached ||
+           (next < folder->count && folder->files[next].after < folder->files[at].last);
+}
+
+static int compare_links(const void *left, const void *right)
+{
+    const struct link *a = left;
+    const struct link *b = right;
+    if (a->revision != b->revision) {
+        return a->revision < b->revision ? -1 : 1;
+    }
+    return (a->checksum > b->checksum) - (a->checksum < b->checksum);
+}
+
+/* A restore reads only one of two overlapping files, and would not notice that they disagree. */
+static void check_links(struct verification *v)
+{
+    struct link *links = (struct link *)(void *)v->links.data;
+    size_t count = v->links.len / sizeof(*links);
+    if (count > 0) {
+        qsort(links, count, sizeof(*links), compare_links);
+    }
+    for (size_t i = 1; i < count; i++) {
+        if (links[i - 1].revision == links[i].revision &&
+            changefile_checksums_conflict(links[i - 1].checksum, links[i].checksum)) {
+            found(v, "%s and %s hold different histories", links[i - 1].file->name,
+                  links[i].file->name);
+            break;
+        }
+    }
+    buf_fini(&v->links);
+}
+
+static bool has_passed(const struct verification *v, size_t count, const struct backup_file *file)
+{
+    const struct backup_file *passed = (const struct backup_file *)(const void *)v->passed.data;
+    for (size_t i = 0; i < count; i++) {
+        if (backup_file_is_same(&passed[i], file)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_files(struct verification *v)
+{
+    size_t passed_before = v->passed.len / sizeof(struct backup_file);
+    int64_t reached = 0;
+    for (size_t i = 0; i < v->folder.count; i++) {
+        const struct backup_file *file = &v->folder.files[i];
+        const char *path = backup_folder_path(&v->folder, file);
+        struct errbuf why = {{0}};
+        bool is_overlapping = !file->is_snapshot && overlaps(&v->folder, i, reached);
+        reached = !file->is_snapshot && file->last > reached ? file->last : reached;
+        if (!is_overlapping && has_passed(v, passed_before, file)) {
+            continue;
+        }
+        enum err err = file->is_snapshot ? backup_snapshot_copy(v->folder.disk, path, NULL, &why)
+                                         : read_changes(v, file, path, is_overlapping, &why);
+        if (err == ERR_OK) {
+            buf_append(&v->passed, file, sizeof(*file));
+        } else {
+            v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
+            found(v, "%s", why.text);
+        }
+        v->done = v->done + file->size < v->total ? v->done + file->size : v->total;
+        show_progress(v, v->done, v->total);
+    }
+    check_links(v);
+}
+
+/* ---- 2. and 3.: spans ------------------------------------------------------------------------------- */
+
+static int compare(const void *left, const void *right)
+{
+    const struct changefile_hash *a = left;
+    const struct changefile_hash *b = right;
+    if (a->revision != b->revision) {
+        return a->revision < b->revision ? -1 : 1;
+    }
+    return (a->compact_revision > b->compact_revision) -
+           (a->compact_revision < b->compact_revision);
+}
+
+/* Brings the copy from one revision to another. */
+static FALLIBLE advance(struct verification *v, int64_t from, int64_t to, struct errbuf *why)
+{
+    struct backup_chain chain;
+    struct backup_findings findings = {0};
+    backup_chain_on(&v->folder, from, to, &chain);
+    const struct backup_replay replay = {
+        .folder = &v->folder, .chain = &chain, .revision = to, .database = v->database};
+    enum err err = from == to ? ERR_OK : backup_replay_run(&replay, &findings, why);
+    buf_fini(&findings.guessed_leases);
+    return err;
+}
+
+static FALLIBLE check_hash(struct verification *v, const struct changefile_hash *want,
+                           struct errbuf *why)
+{
+    struct backend_options options = {.env = v->ctl->env, .path = v->database, .no_sync = true};
+    struct backend *backend = NULL;
+    struct mvcc_hash_result got = {0};
+    TRY(backend_open(&options, &backend, why));
+    enum err err =
+        utl__hash_store(v->ctl, backend, want->compact_revision, want->revision, &got, why);
+    backend_close(&backend);
+    TRY(err);
+    if (got.compact_revision > 0 && got.compact_revision > want->compact_revision) {
+        /* The snapshot was compacted further, so it cannot give that hash any more. */
+        if (want->revision == v->live.revision && want->hash == v->live.hash) {
+            found(v,
+                  "cannot compare with the cluster: the backup is compacted at revision %" PRId64
+                  ", and the cluster only at %" PRId64 ", so it may have been restored",
+                  got.compact_revision, want->compact_revision);
+        }
+        return ERR_OK;
+    }
+    v->hash_checked++;
+    v->is_live_compared = v->is_live_compared || compare(want, &v->live) == 0;
+    if (got.hash == want->hash) {
+        v->confirmed = want->revision;
+    } else {
+        found(v,
+              "revision %" PRId64 " does not match the cluster's history: HashKV is %" PRIu32
+              ", not %" PRIu32,
+              want->revision, got.hash, want->hash);
+    }
+    return ERR_OK;
+}
+
+/* A server could start with the copy. */
+static FALLIBLE check_start(struct verification *v, struct errbuf *why)
+{
+    struct backend_options options = {.env = v->ctl->env, .path = v->database, .no_sync = true};
+    struct mvcc_options store_options = {.hash_seed = env_random_u64(v->ctl->env)};
+    struct mvcc *store = NULL;
+    TRY(backend_open(&options, &store_options.backend, why));
+    enum err err = mvcc_open(&store_options, &store, why);
+    mvcc_close(&store);
+    backend_close(&store_options.backend);
+    return err == ERR_OK ? err
+                         : err_wrap(why, err,
+                                    "verification failed: a trial restore of the backup's latest "
+                                    "revision gives a database that a server cannot open");
+}
+
+/* Hashing both as if compacted at the last revision compares the live keys. */
+static FALLIBLE check_newest_snapshot(struct verification *v, const struct backup_span *span,
+                                      struct errbuf *why)
+{
+    const struct backup_rows copy = {
+        .disk = v->folder.disk, .database = v->database, .seed = env_random_u64(v->ctl->env)};
+    struct backup_rows restored = copy;
+    struct backup_folder folder;
+    struct backup_chain chain;
+    struct backup_hash want;
+    struct backup_hash got;
+    if (span->snapshots < 2) {
+        return ERR_OK;
+    }
+    TRY(backup_rows_hash(&copy, span->last, span->last, &want, why));
+    /* A running service merges files, so they are listed again, and again if one vanishes. */
+    enum err err = ERR_NOT_FOUND;
+    for (int i = 0; i < LIST_TRIES && err == ERR_NOT_FOUND; i++) {
+        TRY(backup_folder_open(v->folder.disk, v->folder.path, &folder, why));
+        backup_folder_select(&folder, v->folder.timeline);
+        err = backup_chain_to(&folder, span->last, &chain, why);
+        if (err == ERR_OK) {
+            restored.database = backup_folder_path(&folder, chain.snapshot);
+            restored.folder = &folder;
+            restored.chain = &chain;
+            err = backup_rows_hash(&restored, span->last, span->last, &got, why);
+        }
+        if (err == ERR_OK && got.upstream != want.upstream) {
+            err = errf(why, ERR_CORRUPT,
+                       "%s: the backup is inconsistent: this snapshot does not match the "
+                       "incremental files before it",
+                       restored.database);
+        }
+        backup_folder_fini(&folder);
+    }
+    return err;
+}
+
+static FALLIBLE check_splices(struct verification *v, const struct backup_span *span,
+                              struct errbuf *why)
+{
+    int64_t proven = 0;
+    TRY(backup_check_splices(&v->folder, span, env_random_u64(v->ctl->env), &proven, why));
+    proven = v->confirmed > proven ? v->confirmed : proven;
+    if (proven < span->last) {
+        buf_printf(&v->report,
+                   "Warning: cannot prove that revisions %" PRId64 " to %" PRId64
+                   " of timeline 0 are states that the cluster had. A release without timelines "
+                   "recorded them, and would not have noticed a restore of the cluster.\n",
+                   proven + 1, span->last);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE check_span(struct verification *v, const struct backup_span *span,
+                           struct errbuf *why)
+{
+    int64_t first = span->first->last;
+    int64_t at = first;
+    v->confirmed = first;
+    const char *snapshot = backup_folder_path(&v->folder, span->first);
+    TRY(backup_snapshot_copy(v->folder.disk, snapshot, v->database, why));
+    for (size_t i = 0; i < v->hash_count; i++) {
+        const struct changefile_hash *hash = &v->hashes[i];
+        /* Files may overlap. */
+        bool is_repeated =
+            i > 0 && compare(&v->hashes[i - 1], hash) == 0 && v->hashes[i - 1].hash == hash->hash;
+        if (hash->revision < at || hash->revision > span->last || is_repeated) {
+            continue;
+        }
+        TRY(advance(v, at, hash->revision, why));
+        at = hash->revision;
+        TRY(check_hash(v, hash, why));
+        show_progress(v, (uint64_t)(at - first), (uint64_t)(span->last - first));
+    }
+    TRY(advance(v, at, span->last, why));
+    TRY(check_start(v, why));
+    TRY(check_newest_snapshot(v, span, why));
+    return v->folder.timeline == 0 ? check_splices(v, span, why) : ERR_OK;
+}
+
+static void check_spans(struct verification *v, bool is_newest)
+{
+    struct backup_span span = {0};
+    struct backup_span next = {0};
+    struct errbuf why = {{0}};
+    int64_t first = 0;
+    int64_t last = 0;
+    bool has_more = backup_span_behind(&v->folder, -1, &span);
+    v->progress.unit = "revisions";
+    /* An older timeline has no snapshot if it was abandoned at its start, or if it has expired. */
+    if (!has_more && is_newest) {
+        found(v, "%s: the directory contains no backup snapshot", v->folder.path);
+    }
+    for (; has_more; span = next) {
+        if (backup_gap_behind(&v->folder, &span, &first, &last)) {
+            found(v, "revisions %" PRId64 " to %" PRId64 " are missing", first, last);
+        }
+        has_more = backup_span_behind(&v->folder, span.last, &next);
+        /* An older snapshot without changes behind it is not restored: its digest has been checked. */
+        enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
+        if (err != ERR_OK) {
+            v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
+            found(v, "%s", why.text);
+        }
+    }
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+/* A failure only means false here: the request for the hash reports it. */
+static bool is_current(struct ctl *ctl, int64_t revision)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(SLICE("\0"));
+    request.count_only = true;
+    struct ctl_rpc rpc = {
+        .method = METHOD_RANGE, .request = &request, .deadline = ctl__deadline(ctl)};
+    const Etcdserverpb__RangeResponse *reply = ctl__call(ctl, ctl->client, &rpc) ? rpc.reply : NULL;
+    return reply != NULL && reply->header != NULL && reply->header->revision == revision;
+}
+
+/* What the cluster has at the newest revision of the backup becomes one more hash to compare with. */
+static int ask_cluster(struct verification *v, struct changefile_hash *out)
+{
+    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    struct ctl *ctl = v->ctl;
+    request.revision = backup_folder_last(&v->folder);
+    struct ctl_rpc rpc = {
+        .method = METHOD_HASH_KV, .request = &request, .deadline = ctl__deadline(ctl)};
+    int code = ctl__connect(ctl);
+    if (code != CTL_OK) {
+        return code;
+    }
+    /* If the cluster is compacted at its current revision, only a request for revision 0 returns a usable hash. */
+    int64_t revision = request.revision;
+    request.revision = is_current(ctl, revision) ? 0 : revision;
+    bool is_answered = ctl__call(ctl, ctl->client, &rpc);
+    const Etcdserverpb__HashKVResponse *reply = rpc.reply;
+    if (is_answered && request.revision == 0 &&
+        (reply->header == NULL || reply->header->revision != revision)) {
+        request.revision = revision;
+        is_answered = ctl__call(ctl, ctl->client, &rpc);
+        reply = rpc.reply;
+    }
+    if (!is_answered) {
+        return ctl__fail(ctl, CTL_ERROR, "cannot get the cluster's hash of revision %lld: %s",
+                         (long long)revision, rpc.error);
+    }
+    *out = (struct changefile_hash){
+        .revision = revision, .compact_revision = reply->compact_revision, .hash = reply->hash};
+    return CTL_OK;
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+/* Only status.json can show that the newest files are lost. */
+static void check_status(struct verification *v)
+{
+    const struct backup_status *status = &v->status;
+    struct errbuf why = {{0}};
+    if (status->timeline > v->folder.timeline) {
+        found(v, "%s: `etcdctl backup run` has started a newer timeline, which has no files",
+              v->folder.path);
+    } else if (status->timeline == v->folder.timeline &&
+               backup_check_newest(&v->folder, status->covered.revision, status->snapshot, NULL,
+                                   &why) != ERR_OK) {
+        found(v, "%s", why.text);
+    }
+}
+
+static void check_listed(struct verification *v, bool is_newest)
+{
+    unsigned before = v->findings;
+    v->progress.unit = NULL;
+    v->has_vanished = v->is_live_compared = false;
+    check_files(v);
+    progress_end(&v->progress);
+    if (v->hash_count > 0) {
+        qsort(v->hashes, v->hash_count, sizeof(v->hashes[0]), compare);
+    }
+    /* A corrupt file has been reported, and would fail every later step too. */
+    if (v->findings == before) {
+        check_spans(v, is_newest);
+        progress_end(&v->progress);
+    }
+    if (v->findings == before && is_newest) {
+        check_status(v);
+    }
+    if (v->findings == before && is_newest && v->live.revision != 0 && !v->is_live_compared) {
+        found(v, "cannot compare with the cluster: revision %" PRId64 " is no longer in the backup",
+              v->live.revision);
+    }
+}
+
+/* If the listing fails, the findings of the last attempt stand. */
+static bool list_again(struct verification *v)
+{
+    struct backup_folder folder;
+    if (backup_folder_open(v->folder.disk, v->folder.path, &folder, NULL) != ERR_OK) {
+        return false;
+    }
+    backup_folder_select(&folder, v->folder.timeline);
+    backup_folder_fini(&v->folder);
+    v->folder = folder;
+    return true;
+}
+
+static void check_timeline(struct verification *v, bool is_newest)
+{
+    unsigned findings = v->findings;
+    size_t hash_checked = v->hash_checked;
+    int tries = 0;
+    v->hash_count = 0;
+    if (is_newest && v->live.revision != 0) {
+        add_hash(v, &v->live);
+    }
+    do {
+        v->findings = findings;
+        v->hash_checked = hash_checked;
+        buf_reset(&v->report);
+        check_listed(v, is_newest);
+    } while (v->has_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
+    v->file_count += v->folder.count;
+    buf_append_slice(&v->ctl->out, buf_slice(&v->report));
+    ctl__flush(v->ctl);
+    buf_fini(&v->report);
+    buf_fini(&v->passed);
+}
+
+static int verify(struct verification *v, bool with_cluster)
+{
+    struct errbuf why = {{0}};
+    backup_select_latest(&v->folder, v->status.timeline,
+                         env_now_wall(v->ctl->env) / (int64_t)NS_PER_MS);
+    uint64_t newest = v->folder.timeline;
+    int code = with_cluster ? ask_cluster(v, &v->live) : CTL_OK;
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (scratch_make(v->ctl, &v->scratch, &why) != ERR_OK) {
+        return ctl__fail(v->ctl, CTL_ERROR, "%s", why.text);
+    }
+    v->database = arena_printf(&v->ctl->arena, "%s/db", v->scratch);
+    backup_folder_select_first(&v->folder);
+    do {
+        check_timeline(v, v->folder.timeline == newest);
+    } while (backup_folder_select_next(&v->folder));
+    scratch_remove(v->ctl, v->scratch);
+    return v->findings == 0 ? CTL_OK : CTL_ERROR;
+}
+
+int ctl__backup_verify_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct verification v = {.ctl = ctl, .progress = {.ctl = ctl}};
+    struct errbuf why = {{0}};
+    if (pflag_narg(call->flags) != 1) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "backup verify requires one argument: the backup directory");
+    }
+    int code = ctl__setup(ctl, call);
+    if (code != CTL_OK) {
+        return code;
+    }
+    const char *path = pflag_arg(call->flags, 0);
+    (void)!backup_status_read(ctl->env->disk, path, &ctl->arena, &v.status,
+                              NULL); /* a copy has none */
+    backup_status_fini(&v.status);   /* only its revisions are used */
+    if (backup_folder_open(ctl->env->disk, path, &v.folder, &why) != ERR_OK) {
+        return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+    }
+    for (size_t i = 0; i < v.folder.all_count; i++) {
+        v.total += v.folder.all[i].size;
+    }
+    code = verify(&v, pflag_bool(call->flags, "cluster"));
+    if (code == CTL_OK && v.hash_checked == 0) {
+        buf_printf(&ctl->out,
+                   "%zu files are intact. The backup has no recorded cluster hash to verify them "
+                   "against.\n",
+                   v.file_count);
+    } else if (code == CTL_OK) {
+        buf_printf(&ctl->out, "intact files: %zu; hashes equal to the cluster's: %zu\n",
+                   v.file_count, v.hash_checked);
+    }
+    backup_folder_fini(&v.folder);
+    mem_free(v.hashes);
+    return code;
+}

@@ -1,0 +1,68 @@
+/* --report-perfdash: a report as a file for perfdash, the dashboard of Kubernetes' performance tests.
+ *
+ * Source: etcd 3.7 pkg/report: latencies in milliseconds, the folder of the variable ARTIFACTS or
+ *         "_artifacts", and a name with the command and the time. */
+#include "base/text/gotime.h"
+#include "cli/environment.h"
+#include "codec/json/json.h"
+#include "programs/benchmark/bench_priv.h"
+
+#include <math.h>
+
+/* The percentile in milliseconds with four decimals; 0 when there are too few results for it. */
+static double percentile(const struct bench_stats *stats, double wanted)
+{
+    for (size_t i = 0; i < BENCH_PERCENTILES; i++) {
+        if (bench_percentiles[i] == wanted) {
+            return round(stats->percentile[i] * 1000 * 10000) / 10000;
+        }
+    }
+    UNREACHABLE();
+}
+
+static void append_report(const struct bench_stats *stats, const char *operation, struct buf *out)
+{
+    char *label = mem_strdup(operation);
+    for (char *p = label; *p != 0; p++) {
+        *p = *p >= 'a' && *p <= 'z' ? (char)(*p - 'a' + 'A') : *p;
+    }
+    buf_printf(out,
+               "{\n  \"version\": \"v1\",\n  \"dataItems\": [\n    {\n      \"data\": {\n"
+               "        \"Perc50\": %g,\n        \"Perc90\": %g,\n        \"Perc99\": %g\n"
+               "      },\n      \"labels\": {\n        \"Operation\": ",
+               percentile(stats, 50), percentile(stats, 90), percentile(stats, 99));
+    json_append_string(out, slice_str(label));
+    buf_append_str(out, "\n      },\n      \"unit\": \"ms\"\n    }\n  ]\n}");
+    mem_free(label);
+}
+
+void bench__write_perfdash(struct bench *bench, const struct bench_report *report, const char *part)
+{
+    struct disk *disk = bench->env->disk;
+    const char *folder = environment_get(bench->environment, "ARTIFACTS");
+    struct buf time = {0};
+    struct buf text = {0};
+    struct buf said = {0};
+    struct errbuf why = {{0}};
+    if (!bench->has_perfdash) {
+        return;
+    }
+    folder = folder[0] == 0 ? "_artifacts" : folder;
+    const char *operation =
+        arena_printf(&bench->arena, "%s%s%s", bench->command, part[0] == 0 ? "" : "-", part);
+    int64_t seconds = env_now_wall(bench->env) / (int64_t)NS_PER_SEC;
+    go_format_time(seconds * (int64_t)NS_PER_SEC, &time);
+    const char *path = arena_printf(&bench->arena, "%s/EtcdAPI_benchmark_%s_%s.json", folder,
+                                    operation, buf_cstr(&time));
+    append_report(bench_report_stats(report), operation, &text);
+    if (disk_mkdir_all(disk, folder, 0755, &why) != ERR_OK ||
+        disk_write_file(disk, path, buf_slice(&text), &why) != ERR_OK) {
+        bench__fail(bench, "cannot write the perfdash report: %s", why.text);
+    } else {
+        buf_printf(&said, "Successfully created a JSON perf report at %s\n", path);
+        bench__print(bench, TERMINAL_STDOUT, buf_slice(&said));
+    }
+    buf_fini(&time);
+    buf_fini(&text);
+    buf_fini(&said);
+}

@@ -1,0 +1,246 @@
+#include "programs/common/audit_log.h"
+
+#include "codec/gzip.h"
+#include "codec/json/json_reader.h"
+#include "programs/common/output/width.h"
+
+#include <stdlib.h>
+
+#define READ_LEN ((size_t)65536)
+/* Longest line: etcd cuts what it says about a request after a kilobyte, but not each name in it. */
+#define LINE_LEN_MAX ((size_t)4 << 20)
+
+struct audit_change {
+    int64_t revision;
+    char *who;  /* NULL: unknown, or nobody, as for an expiry */
+    char *time; /* of the line that counts; NULL: there is none */
+};
+
+void audit_log_want(struct audit_log *log, int64_t revision)
+{
+    if (log->count > 0 && log->changes[log->count - 1].revision == revision) {
+        return; /* a transaction that has changed several keys */
+    }
+    if (log->count == log->cap) {
+        log->cap = log->cap == 0 ? 64 : 2 * log->cap;
+        log->changes = mem_realloc(log->changes, log->cap * sizeof(log->changes[0]));
+    }
+    log->changes[log->count++] = (struct audit_change){.revision = revision};
+}
+
+void audit_log_fini(struct audit_log *log)
+{
+    for (size_t i = 0; i < log->count; i++) {
+        mem_free(log->changes[i].who);
+        mem_free(log->changes[i].time);
+    }
+    mem_free(log->changes);
+    *log = (struct audit_log){0};
+}
+
+static int by_revision(const void *a, const void *b)
+{
+    int64_t left = ((const struct audit_change *)a)->revision;
+    int64_t right = ((const struct audit_change *)b)->revision;
+    return (left > right) - (left < right);
+}
+
+/* What was there at the last compaction comes by key, so revisions may be out of order, and there twice. */
+static void sort(struct audit_log *log)
+{
+    size_t kept = 0;
+    if (log->count > 0) {
+        qsort(log->changes, log->count, sizeof(log->changes[0]), by_revision);
+    }
+    for (size_t i = 0; i < log->count; i++) {
+        if (kept == 0 || log->changes[kept - 1].revision != log->changes[i].revision) {
+            log->changes[kept++] = log->changes[i];
+        }
+    }
+    log->count = kept;
+}
+
+static struct audit_change *find(const struct audit_log *log, int64_t revision)
+{
+    const struct audit_change wanted = {.revision = revision};
+    return log->count == 0
+               ? NULL
+               : bsearch(&wanted, log->changes, log->count, sizeof(wanted), by_revision);
+}
+
+const char *audit_log_who(const struct audit_log *log, int64_t revision)
+{
+    const struct audit_change *change = find(log, revision);
+    return change == NULL ? NULL : change->who;
+}
+
+/* ---- lines ----------------------------------------------------------------------------------- */
+
+/* A file on its way through. */
+struct reading {
+    struct audit_log *log;
+    struct buf text;               /* the beginning of a line */
+    bool is_too_long;              /* the rest of the line is skipped */
+    struct buf time, user, client; /* of the line */
+};
+
+static void keep(struct buf *out, struct slice text)
+{
+    buf_reset(out);
+    buf_append_slice(out, text);
+}
+
+/* "10.0.0.9:33312", "[::1]:33312": the port says nothing. */
+static struct slice host_of(struct slice client)
+{
+    const uint8_t *colon = client.len == 0 ? NULL : memrchr(client.data, ':', client.len);
+    return colon == NULL ? client : slice_of(client.data, (size_t)(colon - client.data));
+}
+
+/* An expiry names nobody, but replaces the line of the same revision from before a restore. */
+static void note(struct reading *reading, int64_t revision, bool is_expiry)
+{
+    struct audit_log *log = reading->log;
+    struct audit_change *change = find(log, revision);
+    const char *time = buf_cstr(&reading->time);
+    struct slice who =
+        reading->user.len > 0 ? buf_slice(&reading->user) : host_of(buf_slice(&reading->client));
+    if (change == NULL || (who.len == 0 && !is_expiry) ||
+        (change->time != NULL && strcmp(change->time, time) > 0)) {
+        return;
+    }
+    mem_free(change->who);
+    mem_free(change->time);
+    change->who = who.len == 0 ? NULL : mem_printf("%.*s", (int)who.len, (const char *)who.data);
+    change->time = mem_strdup(time);
+    size_t columns = width_of(who);
+    log->columns = columns > log->columns ? columns : log->columns;
+}
+
+static void take_line(struct reading *reading, struct slice line)
+{
+    static const char needle[] =
+        "\"revision\":"; /* most lines may lack it, and need no closer look */
+    struct json_reader reader;
+    struct slice name;
+    int64_t revision = 0;
+    bool is_expiry = false;
+    if (line.len == 0 || memmem(line.data, line.len, needle, sizeof(needle) - 1) == NULL) {
+        return;
+    }
+    buf_reset(&reading->time);
+    buf_reset(&reading->user);
+    buf_reset(&reading->client);
+    json_reader_init(&reader, line);
+    json_reader_open(&reader, '{');
+    while (json_reader_member(&reader, &name)) {
+        if (slice_eq_str(name, "ts")) {
+            keep(&reading->time, json_reader_string(&reader));
+        } else if (slice_eq_str(name, "msg")) {
+            is_expiry = slice_eq_str(json_reader_string(&reader), "LeaseExpired");
+        } else if (slice_eq_str(name, "user")) {
+            keep(&reading->user, json_reader_string(&reader));
+        } else if (slice_eq_str(name, "client")) {
+            keep(&reading->client, json_reader_string(&reader));
+        } else if (slice_eq_str(name, "revision")) {
+            revision = json_reader_i64(&reader);
+        } else {
+            json_reader_skip(&reader);
+        }
+    }
+    if (json_reader_finish(&reader, NULL) == ERR_OK) {
+        note(reading, revision, is_expiry);
+    }
+    json_reader_fini(&reader);
+}
+
+/* Takes the whole lines of what is there. */
+static void take_lines(struct reading *reading)
+{
+    struct slice rest = buf_slice(&reading->text);
+    const uint8_t *end;
+    while (rest.len > 0 && (end = memchr(rest.data, '\n', rest.len)) != NULL) {
+        size_t len = (size_t)(end - rest.data);
+        if (!reading->is_too_long) {
+            take_line(reading, slice_of(rest.data, len));
+        }
+        reading->is_too_long = false;
+        rest = slice_skip(rest, len + 1);
+    }
+    buf_consume(&reading->text, reading->text.len - rest.len);
+    if (reading->text.len > LINE_LEN_MAX) {
+        reading->is_too_long = true;
+        buf_reset(&reading->text);
+    }
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+/* *is_whole_out: the file may end here. */
+static FALLIBLE unzip(struct reading *reading, struct gzip_reader *gzip, struct slice piece,
+                      bool *is_whole_out)
+{
+    size_t added;
+    do {
+        size_t before = reading->text.len;
+        bool has_input = piece.len > 0;
+        bool is_end = false;
+        TRY(gzip_reader_add(gzip, &piece, &reading->text, &is_end));
+        added = reading->text.len - before;
+        *is_whole_out = is_end || (*is_whole_out && !has_input);
+        take_lines(reading);
+    } while (piece.len > 0 || added > 0);
+    return ERR_OK;
+}
+
+static FALLIBLE read_file(struct reading *reading, struct file *file, struct errbuf *why)
+{
+    uint8_t *piece = mem_alloc(READ_LEN);
+    struct gzip_reader *gzip = NULL;
+    uint64_t offset = 0;
+    size_t len = 0;
+    bool is_whole = true;
+    enum err err;
+    while ((err = file_pread(file, piece, READ_LEN, offset, &len, why)) == ERR_OK && len > 0) {
+        struct slice bytes = slice_of(piece, len);
+        if (offset == 0 && slice_starts(bytes, SLICE("\x1f\x8b"))) {
+            gzip = gzip_reader_new();
+        }
+        if (gzip == NULL) {
+            buf_append_slice(&reading->text, bytes);
+            take_lines(reading);
+        } else if (unzip(reading, gzip, bytes, &is_whole) != ERR_OK) {
+            is_whole = false;
+            break;
+        }
+        offset += len;
+    }
+    if (err == ERR_OK && !is_whole) {
+        err = errf(why, ERR_CORRUPT, "%s: the file is corrupt or truncated", file->path);
+    }
+    take_line(reading, buf_slice(&reading->text)); /* without an end */
+    gzip_reader_free(&gzip);
+    mem_free(piece);
+    return err;
+}
+
+int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *paths, size_t count)
+{
+    struct errbuf why = {{0}};
+    enum err err = ERR_OK;
+    sort(log);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        struct reading reading = {.log = log};
+        struct file *file = NULL;
+        err = disk_open(ctl->env->disk, paths[i], FILE_READ, &file, &why);
+        if (err == ERR_OK) {
+            err = read_file(&reading, file, &why);
+        }
+        file_close(&file);
+        buf_fini(&reading.text);
+        buf_fini(&reading.time);
+        buf_fini(&reading.user);
+        buf_fini(&reading.client);
+    }
+    return err == ERR_OK ? CTL_OK : ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
+}

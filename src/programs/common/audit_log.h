@@ -1,0 +1,31 @@
+/* Who has made which revision, out of files that `etcd --audit-log` writes (api/audit.h).
+ *
+ * Say which revisions matter, then read the files: those of all members, in any order, put away by rotation or
+ * compressed with gzip. Memory grows with the revisions, not with the files. Lines that are no JSON object with a
+ * revision are skipped. A cluster that was restored to an earlier state makes revisions a second time: the
+ * newest line counts.
+ *
+ * Threads: the loop's. */
+#ifndef CTL_AUDIT_LOG_H
+#define CTL_AUDIT_LOG_H
+
+#include "programs/common/ctl_priv.h"
+
+struct audit_change; /* audit_log.c's */
+
+/* Zeroed is empty. */
+struct audit_log {
+    struct audit_change *changes; /* in the order of their revisions, once files are read */
+    size_t count;
+    size_t cap;
+    size_t columns; /* that the widest name takes */
+};
+
+void audit_log_want(struct audit_log *log, int64_t revision);
+/* An exit code, after the error has been printed. */
+int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *paths, size_t count);
+/* The user, else the name in the client's certificate, else its address without the port. NULL: not known. */
+const char *audit_log_who(const struct audit_log *log, int64_t revision);
+void audit_log_fini(struct audit_log *log);
+
+#endif

@@ -1,0 +1,59 @@
+#include "programs/common/changes.h"
+
+#include "programs/common/read_source.h"
+#include "programs/undo/change_feed.h"
+
+struct changes_wait {
+    const struct changes *changes;
+    bool is_over;
+    const char *error;
+};
+
+static bool changes_on_change(void *ctx, const Mvccpb__Event *event)
+{
+    const struct changes *changes = ((struct changes_wait *)ctx)->changes;
+    return changes->tell(changes->ctx, event);
+}
+
+static void changes_on_end(void *ctx, const char *error)
+{
+    struct changes_wait *wait = ctx;
+    wait->is_over = true;
+    wait->error = error;
+}
+
+struct undo_store changes_store(struct ctl *ctl, struct client *client)
+{
+    /* A --command-timeout of 0 expires immediately, whereas a store's would never expire. */
+    return (struct undo_store){.env = ctl->env,
+                               .loop = ctl->loop,
+                               .client = client,
+                               .timeout_ns =
+                                   ctl->command_timeout_ns > 0 ? ctl->command_timeout_ns : 1};
+}
+
+int changes_read(struct ctl *ctl, const struct changes *changes)
+{
+    struct changes_wait wait = {.changes = changes};
+    const struct undo_store store = changes_store(ctl, ctl->client);
+    struct change_feed *feed = change_feed_new(&(struct change_feed_options){
+        .store = &store,
+        .key = changes->key,
+        .is_prefix = changes->is_prefix,
+        .since = changes->since,
+        .until = changes->until,
+        .with_prev = changes->with_prev,
+        .on_change = changes_on_change,
+        .on_end = changes_on_end,
+        .ctx = &wait,
+    });
+    while (!wait.is_over) {
+        loop_turn(ctl->loop, true);
+        if (ctl->out.len > 0 && wait.error == NULL) {
+            ctl__flush(ctl);
+        }
+    }
+    int code = wait.error == NULL ? CTL_OK : read_source_fail(ctl, wait.error);
+    change_feed_free(&feed);
+    return code;
+}

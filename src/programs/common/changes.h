@@ -1,0 +1,28 @@
+/* Reads the retained changes of a key or a prefix, in the order of programs/undo/change_feed.h, and waits
+ * until they are complete.
+ *
+ * Threads: the loop's.
+ * Failure: an exit code, after the error has been printed. */
+#ifndef CTL_CHANGES_H
+#define CTL_CHANGES_H
+
+#include "programs/common/ctl_priv.h"
+#include "programs/undo/cursor.h"
+
+struct changes {
+    struct slice key;
+    bool is_prefix;
+    int64_t since;  /* the first revision to read; 0: the oldest */
+    int64_t until;  /* the last revision to read; 0: the latest */
+    bool with_prev; /* Events have prev_kv where it is retained. */
+    /* Borrows the event until it returns. Returning false ends the read. */
+    bool (*tell)(void *ctx, const Mvccpb__Event *event);
+    void *ctx;
+};
+
+/* Describes one of the run's clients for the code in src/programs/undo. */
+struct undo_store changes_store(struct ctl *ctl, struct client *client);
+/* Needs a client of pager_open(). */
+int changes_read(struct ctl *ctl, const struct changes *changes);
+
+#endif

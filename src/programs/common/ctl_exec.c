@@ -1,0 +1,49 @@
+/* Programs that watch and lock run for their users. */
+#include "programs/common/ctl_priv.h"
+
+#include "cli/environment.h"
+
+#include <stdio.h>
+
+struct run {
+    bool is_over;
+    int status;
+    int signum;
+};
+
+static void run_over(void *arg, int status, int signum)
+{
+    struct run *run = arg;
+    run->status = status;
+    run->signum = signum;
+    run->is_over = true;
+}
+
+int ctl__exec(struct ctl *ctl, const struct ctl_exec *exec, struct errbuf *why)
+{
+    const struct terminal *terminal = ctl->terminal;
+    struct run run = {0};
+    if (terminal->run == NULL) {
+        errf(why, ERR_UNSUPPORTED, "this build cannot execute external commands");
+        return CTL_ERROR;
+    }
+    ctl__flush(ctl);
+    const char **environment = exec->inherits_over
+                                   ? environment_join(exec->variables, ctl->environment)
+                                   : environment_join(ctl->environment, exec->variables);
+    struct terminal_process process = {
+        .argv = exec->argv, .environment = environment, .done = run_over, .arg = &run};
+    enum err err = terminal->run(terminal->ctx, ctl->env, &process, why);
+    if (err == ERR_OK) {
+        ctl__wait(ctl, &run.is_over);
+    }
+    mem_free((void *)environment);
+    if (err != ERR_OK) {
+        return CTL_ERROR;
+    }
+    if (run.status == 0 && run.signum == 0) {
+        return CTL_OK;
+    }
+    terminal->exit_text(run.status, run.signum, why->text, sizeof(why->text));
+    return run.signum == 0 ? run.status : CTL_KILLED;
+}

@@ -1,0 +1,153 @@
+/* What the command groups of etcdctl share: the run in progress, its output, its client. */
+#ifndef CTL_CTL_PRIV_H
+#define CTL_CTL_PRIV_H
+
+#include "client/client.h"
+#include "codec/proto/methods.h"
+#include "programs/common/ctl.h"
+#include "programs/common/input/kv_op.h"
+#include "programs/common/output/print.h"
+
+/* One run of the program. A command's run() finds it in call->program->ctx. */
+struct ctl {
+    struct env *env;
+    struct loop *loop;
+    const struct terminal *terminal;
+    const char *const *environment;
+    struct arena arena; /* of the run: requests, answers, texts */
+    struct buf out;     /* not yet written */
+    struct buf err;
+    struct buf in; /* read, not yet consumed */
+    struct kv_input input;
+    struct log_core *log_core;
+    struct log log;
+    struct printer printer;
+    struct client *client;
+    struct backup_reading *reading; /* with --backup; NULL: the cluster is read */
+    const char *scratch;            /* the last directory of scratch_make(), or NULL */
+    bool catches_interrupt;
+    bool is_interrupted;
+    /* From the flags, by ctl__setup(). */
+    struct client_options options;
+    uint64_t command_timeout_ns;
+};
+
+static inline struct ctl *ctl_of(const struct command_call *call)
+{
+    return call->program->ctx;
+}
+
+/* ---- output and input -------------------------------------------------------------------- */
+
+/* Writes what has gathered, standard output first. */
+void ctl__flush(struct ctl *ctl);
+/* Prints "Error: <sentence>" and returns `code`. */
+__attribute__((format(printf, 3, 4))) int ctl__fail(struct ctl *ctl, int code, const char *format,
+                                                    ...);
+int ctl__fail_text(struct ctl *ctl, int code, struct slice sentence);
+/* Prints the error in *why, frees *why and returns `code`. */
+int ctl__fail_buf(struct ctl *ctl, int code, struct buf *why);
+/* The next line of standard input with its newline, appended. ERR_EOF when it ends before one;
+ * ERR_TOO_LARGE over `limit` bytes. */
+FALLIBLE ctl__read_line(struct ctl *ctl, size_t limit, struct buf *out);
+/* From now on, SIGINT and SIGTERM set the returned flag instead of ending the program. */
+const bool *ctl__catch_interrupt(struct ctl *ctl);
+void ctl__sleep(struct ctl *ctl, uint64_t ns);
+
+/* ---- set-up ------------------------------------------------------------------------------ */
+
+#define CTL_GLOBAL_FLAGS 21
+extern const struct pflag_spec ctl__global_flags[CTL_GLOBAL_FLAGS];
+
+/* A name, and a password if it is not in it, into the client options; `prompt` asks for one that is
+ * missing. */
+int ctl__set_user(struct ctl *ctl, const char *user, const char *password, const char *prompt);
+
+/* Environment into flags, flags into client options and printer. Call it once, after the arguments
+ * have been looked at. CTL_OK, or an exit code after the error has been printed. */
+int ctl__setup(struct ctl *ctl, const struct command_call *call);
+/* ETCDCTL_* variables into the flags. Part of ctl__setup(). */
+int ctl__read_environment(struct ctl *ctl, struct pflag_set *flags);
+
+/* A client of all endpoints as ctl__setup() found them, logged in; its errors are printed. */
+int ctl__connect(struct ctl *ctl);
+/* A client of these endpoints, which has not logged in yet. CTL_OK, or the code of a printed error. */
+int ctl__new_client(struct ctl *ctl, const char *const *endpoints, size_t count,
+                    struct client **out);
+/* GRPC_OK, also where there is no user to log in; else a status with its sentence in *error_out. */
+uint32_t ctl__log_in(struct ctl *ctl, struct client *client, const char **error_out);
+/* A client of these endpoints, logged in; its errors are printed. */
+int ctl__connect_to(struct ctl *ctl, const char *const *endpoints, size_t count,
+                    struct client **out);
+/* ctl__setup() and ctl__connect(). */
+int ctl__open(struct ctl *ctl, const struct command_call *call);
+
+/* ---- calls ------------------------------------------------------------------------------- */
+
+struct ctl_rpc {
+    enum method_id method;
+    const void *request; /* a generated struct */
+    bool is_idempotent;  /* This transaction may be retried, although others may not. */
+    mono_ns deadline;
+    struct arena *arena; /* of the request and the reply; NULL: the run's */
+    /* Out. */
+    void *reply;       /* in the arena; NULL on failure */
+    uint32_t status;   /* an enum grpc_status */
+    const char *error; /* as clientv3 shows it; in the arena */
+};
+
+/* When a command that starts now has to end. */
+mono_ns ctl__deadline(const struct ctl *ctl);
+/* Makes the call and waits for its end. False on failure: rpc->error says why. */
+bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc);
+/* Makes the call on ctl->client within --command-timeout. Returns CTL_OK, or an exit code after
+ * printing the error. */
+int ctl__request(struct ctl *ctl, struct ctl_rpc *rpc);
+/* Calls ctl__open() and then ctl__request(). */
+int ctl__open_and_request(struct ctl *ctl, const struct command_call *call, struct ctl_rpc *rpc);
+/* Turns the loop until *done. */
+void ctl__wait(struct ctl *ctl, const bool *done);
+
+/* ---- programs ----------------------------------------------------------------------------- */
+
+#define CTL_KILLED 255 /* the exit code when a program dies of a signal, as in Go: -1 */
+
+struct ctl_exec {
+    const char *const *argv;      /* up to NULL */
+    const char *const *variables; /* "NAME=value" beside our own, up to NULL */
+    bool inherits_over;           /* ours win over `variables`, not the other way round */
+};
+
+/* Runs a program to its end while the loop turns. CTL_OK, or the code to end with and Go's sentence
+ * in *why. */
+int ctl__exec(struct ctl *ctl, const struct ctl_exec *exec, struct errbuf *why);
+
+/* CTL_OK, or prints "<format> not supported as output format" and returns CTL_BAD_FEATURE. */
+int ctl__shown(struct ctl *ctl, enum err err);
+
+/* ctl__setup(), then what --endpoints says, or with --cluster what the members advertise. */
+int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char *const **out,
+                   size_t *count_out);
+/* Asks one endpoint alone, within --command-timeout. rpc->reply stays NULL when it did not answer;
+ * an exit code other than CTL_OK ends the command. */
+int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);
+/* The same with a StatusRequest; the reply is a StatusResponse. */
+int ctl__ask_status(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);
+
+bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializable,
+                      struct ctl_rpc *rpc);
+
+/* ---- the commands ------------------------------------------------------------------------ */
+
+extern const struct command ctl__root;
+/* For a command or a flag of the v2 API: how to use it, and what v3 has instead. NULL for others. */
+const char *ctl__hint(const char *word);
+/* Runs a command line of a program whose commands are `root`'s. */
+int ctl__main(const struct command *root, enum log_format log_format, int argc,
+              const char *const *argv, const char *const *environment, struct env *env,
+              const struct terminal *terminal);
+
+#define CHILDREN(list) .children = (list), .child_count = ARRAY_LEN(list)
+#define FLAGS(list) .flags = (list), .flag_count = ARRAY_LEN(list)
+
+#endif

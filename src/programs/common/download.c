@@ -1,0 +1,154 @@
+#include "programs/common/download.h"
+
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
+#include "rpc.pb-c.h"
+
+#include <stdio.h>
+
+#define RETRY_NS (25 * NS_PER_MS) /* Source: clientv3's defaultBackoffWaitBetween. */
+
+static void fail(struct download *download, const char *why)
+{
+    if (!download->has_failed) {
+        download->has_failed = true;
+        snprintf(download->why.text, sizeof(download->why.text), "%s", why);
+    }
+}
+
+/* Before anything else is written to the terminal. */
+static void end_progress(struct download *download)
+{
+    if (download->progress.ctl != NULL) {
+        progress_end(&download->progress);
+    }
+}
+
+/* done() comes later, because the client may still be busy with the stream. */
+static void finish(struct download *download)
+{
+    client_stream_cancel(&download->stream);
+    loop_task_add(download->loop, LOOP_STEP, &download->end);
+}
+
+static void take_bytes(struct download *download, struct slice bytes)
+{
+    struct errbuf why = {{0}};
+    if (download->digest.size == 0) {
+        download->first_byte = loop_now(download->loop);
+    }
+    if (file_pwrite(download->file, bytes.data, bytes.len, download->digest.size, &why) != ERR_OK) {
+        fail(download, why.text);
+        finish(download);
+        return;
+    }
+    snapshot_digest_add(&download->digest, bytes);
+}
+
+static void on_message(struct client_stream *stream, struct slice bytes)
+{
+    struct download *download = CONTAINER_OF(stream, struct download, stream);
+    struct arena arena;
+    struct errbuf why = {{0}};
+    void *decoded = NULL;
+    arena_init(&arena);
+    if (pb_decode(&arena, &etcdserverpb__snapshot_response__descriptor, bytes, &decoded, &why) ==
+        ERR_OK) {
+        const Etcdserverpb__SnapshotResponse *part = decoded;
+        take_bytes(download, slice_of(part->blob.data, part->blob.len));
+        if (download->progress.ctl != NULL) {
+            progress_show(&download->progress, download->digest.size,
+                          download->digest.size + part->remaining_bytes);
+        }
+        if (download->version[0] == '\0') {
+            snprintf(download->version, sizeof(download->version), "%s", part->version);
+        }
+    } else {
+        fail(download, why.text);
+        finish(download);
+    }
+    arena_fini(&arena);
+}
+
+/* What the file ends with must be the digest of what is before. */
+static void check_digest(struct download *download)
+{
+    struct errbuf why = {{0}};
+    if (!snapshot_digest_is_there(&download->digest)) {
+        errf(&why, ERR_CORRUPT, "sha256 checksum not found [bytes: %llu]",
+             (unsigned long long)download->digest.size);
+        fail(download, why.text);
+    } else if (!snapshot_digest_matches(&download->digest)) {
+        fail(download, "the downloaded snapshot is corrupt: its sha256 does not match");
+    }
+}
+
+static void on_end(struct client_stream *stream, const struct client_result *result)
+{
+    struct download *download = CONTAINER_OF(stream, struct download, stream);
+    if (result->status == GRPC_UNAVAILABLE && download->digest.size == 0 && download->retries > 0) {
+        download->retries--;
+        LOG_WARN(download->log, "retrying the snapshot request", log_error(result->error));
+        timer_start(download->loop, &download->retry, loop_now(download->loop) + RETRY_NS);
+        return;
+    }
+    end_progress(download);
+    if (result->status != GRPC_OK) {
+        fail(download, result->error);
+    } else {
+        LOG_INFO(download->log, "completed snapshot read; closing");
+        check_digest(download);
+    }
+    finish(download);
+}
+
+static void on_opened(struct client_stream *stream)
+{
+    LOG_INFO(CONTAINER_OF(stream, struct download, stream)->log,
+             "opened snapshot stream; downloading");
+}
+
+static const struct client_stream_handler download_handler = {
+    .opened = on_opened, .message = on_message, .end = on_end};
+
+static void release(struct download *download)
+{
+    snapshot_digest_fini(&download->digest);
+    end_progress(download);
+}
+
+static void on_finished(struct task *task)
+{
+    struct download *download = CONTAINER_OF(task, struct download, end);
+    release(download);
+    download->done(download);
+}
+
+static void open_stream(struct timer *retry)
+{
+    struct download *download = CONTAINER_OF(retry, struct download, retry);
+    download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
+                                              .handler = &download_handler,
+                                              .deadline = download->deadline};
+    client_stream_open(download->client, &download->stream);
+    client_stream_send(&download->stream, SLICE_EMPTY); /* a SnapshotRequest has no fields */
+    client_stream_close_send(&download->stream);
+}
+
+void download_start(struct download *download)
+{
+    snapshot_digest_init(&download->digest);
+    task_init(&download->end, on_finished);
+    timer_init(&download->retry, open_stream);
+    open_stream(&download->retry);
+}
+
+void download_cancel(struct download *download)
+{
+    if (download->digest.sha != NULL) {
+        client_stream_cancel(&download->stream);
+        loop_task_remove(&download->end);
+        timer_stop(download->loop, &download->retry);
+        release(download);
+    }
+}

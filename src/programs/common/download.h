@@ -1,0 +1,37 @@
+/* A member's snapshot on its way into a file, with the digest that the server sends behind it.
+ *
+ * Ownership: embedded in whatever waits for it; `file` stays the caller's.
+ * Threads:   the loop's. */
+#ifndef CTL_DOWNLOAD_H
+#define CTL_DOWNLOAD_H
+
+#include "client/client_stream.h"
+#include "client/snapshot_digest.h"
+#include "programs/common/output/progress.h"
+
+struct download {
+    struct loop *loop;
+    struct client *client;
+    const struct log *log;
+    struct file *file; /* empty, open for reading and writing */
+    mono_ns deadline;
+    unsigned retries; /* of an Unavailable before the first byte, such as a load balancer's */
+    struct progress progress;                /* shown unless its ctl is NULL */
+    void (*done)(struct download *download); /* once, from the loop */
+    /* Set when done() is called. */
+    struct snapshot_digest digest; /* has the size, too */
+    char version[32];              /* of the server; "" if it does not say */
+    mono_ns first_byte; /* when the first part arrived: the snapshot is the state of that moment */
+    bool has_failed;
+    struct errbuf why;
+    /* Private. */
+    struct client_stream stream;
+    struct task end;
+    struct timer retry;
+};
+
+void download_start(struct download *download);
+/* done() will not be called. Safe when it has been, and when it never began. */
+void download_cancel(struct download *download);
+
+#endif

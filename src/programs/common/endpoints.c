@@ -1,0 +1,91 @@
+/* Calls to one endpoint at a time. Each gets its own client, so that no other member responds for it. */
+#include "programs/common/ctl_priv.h"
+
+/* What --endpoints says, or with --cluster what the members advertise. */
+static int list_endpoints(struct ctl *ctl, const struct command_call *call, const char *const **out,
+                          size_t *count_out)
+{
+    *out = ctl->options.endpoints;
+    *count_out = ctl->options.endpoint_count;
+    if (!pflag_bool(call->flags, "cluster")) {
+        return CTL_OK;
+    }
+    int code = ctl__connect(ctl);
+    struct ctl_rpc rpc;
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (!ctl__member_list(ctl, ctl->client, false, &rpc)) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "failed to fetch endpoints from etcd cluster member list: %s", rpc.error);
+    }
+    const Etcdserverpb__MemberListResponse *list = rpc.reply;
+    size_t count = 0;
+    for (size_t i = 0; i < list->n_members; i++) {
+        count += list->members[i]->n_clienturls;
+    }
+    const char **endpoints = arena_alloc(&ctl->arena, (count + 1) * sizeof(*endpoints));
+    *count_out = 0;
+    for (size_t i = 0; i < list->n_members; i++) {
+        for (size_t j = 0; j < list->members[i]->n_clienturls; j++) {
+            endpoints[(*count_out)++] = list->members[i]->clienturls[j];
+        }
+    }
+    *out = endpoints;
+    return CTL_OK;
+}
+
+int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char *const **endpoints,
+                   size_t *count)
+{
+    int code = ctl__setup(ctl, call);
+    if (code == CTL_OK && pflag_narg(call->flags) > 0) {
+        /* Compatibility: arguments are ignored, as by etcdctl, but not silently. */
+        buf_printf(&ctl->err, "Warning: \"%s\" is ignored: use --endpoints to select the members\n",
+                   pflag_arg(call->flags, 0));
+    }
+    return code == CTL_OK ? list_endpoints(ctl, call, endpoints, count) : code;
+}
+
+/* Whether a login failed because of the member, not because of the user name or the password. */
+static bool is_unserved(uint32_t status)
+{
+    return status == GRPC_UNAVAILABLE || status == GRPC_DEADLINE_EXCEEDED ||
+           status == GRPC_RESOURCE_EXHAUSTED;
+}
+
+int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
+{
+    struct client *client = NULL;
+    struct endpoint parsed;
+    struct errbuf why = {{0}};
+    if (endpoint_parse(&ctl->arena, endpoint, &parsed, &why) != ERR_OK) {
+        rpc->error = arena_printf(&ctl->arena, "%s", why.text);
+        return CTL_OK;
+    }
+    int code = ctl__new_client(ctl, &endpoint, 1, &client);
+    if (code != CTL_OK) {
+        return code;
+    }
+    const char *error = NULL;
+    uint32_t status = ctl__log_in(ctl, client, &error);
+    if (status == GRPC_OK) {
+        rpc->deadline = ctl__deadline(ctl);
+        ctl__call(ctl, client, rpc);
+    } else if (is_unserved(status) || strstr(error, "not supported for learner") != NULL) {
+        rpc->error = error; /* the other endpoints are still asked */
+    } else {
+        code = ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error); /* a wrong password, say */
+    }
+    client_free(&client);
+    return code;
+}
+
+int ctl__ask_status(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
+{
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    *rpc = (struct ctl_rpc){.method = METHOD_STATUS, .request = &request};
+    int code = ctl__ask(ctl, endpoint, rpc);
+    rpc->request = NULL;
+    return code;
+}

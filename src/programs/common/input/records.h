@@ -1,0 +1,46 @@
+/* Reads the input of `etcdctl import`, one record at a time, from a text of any length.
+ *
+ * The text is a JSON array of objects, a sequence of JSON objects, or YAML lists of maps, in any
+ * encoding of programs/common/input/text_input.h. A record has one of the fields key and key_base64, and one of value,
+ * value_base64 and (in JSON) value_json, whose text is the value. Other fields are ignored, except
+ * that a numeric "flags" in JSON marks Consul's format, where "value" is base64.
+ *
+ * Truncation: a JSON array needs its closing bracket. A YAML list has no such end, so export encloses
+ * it in two comment lines, and the first requires the second. Comments keep the text a plain list for
+ * other tools, and hand-written files need neither.
+ *
+ * Ownership: a record is valid until the next call of records_next().
+ * Threads:   one at a time. */
+#ifndef CTL_INPUT_RECORDS_H
+#define CTL_INPUT_RECORDS_H
+
+#include "programs/common/input/text_input.h"
+
+/* A record with a longer text is rejected. Servers accept 1.5 MiB by default. */
+#define RECORD_LEN_MAX ((size_t)64 * 1024 * 1024)
+
+#define RECORDS_YAML_HEADER "# etcdctl export: incomplete unless the end marker follows"
+#define RECORDS_YAML_TRAILER "# end of etcdctl export"
+
+struct record {
+    struct slice key; /* never empty */
+    struct slice value;
+    uint64_t line;         /* where the record starts, from 1 */
+    bool has_consul_flags; /* Consul's flags are not 0, and etcd cannot store them */
+};
+
+struct records;
+
+/* `name` starts error messages and is borrowed until records_free(). */
+struct records *records_new(const char *name, text_input_read_fn *read, void *ctx);
+void records_free(struct records **records);
+
+/* Failures other than ERR_EOF set the message "name:line: problem", and end the reading.
+ *
+ * ERR_EOF        the text is complete and has no further record
+ * ERR_INVALID    the text is malformed, truncated or empty
+ * ERR_TOO_LARGE  a record exceeds a limit
+ * other          the read function's error */
+FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why);
+
+#endif

@@ -1,0 +1,216 @@
+/* Records in JSON. gojson finds the end of each object and checks its grammar, so the second pass
+ * over the object, with a json_reader, only meets well-formed text. */
+#include "programs/common/input/records_priv.h"
+
+#include "codec/json/json_reader.h"
+
+#define ESCAPE_LEN 6 /* \uXXXX */
+#define TRUNCATED "unexpected end of input: the JSON text is truncated"
+
+/* Consumes the text up to `end`, which points into it, and counts its lines. */
+static void consume_to(struct records *records, const uint8_t *end)
+{
+    const uint8_t *at = records->text.data + records->at;
+    while (at < end && (at = memchr(at, '\n', (size_t)(end - at))) != NULL) {
+        records->line++;
+        at++;
+    }
+    records->at = (size_t)(end - records->text.data);
+}
+
+/* Skips white space and returns the next byte without consuming it, or 0 at the end. */
+static FALLIBLE peek(struct records *records, uint8_t *out, struct errbuf *why)
+{
+    for (;;) {
+        for (; records->at < records->text.len; records->at++) {
+            *out = records->text.data[records->at];
+            if (strchr(" \t\r\n", *out) == NULL) {
+                return ERR_OK;
+            }
+            records->line += *out == '\n';
+        }
+        if (records->input.is_done) {
+            *out = 0;
+            return ERR_OK;
+        }
+        TRY(records__read_more(records, why));
+    }
+}
+
+/* Returns true if a string contains half of a surrogate pair, which has no UTF-8 encoding. */
+static bool has_lone_surrogate(struct slice quoted)
+{
+    bool expects_low = false;
+    for (size_t i = 0; i < quoted.len;) {
+        const uint8_t *at = quoted.data + i;
+        bool is_unit = at[0] == '\\' && at[1] == 'u';
+        int top = is_unit ? hex_value(at[2]) * 16 + hex_value(at[3]) : 0;
+        if (expects_low != (top >= 0xdc && top <= 0xdf)) {
+            return true;
+        }
+        expects_low = top >= 0xd8 && top <= 0xdb;
+        i += is_unit ? ESCAPE_LEN : 1 + (size_t)(at[0] == '\\');
+    }
+    return false;
+}
+
+static struct slice read_since(const struct json_reader *reader, const uint8_t *start)
+{
+    return slice_of(start, (size_t)(reader->text.data - start));
+}
+
+static FALLIBLE read_part(struct records *records, struct json_reader *reader,
+                          struct records_part *part, struct errbuf *why)
+{
+    char first = json_reader_peek(reader);
+    const uint8_t *start = reader->text.data;
+    if (strcmp(part->field, "value_json") == 0) {
+        json_reader_skip(reader);
+        buf_append_slice(&part->bytes, read_since(reader, start));
+        return ERR_OK;
+    }
+    if (first != '"' && first != 'n') {
+        return records__fail(records, part->line, why, "\"%s\" must be a string%s", part->field,
+                             part == &records->value ? ": quote it, or use \"value_json\"" : "");
+    }
+    buf_append_slice(&part->bytes, json_reader_string(reader));
+    if (has_lone_surrogate(read_since(reader, start))) {
+        return records__fail(records, part->line, why,
+                             "invalid Unicode in \"%s\": unpaired surrogate escape", part->field);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE read_fields(struct records *records, struct json_reader *reader, struct record *out,
+                            struct errbuf *why)
+{
+    struct slice name;
+    struct slice flags = SLICE_EMPTY;
+    if (json_reader_peek(reader) != '{') {
+        return records__fail(records, out->line, why,
+                             "expected an object with the fields \"key\" and \"value\"");
+    }
+    json_reader_open(reader, '{');
+    while (json_reader_member(reader, &name)) {
+        struct records_part *part = NULL;
+        consume_to(records, reader->text.data);
+        TRY(records__field(records, name, records->line, &part, why));
+        char first = json_reader_peek(reader);
+        if (part != NULL) {
+            TRY(read_part(records, reader, part, why));
+        } else if (slice_eq_str(name, "flags") && first >= '0' && first <= '9') {
+            flags = json_reader_number(reader);
+        } else {
+            json_reader_skip(reader);
+        }
+    }
+    if (flags.len > 0 && records->value.field != NULL &&
+        strcmp(records->value.field, "value") == 0) {
+        records->value.is_base64 = true;
+        out->has_consul_flags = !slice_eq_str(flags, "0");
+    }
+    records->error_line = records->line;
+    return json_reader_finish(reader, why) == ERR_OK ? ERR_OK : ERR_INVALID;
+}
+
+/* Returns the line of a syntax error in the unconsumed text. gojson reports no position, so this
+ * function scans again, a line at a time. */
+static uint64_t find_error_line(const struct records *records)
+{
+    struct slice text = records__rest(records);
+    struct gojson scan;
+    uint64_t line = records->line;
+    gojson_init(&scan);
+    for (size_t len = 1; len < text.len; len++) {
+        if (text.data[len - 1] == '\n') {
+            struct slice head = slice_of(text.data, len);
+            struct slice value;
+            struct errbuf why;
+            if (gojson_continue(&scan, &head, false, &value, &why) == ERR_INVALID) {
+                break;
+            }
+            line++;
+        }
+    }
+    return line;
+}
+
+/* Reads until the unconsumed text starts with a whole JSON value. */
+static FALLIBLE find_value(struct records *records, struct slice *out, struct errbuf *why)
+{
+    for (;;) {
+        struct slice text = records__rest(records);
+        struct errbuf cause = {{0}};
+        enum err err = gojson_continue(&records->scan, &text, records->input.is_done, out, &cause);
+        if (err == ERR_OK) {
+            return ERR_OK;
+        }
+        if (err != ERR_AGAIN && err != ERR_EOF) {
+            return records__fail(records, find_error_line(records), why, "invalid JSON: %s",
+                                 cause.text);
+        }
+        if (records->input.is_done) {
+            return records__fail(records, records->line, why, TRUNCATED);
+        }
+        TRY(records__read_more(records, why));
+    }
+}
+
+/* Consumes the array's punctuation before the next element, or returns ERR_EOF at its end. */
+static FALLIBLE enter_element(struct records *records, uint8_t next, struct errbuf *why)
+{
+    if (records->count == 0) {
+        records->at++; /* The opening bracket determined the format. */
+        TRY(peek(records, &next, why));
+    }
+    if (next == 0) {
+        return records__fail(records, records->line, why, TRUNCATED);
+    }
+    if (next == ']') {
+        records->at++;
+        records->format = RECORDS_OVER;
+        TRY(peek(records, &next, why));
+        return next == 0
+                   ? ERR_EOF
+                   : records__fail(
+                         records, records->line, why,
+                         "invalid JSON: unexpected text after the end of the array of records");
+    }
+    if (records->count == 0) {
+        return ERR_OK;
+    }
+    uint64_t line = records->line;
+    if (next != ',') {
+        return records__fail(
+            records, line, why,
+            "invalid JSON in the import file: expected \",\" or \"]\" after an entry");
+    }
+    records->at++;
+    TRY(peek(records, &next, why));
+    return next == ']'
+               ? records__fail(
+                     records, line, why,
+                     "invalid JSON in the import file: remove the comma after the last entry")
+               : ERR_OK;
+}
+
+FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why)
+{
+    struct slice object = SLICE_EMPTY;
+    uint8_t next = 0;
+    TRY(peek(records, &next, why));
+    if (records->format == RECORDS_ARRAY) {
+        TRY(enter_element(records, next, why));
+    } else if (next == 0) {
+        return ERR_EOF;
+    }
+    TRY(find_value(records, &object, why));
+    consume_to(records, object.data);
+    out->line = records->line;
+    struct json_reader reader;
+    json_reader_init(&reader, object);
+    enum err err = read_fields(records, &reader, out, why);
+    json_reader_fini(&reader);
+    consume_to(records, object.data + object.len);
+    return err;
+}

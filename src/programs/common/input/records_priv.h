@@ -1,0 +1,69 @@
+/* What records.c shares with the JSON and YAML readers. */
+#ifndef CTL_INPUT_RECORDS_PRIV_H
+#define CTL_INPUT_RECORDS_PRIV_H
+
+#include "base/mem.h"
+#include "codec/json/gojson.h"
+#include "programs/common/input/records.h"
+
+/* A record with more fields is rejected, which bounds the search for duplicates. Exports have 6. */
+#define RECORD_FIELDS_MAX 256
+#define RECORDS_COMMENT_LEN_MAX 128 /* A longer line is not a header or a trailer. */
+
+/* The key or the value of the record being read. */
+struct records_part {
+    const char *field; /* the field that supplied it; NULL: none yet */
+    uint64_t line;
+    bool is_base64; /* `bytes` is still encoded */
+    struct buf bytes;
+};
+
+/* Finds export's header and trailer, which the YAML parser discards as comments. */
+struct records_frame {
+    char text[RECORDS_COMMENT_LEN_MAX]; /* the current line without its indentation */
+    size_t len;                         /* of that line, even if `text` is too short for it */
+    size_t indent;                      /* of the current line */
+    size_t marker_indent;               /* of the header and trailer */
+    uint64_t header_line;               /* of the header that still needs a trailer; 0: none */
+    bool has_content;                   /* a line other than a comment has been seen */
+};
+
+struct records {
+    const char *name;
+    struct text_input input;
+    struct buf text;
+    size_t at;           /* of the first byte in `text` that is not consumed */
+    uint64_t line;       /* of that byte */
+    uint64_t error_line; /* where the failure is; 0: not set */
+    enum { RECORDS_UNKNOWN, RECORDS_YAML, RECORDS_OBJECTS, RECORDS_ARRAY, RECORDS_OVER } format;
+    uint64_t count;
+    struct gojson scan;
+    struct yaml_list *yaml;
+    struct records_frame frame;
+    /* The remaining fields describe the current record. */
+    struct arena arena;
+    struct slice fields[RECORD_FIELDS_MAX]; /* names, in the arena */
+    size_t field_count;
+    struct records_part key;
+    struct records_part value;
+};
+
+/* Records the line of a failure and returns ERR_INVALID. */
+__attribute__((format(printf, 4, 5))) FALLIBLE
+records__fail(struct records *records, uint64_t line, struct errbuf *why, const char *format, ...);
+
+/* Returns the text that has been read and not consumed. */
+struct slice records__rest(const struct records *records);
+/* Extends that text, unless input.is_done is set. Earlier slices of it become invalid. */
+FALLIBLE records__read_more(struct records *records, struct errbuf *why);
+
+/* Registers a field of the current record and rejects duplicates. *out is the part that the caller
+ * must fill from the field, or NULL if the field is ignored. */
+FALLIBLE records__field(struct records *records, struct slice name, uint64_t line,
+                        struct records_part **out, struct errbuf *why);
+
+/* Each of these fills the parts of the next record and sets out->line, or returns ERR_EOF. */
+FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why);
+FALLIBLE records__yaml_next(struct records *records, struct record *out, struct errbuf *why);
+
+#endif

@@ -1,0 +1,183 @@
+#include "programs/common/input/records.h"
+
+#include "unit.h"
+
+#define HEADER RECORDS_YAML_HEADER "\n"
+#define TRAILER RECORDS_YAML_TRAILER "\n"
+
+struct source {
+    struct slice text;
+    bool fails_at_end;
+};
+
+static enum err read_text(void *ctx, void *data, size_t len, size_t *count_out, struct errbuf *why)
+{
+    struct source *source = ctx;
+    if (source->text.len == 0 && source->fails_at_end) {
+        return errf(why, ERR_IO, "read failed");
+    }
+    *count_out = source->text.len < len ? source->text.len : len;
+    memcpy(data, source->text.data, *count_out);
+    source->text = slice_skip(source->text, *count_out);
+    return ERR_OK;
+}
+
+/* Sets `out` to "line:key=value;" for each record, or to the error message alone. */
+static const char *parse_source(struct source source, struct buf *out)
+{
+    struct records *records = records_new("f", read_text, &source);
+    struct record record;
+    struct errbuf why;
+    enum err err;
+    buf_reset(out);
+    while ((err = records_next(records, &record, &why)) == ERR_OK) {
+        buf_printf(out, "%d:", (int)record.line);
+        buf_append_slice(out, record.key);
+        buf_append_byte(out, '=');
+        buf_append_slice(out, record.value);
+        buf_append_byte(out, ';');
+    }
+    if (err != ERR_EOF) {
+        buf_reset(out);
+        buf_append_str(out, why.text);
+    }
+    records_free(&records);
+    return buf_cstr(out);
+}
+
+static const char *parse(struct slice text, struct buf *out)
+{
+    return parse_source((struct source){.text = text}, out);
+}
+
+TEST(records, accepts_the_forms_that_people_and_tools_write)
+{
+    static const char *const cases[][2] = {
+        {"[]", ""},
+        {"\n[\n{\"key\":\"a\",\"value\":\"1\"},\n{\"value\":null,\n\"key\":\"b\"}]", "3:a=1;4:b=;"},
+        {"\xef\xbb\xbf[{\"key\":\"a\",\"value_json\":{\"x\":1,\"x\":2}}]",
+         "1:a={\"x\":1,\"x\":2};"},
+        {"{\"key_base64\":\"YQ==\",\"value\":\"\\ud83d\\ude00\\\\ud800\"}",
+         "1:a=\xf0\x9f\x98\x80\\ud800;"},
+        {"[{\"key\":\"a\",\"flags\":0,\"value\":\"aGk=\"}]", "1:a=hi;"},
+        {"[{\"key\":\"a\",\"flags\":\"x\",\"value\":\"aGk=\"}]", "1:a=aGk=;"},
+        {"\xef\xbb\xbf- key: a\r\n  value: 007\r\n", "1:a=007;"},
+        {"\n  - key: a\n    value: |\n      - x\n  - {key: b, value: no}", "2:a=- x\n;5:b=no;"},
+        {"- key: a\n  value: !!binary |\n    aG\n    k=\n", "1:a=hi;"},
+        {"---\n- key: a\n  value: 1\n---\n---\n- key: b\n  value:\n...\n", "2:a=1;6:b=;"},
+        {"# none\n[]\n", ""},
+        {HEADER "- key: a\n  value: 1\n" TRAILER "- key: b\n  value: 2\n", "2:a=1;5:b=2;"},
+        {"- key: a\n  value: |\n    " HEADER, "1:a=" HEADER ";"},
+    };
+    struct buf out = {0};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_string_equal(parse(slice_str(cases[i][0]), &out), cases[i][1]);
+    }
+    buf_fini(&out);
+}
+
+TEST(records, rejects_invalid_input_with_its_line)
+{
+    static const char *const cases[][2] = {
+        {"", "f:1: the input is empty"},
+        {"# only a comment\n", "f:1: the input is empty"},
+        {"[\n{\"key\":\"a\",\n\"value\":\"caf\xe9\"}]", "f:3: invalid UTF-8 (byte 0xe9)"},
+        {"- key: a\n  value: caf\xe9\n", "f:2: invalid UTF-8"},
+        {"{\"key\":\"a\",\n\"value\":\"\\ud800x\"}", "f:2: invalid Unicode in \"value\""},
+        {"{\"key\":\"a\",\"value\":\"1\",\n\"k\\u0065y\":\"b\"}", "f:2: duplicate field \"key\""},
+        {"{\"key\":\"a\",\"value\":\"1\",\n\"value_json\":1}", "f:2: field \"value_json\" dupl"},
+        {"- key: a\n  value: 1\n  key: b\n  value: 2\n", "f:3: duplicate field \"key\""},
+        {"[\n{\n\"key\":\"a\",\n\"value\":v\n}\n]", "f:4: invalid JSON"},
+        {"[\n{\"key\":\"a\",\"value\":\"1\"},\n]",
+         "f:2: invalid JSON in the import file: remove the comma"},
+        {"[{\"key\":\"a\",\"value\":\"1\"}\n{}]",
+         "f:2: invalid JSON in the import file: expected \",\""},
+        {"// keys\n[]", "f:1: invalid JSON: comments"},
+        {"- key: a\n  value: 'x'\n\tversion: 1\n", "f:3: invalid YAML: found a tab"},
+        {"[\n1]", "f:2: expected an object"},
+        {"{\"key\":\"\",\"value\":\"1\"}", "f:1: the key is empty"},
+        {"{\"key\":\"a\",\"flags\":0,\"value\":\"hi\"}", "f:1: invalid base64 in \"value\": a rec"},
+        {"- key: a\n  value: 1\n- key: b\n  value: a: b\n", "f:4: invalid YAML"},
+        {"- key: a\n  value: 'x\n- key: b\n", "f:2: invalid YAML"},
+        {"- key: a\n  value: \x1b\n", "f:2: control character"},
+        {"- key: a\n  value: !include x\n", "f:2: unsupported YAML tag"},
+        {"- key: a\n  value: 1\n---\nkey: b\n", "f:4: expected a YAML list"},
+        {HEADER "- key: a\n  value: |\n    " TRAILER, "f:5: the export is truncated"},
+        {HEADER "- {key: a, value: 1}\n" HEADER TRAILER, "f:3: the export is truncated"},
+        {"  " HEADER "  - {key: a, value: 1}\n", "f:3: the export is truncated"},
+    };
+    struct buf out = {0};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        parse(slice_str(cases[i][0]), &out);
+        out.len = out.len < strlen(cases[i][1]) ? out.len : strlen(cases[i][1]);
+        assert_string_equal(buf_cstr(&out), cases[i][1]);
+    }
+    /* A crash can leave zeros in place of the end of a file. */
+    assert_non_null(strstr(parse(SLICE("{\"key\":\"a\",\"value\":\"\"}\n\0\0"), &out), "f:2: NUL"));
+    buf_fini(&out);
+}
+
+TEST(records, rejects_an_export_that_is_cut_at_any_byte)
+{
+    static const char *const exports[] = {
+        "[\n{\"key\":\"a\",\"value_json\":12},\n{\"key\":\"b\",\"value\":\"\xc3\xa9\"}\n]",
+        HEADER "- key: \"a\"\n  value: |\n    x\n    y\n- key: \"b\"\n  value: \"\"\n  version: "
+               "12\n" RECORDS_YAML_TRAILER,
+    };
+    struct buf out = {0};
+    for (size_t i = 0; i < ARRAY_LEN(exports); i++) {
+        size_t whole = strlen(exports[i]);
+        for (size_t len = 0; len <= whole; len++) {
+            assert_int_equal(parse(slice_of(exports[i], len), &out)[0] == 'f', len < whole);
+        }
+    }
+    buf_fini(&out);
+}
+
+TEST(records, does_not_take_a_read_error_for_the_end)
+{
+    static const char *const texts[] = {"- key: a\n  value: 1\n", "{\"key\":\"a\",\"value\":\"\"}"};
+    struct buf out = {0};
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        struct buf text = {0};
+        buf_printf(&text, "%s%*s", texts[i], 2 * TEXT_INPUT_CHUNK_LEN, "");
+        struct source source = {.text = buf_slice(&text), .fails_at_end = true};
+        assert_non_null(strstr(parse_source(source, &out), "read failed"));
+        buf_fini(&text);
+    }
+    buf_fini(&out);
+}
+
+static void append_unit(struct buf *out, unsigned unit, bool is_big_endian)
+{
+    buf_append_byte(out, (uint8_t)(is_big_endian ? unit >> 8 : unit));
+    buf_append_byte(out, (uint8_t)(is_big_endian ? unit : unit >> 8));
+}
+
+TEST(records, decodes_a_character_that_spans_two_chunks)
+{
+    static const char start[] = "- key: a\n  value: ";
+    struct buf out = {0};
+    struct buf text = {0};
+    for (int shift = 0; shift < 8; shift++) {
+        buf_reset(&text);
+        buf_printf(&text, "%-*s\xf0\x9f\x98\x80", TEXT_INPUT_CHUNK_LEN - shift, start);
+        assert_string_equal(parse(buf_slice(&text), &out), "1:a=\xf0\x9f\x98\x80;");
+        for (int variant = 0; variant < 4; variant++) {
+            bool is_big_endian = variant % 2 == 1;
+            buf_reset(&text);
+            if (variant < 2) {
+                append_unit(&text, 0xfeff, is_big_endian);
+            }
+            for (size_t i = 0; (int)text.len < TEXT_INPUT_CHUNK_LEN - shift; i++) {
+                append_unit(&text, i < strlen(start) ? (uint8_t)start[i] : ' ', is_big_endian);
+            }
+            append_unit(&text, 0xd83d, is_big_endian);
+            assert_non_null(strstr(parse(buf_slice(&text), &out), "f:2: invalid UTF-16"));
+            append_unit(&text, 0xde00, is_big_endian);
+            assert_string_equal(parse(buf_slice(&text), &out), "1:a=\xf0\x9f\x98\x80;");
+        }
+    }
+    buf_fini(&text);
+    buf_fini(&out);
+}

@@ -1,0 +1,148 @@
+/* Records in YAML. The text passes through a line scanner on its way to the parser, which checks
+ * that each export header has its trailer. */
+#include "programs/common/input/records_priv.h"
+
+#include "codec/yaml.h"
+
+#include <inttypes.h>
+
+#define STANDARD_TAG_PREFIX "tag:yaml.org,2002:"
+
+static FALLIBLE fail_truncated(struct records *records, struct errbuf *why)
+{
+    return records__fail(records, records->line, why,
+                         "the export is truncated: the line \"" RECORDS_YAML_TRAILER
+                         "\" is missing. Export again; if the file was shortened on purpose, "
+                         "remove line %" PRIu64,
+                         records->frame.header_line);
+}
+
+static FALLIBLE end_line(struct records *records, struct errbuf *why)
+{
+    struct records_frame *frame = &records->frame;
+    struct slice text = slice_of(frame->text, frame->len > sizeof(frame->text) ? 1 : frame->len);
+    while (text.len > 0 && (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t')) {
+        text.len--;
+    }
+    bool is_header = slice_eq_str(text, RECORDS_YAML_HEADER);
+    if (is_header && !frame->has_content) {
+        frame->marker_indent = frame->indent; /* The whole export may have been indented. */
+    }
+    /* A line that is indented further can be part of a value that is itself an export. */
+    if (frame->indent <= frame->marker_indent) {
+        if (is_header && frame->header_line != 0) {
+            return fail_truncated(records, why);
+        }
+        if (is_header || slice_eq_str(text, RECORDS_YAML_TRAILER)) {
+            frame->header_line = is_header ? records->line : 0;
+        }
+    }
+    frame->has_content =
+        frame->has_content || (text.len > 0 && text.data[0] != '#' && !slice_eq_str(text, "---"));
+    frame->len = 0;
+    frame->indent = 0;
+    return ERR_OK;
+}
+
+static FALLIBLE scan_byte(struct records *records, uint8_t byte, struct errbuf *why)
+{
+    struct records_frame *frame = &records->frame;
+    if (byte == '\n' || byte == '\r') {
+        TRY(end_line(records, why));
+        records->line += byte == '\n';
+    } else if ((byte < ' ' && byte != '\t') || byte == 0x7f) {
+        /* The parser would reject the character too, but without its line. */
+        return records__fail(records, records->line, why,
+                             "control character 0x%02x is not allowed in YAML", byte);
+    } else if (byte == ' ' && frame->len == 0) {
+        frame->indent++;
+    } else if (frame->len++ < sizeof(frame->text)) {
+        frame->text[frame->len - 1] = (char)byte;
+    }
+    return ERR_OK;
+}
+
+static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out,
+                            struct errbuf *why)
+{
+    struct records *records = ctx;
+    while (records__rest(records).len == 0 && !records->input.is_done) {
+        TRY(records__read_more(records, why));
+    }
+    struct slice text = records__rest(records);
+    size_t count = text.len < len ? text.len : len;
+    *count_out = count;
+    if (count == 0) {
+        TRY(end_line(records, why));
+        return records->frame.header_line == 0 ? ERR_OK : fail_truncated(records, why);
+    }
+    for (size_t i = 0; i < count; i++) {
+        TRY(scan_byte(records, text.data[i], why));
+    }
+    memcpy(data, text.data, count);
+    records->at += count;
+    return ERR_OK;
+}
+
+static FALLIBLE read_part(struct records *records, const struct yaml_node *node,
+                          struct records_part *part, struct errbuf *why)
+{
+    if (strcmp(part->field, "value_json") == 0) {
+        return records__fail(
+            records, part->line, why,
+            "\"value_json\" is not supported in YAML input: use \"value\" with a string");
+    }
+    if (node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP) {
+        return records__fail(records, part->line, why, "\"%s\" must be a string: quote it",
+                             part->field);
+    }
+    /* A tag such as !include or !vault means that the text is not the value. */
+    if (node->tag != NULL && strcmp(node->tag, "!") != 0 &&
+        !slice_starts(slice_str(node->tag), SLICE(STANDARD_TAG_PREFIX))) {
+        return records__fail(
+            records, part->line, why,
+            "unsupported YAML tag in \"%s\": quote a string that starts with \"!\"", part->field);
+    }
+    if (node->tag != NULL && strcmp(node->tag, STANDARD_TAG_PREFIX "binary") == 0) {
+        part->is_base64 = true;
+    }
+    buf_append_slice(&part->bytes, node->text);
+    return ERR_OK;
+}
+
+FALLIBLE records__yaml_next(struct records *records, struct record *out, struct errbuf *why)
+{
+    const struct yaml_node *map = NULL;
+    if (records->yaml == NULL) {
+        records->yaml = yaml_list_new(feed_parser, records, RECORD_LEN_MAX);
+    }
+    enum err err = yaml_list_next(records->yaml, &records->arena, &map, why);
+    if (err == ERR_EOF && !yaml_list_was_found(records->yaml)) {
+        /* An export that fails before its first write leaves nothing else to detect. */
+        return records__fail(records, 1, why,
+                             "the input is empty, so the export may have failed: even an export of "
+                             "zero keys contains \"[]\"");
+    }
+    if (err != ERR_OK) {
+        if (records->error_line == 0) {
+            records->error_line = yaml_list_line(records->yaml);
+        }
+        return err;
+    }
+    out->line = map->line;
+    if (map->kind != YAML_KIND_MAP) {
+        return records__fail(
+            records, out->line, why,
+            "expected a YAML map with the fields \"key\" and \"value\", each followed "
+            "by a colon and an ASCII space");
+    }
+    for (size_t i = 0; i < map->count; i++) {
+        const struct yaml_pair *pair = &map->pairs[i];
+        struct records_part *part = NULL;
+        TRY(records__field(records, pair->key->text, pair->key->line, &part, why));
+        if (part != NULL) {
+            TRY(read_part(records, pair->value, part, why));
+        }
+    }
+    return ERR_OK;
+}

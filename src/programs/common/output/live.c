@@ -1,0 +1,98 @@
+#include "programs/common/output/live.h"
+
+#include "cli/environment.h"
+
+/* Sequences that terminals since the VT100 know, and xterm's for the second screen. */
+#define SECOND_SCREEN "\033[?1049h"
+#define FIRST_SCREEN "\033[?1049l"
+#define HIDE_CURSOR "\033[?25l"
+#define SHOW_CURSOR "\033[?25h"
+#define CUT_LINES "\033[?7l" /* at the right edge */
+#define WRAP_LINES "\033[?7h"
+#define TO_TOP "\033[H"
+#define ERASE_TO_LINE_END "\033[K"
+#define ERASE_BELOW "\033[J"
+
+static void on_signal(int signum, void *arg)
+{
+    struct live *live = arg;
+    UNUSED(signum);
+    live->is_over = true;
+}
+
+static void on_key(void *arg)
+{
+    struct live *live = arg;
+    live->has_key = true;
+}
+
+static void await_key(struct live *live)
+{
+    const struct terminal *terminal = live->ctl->terminal;
+    live->has_key = false;
+    if (!terminal->await_input(terminal->ctx, live->ctl->env, on_key, live)) {
+        live->is_over = true;
+    }
+}
+
+bool live_open(struct live *live, struct ctl *ctl)
+{
+    const struct terminal *terminal = ctl->terminal;
+    const char *type = environment_get(ctl->environment, "TERM");
+    *live = (struct live){.ctl = ctl};
+    if (type[0] == 0 || strcmp(type, "dumb") == 0 || terminal->take_keys == NULL ||
+        terminal->rows(terminal->ctx) == 0 || !terminal->take_keys(terminal->ctx, true)) {
+        return false;
+    }
+    terminal->on_interrupt(terminal->ctx, ctl->env, on_signal, live);
+    buf_append_str(&ctl->out, SECOND_SCREEN HIDE_CURSOR CUT_LINES);
+    await_key(live);
+    return true;
+}
+
+void live_close(struct live *live)
+{
+    const struct terminal *terminal = live->ctl->terminal;
+    buf_append_str(&live->ctl->out, WRAP_LINES SHOW_CURSOR FIRST_SCREEN);
+    ctl__flush(live->ctl);
+    terminal->take_keys(terminal->ctx, false);
+}
+
+size_t live_rows(const struct live *live)
+{
+    return live->ctl->terminal->rows(live->ctl->terminal->ctx);
+}
+
+void live_draw(struct live *live, struct slice text)
+{
+    struct buf *out = &live->ctl->out;
+    size_t rows = live_rows(live);
+    buf_append_str(out, TO_TOP);
+    for (size_t row = 0; row < rows && text.len > 0; row++) {
+        struct slice line;
+        text = slice_split(text, '\n', &line);
+        /* No line end behind the last row: the terminal would scroll. */
+        buf_append_str(out, row == 0 ? "" : "\r\n");
+        buf_append_slice(out, line);
+        buf_append_str(out, ERASE_TO_LINE_END);
+    }
+    buf_append_str(out, ERASE_BELOW);
+    ctl__flush(live->ctl);
+}
+
+void live_turn(struct live *live)
+{
+    const struct terminal *terminal = live->ctl->terminal;
+    char keys[64];
+    loop_turn(live->ctl->loop, true);
+    if (!live->has_key) {
+        return;
+    }
+    size_t count = terminal->read(terminal->ctx, keys, sizeof(keys));
+    if (count == 0 || memchr(keys, 'q', count) != NULL) {
+        live->is_over = true;
+    } else {
+        live->key = keys[count - 1];
+        await_key(live);
+    }
+}

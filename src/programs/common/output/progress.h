@@ -1,0 +1,29 @@
+/* How far long work is, in a line of standard error that is drawn again and again. Only for a person at
+ * a terminal: nothing is written into a file or a pipe.
+ *
+ *     struct progress progress = {.ctl = ctl, .unit = "keys"};
+ *     progress_show(&progress, done, total);     // as often as you like
+ *     progress_end(&progress);                   // before anything else is printed
+ *
+ * Threads: the loop's. */
+#ifndef CTL_OUTPUT_PROGRESS_H
+#define CTL_OUTPUT_PROGRESS_H
+
+#include "programs/common/ctl_priv.h"
+
+struct progress {
+    struct ctl *ctl;
+    const char *unit; /* NULL: bytes */
+    /* Private. */
+    mono_ns drawn; /* when; 0: not yet */
+};
+
+/* Whether standard error is a terminal. */
+bool progress_is_watched(const struct ctl *ctl);
+
+/* total 0: not known. */
+void progress_show(struct progress *progress, uint64_t done, uint64_t total);
+/* Takes the line away. */
+void progress_end(struct progress *progress);
+
+#endif

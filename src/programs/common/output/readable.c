@@ -1,0 +1,90 @@
+#include "programs/common/output/readable.h"
+
+#include "base/digest.h"
+#include "base/text/gotext.h"
+#include "base/text/utf8.h"
+#include "codec/json/pbjson.h"
+#include "programs/common/output/width.h"
+#include "programs/decode/decode.h"
+
+/* Unicode's category Cc: U+009B, for one, begins a command to many terminals. */
+static bool is_control(uint32_t rune)
+{
+    return rune < 0x20 || (rune >= 0x7f && rune < 0xa0);
+}
+
+bool readable_is_text(struct slice bytes)
+{
+    while ((bytes = slice_skip(bytes, utf8_printable_len(bytes))).len > 0) {
+        uint32_t rune = 0;
+        size_t len = utf8_decode(bytes, &rune);
+        if (len == 0 || (is_control(rune) && rune != '\t' && rune != '\n' && rune != '\r')) {
+            return false;
+        }
+        bytes = slice_skip(bytes, len);
+    }
+    return true;
+}
+
+void readable_line(struct slice bytes, size_t columns, struct buf *out)
+{
+    bool is_plain = true;
+    size_t width = 0;
+    size_t at = 0;
+    while (at < bytes.len && width < columns) {
+        uint32_t rune = 0;
+        size_t len = utf8_decode(slice_skip(bytes, at), &rune);
+        is_plain = is_plain && len > 0 && !decode_is_control(rune);
+        width += len == 0 ? 4 : width_of_rune(rune);
+        /* Marks that take no column must not make a line endless. */
+        width += len > 0 && width_of_rune(rune) == 0;
+        at += len == 0 ? 1 : len;
+    }
+    if (is_plain) {
+        buf_append(out, bytes.data, at);
+    } else {
+        go_quote(slice_of(bytes.data, at), out);
+    }
+    buf_append_str(out, at < bytes.len ? "…" : "");
+}
+
+/* Appends the text, with an escape in JSON's or Go's syntax for each unsafe character. */
+static void append_escaped(struct slice text, bool is_json, struct buf *out)
+{
+    while (text.len > 0) {
+        uint32_t rune = 0;
+        size_t printable = utf8_printable_len(text);
+        size_t len = printable > 0 ? printable : utf8_decode(text, &rune);
+        if (printable > 0 ||
+            (len > 0 && (rune == '\n' || rune == '\t' || !decode_is_control(rune)))) {
+            buf_append(out, text.data, len);
+        } else if (is_json || rune >= 0x80) {
+            buf_printf(out, "\\u%04x", rune);
+        } else if (rune == '\r') {
+            buf_append_str(out, "\\r");
+        } else {
+            buf_printf(out, "\\x%02x", text.data[0]);
+        }
+        text = slice_skip(text, len == 0 ? 1 : len);
+    }
+}
+
+void readable_text(struct slice bytes, struct buf *out)
+{
+    append_escaped(bytes, false, out);
+}
+
+void readable_member(const char *name, struct slice bytes, struct buf *out)
+{
+    if (readable_is_text(bytes)) {
+        struct buf quoted = {0};
+        pbjson_append_string(&quoted, bytes);
+        buf_printf(out, "\"%s\":", name);
+        append_escaped(buf_slice(&quoted), true, out);
+        buf_fini(&quoted);
+    } else {
+        buf_printf(out, "\"%s_base64\":\"", name);
+        base64_encode(bytes, out);
+        buf_append_byte(out, '"');
+    }
+}

@@ -1,0 +1,27 @@
+/* Times and revisions: what a member of etcd.c has noted about when each revision was current
+ * (server/background/timekeeper.c). Go's etcd notes nothing.
+ *
+ * Threads: the loop's.
+ * Failure: an exit code, after the error has been printed. */
+#ifndef CTL_REVISION_TIMES_H
+#define CTL_REVISION_TIMES_H
+
+#include "programs/common/ctl_priv.h"
+#include "state/timeline.h"
+
+/* The revision that was current at a time as people write it (programs/common/input/time_text.h). `instead` is the flag that
+ * takes a revision, for servers that know no times. Needs a client. */
+int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out);
+
+/* When each retained revision came. */
+struct revision_times {
+    struct timeline timeline; /* no points: the server knows no times */
+    int64_t now;              /* the server's clock, in ms since 1970 */
+};
+int revision_times_load(struct ctl *ctl, struct revision_times *out);
+/* False: not known. The time is a second late at most, for older revisions up to
+ * timeline_distance_max(). */
+bool revision_times_of(const struct revision_times *times, int64_t revision, int64_t *ms_out);
+void revision_times_fini(struct revision_times *times);
+
+#endif

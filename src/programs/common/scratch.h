@@ -1,0 +1,21 @@
+/* Folders that one command needs for a while.
+ *
+ * Threads: the loop's. */
+#ifndef CTL_SCRATCH_H
+#define CTL_SCRATCH_H
+
+#include "programs/common/ctl_priv.h"
+
+/* Returns $TMPDIR or /var/tmp. */
+const char *scratch_parent(const struct ctl *ctl);
+/* Makes a folder in $TMPDIR or /var/tmp: /tmp may be in memory, and databases are large. An interrupt deletes
+ * it, too, and ends the program, as soon as the loop turns, unless ctl__catch_interrupt() has been called.
+ * A write to a closed pipe always does so. *out lives as long as the run. */
+FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why);
+/* The same beside another file or folder, which need not be there. An interrupt ends the program at once and leaves it. */
+FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out,
+                             struct errbuf *why);
+/* Deletes it with all that is in it, as far as that can be done. */
+void scratch_remove(struct ctl *ctl, const char *path);
+
+#endif

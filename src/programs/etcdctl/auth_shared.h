@@ -1,0 +1,50 @@
+/* The commands auth, user and role share these functions. */
+#ifndef CTL_COMMAND_AUTH_SHARED_H
+#define CTL_COMMAND_AUTH_SHARED_H
+
+#include "programs/common/ctl_priv.h"
+
+/* One read-only request. `simple` and `fields` show its reply; NULL: that format does not know it. */
+struct auth_query {
+    enum method_id method;
+    const char *no_args; /* what is said to arguments */
+    void (*simple)(const void *reply, struct buf *out);
+    void (*fields)(const void *reply, struct printer *p);
+    /* The table format has this column title, and a row for each line of `simple`. NULL: no table. */
+    const char *title;
+};
+
+/* Runs a command that takes no arguments and prints one response. Returns the exit code. */
+int auth__query(const struct command_call *call, const struct auth_query *query);
+
+/* Appends one name per line. */
+void auth__print_names(char **names, size_t count, struct buf *out);
+
+/* What every format but the simple one shows of a change: its header. */
+FALLIBLE auth__show_header(struct printer *p, const void *reply);
+
+/* Connects, changes, and prints `said` or the header. */
+int auth__change(const struct command_call *call, enum method_id method, const void *request,
+                 const char *said);
+
+#define AUTH_CHANGE(call, method, request, ...)                                                    \
+    auth__change(call, method, request, arena_printf(&ctl_of(call)->arena, __VA_ARGS__))
+
+/* Returns true if there are `count` arguments; otherwise prints `complaint` and sets *code. */
+bool auth__has_args(const struct command_call *call, size_t count, const char *complaint,
+                    int *code);
+
+/* Returns a copy of an argument in the arena of the run. */
+char *auth__argument(const struct command_call *call, size_t at);
+
+/* Prints the permissions of a role in the simple format. */
+void auth__print_role(struct ctl *ctl, const char *name,
+                      const Etcdserverpb__AuthRoleGetResponse *role);
+
+/* Prints the permissions of a role in the fields format. */
+void auth__fields_of_role(struct printer *p, const Etcdserverpb__AuthRoleGetResponse *role);
+
+/* Requests a role into out->reply. Returns CTL_OK, or an exit code after printing the error. */
+int auth__get_role(struct ctl *ctl, char *name, struct ctl_rpc *out);
+
+#endif

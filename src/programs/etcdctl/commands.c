@@ -1,0 +1,43 @@
+/* The root of etcdctl's command tree. */
+#include "programs/etcdctl/commands.h"
+
+static const char *const groups[] = {GROUP_KEYS,        GROUP_STORED, GROUP_OBSERVE, GROUP_CLUSTER,
+                                     GROUP_CONCURRENCY, GROUP_AUTH,   GROUP_TOOLS,   NULL};
+
+static const struct command help_command = {
+    .name = "help",
+    .group = GROUP_TOOLS,
+    .use = "help [command]",
+    .summary = "Prints help about a command",
+    .example = "etcdctl help get",
+    .run = command_help_run,
+};
+
+static const struct command complete_command = {
+    .name = "__complete",
+    .use = "__complete [words]",
+    .summary = "Returns candidates to the completion scripts",
+    .run = command_complete_run,
+    .is_hidden = true,
+    .flags_are_raw = true,
+};
+
+static const struct command *const commands[] = {
+#define COMMAND(name) &ctl__##name##_command,
+#include "programs/etcdctl/commands.def"
+#undef COMMAND
+    &help_command,
+    &complete_command,
+};
+
+const struct command ctl__root = {
+    .name = "etcdctl",
+    .use = "etcdctl",
+    .summary = "The command line client of etcd.",
+    .groups = groups,
+    .shared_flags_command = "options",
+    .shared_flags = ctl__global_flags,
+    .shared_flag_count = CTL_GLOBAL_FLAGS,
+    .child_pointers = commands,
+    .child_count = ARRAY_LEN(commands),
+};

@@ -1,0 +1,28 @@
+/* The definitions of etcdctl's commands use these declarations. A command's help, flags and body are in
+ * the file or directory of its name, and commands.def lists it. */
+#ifndef CTL_COMMAND_COMMANDS_H
+#define CTL_COMMAND_COMMANDS_H
+
+#include "programs/common/ctl_priv.h"
+
+#define BACKUP_FLAG                                                                                \
+    {                                                                                              \
+        "backup", 0, PFLAG_NONEMPTY, "",                                                           \
+            "read from this continuous backup directory instead of the cluster", NULL              \
+    }
+
+/* Titles of etcdctl 3.7. */
+#define GROUP_KEYS "Key-value commands"
+#define GROUP_CLUSTER "Cluster maintenance commands"
+#define GROUP_CONCURRENCY "Concurrency commands"
+#define GROUP_AUTH "Authentication commands"
+#define GROUP_TOOLS "Utility commands"
+/* Ours. */
+#define GROUP_STORED "Commands for stored data"
+#define GROUP_OBSERVE "Commands to observe a cluster"
+
+#define COMMAND(name) extern const struct command ctl__##name##_command;
+#include "programs/etcdctl/commands.def"
+#undef COMMAND
+
+#endif

@@ -1,0 +1,229 @@
+/* export: keys and values as text, an object for each key, in the order of the keys. The formats are
+ * those that records.h reads. */
+#include "base/digest.h"
+#include "base/text/utf8.h"
+#include "codec/json/gojson.h"
+#include "codec/json/pbjson.h"
+#include "codec/proto/pb.h"
+#include "programs/common/input/records.h"
+#include "programs/common/output/progress.h"
+#include "programs/common/output/readable.h"
+#include "programs/common/pager.h"
+#include "programs/common/read_source.h"
+
+#include "programs/etcdctl/commands.h"
+
+static const struct pflag_spec export_flags[] = {
+    READ_SOURCE_FLAGS,
+    {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
+    {"values-as-json", 0, PFLAG_BOOL, "false",
+     "embed JSON values directly in the output instead of quoting them as strings", NULL},
+    {"yaml", 0, PFLAG_BOOL, "false", "print YAML, which keeps multi-line values readable", NULL},
+};
+
+static const char export_long[] =
+    "Prints one record per key, in key order. Binary keys and values are base64, in the fields\n"
+    "key_base64 and value_base64. import detects a truncated export, in JSON and in YAML.";
+
+struct export
+{
+    struct ctl *ctl;
+    bool is_yaml;
+    bool has_json_values;
+    bool has_details;
+    uint64_t count;
+};
+
+/* ---- JSON ------------------------------------------------------------------------------------ */
+
+/* Whether a value can stand in the output as it is and be read again byte for byte. */
+static bool is_json(struct slice value)
+{
+    struct slice rest = value;
+    struct slice found = SLICE_EMPTY;
+    struct errbuf why;
+    if (!readable_is_text(value) || gojson_next(&rest, &found, &why) != ERR_OK ||
+        found.len != value.len) {
+        return false;
+    }
+    /* The record around the value adds a level, which counts against import's depth limit. */
+    struct buf nested = {0};
+    buf_printf(&nested, "[%.*s]", (int)value.len, (const char *)value.data);
+    rest = buf_slice(&nested);
+    bool fits = gojson_next(&rest, &found, &why) == ERR_OK;
+    buf_fini(&nested);
+    return fits;
+}
+
+static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, struct buf *out)
+{
+    struct slice value = pb_bytes(kv->value);
+    buf_append_str(out, export->count == 0 ? "[\n{" : ",\n{");
+    readable_member("key", pb_bytes(kv->key), out);
+    buf_append_byte(out, ',');
+    if (export->has_json_values && is_json(value)) {
+        buf_append_str(out, "\"value_json\":");
+        buf_append_slice(out, value);
+    } else {
+        readable_member("value", value, out);
+    }
+    if (export->has_details) {
+        buf_printf(out, ",\"create_revision\":%lld,\"mod_revision\":%lld,\"version\":%lld",
+                   (long long)kv->create_revision, (long long)kv->mod_revision,
+                   (long long)kv->version);
+        if (kv->lease != 0) {
+            buf_printf(out, ",\"lease\":\"%016llx\"", (unsigned long long)kv->lease);
+        }
+    }
+    buf_append_byte(out, '}');
+}
+
+/* ---- YAML ------------------------------------------------------------------------------------ */
+
+/* YAML 1.1 allows less than JSON, and takes two more characters for line ends. */
+static bool is_yaml_text(struct slice text)
+{
+    if (!readable_is_text(text)) {
+        return false;
+    }
+    while (text.len > 0) {
+        uint32_t rune = 0;
+        text = slice_skip(text, utf8_decode(text, &rune));
+        if (rune == 0x2028 || rune == 0x2029 || rune == 0xfeff || rune == 0xfffe ||
+            rune == 0xffff) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Whether text reads best line by line, and comes back so: it has several lines, and no blank that
+ * indentation or line ends could take for theirs. */
+static bool is_block(struct slice text)
+{
+    if (text.len == 0 || memchr(text.data, '\n', text.len) == NULL ||
+        memchr(text.data, '\r', text.len) != NULL || text.data[0] == ' ' || text.data[0] == '\t' ||
+        text.data[0] == '\n') {
+        return false;
+    }
+    for (size_t i = 1; i < text.len; i++) {
+        if (text.data[i] == '\n' && (text.data[i - 1] == ' ' || text.data[i - 1] == '\t')) {
+            return false;
+        }
+    }
+    return text.data[text.len - 1] == '\n' && text.data[text.len - 2] != '\n';
+}
+
+static void write_yaml_field(const char *start, const char *name, struct slice bytes,
+                             struct buf *out)
+{
+    buf_printf(out, "%s%s", start, name);
+    if (!is_yaml_text(bytes)) {
+        buf_append_str(out, "_base64: \"");
+        base64_encode(bytes, out);
+        buf_append_str(out, "\"\n");
+    } else if (is_block(bytes)) {
+        buf_append_str(out, ": |\n");
+        while (bytes.len > 0) {
+            struct slice line;
+            bytes = slice_split(bytes, '\n', &line);
+            buf_append_str(out, line.len == 0 ? "" : "    ");
+            buf_append_slice(out, line);
+            buf_append_byte(out, '\n');
+        }
+    } else {
+        buf_append_str(out, ": ");
+        pbjson_append_string(out, bytes);
+        buf_append_byte(out, '\n');
+    }
+}
+
+static void write_yaml(const struct export *export, const Mvccpb__KeyValue *kv, struct buf *out)
+{
+    buf_append_str(out, export->count == 0 ? RECORDS_YAML_HEADER "\n" : "");
+    write_yaml_field("- ", "key", pb_bytes(kv->key), out);
+    write_yaml_field("  ", "value", pb_bytes(kv->value), out);
+    if (export->has_details) {
+        buf_printf(out, "  create_revision: %lld\n  mod_revision: %lld\n  version: %lld\n",
+                   (long long)kv->create_revision, (long long)kv->mod_revision,
+                   (long long)kv->version);
+        if (kv->lease != 0) {
+            buf_printf(out, "  lease: \"%016llx\"\n", (unsigned long long)kv->lease);
+        }
+    }
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+/* Writes the output so far. After a failed write nothing more may follow, because the end of the
+ * export would make a text with a gap look complete. */
+static int flush_output(struct ctl *ctl)
+{
+    const struct terminal *terminal = ctl->terminal;
+    ctl__flush(ctl);
+    if (terminal->has_output_failed != NULL && terminal->has_output_failed(terminal->ctx)) {
+        return ctl__fail(ctl, CTL_ERROR, "cannot write standard output: the export is incomplete");
+    }
+    return CTL_OK;
+}
+
+static int write_all(struct export *export, struct slice prefix, int64_t revision)
+{
+    struct ctl *ctl = export->ctl;
+    const Etcdserverpb__RangeResponse *page = NULL;
+    struct progress progress = {.ctl = ctl, .unit = "keys"};
+    struct pager pager;
+    int code = CTL_OK;
+    pager_init(&pager, ctl, prefix, revision);
+    while (code == CTL_OK && (code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
+        for (size_t i = 0; i < page->n_kvs; i++) {
+            (export->is_yaml ? write_yaml : write_json)(export, page->kvs[i], &ctl->out);
+            export->count++;
+        }
+        code = flush_output(ctl);
+        progress_show(&progress, export->count, export->count + pager.left);
+    }
+    progress_end(&progress);
+    pager_fini(&pager);
+    if (code != CTL_OK) {
+        return code;
+    }
+    const char *end = export->is_yaml ? RECORDS_YAML_TRAILER "\n" : "\n]\n";
+    buf_append_str(&ctl->out, export->count == 0 ? "[]\n" : end);
+    return flush_output(ctl);
+}
+
+static int export_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct export export = {.ctl = ctl,
+                            .is_yaml = pflag_bool(call->flags, "yaml"),
+                            .has_json_values = pflag_bool(call->flags, "values-as-json"),
+                            .has_details = pflag_bool(call->flags, "details")};
+    int64_t revision = pflag_i64(call->flags, "rev");
+    if (pflag_narg(call->flags) > 1 || revision < 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "export takes at most one prefix, and --rev must not be negative");
+    }
+    if (export.is_yaml && export.has_json_values) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--values-as-json cannot be combined with --yaml");
+    }
+    struct slice prefix =
+        pflag_narg(call->flags) == 0 ? SLICE_EMPTY : slice_str(pflag_arg(call->flags, 0));
+    int code = read_source_open(ctl, call, prefix, &revision);
+    return code == CTL_OK ? write_all(&export, prefix, revision) : code;
+}
+
+const struct command ctl__export_command = {
+    .name = "export",
+    .group = GROUP_STORED,
+    .is_extra = true,
+    .use = "export [options] [prefix]",
+    .summary = "Prints keys with their values as readable JSON or YAML",
+    .example = "etcdctl export config/ > config.json\n"
+               "etcdctl export config/ --values-as-json\n"
+               "etcdctl export --yaml --rev=1234 > store.yaml",
+    .long_text = export_long,
+    FLAGS(export_flags),
+    .run = export_run,
+};

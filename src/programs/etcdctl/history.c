@@ -1,0 +1,395 @@
+/* history: what has become of a key, change by change. */
+#include "codec/proto/pb.h"
+#include "programs/backup_service/backup_read.h"
+#include "programs/common/audit_log.h"
+#include "programs/common/changes.h"
+#include "programs/common/input/time_text.h"
+#include "programs/common/output/diff.h"
+#include "programs/common/output/readable.h"
+#include "programs/common/output/width.h"
+#include "programs/common/pager.h"
+#include "programs/common/read_source.h"
+#include "programs/common/revision_times.h"
+
+#include "programs/etcdctl/commands.h"
+
+static const struct pflag_spec history_flags[] = {
+    {"audit-log", 0, PFLAG_STRINGS, "",
+     "show who made each change, using these `etcd --audit-log` files; arguments after the key are "
+     "read as additional audit log files",
+     NULL},
+    READ_SOURCE_FLAGS,
+    {"diff", 0, PFLAG_BOOL, "false", "show a diff of each decoded value against the previous one",
+     NULL},
+    {"limit", 0, PFLAG_INT64, "0", "show only this many of the newest changes (0: all)", NULL},
+    {"prefix", 0, PFLAG_BOOL, "false", "show the changes of all keys with the given prefix", NULL},
+    KV_SHOW_SECRETS_FLAG,
+    {"since", 0, PFLAG_TIME, "",
+     "show only changes since this revision or time, such as '2 hours ago' (with upstream etcd, a "
+     "time requires --backup)",
+     NULL},
+    {"unified", 'U', PFLAG_INT64, "2", "with --diff: number of unchanged lines around each change",
+     NULL},
+};
+
+static const char history_long[] =
+    "Prints the history that the server retains: every change since the last compaction, and the "
+    "last\n"
+    "change before it. Deleted keys have a history too. With -w json, prints one object per line.";
+
+#define KEY_COLUMNS 40
+#define VALUE_COLUMNS 60
+#define WHO_COLUMNS 30
+/* What --limit may keep in memory. */
+#define KEPT_BYTES_MAX ((size_t)256 * 1024 * 1024)
+
+struct history {
+    struct ctl *ctl;
+    bool is_prefix;
+    bool is_json;
+    bool has_diff;
+    struct diff_options diff;
+    int64_t since;               /* the first revision that is wanted; 0: the oldest */
+    int64_t until;               /* the last one; 0: the latest */
+    struct revision_times times; /* of the revisions, where the server knows them */
+    bool has_who;
+    struct audit_log who; /* with --audit-log */
+    /* With --limit the last changes wait here, printed, until the newest one is known. */
+    int64_t limit;
+    struct heap kept;
+    uint64_t arrivals;
+    size_t kept_bytes;
+    bool is_too_large;
+};
+
+struct kept {
+    struct heap_node node;
+    int64_t revision;
+    uint64_t arrival; /* orders the changes of one revision */
+    struct buf text;
+};
+
+/* The changes that survive a compaction arrive in key order, so arrival alone does not give the age. */
+static bool is_older(const struct heap_node *a, const struct heap_node *b)
+{
+    const struct kept *left = CONTAINER_OF_CONST(a, struct kept, node);
+    const struct kept *right = CONTAINER_OF_CONST(b, struct kept, node);
+    return left->revision != right->revision ? left->revision < right->revision
+                                             : left->arrival < right->arrival;
+}
+
+static const char *verb(const Mvccpb__Event *event)
+{
+    return event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE ? "delete"
+           : event->kv->version == 1                        ? "create"
+                                                            : "update";
+}
+
+/* Ends a line, without the blanks of an empty last column. */
+static void end_line(struct buf *out)
+{
+    while (out->len > 0 && out->data[out->len - 1] == ' ') {
+        out->len--;
+    }
+    buf_append_byte(out, '\n');
+}
+
+static bool has_times(const struct history *history)
+{
+    return history->times.timeline.count > 0;
+}
+
+static void show_time(const struct history *history, int64_t revision, struct buf *out)
+{
+    int64_t ms = 0;
+    if (revision_times_of(&history->times, revision, &ms)) {
+        time_text_print(ms, out);
+        buf_append_str(out, "  ");
+    } else {
+        buf_printf(out, "%-*s  ", TIME_TEXT_COLUMNS, "-");
+    }
+}
+
+static size_t who_columns(const struct history *history)
+{
+    size_t widest = history->who.columns < WHO_COLUMNS ? history->who.columns : WHO_COLUMNS;
+    return widest < strlen("WHO") ? strlen("WHO") : widest;
+}
+
+static void show_who(const struct history *history, int64_t revision, struct buf *out)
+{
+    const char *who = audit_log_who(&history->who, revision);
+    size_t start = out->len;
+    readable_line(slice_str(who == NULL ? "-" : who), WHO_COLUMNS, out);
+    size_t columns = width_of(slice_skip(buf_slice(out), start));
+    size_t wanted = who_columns(history);
+    buf_printf(out, "%*s  ", columns < wanted ? (int)(wanted - columns) : 0, "");
+}
+
+static void show_line(const struct history *history, const Mvccpb__Event *event, struct buf *out)
+{
+    const Mvccpb__KeyValue *kv = event->kv;
+    buf_printf(out, "%8lld  ", (long long)kv->mod_revision);
+    if (has_times(history)) {
+        show_time(history, kv->mod_revision, out);
+    }
+    if (history->has_who) {
+        show_who(history, kv->mod_revision, out);
+    }
+    buf_printf(out, "%s  ", verb(event));
+    if (event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE) {
+        buf_append_str(out, "      -  ");
+    } else {
+        buf_printf(out, "%7lld  ", (long long)kv->version);
+    }
+    if (kv->lease == 0) {
+        buf_append_str(out, "-               ");
+    } else {
+        buf_printf(out, "%016llx", (unsigned long long)kv->lease);
+    }
+    if (history->is_prefix) {
+        buf_append_str(out, "  ");
+        readable_line(pb_bytes(kv->key), history->has_diff ? SIZE_MAX : KEY_COLUMNS, out);
+    }
+    if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE && !history->has_diff) {
+        buf_append_str(out, "  ");
+        readable_line(pb_bytes(kv->value), VALUE_COLUMNS, out);
+    }
+    end_line(out);
+    if (history->has_diff) {
+        diff_values(pb_bytes(kv->key),
+                    event->prev_kv == NULL ? SLICE_EMPTY : pb_bytes(event->prev_kv->value),
+                    pb_bytes(kv->value), history->diff, out);
+        if (event->prev_kv == NULL && kv->version != 1) {
+            buf_append_str(out, "\\ The previous value is no longer in the history.\n");
+        }
+    }
+}
+
+static void show_json(const struct history *history, const Mvccpb__Event *event, struct buf *out)
+{
+    const Mvccpb__KeyValue *kv = event->kv;
+    const char *who = audit_log_who(&history->who, kv->mod_revision);
+    int64_t ms = 0;
+    buf_printf(out, "{\"revision\":%lld,", (long long)kv->mod_revision);
+    if (revision_times_of(&history->times, kv->mod_revision, &ms)) {
+        buf_append_str(out, "\"time\":\"");
+        time_text_print_utc(ms, out);
+        buf_append_str(out, "\",");
+    }
+    if (who != NULL) {
+        readable_member("who", slice_str(who), out);
+        buf_append_byte(out, ',');
+    }
+    buf_printf(out, "\"change\":\"%s\",", verb(event));
+    readable_member("key", pb_bytes(kv->key), out);
+    if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE) {
+        buf_printf(out, ",\"create_revision\":%lld,\"version\":%lld,",
+                   (long long)kv->create_revision, (long long)kv->version);
+        if (kv->lease != 0) {
+            buf_printf(out, "\"lease\":\"%016llx\",", (unsigned long long)kv->lease);
+        }
+        readable_member("value", pb_bytes(kv->value), out);
+    }
+    if (history->has_diff && event->prev_kv != NULL) {
+        buf_append_byte(out, ',');
+        readable_member("previous_value", pb_bytes(event->prev_kv->value), out);
+    }
+    buf_append_str(out, "}\n");
+}
+
+static void drop_oldest(struct history *history)
+{
+    struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
+    heap_remove(&history->kept, &kept->node);
+    history->kept_bytes -= kept->text.len;
+    buf_fini(&kept->text);
+    mem_free(kept);
+}
+
+static bool tell(void *ctx, const Mvccpb__Event *event)
+{
+    struct history *history = ctx;
+    struct kept *kept = history->limit > 0 ? NEW(struct kept) : NULL;
+    struct buf *out = kept == NULL ? &history->ctl->out : &kept->text;
+    if (history->is_json) {
+        show_json(history, event, out);
+    } else {
+        show_line(history, event, out);
+    }
+    if (kept == NULL) {
+        ctl__flush(history->ctl);
+        return true;
+    }
+    kept->revision = event->kv->mod_revision;
+    kept->arrival = history->arrivals++;
+    heap_push(&history->kept, &kept->node);
+    history->kept_bytes += kept->text.len;
+    if (history->kept.count > (uint64_t)history->limit) {
+        drop_oldest(history);
+    }
+    history->is_too_large = history->kept_bytes > KEPT_BYTES_MAX;
+    return !history->is_too_large;
+}
+
+static int check(struct ctl *ctl, const struct pflag_set *flags)
+{
+    bool is_prefix = pflag_bool(flags, "prefix");
+    bool has_files = pflag_changed(flags, "audit-log");
+    if (pflag_narg(flags) < 1 || (pflag_narg(flags) > 1 && !has_files) ||
+        (pflag_arg(flags, 0)[0] == 0 && !is_prefix)) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "history requires one argument: a key, or a prefix with --prefix");
+    }
+    if (pflag_i64(flags, "limit") < 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--limit must not be negative");
+    }
+    if (pflag_i64(flags, "unified") < 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--unified must not be negative");
+    }
+    if ((pflag_changed(flags, "unified") || pflag_bool(flags, "show-secrets")) &&
+        !pflag_bool(flags, "diff")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--unified and --show-secrets require --diff");
+    }
+    return read_source_check(ctl, flags);
+}
+
+/* --since: a revision, or a time. What was current at that time is no change since then. */
+static int read_since(struct history *history, const char *text)
+{
+    if (text[0] == 0 ||
+        (slice_to_i64(slice_str(text), &history->since) == ERR_OK && history->since >= 0)) {
+        return CTL_OK;
+    }
+    int code = revision_times_find(history->ctl, text, "--since with a revision", &history->since);
+    history->since++;
+    return code;
+}
+
+static bool want_who(void *ctx, const Mvccpb__Event *event)
+{
+    struct history *history = ctx;
+    audit_log_want(&history->who, event->kv->mod_revision);
+    return true;
+}
+
+/* --audit-log: finds out which revisions matter, before the files are read. A shell that makes many names of one
+ * pattern gives them as arguments behind the key. */
+static int read_who(struct history *history, const struct pflag_set *flags)
+{
+    const struct pflag *given = pflag_find(flags, SLICE("audit-log"));
+    struct changes changes = {.key = slice_str(pflag_arg(flags, 0)),
+                              .is_prefix = history->is_prefix,
+                              .since = history->since,
+                              .until = history->until,
+                              .tell = want_who,
+                              .ctx = history};
+    history->has_who = given->changed;
+    int code = history->has_who ? changes_read(history->ctl, &changes) : CTL_OK;
+    if (code == CTL_OK) {
+        code = audit_log_read(history->ctl, &history->who, given->list.items, given->list.count);
+    }
+    if (code == CTL_OK) {
+        code = audit_log_read(history->ctl, &history->who, pflag_args(flags) + 1,
+                              pflag_narg(flags) - 1);
+    }
+    return code;
+}
+
+static int read_changes(struct history *history, const struct pflag_set *flags)
+{
+    struct ctl *ctl = history->ctl;
+    struct changes changes = {.key = slice_str(pflag_arg(flags, 0)),
+                              .is_prefix = history->is_prefix,
+                              .since = history->since,
+                              .until = history->until,
+                              .with_prev = history->has_diff,
+                              .tell = tell,
+                              .ctx = history};
+    if (!history->is_json) {
+        buf_printf(&ctl->out, "REVISION  %s",
+                   has_times(history) ? "TIME                       " : "");
+        if (history->has_who) {
+            buf_printf(&ctl->out, "%-*s  ", (int)who_columns(history), "WHO");
+        }
+        buf_printf(&ctl->out, "CHANGE  VERSION  LEASE           %s%s",
+                   history->is_prefix ? "  KEY" : "", history->has_diff ? "" : "  VALUE");
+        end_line(&ctl->out);
+    }
+    int code = changes_read(ctl, &changes);
+    if (code == CTL_OK && history->is_too_large) {
+        code = ctl__fail(
+            ctl, CTL_ERROR,
+            "the requested history exceeds the memory limit of %zu MiB; use a lower --limit",
+            KEPT_BYTES_MAX >> 20);
+    }
+    while (history->kept.count > 0) {
+        struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
+        if (code == CTL_OK) {
+            buf_append_slice(&ctl->out, buf_slice(&kept->text));
+            ctl__flush(ctl);
+        }
+        drop_oldest(history);
+    }
+    heap_fini(&history->kept);
+    return code;
+}
+
+static int history_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct history history = {.ctl = ctl,
+                              .is_prefix = pflag_bool(call->flags, "prefix"),
+                              .has_diff = pflag_bool(call->flags, "diff"),
+                              .limit = pflag_i64(call->flags, "limit")};
+    history.diff = (struct diff_options){.context = (size_t)pflag_i64(call->flags, "unified"),
+                                         .show_secrets = pflag_bool(call->flags, "show-secrets")};
+    heap_init(&history.kept, is_older);
+    int code = check(ctl, call->flags);
+    if (code == CTL_OK) {
+        struct slice key = slice_str(pflag_arg(call->flags, 0));
+        backup_read_want(
+            ctl, &(struct backup_read){.flags = call->flags,
+                                       .range = backup_read_range(ctl, key, history.is_prefix),
+                                       .with_history = true});
+        code = pager_open(ctl, call);
+    }
+    if (code != CTL_OK) {
+        return code;
+    }
+    history.is_json = ctl->printer.format == PRINT_JSON;
+    if (!history.is_json && ctl->printer.format != PRINT_SIMPLE) {
+        return ctl__shown(ctl, ERR_UNSUPPORTED);
+    }
+    code = read_since(&history, pflag_str(call->flags, "since"));
+    if (code == CTL_OK) {
+        code = read_source_revision(ctl, call->flags, &history.until);
+    }
+    if (code == CTL_OK) {
+        code = revision_times_load(ctl, &history.times);
+    }
+    if (code == CTL_OK) {
+        code = read_who(&history, call->flags);
+    }
+    if (code == CTL_OK) {
+        code = read_changes(&history, call->flags);
+    }
+    audit_log_fini(&history.who);
+    revision_times_fini(&history.times);
+    return code;
+}
+
+const struct command ctl__history_command = {
+    .name = "history",
+    .group = GROUP_STORED,
+    .is_extra = true,
+    .use = "history [options] <key>",
+    .summary = "Prints the changes of a key",
+    .example = "etcdctl history greeting\n"
+               "etcdctl history config/ --prefix --limit=20\n"
+               "etcdctl history config/app --diff --since='2 hours ago'\n"
+               "etcdctl history config/app --audit-log /var/log/etcd/audit*.json",
+    .long_text = history_long,
+    FLAGS(history_flags),
+    .run = history_run,
+};

@@ -1,0 +1,88 @@
+/* What the phases of `etcdctl import` share; import.c describes them. Functions that return an int
+ * return CTL_OK, or an exit code after printing the error. */
+#ifndef CTL_COMMAND_IMPORT_IMPORT_PRIV_H
+#define CTL_COMMAND_IMPORT_IMPORT_PRIV_H
+
+#include "programs/common/guarded.h"
+#include "programs/spool/sorter.h"
+
+/* Import's own limits on one transaction, which match a server's defaults. */
+#define IMPORT_BATCH_KEYS GUARDED_KEYS_MAX
+#define IMPORT_BATCH_BYTES ((size_t)1024 * 1024)
+
+struct import_counts {
+    uint64_t created;
+    uint64_t updated;
+    uint64_t deleted;
+};
+
+struct import {
+    struct ctl *ctl;
+    const char *name; /* of the input, for messages */
+    bool is_dry;
+    bool prunes;
+    struct slice prefix; /* of --prune */
+    struct spool_options spool_options;
+    /* The input. An entry's number is its line. */
+    struct sorter *input;
+    uint64_t input_count;
+    uint64_t under_prefix_count;
+    /* The plan, in key order. An entry's number is the key's mod_revision, or 0 if it is absent. */
+    struct spool puts;
+    struct spool deletes;
+    struct import_counts planned;
+    uint64_t unchanged;
+    uint64_t largest_put_offset; /* in `puts` */
+    size_t largest_put_bytes;
+    int64_t largest_put_line;
+    /* The maximum number of keys in a transaction. It shrinks until the server accepts it. */
+    size_t txn_keys_max;
+};
+
+/* Entries that are read from the server or written to it together. */
+struct import_batch {
+    struct arena arena;
+    struct spool_entry entries[IMPORT_BATCH_KEYS];
+    size_t count;
+    size_t bytes;
+};
+
+/* ---- import_batch.c ------------------------------------------------------------------------------ */
+
+bool import__batch_fits(const struct import_batch *batch, const struct spool_entry *entry);
+/* Copies an entry that fits. */
+void import__batch_add(struct import_batch *batch, const struct spool_entry *entry);
+void import__batch_reset(struct import_batch *batch);
+
+/* Returns true if the server or the client rejected a transaction for its size in bytes. */
+bool import__is_too_large(const struct ctl_rpc *rpc);
+/* After a failed transaction of `count` keys, returns the number of keys to retry with, or 0 if a
+ * smaller transaction would not help. */
+size_t import__retry_count(struct import *import, const struct ctl_rpc *rpc, size_t count);
+
+/* `stored` is the key in the cluster, or NULL if it is absent. */
+typedef int import_visit_fn(void *ctx, const struct spool_entry *entry,
+                            const Mvccpb__KeyValue *stored);
+/* Reads the entries' keys from the cluster and visits them in order, until a visit fails. */
+int import__look_up(struct import *import, const struct spool_entry *entries, size_t count,
+                    import_visit_fn *visit, void *ctx);
+
+/* Returns a key as messages show it. The text lives as long as the run. */
+const char *import__show_key(struct import *import, struct slice key);
+/* Prints the failure of a temporary file. */
+int import__spool_failed(struct import *import, const struct errbuf *why);
+
+/* ---- import_plan.c ------------------------------------------------------------------------------- */
+
+/* Compares the sorted input with the cluster and fills the plan. A dry run also prints the plan. */
+int import__plan(struct import *import);
+
+/* ---- import_apply.c ------------------------------------------------------------------------------ */
+
+/* Checks, without changing a key, that the server accepts the largest put of the plan. */
+int import__probe(struct import *import);
+/* Applies the puts, then the deletes. After a failure it also prints what was applied. *out counts
+ * the applied changes. */
+int import__apply(struct import *import, struct import_counts *out);
+
+#endif

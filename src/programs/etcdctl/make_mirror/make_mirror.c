@@ -1,0 +1,646 @@
+/* make-mirror: all keys of a prefix as they are at one revision, then every change behind it.
+ *
+ * As etcdctl's, with three flags more (mirror_priv.h): --checkpoint goes on where the mirror
+ * stopped, --prune deletes what the source does not have, --leases gives the copies their leases.
+ * Where etcdctl puts keys under another name when it starts at --rev, because it looks at
+ * --dest-prefix only before a whole copy, this one keeps to the prefixes. */
+#include "programs/etcdctl/make_mirror/mirror_priv.h"
+
+#include "client/client_rpc.h"
+#include "client/watcher.h"
+#include "codec/proto/pb.h"
+#include "programs/common/output/progress.h"
+#include "programs/etcdctl/commands.h"
+
+static const char mirror_long[] =
+    "Copies all keys, then replicates every change and deletion until it is stopped. Prints the "
+    "number\n"
+    "of keys written every 30 s.\n\n"
+    "With --checkpoint, it records its progress in a destination key, resumes from there after a\n"
+    "restart, and waits for an unreachable source or destination. If the source has compacted the\n"
+    "missed changes, it copies all keys again; --prune then also deletes the destination keys "
+    "that\n"
+    "were deleted from the source.";
+
+static const struct pflag_spec mirror_flags[] = {
+    {"prefix", 0, PFLAG_STRING, "", "mirror only the keys with this prefix (default: all keys)",
+     NULL},
+    {"rev", 0, PFLAG_INT64, "0", "skip the initial copy and mirror changes from this revision",
+     NULL},
+    {"max-txn-ops", 0, PFLAG_UINT64, "128", "maximum number of keys written per transaction", NULL},
+    {"dest-prefix", 0, PFLAG_STRING, "", "prefix that replaces --prefix in the destination", NULL},
+    {"no-dest-prefix", 0, PFLAG_BOOL, "false", "strip --prefix from the keys in the destination",
+     NULL},
+    {"dest-cert", 0, PFLAG_STRING, "", "TLS client certificate file for the destination", NULL},
+    {"dest-key", 0, PFLAG_STRING, "", "private key file for --dest-cert", NULL},
+    {"dest-cacert", 0, PFLAG_STRING, "", "CA bundle for verifying the destination's certificate",
+     NULL},
+    {"dest-insecure-transport", 0, PFLAG_BOOL, "true",
+     "connect to the destination without TLS unless its URL scheme requires TLS", NULL},
+    {"dest-user", 0, PFLAG_STRING, "",
+     "username[:password] for the destination; prompts if the password is omitted", NULL},
+    {"dest-password", 0, PFLAG_STRING, "",
+     "password for the destination, if --dest-user does not include one", NULL},
+    {"checkpoint", 0, PFLAG_STRING, "",
+     "destination key that records progress, so that the mirror can resume", NULL},
+    {"prune", 0, PFLAG_BOOL, "false",
+     "during a full copy, delete destination keys that are not in the source", NULL},
+    {"leases", 0, PFLAG_BOOL, "false", "mirror the leases attached to the keys", NULL},
+};
+
+#define REPORT_NS (30 * NS_PER_SEC)
+#define AGAIN_NS NS_PER_SEC
+/* Keys asked for at once: as many as make about this many bytes. */
+#define PAGE_BYTES ((size_t)4 * 1024 * 1024)
+#define PAGE_KEYS_FIRST 100
+#define PAGE_KEYS_MAX 1000
+/* How often the checkpoint moves on while none of our keys changes, so that compaction does not take
+ * what is behind it. */
+#define PROGRESS_NS (60 * NS_PER_SEC)
+/* Changes that wait for the destination; beyond it the source is held up. */
+#define QUEUE_BYTES_MAX ((size_t)16 * 1024 * 1024)
+
+static ProtobufCBinaryData binary(struct slice bytes)
+{
+    return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)bytes.data, .len = bytes.len};
+}
+
+/* All keys of a prefix, as [key, end). */
+static void prefix_range(struct arena *arena, struct slice prefix, struct slice *key_out,
+                         struct slice *end_out)
+{
+    *key_out = prefix.len == 0 ? SLICE("\0") : prefix;
+    *end_out = client_prefix_end(arena, prefix);
+}
+
+/* The key that follows directly. */
+static struct slice next_key(struct arena *arena, struct slice key)
+{
+    uint8_t *next = arena_alloc(arena, key.len + 1);
+    memcpy(next, key.data, key.len);
+    next[key.len] = 0;
+    return slice_of(next, key.len + 1);
+}
+
+static int range(struct mirror *mirror, struct client *client, struct arena *arena,
+                 const Etcdserverpb__RangeRequest *request, const Etcdserverpb__RangeResponse **out)
+{
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = request};
+    if (!mirror__call(mirror, client, arena, &rpc)) {
+        /* Compacted under a copy: the next one begins at a later revision. */
+        if (mirror->checkpoint_key.len > 0 && rpc.status == GRPC_OUT_OF_RANGE) {
+            mirror->must_copy = true;
+            return MIRROR_AGAIN;
+        }
+        return mirror__failed(mirror, &rpc);
+    }
+    *out = rpc.reply;
+    return CTL_OK;
+}
+
+/* The client reconnects silently, so any response can come from a cluster that has replaced the source. */
+static bool is_from_other_cluster(const struct mirror *mirror,
+                                  const Etcdserverpb__ResponseHeader *header)
+{
+    return mirror->checkpoint_key.len > 0 && header != NULL && header->cluster_id != 0 &&
+           header->cluster_id != mirror->done.cluster_id;
+}
+
+/* Another history may be empty or stale, and the destination then has the only copy of the data. */
+static int refuse_source(const struct mirror *mirror, const Etcdserverpb__ResponseHeader *header)
+{
+    return ctl__fail(
+        mirror->ctl, CTL_ERROR,
+        "mirroring stopped: the source was restored or replaced (it is cluster %llx at revision "
+        "%lld, but the destination has cluster %llx up to revision %lld); to overwrite the "
+        "destination with this source, delete the destination's checkpoint key \"%.*s\"",
+        (unsigned long long)header->cluster_id, (long long)header->revision,
+        (unsigned long long)mirror->done.cluster_id, (long long)mirror->done.revision,
+        (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data);
+}
+
+/* ---- the copy -------------------------------------------------------------------------------- */
+
+struct copy {
+    struct mirror *mirror;
+    struct arena arena; /* of one page */
+    struct buf from;    /* the next key of the source */
+    struct slice end;
+    struct buf target_from; /* up to here the destination is pruned */
+    struct slice target_end;
+    int64_t limit;
+    struct progress progress;
+    uint64_t count; /* keys of the source so far */
+};
+
+/* Deletes what the destination has in [copy->target_from, end) and `page` has not. */
+static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, struct slice end)
+{
+    struct mirror *mirror = copy->mirror;
+    struct arena arena;
+    size_t at = 0;
+    int code = CTL_OK;
+    bool has_more = true;
+    arena_init(&arena);
+    while (has_more && code == CTL_OK) {
+        Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+        const Etcdserverpb__RangeResponse *there = NULL;
+        request.key = binary(buf_slice(&copy->target_from));
+        request.range_end = binary(end);
+        request.limit = PAGE_KEYS_MAX;
+        request.keys_only = true;
+        code = range(mirror, mirror->target, &arena, &request, &there);
+        for (size_t i = 0; code == CTL_OK && i < there->n_kvs; i++) {
+            struct slice key = pb_bytes(there->kvs[i]->key);
+            int order = 1;
+            for (; at < page->n_kvs && order > 0; at += order > 0) {
+                order =
+                    slice_cmp(key, mirror__map(mirror, &copy->arena, pb_bytes(page->kvs[at]->key)));
+            }
+            if (order != 0 && !slice_eq(key, mirror->checkpoint_key)) {
+                code = mirror__delete(mirror, key);
+            }
+        }
+        has_more = code == CTL_OK && there->more && there->n_kvs > 0;
+        if (has_more) {
+            struct slice next = next_key(&arena, pb_bytes(there->kvs[there->n_kvs - 1]->key));
+            buf_reset(&copy->target_from);
+            buf_append_slice(&copy->target_from, next);
+        }
+        arena_reset(&arena);
+    }
+    buf_reset(&copy->target_from);
+    buf_append_slice(&copy->target_from, end);
+    arena_fini(&arena);
+    return code;
+}
+
+static int copy_keys(struct copy *copy, const Etcdserverpb__RangeResponse *page)
+{
+    struct mirror *mirror = copy->mirror;
+    int code = CTL_OK;
+    for (size_t i = 0; i < page->n_kvs && code == CTL_OK; i++) {
+        Mvccpb__Event event = MVCCPB__EVENT__INIT;
+        Mvccpb__Event *events[] = {&event};
+        event.kv = page->kvs[i];
+        code = mirror__add(mirror, events, 1);
+        if (code == CTL_OK) {
+            mirror__copied_to(mirror, pb_bytes(page->kvs[i]->key));
+        }
+    }
+    return code;
+}
+
+/* As many keys as make a page of the wanted size, going by the last one. */
+static int64_t next_limit(const Etcdserverpb__RangeResponse *page)
+{
+    size_t bytes = 1;
+    for (size_t i = 0; i < page->n_kvs; i++) {
+        bytes += page->kvs[i]->key.len + page->kvs[i]->value.len;
+    }
+    uint64_t limit = page->n_kvs * (uint64_t)PAGE_BYTES / bytes;
+    return limit < 1 ? 1 : limit > PAGE_KEYS_MAX ? PAGE_KEYS_MAX : (int64_t)limit;
+}
+
+/* A page's count is that of all keys from its first one on. */
+static uint64_t left(const Etcdserverpb__RangeResponse *page)
+{
+    return page->count > (int64_t)page->n_kvs ? (uint64_t)page->count - page->n_kvs : 0;
+}
+
+/* One page; *has_more_out: another follows. */
+static int copy_page(struct copy *copy, bool *has_more_out)
+{
+    struct mirror *mirror = copy->mirror;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    const Etcdserverpb__RangeResponse *page = NULL;
+    request.key = binary(buf_slice(&copy->from));
+    request.range_end = binary(copy->end);
+    request.revision = mirror->done.revision;
+    request.limit = copy->limit;
+    int code = range(mirror, mirror->source, &copy->arena, &request, &page);
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (is_from_other_cluster(mirror, page->header)) {
+        return refuse_source(mirror, page->header);
+    }
+    *has_more_out = page->more && page->n_kvs > 0;
+    struct slice next = SLICE_EMPTY;
+    if (*has_more_out) {
+        next = next_key(&copy->arena, pb_bytes(page->kvs[page->n_kvs - 1]->key));
+    }
+    if (mirror->prunes) {
+        code = prune(copy, page,
+                     *has_more_out ? mirror__map(mirror, &copy->arena, next) : copy->target_end);
+    }
+    if (code == CTL_OK) {
+        code = copy_keys(copy, page);
+    }
+    copy->count += page->n_kvs;
+    progress_show(&copy->progress, copy->count, copy->count + left(page));
+    if (*has_more_out) {
+        buf_reset(&copy->from);
+        buf_append_slice(&copy->from, next);
+        copy->limit = next_limit(page);
+    }
+    arena_reset(&copy->arena);
+    return code;
+}
+
+/* The source as of mirror->done.revision, from behind mirror->done.after on. */
+static int copy_all(struct mirror *mirror)
+{
+    struct copy copy = {.mirror = mirror,
+                        .limit = PAGE_KEYS_FIRST,
+                        .progress = {.ctl = mirror->ctl, .unit = "keys"}};
+    struct arena ends;
+    struct slice from;
+    struct slice target_from;
+    bool has_more = true;
+    int code = CTL_OK;
+    arena_init(&copy.arena);
+    arena_init(&ends);
+    prefix_range(&ends, mirror->prefix, &from, &copy.end);
+    prefix_range(&ends, mirror->target_prefix, &target_from, &copy.target_end);
+    if (mirror->done.after.len > 0) {
+        from = next_key(&ends, mirror->done.after);
+        target_from = mirror__map(mirror, &ends, from);
+    }
+    buf_append_slice(&copy.from, from);
+    buf_append_slice(&copy.target_from, target_from);
+    while (has_more && code == CTL_OK) {
+        code = copy_page(&copy, &has_more);
+    }
+    progress_end(&copy.progress);
+    if (code == CTL_OK) {
+        code = mirror__flush(mirror);
+    }
+    if (code == CTL_OK) {
+        mirror->done.after = SLICE_EMPTY;
+        code = mirror__note(mirror);
+    }
+    buf_fini(&copy.from);
+    buf_fini(&copy.target_from);
+    arena_fini(&ends);
+    arena_fini(&copy.arena);
+    return code;
+}
+
+/* The source's cluster and revision now. */
+static int look_at_source(struct mirror *mirror, struct mirror_checkpoint *out)
+{
+    struct arena arena;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    const Etcdserverpb__RangeResponse *reply = NULL;
+    arena_init(&arena);
+    /* Any key does; with a prefix one that its readers may ask for. */
+    request.key = binary(mirror->prefix.len == 0 ? SLICE("foo") : mirror->prefix);
+    int code = range(mirror, mirror->source, &arena, &request, &reply);
+    if (code == CTL_OK && reply->header != NULL) {
+        *out = (struct mirror_checkpoint){.cluster_id = reply->header->cluster_id,
+                                          .revision = reply->header->revision};
+    }
+    arena_fini(&arena);
+    return code;
+}
+
+/* ---- the changes ----------------------------------------------------------------------------- */
+
+/* What the source has told and the destination not got yet. */
+struct follow {
+    struct mirror *mirror;
+    struct client_watcher *watcher;
+    struct timer progress;
+    struct list updates;
+    size_t bytes;
+    bool is_over;
+    bool is_compacted;
+    const char *error; /* in the ctl's arena */
+    uint32_t status;
+};
+
+struct update {
+    struct list link;
+    struct arena arena;
+    size_t bytes;
+    const Etcdserverpb__WatchResponse *response;
+};
+
+static void on_update(struct client_watch *watch, const struct client_watch_update *update,
+                      void *ctx)
+{
+    struct follow *follow = ctx;
+    (void)watch;
+    if (update->is_end) {
+        follow->is_over = true;
+        follow->is_compacted = update->response->compact_revision != 0;
+        follow->status = update->status;
+        follow->error = arena_printf(&follow->mirror->ctl->arena, "%s", update->error);
+        return;
+    }
+    struct update *kept = NEW(struct update);
+    struct errbuf why;
+    void *copy = NULL;
+    arena_init(&kept->arena);
+    struct slice bytes = pb_encode_arena(update->response, &kept->arena);
+    enum err err = pb_decode_limits(&kept->arena, &etcdserverpb__watch_response__descriptor, bytes,
+                                    CLIENT_REPLY_LIMITS, &copy, &why);
+    ASSERT(err == ERR_OK); /* we have just encoded it */
+    kept->response = copy;
+    kept->bytes = bytes.len;
+    follow->bytes += bytes.len;
+    list_add_tail(&follow->updates, &kept->link);
+    client_watcher_pause(follow->watcher, follow->bytes > QUEUE_BYTES_MAX);
+}
+
+static void ask_progress(struct timer *timer)
+{
+    struct follow *follow = CONTAINER_OF(timer, struct follow, progress);
+    client_watcher_progress(follow->watcher);
+    timer_start(follow->mirror->ctl->loop, timer,
+                env_now_mono(follow->mirror->ctl->env) + PROGRESS_NS);
+}
+
+static void update_free(struct follow *follow, struct update *update)
+{
+    follow->bytes -= update->bytes;
+    arena_fini(&update->arena);
+    mem_free(update);
+}
+
+/* A response has whole revisions, in their order; or none, and tells how far the watch is. */
+static int apply(struct mirror *mirror, const Etcdserverpb__WatchResponse *response)
+{
+    int code = CTL_OK;
+    if (is_from_other_cluster(mirror, response->header)) {
+        return refuse_source(mirror, response->header);
+    }
+    if (response->n_events == 0 && response->header != NULL &&
+        response->header->revision > mirror->done.revision) {
+        code = mirror__flush(mirror);
+        mirror->done.revision = response->header->revision;
+        return code == CTL_OK ? mirror__note(mirror) : code;
+    }
+    for (size_t from = 0, to = 0; from < response->n_events && code == CTL_OK; from = to) {
+        int64_t revision = response->events[from]->kv->mod_revision;
+        while (to < response->n_events && response->events[to]->kv->mod_revision == revision) {
+            to++;
+        }
+        code = mirror__add(mirror, &response->events[from], to - from);
+        if (code == CTL_OK) {
+            mirror->done.revision = revision;
+        }
+    }
+    return code;
+}
+
+static int work_off(struct follow *follow)
+{
+    int code = CTL_OK;
+    while (!list_empty(&follow->updates) && code == CTL_OK) {
+        struct update *update = CONTAINER_OF(list_pop(&follow->updates), struct update, link);
+        code = apply(follow->mirror, update->response);
+        update_free(follow, update);
+    }
+    client_watcher_pause(follow->watcher, false);
+    return code == CTL_OK ? mirror__flush(follow->mirror) : code;
+}
+
+/* Everything behind mirror->done.revision, until something ends it. */
+static int follow_changes(struct mirror *mirror)
+{
+    struct ctl *ctl = mirror->ctl;
+    struct follow follow = {.mirror = mirror};
+    bool has_checkpoint = mirror->checkpoint_key.len > 0;
+    struct arena arena;
+    struct client_watch_options options = {.start_revision = mirror->done.revision + 1,
+                                           .progress_notify = has_checkpoint,
+                                           .fragment = true};
+    int code = CTL_OK;
+    arena_init(&arena);
+    list_init(&follow.updates);
+    prefix_range(&arena, mirror->prefix, &options.key, &options.range_end);
+    /* With a checkpoint we can come back, so a member without a leader is left for another one. */
+    follow.watcher = client_watcher_new(mirror->source, has_checkpoint);
+    struct client_watch *watch = client_watch_start(follow.watcher, &options, on_update, &follow);
+    timer_init(&follow.progress, ask_progress);
+    if (has_checkpoint) {
+        timer_start(ctl->loop, &follow.progress, env_now_mono(ctl->env) + PROGRESS_NS);
+    }
+    while (code == CTL_OK && (!follow.is_over || !list_empty(&follow.updates))) {
+        if (list_empty(&follow.updates)) {
+            loop_turn(ctl->loop, true);
+        } else {
+            code = work_off(&follow);
+        }
+    }
+    if (code == CTL_OK && has_checkpoint && follow.is_compacted) {
+        mirror->must_copy = true;
+        code = MIRROR_AGAIN;
+    } else if (code == CTL_OK) {
+        const struct ctl_rpc rpc = {
+            .method = METHOD_WATCH, .status = follow.status, .error = follow.error};
+        code = mirror__failed(mirror, &rpc);
+    }
+    timer_stop(ctl->loop, &follow.progress);
+    client_watch_free(&watch);
+    client_watcher_free(&follow.watcher);
+    while (!list_empty(&follow.updates)) {
+        update_free(&follow, CONTAINER_OF(list_pop(&follow.updates), struct update, link));
+    }
+    arena_fini(&arena);
+    return code;
+}
+
+/* ---- where to begin -------------------------------------------------------------------------- */
+
+/* A key whose lease has run out in the destination while no mirror ran. */
+static int copy_key(struct mirror *mirror, struct slice key)
+{
+    struct arena arena;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    const Etcdserverpb__RangeResponse *reply = NULL;
+    request.key = binary(key);
+    request.revision = mirror->done.revision;
+    arena_init(&arena);
+    int code = range(mirror, mirror->source, &arena, &request, &reply);
+    if (code == CTL_OK && reply->n_kvs == 1) {
+        Mvccpb__Event event = MVCCPB__EVENT__INIT;
+        Mvccpb__Event *events[] = {&event};
+        event.kv = reply->kvs[0];
+        code = mirror__add(mirror, events, 1);
+    }
+    arena_fini(&arena);
+    return code;
+}
+
+/* From the checkpoint, or from --rev, or from a copy of everything, on to the end. */
+static int mirror_from(struct mirror *mirror, int64_t start_revision, struct arena *arena)
+{
+    struct ctl *ctl = mirror->ctl;
+    struct mirror_checkpoint now = {0};
+    bool has_checkpoint = false;
+    bool must_copy = true;
+    int code = CTL_OK;
+    if (mirror->checkpoint_key.len > 0) {
+        code = mirror__load(mirror, arena, &has_checkpoint);
+    }
+    if (code == CTL_OK) {
+        code = look_at_source(mirror, &now);
+    }
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (has_checkpoint &&
+        (now.cluster_id != mirror->done.cluster_id || now.revision < mirror->done.revision)) {
+        Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+        header.cluster_id = now.cluster_id;
+        header.revision = now.revision;
+        return refuse_source(mirror, &header);
+    }
+    if (has_checkpoint && !mirror->must_copy) {
+        must_copy = mirror->done.after.len > 0;
+    } else if (has_checkpoint) {
+        LOG_WARN(&ctl->log,
+                 "the source cluster has compacted the revisions after the mirror's checkpoint; "
+                 "copying all keys again",
+                 log_i64("checkpoint-revision", mirror->done.revision),
+                 log_i64("source-revision", now.revision), log_bool("prune", mirror->prunes));
+        mirror->done = now;
+    } else if (start_revision > 1) {
+        must_copy = false;
+        mirror->done = now;
+        mirror->done.revision = start_revision - 1;
+    } else {
+        mirror->done = now;
+    }
+    mirror->must_copy = false;
+    if (has_checkpoint && !must_copy && mirror->leases != NULL) {
+        code = mirror_leases_take_over(mirror->leases, copy_key);
+        code = code == CTL_OK ? mirror__flush(mirror) : code;
+    }
+    if (code == CTL_OK && must_copy) {
+        code = copy_all(mirror);
+    }
+    return code == CTL_OK ? follow_changes(mirror) : code;
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+struct report {
+    struct timer timer;
+    struct mirror *mirror;
+};
+
+static void report(struct timer *timer)
+{
+    struct report *report = CONTAINER_OF(timer, struct report, timer);
+    struct ctl *ctl = report->mirror->ctl;
+    buf_printf(&ctl->out, "%lld\n", (long long)report->mirror->total);
+    ctl__flush(ctl);
+    timer_start(ctl->loop, timer, env_now_mono(ctl->env) + REPORT_NS);
+}
+
+/* A client of the destination; its own flags, and the time limits and sizes of the source's. */
+static int connect_target(struct ctl *ctl, const struct command_call *call, struct client **out)
+{
+    const struct pflag_set *flags = call->flags;
+    const struct client_options source = ctl->options;
+    const char *const endpoints[] = {pflag_arg(flags, 0)};
+    ctl->options.tls = (struct tls_options){
+        .cert_file = pflag_str(flags, "dest-cert"),
+        .key_file = pflag_str(flags, "dest-key"),
+        .ca_file = pflag_str(flags, "dest-cacert"),
+    };
+    ctl->options.wants_tls = !pflag_bool(flags, "dest-insecure-transport") ||
+                             ctl->options.tls.cert_file[0] != 0 ||
+                             ctl->options.tls.key_file[0] != 0 || ctl->options.tls.ca_file[0] != 0;
+    ctl->options.token = NULL;
+    int code = ctl__set_user(ctl, pflag_str(flags, "dest-user"), pflag_str(flags, "dest-password"),
+                             "Destination Password: ");
+    if (code == CTL_OK) {
+        code = ctl__connect_to(ctl, endpoints, 1, out);
+    }
+    ctl->options = source;
+    return code;
+}
+
+static int run(struct mirror *mirror, const struct command_call *call)
+{
+    struct ctl *ctl = mirror->ctl;
+    struct report reporting = {.mirror = mirror};
+    int code = MIRROR_AGAIN;
+    if (pflag_bool(call->flags, "leases")) {
+        mirror->leases = mirror_leases_new(mirror);
+    }
+    timer_init(&reporting.timer, report);
+    timer_start(ctl->loop, &reporting.timer, env_now_mono(ctl->env) + REPORT_NS);
+    while (code < 0) {
+        struct arena arena;
+        arena_init(&arena);
+        code = mirror_from(mirror, pflag_i64(call->flags, "rev"), &arena);
+        mirror__discard(mirror);
+        arena_fini(&arena);
+        if (code < 0) {
+            ctl__sleep(ctl, AGAIN_NS);
+        }
+    }
+    timer_stop(ctl->loop, &reporting.timer);
+    mirror_leases_free(&mirror->leases);
+    return code;
+}
+
+static int make_mirror_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    const struct pflag_set *flags = call->flags;
+    const char *prefix = pflag_str(flags, "prefix");
+    const char *target_prefix = pflag_str(flags, "dest-prefix");
+    uint64_t ops_max = pflag_u64(flags, "max-txn-ops");
+    struct mirror mirror = {
+        .ctl = ctl,
+        .prefix = slice_str(prefix),
+        .checkpoint_key = slice_str(pflag_str(flags, "checkpoint")),
+        .prunes = pflag_bool(flags, "prune"),
+    };
+    if (pflag_narg(flags) != 1) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "make-mirror takes one destination argument");
+    }
+    int code = ctl__setup(ctl, call);
+    if (code == CTL_OK) {
+        code = connect_target(ctl, call, &mirror.target);
+    }
+    if (code == CTL_OK) {
+        code = ctl__connect(ctl);
+    }
+    if (code == CTL_OK && pflag_bool(flags, "no-dest-prefix") && target_prefix[0] != 0) {
+        code = ctl__fail(ctl, CTL_BAD_ARGS,
+                         "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, "
+                         "choose one");
+    }
+    if (code == CTL_OK) {
+        bool keeps_prefix = target_prefix[0] == 0 && !pflag_bool(flags, "no-dest-prefix");
+        mirror.target_prefix = keeps_prefix ? mirror.prefix : slice_str(target_prefix);
+        mirror.source = ctl->client;
+        /* The checkpoint is one more; 0 is no limit, as in etcdctl. */
+        bool makes_room = mirror.checkpoint_key.len > 0 && ops_max > 1;
+        mirror.ops_max = ops_max == 0 ? SIZE_MAX : (size_t)ops_max - makes_room;
+        arena_init(&mirror.arena);
+        code = run(&mirror, call);
+        mirror__target_fini(&mirror);
+    }
+    client_free(&mirror.target);
+    return code;
+}
+
+const struct command ctl__make_mirror_command = {
+    .name = "make-mirror",
+    .group = GROUP_TOOLS,
+    .use = "make-mirror [options] <destination>",
+    .summary = "Copies keys to another cluster as they change",
+    .example = "etcdctl make-mirror --prefix config/ 10.0.1.1:2379",
+    .long_text = mirror_long,
+    FLAGS(mirror_flags),
+    .run = make_mirror_run,
+};

@@ -1,0 +1,249 @@
+/* make-mirror's leases. The destination gets a lease with the same id and the same time to live when
+ * the first key that hangs on it is written, and it is renewed there for as long as the source has
+ * it. While the source cannot be asked, it is renewed too: the copy outlives the original's outage.
+ * Without the mirror it ends after its time to live, unless its owner comes and renews it. */
+#include "programs/etcdctl/make_mirror/mirror_priv.h"
+
+#include "base/digest.h"
+#include "client/client_rpc.h"
+#include "codec/proto/pb.h"
+
+#define POLL_NS (5 * NS_PER_SEC)
+
+struct held {
+    struct map_node node;
+    struct list link;
+    int64_t id;
+    struct client_keep *keep;
+    bool is_listed; /* the source had it at the last look */
+    bool is_lost;   /* gone from the destination */
+};
+
+struct mirror_leases {
+    struct mirror *mirror;
+    struct client_keeper *keeper;
+    struct map ids;
+    struct list all;
+    struct timer poll;
+    struct client_rpc *rpc;
+};
+
+static uint64_t id_hash(int64_t id)
+{
+    return hash64(0, slice_of(&id, sizeof(id)));
+}
+
+static bool id_eq(const struct map_node *node, const void *key)
+{
+    return CONTAINER_OF_CONST(node, struct held, node)->id == *(const int64_t *)key;
+}
+
+static struct held *find(const struct mirror_leases *leases, int64_t id)
+{
+    struct map_node *node = map_find(&leases->ids, id_hash(id), id_eq, &id);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct held, node);
+}
+
+static void drop(struct mirror_leases *leases, struct held *held)
+{
+    client_keep_free(&held->keep);
+    map_remove(&leases->ids, &held->node);
+    list_del(&held->link);
+    mem_free(held);
+}
+
+/* ---- what the source still has --------------------------------------------------------------- */
+
+static void listed(void *ctx, const struct client_result *result, void *reply)
+{
+    struct mirror_leases *leases = ctx;
+    const Etcdserverpb__LeaseLeasesResponse *list = reply;
+    leases->rpc = NULL;
+    timer_start(leases->mirror->ctl->loop, &leases->poll,
+                env_now_mono(leases->mirror->ctl->env) + POLL_NS);
+    if (result->status != GRPC_OK) {
+        return;
+    }
+    for (size_t i = 0; i < list->n_leases; i++) {
+        struct held *held = find(leases, list->leases[i]->id);
+        if (held != NULL) {
+            held->is_listed = true;
+        }
+    }
+    for (struct list *node = leases->all.next; node != &leases->all;) {
+        struct held *held = CONTAINER_OF(node, struct held, link);
+        node = node->next;
+        if (!held->is_listed) {
+            drop(leases, held);
+        }
+    }
+}
+
+static void poll_source(struct timer *timer)
+{
+    struct mirror_leases *leases = CONTAINER_OF(timer, struct mirror_leases, poll);
+    Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
+    /* Leases that come while the question is under way count as listed. */
+    for (struct list *node = leases->all.next; node != &leases->all; node = node->next) {
+        CONTAINER_OF(node, struct held, link)->is_listed = false;
+    }
+    leases->rpc = client_rpc_start(leases->mirror->source, METHOD_LEASE_LIST, &request, UINT64_MAX,
+                                   listed, leases);
+}
+
+/* ---- holding --------------------------------------------------------------------------------- */
+
+static void kept(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
+{
+    struct held *held = ctx;
+    (void)keep;
+    (void)ttl_s;
+    held->is_lost = held->is_lost || error[0] != 0;
+}
+
+static void hold(struct mirror_leases *leases, int64_t id, int64_t ttl_s)
+{
+    struct held *held = NEW(struct held);
+    held->id = id;
+    held->is_listed = true;
+    list_add_tail(&leases->all, &held->link);
+    map_insert(&leases->ids, &held->node, id_hash(id));
+    held->keep = client_keep_start(leases->keeper, id, ttl_s, kept, held);
+}
+
+/* What the source says of a lease; *out is NULL when it has ended. */
+static int ask(struct mirror_leases *leases, struct arena *arena, int64_t id, bool wants_keys,
+               const Etcdserverpb__LeaseTimeToLiveResponse **out)
+{
+    Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_TIME_TO_LIVE, .request = &request};
+    request.id = id;
+    request.keys = wants_keys;
+    *out = NULL;
+    if (!mirror__call(leases->mirror, leases->mirror->source, arena, &rpc)) {
+        return rpc.status == GRPC_NOT_FOUND ? CTL_OK : mirror__failed(leases->mirror, &rpc);
+    }
+    const Etcdserverpb__LeaseTimeToLiveResponse *reply = rpc.reply;
+    *out = reply->ttl > 0 ? reply : NULL;
+    return CTL_OK;
+}
+
+/* *is_new_out: the destination did not have it. */
+static int grant(struct mirror_leases *leases, struct arena *arena, int64_t id, int64_t ttl_s,
+                 bool *is_new_out)
+{
+    Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_GRANT, .request = &request};
+    request.id = id;
+    request.ttl = ttl_s;
+    *is_new_out = mirror__call(leases->mirror, leases->mirror->target, arena, &rpc);
+    if (!*is_new_out && rpc.status != GRPC_FAILED_PRECONDITION) { /* it exists */
+        return mirror__failed(leases->mirror, &rpc);
+    }
+    hold(leases, id, ttl_s);
+    return CTL_OK;
+}
+
+int mirror_leases_hold(struct mirror_leases *leases, int64_t id, int64_t *id_out)
+{
+    struct held *held = find(leases, id);
+    *id_out = id;
+    if (id == 0 || (held != NULL && !held->is_lost)) {
+        return CTL_OK;
+    }
+    if (held != NULL) {
+        drop(leases, held);
+    }
+    struct arena arena;
+    const Etcdserverpb__LeaseTimeToLiveResponse *lease = NULL;
+    bool is_new = false;
+    arena_init(&arena);
+    int code = ask(leases, &arena, id, false, &lease);
+    if (lease == NULL) {
+        *id_out = 0; /* the deletion of its keys is on its way */
+    } else {
+        code = grant(leases, &arena, id, lease->grantedttl, &is_new);
+    }
+    arena_fini(&arena);
+    return code;
+}
+
+void mirror_leases_forget(struct mirror_leases *leases)
+{
+    while (!list_empty(&leases->all)) {
+        drop(leases, CONTAINER_OF(leases->all.next, struct held, link));
+    }
+}
+
+/* One lease of the source after a time without this mirror. */
+static int take_over(struct mirror_leases *leases, struct arena *arena, int64_t id,
+                     int (*copy)(struct mirror *mirror, struct slice key))
+{
+    const Etcdserverpb__LeaseTimeToLiveResponse *lease = NULL;
+    bool is_new = false;
+    bool is_ours = false;
+    int code = ask(leases, arena, id, true, &lease);
+    for (size_t i = 0; lease != NULL && i < lease->n_keys; i++) {
+        is_ours = is_ours || slice_starts(pb_bytes(lease->keys[i]), leases->mirror->prefix);
+    }
+    if (!is_ours || find(leases, id) != NULL) {
+        return code;
+    }
+    code = grant(leases, arena, id, lease->grantedttl, &is_new);
+    for (size_t i = 0; is_new && i < lease->n_keys && code == CTL_OK; i++) {
+        if (slice_starts(pb_bytes(lease->keys[i]), leases->mirror->prefix)) {
+            code = copy(leases->mirror, pb_bytes(lease->keys[i]));
+        }
+    }
+    return code;
+}
+
+int mirror_leases_take_over(struct mirror_leases *leases,
+                            int (*copy)(struct mirror *mirror, struct slice key))
+{
+    struct arena list_arena;
+    struct arena arena;
+    Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
+    struct ctl_rpc rpc = {.method = METHOD_LEASE_LIST, .request = &request};
+    int code = CTL_OK;
+    arena_init(&list_arena);
+    arena_init(&arena);
+    if (!mirror__call(leases->mirror, leases->mirror->source, &list_arena, &rpc)) {
+        code = mirror__failed(leases->mirror, &rpc);
+    } else {
+        const Etcdserverpb__LeaseLeasesResponse *list = rpc.reply;
+        for (size_t i = 0; i < list->n_leases && code == CTL_OK; i++) {
+            code = take_over(leases, &arena, list->leases[i]->id, copy);
+            arena_reset(&arena);
+        }
+    }
+    arena_fini(&arena);
+    arena_fini(&list_arena);
+    return code;
+}
+
+struct mirror_leases *mirror_leases_new(struct mirror *mirror)
+{
+    struct mirror_leases *leases = NEW(struct mirror_leases);
+    leases->mirror = mirror;
+    leases->keeper = client_keeper_new(mirror->target);
+    map_init(&leases->ids);
+    list_init(&leases->all);
+    timer_init(&leases->poll, poll_source);
+    timer_start(mirror->ctl->loop, &leases->poll, env_now_mono(mirror->ctl->env) + POLL_NS);
+    return leases;
+}
+
+void mirror_leases_free(struct mirror_leases **leases)
+{
+    if (*leases == NULL) {
+        return;
+    }
+    mirror_leases_forget(*leases);
+    client_rpc_forget(&(*leases)->rpc);
+    timer_stop((*leases)->mirror->ctl->loop, &(*leases)->poll);
+    client_keeper_free(&(*leases)->keeper);
+    map_fini(&(*leases)->ids);
+    mem_free(*leases);
+    *leases = NULL;
+}

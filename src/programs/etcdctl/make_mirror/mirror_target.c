@@ -1,0 +1,445 @@
+/* make-mirror's writes. A transaction with a checkpoint is
+ *
+ *   if   mod(checkpoint) = what the last one left
+ *   then the changes; put checkpoint
+ *   else get checkpoint
+ *
+ * and its second answer tells a repeated transaction, whose own checkpoint stands there, from one of
+ * another mirror. */
+#include "programs/etcdctl/make_mirror/mirror_priv.h"
+
+#include "base/digest.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+
+/* Values up to etcd's limit for a request (1.5 MiB) go alone, small ones together. */
+#define TXN_BYTES_MAX ((size_t)512 * 1024)
+#define RETRY_FIRST_NS (250 * NS_PER_MS)
+#define RETRY_MAX_NS (10 * NS_PER_SEC)
+#define LEASE_TRIES 3
+
+static ProtobufCBinaryData binary(struct slice bytes)
+{
+    return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)bytes.data, .len = bytes.len};
+}
+
+static struct slice copied(struct arena *arena, struct slice bytes)
+{
+    return slice_of(arena_dup(arena, bytes.data, bytes.len), bytes.len);
+}
+
+/* ---- calls ----------------------------------------------------------------------------------- */
+
+bool mirror__call(struct mirror *mirror, struct client *client, struct arena *arena,
+                  struct ctl_rpc *rpc)
+{
+    rpc->arena = arena;
+    /* As in etcdctl a call waits as long as it takes: also for a server that is not up yet. */
+    rpc->deadline = UINT64_MAX;
+    return ctl__call(mirror->ctl, client, rpc);
+}
+
+static bool may_pass(uint32_t status)
+{
+    return status == GRPC_UNAVAILABLE || status == GRPC_DEADLINE_EXCEEDED ||
+           status == GRPC_CANCELED || status == GRPC_RESOURCE_EXHAUSTED || status == GRPC_ABORTED;
+}
+
+int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc)
+{
+    if (mirror->checkpoint_key.len > 0 && may_pass(rpc->status)) {
+        LOG_WARN(&mirror->ctl->log, "mirroring is stalled; retrying",
+                 log_str("method", method_path(rpc->method)), log_str("error", rpc->error));
+        return MIRROR_AGAIN;
+    }
+    return ctl__fail(mirror->ctl, CTL_ERROR, "%s", rpc->error);
+}
+
+/* ---- the checkpoint -------------------------------------------------------------------------- */
+
+static void base64_member(struct buf *out, const char *name, struct slice value)
+{
+    buf_printf(out, ",\"%s\":\"", name);
+    base64_encode(value, out);
+    buf_append_byte(out, '"');
+}
+
+static void checkpoint_format(const struct mirror *mirror, struct buf *out)
+{
+    buf_printf(out, "{\"cluster_id\":\"%llx\",\"revision\":%lld",
+               (unsigned long long)mirror->done.cluster_id, (long long)mirror->done.revision);
+    base64_member(out, "prefix", mirror->prefix);
+    base64_member(out, "dest_prefix", mirror->target_prefix);
+    if (mirror->done.after.len > 0) {
+        base64_member(out, "copied_to", mirror->done.after);
+    }
+    buf_append_byte(out, '}');
+}
+
+static bool base64_get(const struct json *json, const char *name, struct arena *arena,
+                       struct slice *out)
+{
+    struct buf bytes = {0};
+    bool is_good =
+        base64_decode(json_string_or(json_get(json, name), SLICE_EMPTY), &bytes) == ERR_OK;
+    *out = copied(arena, buf_slice(&bytes));
+    buf_fini(&bytes);
+    return is_good;
+}
+
+static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct slice text,
+                            struct mirror_checkpoint *done)
+{
+    struct json *json = NULL;
+    struct errbuf why;
+    struct slice prefix;
+    struct slice target_prefix;
+    uint64_t revision = 0;
+    if (json_parse(arena, text, &json, &why) != ERR_OK ||
+        slice_hex_to_u64(json_string_or(json_get(json, "cluster_id"), SLICE_EMPTY),
+                         &done->cluster_id) != ERR_OK ||
+        json_to_u64(json_get(json, "revision"), &revision) != ERR_OK || revision > INT64_MAX ||
+        !base64_get(json, "prefix", arena, &prefix) ||
+        !base64_get(json, "dest_prefix", arena, &target_prefix) ||
+        !base64_get(json, "copied_to", arena, &done->after)) {
+        return ctl__fail(mirror->ctl, CTL_ERROR,
+                         "cannot resume mirroring: the checkpoint key \"%.*s\" on the destination "
+                         "cluster has an invalid value",
+                         (int)mirror->checkpoint_key.len,
+                         (const char *)mirror->checkpoint_key.data);
+    }
+    if (!slice_eq(prefix, mirror->prefix) || !slice_eq(target_prefix, mirror->target_prefix)) {
+        return ctl__fail(
+            mirror->ctl, CTL_ERROR,
+            "the checkpoint key \"%.*s\" belongs to a mirror with other prefixes (source \"%.*s\", "
+            "destination \"%.*s\"): give this mirror a checkpoint key of its own",
+            (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
+            (int)prefix.len, (const char *)prefix.data, (int)target_prefix.len,
+            (const char *)target_prefix.data);
+    }
+    done->revision = (int64_t)revision;
+    return CTL_OK;
+}
+
+int mirror__load(struct mirror *mirror, struct arena *arena, bool *found_out)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = binary(mirror->checkpoint_key);
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &request};
+    mirror->done = (struct mirror_checkpoint){0};
+    mirror->checkpoint_mod = 0;
+    *found_out = false;
+    if (!mirror__call(mirror, mirror->target, arena, &rpc)) {
+        return mirror__failed(mirror, &rpc);
+    }
+    const Etcdserverpb__RangeResponse *reply = rpc.reply;
+    if (reply->n_kvs == 0) {
+        return CTL_OK;
+    }
+    *found_out = true;
+    mirror->checkpoint_mod = reply->kvs[0]->mod_revision;
+    return checkpoint_parse(mirror, arena, pb_bytes(reply->kvs[0]->value), &mirror->done);
+}
+
+/* ---- transactions ---------------------------------------------------------------------------- */
+
+struct slice mirror__map(const struct mirror *mirror, struct arena *arena, struct slice key)
+{
+    struct slice rest = slice_skip(key, mirror->prefix.len);
+    size_t len = mirror->target_prefix.len + rest.len;
+    uint8_t *name = arena_alloc(arena, len + 1);
+    if (mirror->target_prefix.len > 0) {
+        memcpy(name, mirror->target_prefix.data, mirror->target_prefix.len);
+    }
+    if (rest.len > 0) {
+        memcpy(name + mirror->target_prefix.len, rest.data, rest.len);
+    }
+    return slice_of(name, len);
+}
+
+static struct slice op_key(const Etcdserverpb__RequestOp *op)
+{
+    return op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT
+               ? pb_bytes(op->request_put->key)
+               : pb_bytes(op->request_delete_range->key);
+}
+
+static void add_op(struct mirror *mirror, Etcdserverpb__RequestOp op, size_t bytes)
+{
+    if (mirror->op_count == mirror->op_cap) {
+        size_t cap = mirror->op_cap == 0 ? 128 : mirror->op_cap * 2;
+        mirror->ops = mem_realloc(mirror->ops, cap * sizeof(mirror->ops[0]));
+        mirror->op_cap = cap;
+    }
+    Etcdserverpb__RequestOp *kept = ARENA_NEW(&mirror->arena, Etcdserverpb__RequestOp);
+    *kept = op;
+    mirror->ops[mirror->op_count++] = kept;
+    mirror->bytes += bytes;
+}
+
+static void add_put(struct mirror *mirror, struct slice key, struct slice value, int64_t lease)
+{
+    Etcdserverpb__PutRequest *put = ARENA_NEW(&mirror->arena, Etcdserverpb__PutRequest);
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    etcdserverpb__put_request__init(put);
+    put->key = binary(key);
+    put->value = binary(value);
+    put->lease = lease;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+    op.request_put = put;
+    add_op(mirror, op, key.len + value.len);
+}
+
+static void add_delete(struct mirror *mirror, struct slice key)
+{
+    Etcdserverpb__DeleteRangeRequest *del =
+        ARENA_NEW(&mirror->arena, Etcdserverpb__DeleteRangeRequest);
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    etcdserverpb__delete_range_request__init(del);
+    del->key = binary(key);
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    op.request_delete_range = del;
+    add_op(mirror, op, key.len);
+}
+
+void mirror__copied_to(struct mirror *mirror, struct slice key)
+{
+    buf_reset(&mirror->after);
+    buf_append_slice(&mirror->after, key);
+    mirror->done.after = buf_slice(&mirror->after);
+}
+
+void mirror__discard(struct mirror *mirror)
+{
+    mirror->op_count = 0;
+    mirror->bytes = 0;
+    arena_reset(&mirror->arena);
+}
+
+/* The checkpoint is not as we left it: an earlier try of this transaction was done, or another
+ * mirror of the same source was faster. */
+static int was_moved(struct mirror *mirror, struct arena *arena,
+                     const Etcdserverpb__TxnResponse *reply, struct slice ours)
+{
+    const Etcdserverpb__RangeResponse *there =
+        reply->n_responses == 1 ? reply->responses[0]->response_range : NULL;
+    if (there != NULL && there->n_kvs == 1) {
+        struct mirror_checkpoint other;
+        mirror->checkpoint_mod = there->kvs[0]->mod_revision;
+        if (slice_eq(pb_bytes(there->kvs[0]->value), ours)) {
+            return CTL_OK;
+        }
+        int code = checkpoint_parse(mirror, arena, pb_bytes(there->kvs[0]->value), &other);
+        if (code != CTL_OK || other.cluster_id == mirror->done.cluster_id) {
+            return code == CTL_OK ? MIRROR_RELOAD : code;
+        }
+    }
+    return ctl__fail(mirror->ctl, CTL_ERROR,
+                     "mirroring stopped: another client changed the key \"%.*s\", which records "
+                     "the mirror's progress on the destination cluster (it was %s)",
+                     (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
+                     there != NULL && there->n_kvs == 1
+                         ? "overwritten by a mirror of another cluster"
+                         : "deleted");
+}
+
+/* CTL_OK: it is done. *no_lease_out: the destination lacks one of its leases. */
+static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
+{
+    Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__Compare *compares[] = {&compare};
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RequestOp otherwise = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__RequestOp *failure[] = {&otherwise};
+    struct buf checkpoint = {0};
+    size_t count = mirror->op_count;
+    bool has_checkpoint = mirror->checkpoint_key.len > 0;
+    if (has_checkpoint) {
+        checkpoint_format(mirror, &checkpoint);
+        add_put(mirror, mirror->checkpoint_key, buf_slice(&checkpoint), 0);
+        compare.key = binary(mirror->checkpoint_key);
+        compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
+        compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+        compare.mod_revision = mirror->checkpoint_mod;
+        range.key = binary(mirror->checkpoint_key);
+        otherwise.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+        otherwise.request_range = &range;
+        request.compare = compares;
+        request.n_compare = 1;
+        request.failure = failure;
+        request.n_failure = 1;
+    }
+    request.success = mirror->ops;
+    request.n_success = mirror->op_count;
+    struct ctl_rpc rpc = {
+        .method = METHOD_TXN, .request = &request, .is_idempotent = has_checkpoint};
+    bool is_answered = mirror__call(mirror, mirror->target, arena, &rpc);
+    mirror->op_count = count;
+    const Etcdserverpb__TxnResponse *reply = rpc.reply;
+    int code = CTL_OK;
+    *no_lease_out = !is_answered && rpc.status == GRPC_NOT_FOUND;
+    if (!is_answered) {
+        code =
+            *no_lease_out && mirror->leases != NULL ? MIRROR_AGAIN : mirror__failed(mirror, &rpc);
+    } else if (!has_checkpoint || reply->succeeded) {
+        mirror->checkpoint_mod = reply->header == NULL ? 0 : reply->header->revision;
+    } else {
+        code = was_moved(mirror, arena, reply, buf_slice(&checkpoint));
+    }
+    buf_fini(&checkpoint);
+    return code;
+}
+
+/* Grants the leases of the transaction again. */
+static int renew_leases(struct mirror *mirror)
+{
+    mirror_leases_forget(mirror->leases);
+    for (size_t i = 0; i < mirror->op_count; i++) {
+        if (mirror->ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            Etcdserverpb__PutRequest *put = mirror->ops[i]->request_put;
+            int code = mirror_leases_hold(mirror->leases, put->lease, &put->lease);
+            if (code != CTL_OK) {
+                return code;
+            }
+        }
+    }
+    return CTL_OK;
+}
+
+static int write_all(struct mirror *mirror)
+{
+    struct arena arena;
+    int code = CTL_OK;
+    uint64_t pause = RETRY_FIRST_NS;
+    arena_init(&arena);
+    for (unsigned tries = 0;; tries++) {
+        bool no_lease = false;
+        code = send(mirror, &arena, &no_lease);
+        if (code != MIRROR_AGAIN) {
+            break;
+        }
+        if (no_lease) {
+            code = tries < LEASE_TRIES
+                       ? renew_leases(mirror)
+                       : ctl__fail(mirror->ctl, CTL_ERROR,
+                                   "mirroring stopped: leases on the destination cluster keep "
+                                   "expiring or being revoked before their keys are written");
+            if (code != CTL_OK) {
+                break;
+            }
+        } else {
+            ctl__sleep(mirror->ctl, pause);
+            pause = pause * 2 > RETRY_MAX_NS ? RETRY_MAX_NS : pause * 2;
+        }
+        arena_reset(&arena);
+    }
+    arena_fini(&arena);
+    if (code == CTL_OK) {
+        mirror->total += (int64_t)mirror->op_count;
+        mirror__discard(mirror);
+    }
+    return code;
+}
+
+int mirror__flush(struct mirror *mirror)
+{
+    return mirror->op_count == 0 ? CTL_OK : write_all(mirror);
+}
+
+int mirror__note(struct mirror *mirror)
+{
+    ASSERT(mirror->op_count == 0);
+    return mirror->checkpoint_key.len == 0 ? CTL_OK : write_all(mirror);
+}
+
+static bool has_key(const struct mirror *mirror, struct slice key)
+{
+    for (size_t i = 0; i < mirror->op_count; i++) {
+        if (slice_eq(op_key(mirror->ops[i]), key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_full(const struct mirror *mirror)
+{
+    return mirror->op_count >= mirror->ops_max || mirror->bytes >= TXN_BYTES_MAX;
+}
+
+/* Can these changes join the transaction as a whole? */
+static bool fits(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
+{
+    size_t bytes = 0;
+    if (mirror->op_count == 0) {
+        return true;
+    }
+    if (is_full(mirror) || count > mirror->ops_max - mirror->op_count) {
+        return false;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct slice key = mirror__map(mirror, &mirror->arena, pb_bytes(events[i]->kv->key));
+        bytes += key.len + events[i]->kv->value.len;
+        if (mirror->bytes + bytes > TXN_BYTES_MAX || has_key(mirror, key)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int add(struct mirror *mirror, const Mvccpb__Event *event)
+{
+    const Mvccpb__KeyValue *kv = event->kv;
+    bool is_put = event->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+    int64_t lease = 0;
+    struct slice key = mirror__map(mirror, &mirror->arena, pb_bytes(kv->key));
+    if (slice_eq(key, mirror->checkpoint_key)) {
+        return CTL_OK; /* a chain of mirrors: each has its own */
+    }
+    if (is_full(mirror) ||
+        (mirror->op_count > 0 && mirror->bytes + kv->value.len > TXN_BYTES_MAX)) {
+        int code = mirror__flush(mirror);
+        if (code != CTL_OK) {
+            return code;
+        }
+        key = mirror__map(mirror, &mirror->arena, pb_bytes(kv->key));
+    }
+    if (is_put && mirror->leases != NULL && kv->lease != 0) {
+        int code = mirror_leases_hold(mirror->leases, kv->lease, &lease);
+        if (code != CTL_OK) {
+            return code;
+        }
+    }
+    if (is_put) {
+        add_put(mirror, key, copied(&mirror->arena, pb_bytes(kv->value)), lease);
+    } else {
+        add_delete(mirror, key);
+    }
+    return CTL_OK;
+}
+
+int mirror__add(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
+{
+    int code = fits(mirror, events, count) ? CTL_OK : mirror__flush(mirror);
+    for (size_t i = 0; i < count && code == CTL_OK; i++) {
+        code = add(mirror, events[i]);
+    }
+    return code;
+}
+
+int mirror__delete(struct mirror *mirror, struct slice key)
+{
+    int code = is_full(mirror) ? mirror__flush(mirror) : CTL_OK;
+    if (code == CTL_OK) {
+        add_delete(mirror, copied(&mirror->arena, key));
+    }
+    return code;
+}
+
+void mirror__target_fini(struct mirror *mirror)
+{
+    mem_free(mirror->ops);
+    buf_fini(&mirror->after);
+    arena_fini(&mirror->arena);
+}

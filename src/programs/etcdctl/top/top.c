@@ -1,0 +1,583 @@
+/* top: how the members of a cluster are doing, and which clients ask and which keys change most.
+ *
+ * A watch counts the changes between two rounds of questions to the members. */
+#include "base/replica_id.h"
+#include "cli/humanize.h"
+#include "client/client_rpc.h"
+#include "client/watcher.h"
+#include "codec/proto/pb.h"
+#include "programs/common/members.h"
+#include "programs/common/output/live.h"
+#include "programs/common/output/readable.h"
+#include "programs/common/output/width.h"
+#include "programs/common/prefixes.h"
+#include "programs/etcdctl/top/clients.h"
+
+#include "programs/etcdctl/commands.h"
+
+static const struct pflag_spec top_flags[] = {
+    {"depth", 0, PFLAG_INT64, "1",
+     "group keys by this many path levels (separated by /) below the given prefix", NULL},
+    {"interval", 0, PFLAG_INTERVAL, "1s", "time between updates; slow members can lengthen it",
+     NULL},
+    {"limit", 0, PFLAG_INT64, "20", "maximum number of prefixes and clients to show, busiest first",
+     NULL},
+    {"once", 0, PFLAG_BOOL, "false",
+     "print statistics for one --interval and exit, instead of refreshing the display", NULL},
+    {"sort", 0, PFLAG_STRING, "changes", "sort prefixes by changes, bytes or name", NULL},
+};
+
+static const char top_long[] =
+    "Polls the status of every member, and counts key changes during each interval.\n"
+    "LAG is the number of Raft log entries that the leader has applied and the member has not.\n"
+    "A member that does not respond is down if other members confirm that, and else unreachable.\n"
+    "Members that run etcd.c also report their request latency and their busiest clients.\n"
+    "On a terminal, the display refreshes after each interval until you press q or Ctrl-C.";
+
+#define INTERVAL_MIN_NS (100 * NS_PER_MS)
+#define LIMIT_MAX PREFIXES_MAX
+#define NAME_COLUMNS 20 /* at most */
+#define VERSION_COLUMNS 20
+#define ERROR_COLUMNS 160
+#define PREFIX_COLUMNS 80
+
+/* By enum prefixes_order, up to NULL. Their first letters are keys of the live view. */
+static const char *const orders[] = {"changes", "bytes", "name", NULL};
+
+struct top {
+    struct ctl *ctl;
+    struct live live;
+    struct slice prefix; /* whose changes are counted */
+    struct slice prefix_end;
+    size_t depth;
+    size_t limit; /* rows of prefixes */
+    uint64_t interval_ns;
+    enum prefixes_order order;
+    struct members members;
+    struct prefixes prefixes;
+    struct timer timer;
+    bool is_time;
+    struct client_watcher *watcher;
+    struct client_watch *watch;
+    bool has_watch;     /* the server has it */
+    bool is_answered;   /* the server has taken or refused it */
+    double seconds;     /* for which changes were counted */
+    struct buf refused; /* why no changes are counted */
+};
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void on_changes(struct client_watch *watch, const struct client_watch_update *update,
+                       void *ctx)
+{
+    struct top *top = ctx;
+    UNUSED(watch);
+    top->is_answered = true;
+    if (update->is_end) {
+        buf_reset(&top->refused);
+        buf_append_str(&top->refused, update->error);
+        return;
+    }
+    top->has_watch = true;
+    for (size_t i = 0; i < update->response->n_events; i++) {
+        const Mvccpb__KeyValue *kv = update->response->events[i]->kv;
+        prefixes_add(&top->prefixes, prefixes_part(pb_bytes(kv->key), top->prefix.len, top->depth),
+                     kv->key.len + kv->value.len);
+    }
+}
+
+static void watch_start(struct top *top)
+{
+    struct client_watch_options options = {
+        .key = top->prefix.len == 0 ? SLICE("\0") : top->prefix,
+        .range_end = top->prefix_end,
+        .fragment = true,
+        .created_notify = true,
+    };
+    top->has_watch = false;
+    buf_reset(&top->refused);
+    top->watch = client_watch_start(top->watcher, &options, on_changes, top);
+}
+
+/* Why no changes are counted; empty: they are. */
+static struct slice watch_problem(const struct top *top)
+{
+    return top->refused.len > 0 ? buf_slice(&top->refused)
+           : !top->has_watch    ? SLICE("no server has accepted the watch yet")
+                                : SLICE_EMPTY;
+}
+
+/* ---- output ---------------------------------------------------------------------------------- */
+
+static const char *role_of(const struct top *top, const struct member *member)
+{
+    const struct health *cluster = &top->members.result->health;
+    switch (member->health->state) {
+    case HEALTH_MEMBER_NO_LEADER:
+        return "no leader";
+    case HEALTH_MEMBER_DOWN:
+        return "down";
+    case HEALTH_MEMBER_UNREACHABLE:
+        return "unreachable";
+    case HEALTH_MEMBER_NOT_STARTED:
+        return "not started";
+    case HEALTH_MEMBER_OK:
+        break;
+    }
+    if (member->health->member->islearner) {
+        return replica_id_matches(member->id) ? "replica" : "learner";
+    }
+    return cluster->leader == 0 ? "voter" : cluster->leader == member->id ? "leader" : "follower";
+}
+
+/* Appends the member's alarms, or the reason why there is no status. */
+static void errors_of(const struct top *top, const struct member *member, struct buf *out)
+{
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    if (member->health->state == HEALTH_MEMBER_UNREACHABLE) {
+        bool leads = member->id != 0 && member->id == top->members.result->health.leader;
+        buf_printf(out, "%snot reachable from here: ", leads ? "the leader, " : "");
+    }
+    buf_append_str(out, member->health->error);
+    for (size_t i = 0; status != NULL && i < status->n_errors; i++) {
+        buf_printf(out, "%s%s", i == 0 ? "" : ", ", status->errors[i]);
+    }
+}
+
+/* Text on one line, filled up with blanks. */
+static void show_cell(struct slice text, size_t columns, struct buf *out)
+{
+    struct buf cell = {0};
+    readable_line(text, columns, &cell);
+    buf_append_slice(out, buf_slice(&cell));
+    for (size_t width = width_of(buf_slice(&cell)); width < columns; width++) {
+        buf_append_byte(out, ' ');
+    }
+    buf_fini(&cell);
+}
+
+static void show_size(int64_t size, struct buf *out)
+{
+    struct buf text = {0};
+    humanize_bytes(size < 0 ? 0 : (uint64_t)size, &text);
+    buf_printf(out, "  %6s", buf_cstr(&text));
+    buf_fini(&text);
+}
+
+static void show_status(const struct member *leader, const struct member *member, struct buf *out)
+{
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    if (status == NULL) {
+        buf_printf(out, "  %6s  %9s  %6s  %6s  %6s  %s", "-", "-", "-", "-", "-", "-");
+        return;
+    }
+    if (leader == NULL) {
+        buf_printf(out, "  %6s", "-");
+    } else {
+        buf_printf(out, "  %6llu", (unsigned long long)members_lag(leader, member));
+    }
+    if (member->applied_per_sec < 0) {
+        buf_printf(out, "  %9s", "-");
+    } else {
+        buf_printf(out, "  %9.1f", member->applied_per_sec);
+    }
+    double took_ms = (double)member->health->probe->took_ns / (double)NS_PER_MS;
+    buf_printf(out, "  %4.*fms", took_ms < 10 ? 1 : 0, took_ms);
+    show_size(status->dbsize, out);
+    show_size(status->dbsizeinuse, out);
+    buf_append_str(out, "  ");
+    readable_line(slice_str(status->version), VERSION_COLUMNS, out);
+}
+
+static size_t name_columns(const struct members *members)
+{
+    size_t columns = sizeof("MEMBER") - 1;
+    for (size_t i = 0; i < members->count; i++) {
+        size_t width = width_of(slice_str(members->list[i].name));
+        columns = width > columns ? width : columns;
+    }
+    return columns < NAME_COLUMNS ? columns : NAME_COLUMNS;
+}
+
+static void show_members(const struct top *top, struct buf *out)
+{
+    const struct member *leader = members_leader(&top->members);
+    size_t columns = name_columns(&top->members);
+    show_cell(SLICE("MEMBER"), columns, out);
+    buf_printf(out, "  %-16s  %-11s  %6s  %9s  %6s  %6s  %6s  %s\n", "ID", "ROLE", "LAG",
+               "APPLIED/S", "RTT", "SIZE", "IN USE", "VERSION");
+    for (size_t i = 0; i < top->members.count; i++) {
+        const struct member *member = &top->members.list[i];
+        show_cell(slice_str(member->name), columns, out);
+        buf_printf(out, "  %-16llx  %-11s", (unsigned long long)member->id, role_of(top, member));
+        show_status(leader, member, out);
+        buf_append_byte(out, '\n');
+        struct buf errors = {0};
+        errors_of(top, member, &errors);
+        if (errors.len > 0) {
+            buf_append_str(out, "  ");
+            readable_line(buf_slice(&errors), ERROR_COLUMNS, out);
+            buf_append_byte(out, '\n');
+        }
+        buf_fini(&errors);
+    }
+}
+
+static void show_cluster(const struct top *top, struct buf *out)
+{
+    const struct health *health = &top->members.result->health;
+    buf_printf(out, "\ncluster: %s%s%s%s\n",
+               health->state == HEALTH_NO_LEADER ? "no leader" : health_state_name(health->state),
+               health->is_quorum_lost ? "; a majority cannot be formed until members restart" : "",
+               health->note[0] == 0 ? "" : "; ", health->note);
+    if (health->tolerance != NULL) {
+        members_print_tolerance(health->tolerance, out);
+    }
+}
+
+static void show_changes(const struct top *top, uint64_t changes, uint64_t bytes, struct slice name,
+                         struct buf *out)
+{
+    struct buf size = {0};
+    double seconds = top->seconds > 0 ? top->seconds : 1;
+    humanize_bytes((uint64_t)((double)bytes / seconds), &size);
+    buf_printf(out, "%9.1f  %7s  ", (double)changes / seconds, buf_cstr(&size));
+    buf_fini(&size);
+    readable_line(name, PREFIX_COLUMNS, out);
+    buf_append_byte(out, '\n');
+}
+
+static void show_prefixes(const struct top *top, struct buf *out)
+{
+    const struct prefixes *prefixes = &top->prefixes;
+    uint64_t others = prefixes->total;
+    uint64_t other_bytes = prefixes->total_bytes;
+    if (watch_problem(top).len > 0) {
+        buf_append_str(out, "\nChanges are not counted: ");
+        readable_line(watch_problem(top), PREFIX_COLUMNS, out);
+        buf_append_byte(out, '\n');
+        return;
+    }
+    buf_append_str(out, "\nCHANGES/S  BYTES/S  PREFIX\n");
+    for (size_t i = 0; i < prefixes->count && i < top->limit; i++) {
+        const struct prefix_changes *row = &prefixes->rows[i];
+        others -= row->changes;
+        other_bytes -= row->bytes;
+        show_changes(top, row->changes, row->bytes, buf_slice(&row->prefix), out);
+    }
+    if (others > 0) {
+        show_changes(top, others, other_bytes, SLICE("(others)"), out);
+    }
+    show_changes(top, prefixes->total, prefixes->total_bytes, SLICE("(total)"), out);
+}
+
+static void json_text(const char *name, struct slice text, struct buf *out)
+{
+    buf_append_byte(out, ',');
+    readable_member(name, text, out);
+}
+
+static void json_member(const struct top *top, const struct member *member, struct buf *out)
+{
+    const struct member *leader = members_leader(&top->members);
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    struct buf errors = {0};
+    buf_append_byte(out, '{');
+    readable_member("name", slice_str(member->name), out);
+    buf_printf(out, ",\"id\":\"%llx\",\"role\":\"%s\"", (unsigned long long)member->id,
+               role_of(top, member));
+    buf_printf(out, ",\"state\":\"%s\"", health_member_state_name(member->health->state));
+    if (status != NULL) {
+        if (leader != NULL) {
+            buf_printf(out, ",\"lag\":%llu", (unsigned long long)members_lag(leader, member));
+        }
+        if (member->applied_per_sec >= 0) {
+            buf_printf(out, ",\"applied_per_second\":%.1f", member->applied_per_sec);
+        }
+        buf_printf(out, ",\"answer_seconds\":%.6f",
+                   (double)member->health->probe->took_ns / (double)NS_PER_SEC);
+        buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)status->dbsize,
+                   (long long)status->dbsizeinuse);
+        json_text("version", slice_str(status->version), out);
+        clients_json_answers(member, out);
+    }
+    errors_of(top, member, &errors);
+    if (errors.len > 0) {
+        json_text("errors", buf_slice(&errors), out);
+    }
+    buf_fini(&errors);
+    buf_append_byte(out, '}');
+}
+
+static void show_json(const struct top *top, struct buf *out)
+{
+    const struct prefixes *prefixes = &top->prefixes;
+    const struct health *health = &top->members.result->health;
+    buf_append_str(out, "{\"members\":[");
+    for (size_t i = 0; i < top->members.count; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        json_member(top, &top->members.list[i], out);
+    }
+    buf_printf(out, "],\"state\":\"%s\",\"quorum_lost\":%s", health_state_name(health->state),
+               health->is_quorum_lost ? "true" : "false");
+    if (health->note[0] != 0) {
+        json_text("members_note", slice_str(health->note), out);
+    }
+    const Etcdcpb__FailureTolerance *tolerance = health->tolerance;
+    if (tolerance != NULL) {
+        buf_printf(out, ",\"failure_tolerance\":%u,\"failure_tolerance_max\":%u",
+                   tolerance->failures, tolerance->failures_max);
+        json_text("failure_tolerance_reason", slice_str(tolerance->reason), out);
+    }
+    clients_json(&top->members, top->limit, out);
+    if (watch_problem(top).len > 0) {
+        json_text("changes_error", watch_problem(top), out);
+    } else {
+        buf_printf(out, ",\"seconds\":%.3f,\"changes\":%llu,\"prefixes\":[", top->seconds,
+                   (unsigned long long)prefixes->total);
+        for (size_t i = 0; i < prefixes->count && i < top->limit; i++) {
+            buf_append_str(out, i == 0 ? "{" : ",{");
+            readable_member("prefix", buf_slice(&prefixes->rows[i].prefix), out);
+            buf_printf(out, ",\"changes\":%llu,\"bytes\":%llu}",
+                       (unsigned long long)prefixes->rows[i].changes,
+                       (unsigned long long)prefixes->rows[i].bytes);
+        }
+        buf_append_byte(out, ']');
+    }
+    buf_append_str(out, "}\n");
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+static void on_time(struct timer *timer)
+{
+    CONTAINER_OF(timer, struct top, timer)->is_time = true;
+}
+
+/* Turns the loop until then, or until `is_enough` is set, or somebody ends the view. */
+static void wait_until(struct top *top, mono_ns then, const bool *is_enough)
+{
+    top->is_time = false;
+    timer_init(&top->timer, on_time);
+    timer_start(top->ctl->loop, &top->timer, then);
+    while (!top->is_time && !top->live.is_over && !*is_enough) {
+        live_turn(&top->live);
+    }
+    timer_stop(top->ctl->loop, &top->timer);
+}
+
+static void ask_members(struct top *top, uint64_t timeout_ns)
+{
+    members_ask(&top->members, timeout_ns);
+    while (!members_are_asked(&top->members) && !top->live.is_over) {
+        live_turn(&top->live);
+    }
+}
+
+/* Takes the order that was typed, if one was. */
+static void read_key(struct top *top)
+{
+    for (size_t i = 0; i < ARRAY_LEN(orders) - 1; i++) {
+        if (top->live.key == orders[i][0]) {
+            top->order = (enum prefixes_order)i;
+        }
+    }
+    top->live.key = 0;
+}
+
+/* Counts changes for an interval, and then asks the members. */
+static void look(struct top *top, uint64_t timeout_ns)
+{
+    static const bool never = false;
+    mono_ns since = env_now_mono(top->ctl->env);
+    prefixes_reset(&top->prefixes);
+    wait_until(top, since + top->interval_ns, &never);
+    ask_members(top, timeout_ns);
+    top->seconds = (double)(env_now_mono(top->ctl->env) - since) / (double)NS_PER_SEC;
+    read_key(top);
+    prefixes_sort(&top->prefixes, top->order);
+}
+
+/* Surveys the cluster until a member responds or --command-timeout has passed. */
+static int find_members(struct top *top, uint64_t timeout_ns)
+{
+    mono_ns deadline = ctl__deadline(top->ctl);
+    for (;;) {
+        members_ask(&top->members, timeout_ns);
+        while (!members_are_asked(&top->members)) {
+            loop_turn(top->ctl->loop, true);
+        }
+        const struct survey_result *result = top->members.result;
+        if (result->health.state != HEALTH_UNKNOWN) {
+            return CTL_OK;
+        }
+        bool may_recover =
+            result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED;
+        timeout_ns = top->ctl->command_timeout_ns;
+        if (!may_recover || env_now_mono(top->ctl->env) >= deadline) {
+            return ctl__fail_text(top->ctl, CTL_ERROR, slice_str(result->error));
+        }
+        ctl__sleep(top->ctl, INTERVAL_MIN_NS);
+    }
+}
+
+static void show_once(struct top *top)
+{
+    uint64_t timeout_ns = top->ctl->command_timeout_ns;
+    /* Without a leader, no server accepts the watch. */
+    top->is_answered = top->is_answered || top->members.result->health.state == HEALTH_NO_LEADER;
+    wait_until(top, ctl__deadline(top->ctl), &top->is_answered);
+    look(top, timeout_ns);
+    if (top->ctl->printer.format == PRINT_JSON) {
+        show_json(top, &top->ctl->out);
+    } else {
+        show_members(top, &top->ctl->out);
+        clients_show_answers(&top->members, &top->ctl->out);
+        show_cluster(top, &top->ctl->out);
+        clients_show(&top->members, top->limit, &top->ctl->out);
+        show_prefixes(top, &top->ctl->out);
+    }
+}
+
+/* Lines of the prefixes that are none: an empty one, the title, others, total. */
+#define OTHER_ROWS 4
+/* The same of the clients: an empty one, the title. */
+#define CLIENT_OTHER_ROWS 2
+/* The cluster takes an empty line, its state and its failure tolerance. */
+#define CLUSTER_ROWS 3
+
+/* Rows that the window has left below `text`, and `others` that have to fit, too. */
+static size_t room_below(const struct top *top, const struct buf *text, size_t others)
+{
+    size_t rows = live_rows(&top->live);
+    size_t taken = others;
+    for (size_t i = 0; i < text->len; i++) {
+        taken += text->data[i] == '\n';
+    }
+    return rows > taken ? rows - taken : 0;
+}
+
+static void draw(struct top *top)
+{
+    struct buf text = {0};
+    size_t limit = top->limit;
+    show_members(top, &text);
+    clients_show_answers(&top->members, &text);
+    if (room_below(top, &text, OTHER_ROWS + CLUSTER_ROWS) > 0) {
+        show_cluster(top, &text);
+    }
+    /* Clients and prefixes share what is left. */
+    size_t room = room_below(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
+    if (room > 0) {
+        clients_show(&top->members, room < limit ? room : limit, &text);
+    }
+    room = room_below(top, &text, OTHER_ROWS);
+    top->limit = room < limit ? room : limit;
+    show_prefixes(top, &text);
+    top->limit = limit;
+    live_draw(&top->live, buf_slice(&text));
+    buf_fini(&text);
+}
+
+/* A member that does not answer holds up the view for no longer than this, or an interval. */
+#define LIVE_TIMEOUT_NS NS_PER_SEC
+
+static void show_live(struct top *top)
+{
+    uint64_t timeout_ns = top->interval_ns > LIVE_TIMEOUT_NS ? top->interval_ns : LIVE_TIMEOUT_NS;
+    draw(top);
+    while (!top->live.is_over) {
+        look(top, timeout_ns);
+        draw(top);
+        if (top->refused.len > 0) { /* compacted while the servers were away, say */
+            client_watch_free(&top->watch);
+            watch_start(top);
+        }
+    }
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static int read_flags(struct top *top, const struct command_call *call)
+{
+    int64_t depth = pflag_i64(call->flags, "depth");
+    int64_t limit = pflag_i64(call->flags, "limit");
+    int64_t interval = pflag_i64(call->flags, "interval");
+    if (pflag_narg(call->flags) > 1 || depth < 1 || limit < 1 || limit > LIMIT_MAX ||
+        interval < (int64_t)INTERVAL_MIN_NS) {
+        return ctl__fail(top->ctl, CTL_BAD_ARGS,
+                         "top takes at most one prefix, a --depth of at least 1, a --limit from 1 "
+                         "to %d, and an --interval of at least 100ms",
+                         LIMIT_MAX);
+    }
+    top->depth = (size_t)depth;
+    top->limit = (size_t)limit;
+    top->interval_ns = (uint64_t)interval;
+    const char *order = pflag_str(call->flags, "sort");
+    while (orders[top->order] != NULL && strcmp(orders[top->order], order) != 0) {
+        top->order++;
+    }
+    if (orders[top->order] == NULL) {
+        return ctl__fail(top->ctl, CTL_BAD_ARGS, "--sort must be changes, bytes or name");
+    }
+    if (pflag_narg(call->flags) > 0) {
+        top->prefix = slice_str(pflag_arg(call->flags, 0));
+    }
+    top->prefix_end = client_prefix_end(&top->ctl->arena, top->prefix);
+    return CTL_OK;
+}
+
+static int top_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct top top = {.ctl = ctl, .live = {.ctl = ctl}};
+    int code = read_flags(&top, call);
+    code = code == CTL_OK ? ctl__setup(ctl, call) : code;
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (ctl->printer.format != PRINT_JSON && ctl->printer.format != PRINT_SIMPLE) {
+        return ctl__shown(ctl, ERR_UNSUPPORTED);
+    }
+    bool is_once = pflag_bool(call->flags, "once") || ctl->printer.format == PRINT_JSON;
+    prefixes_init(&top.prefixes, env_random_u64(ctl->env));
+    code = members_open(&top.members, ctl, (uint32_t)top.limit);
+    if (code == CTL_OK) {
+        /* The watch starts first, on a given endpoint: an advertised URL may lead to another cluster. */
+        top.watcher = client_watcher_new(members_client(&top.members), true);
+        watch_start(&top);
+        const struct terminal *terminal = ctl->terminal;
+        bool is_watched =
+            !is_once && terminal->take_keys != NULL && terminal->rows(terminal->ctx) > 0;
+        code = find_members(&top, is_watched ? LIVE_TIMEOUT_NS : ctl->command_timeout_ns);
+    }
+    if (code == CTL_OK) {
+        if (!is_once && live_open(&top.live, ctl)) {
+            show_live(&top);
+            live_close(&top.live);
+        } else {
+            show_once(&top);
+        }
+    }
+    client_watch_free(&top.watch);
+    client_watcher_free(&top.watcher);
+    members_close(&top.members);
+    prefixes_fini(&top.prefixes);
+    buf_fini(&top.refused);
+    return code;
+}
+
+const struct command ctl__top_command = {
+    .name = "top",
+    .group = GROUP_OBSERVE,
+    .is_extra = true,
+    .use = "top [options] [prefix]",
+    .summary = "Shows member activity and the most frequently changed prefixes",
+    .example = "etcdctl top\n"
+               "etcdctl top --once\n"
+               "etcdctl top --interval=10s --depth=2\n"
+               "etcdctl top /registry -w json",
+    .long_text = top_long,
+    FLAGS(top_flags),
+    .run = top_run,
+};

@@ -1,0 +1,347 @@
+/* The command `etcdctl user`. */
+#include "programs/etcdctl/commands.h"
+
+#include "codec/json/json.h"
+#include "programs/common/output/print_priv.h"
+#include "programs/etcdctl/auth_shared.h"
+
+#include "auth.pb-c.h"
+
+static const struct pflag_spec user_add_flags[] = {
+    {"interactive", 0, PFLAG_BOOL, "true",
+     "prompt for the password; if false, read it from standard input", NULL},
+    {"new-user-password", 0, PFLAG_STRING, "", "the password of the new user", NULL},
+    {"no-password", 0, PFLAG_BOOL, "false",
+     "create a user without a password, who authenticates by client certificate", NULL},
+};
+
+static const struct pflag_spec user_get_flags[] = {
+    {"detail", 0, PFLAG_BOOL, "false", "also print the permissions of the roles", NULL},
+};
+
+static const struct pflag_spec user_passwd_flags[] = {
+    {"interactive", 0, PFLAG_BOOL, "true",
+     "prompt for the password; if false, read it from standard input", NULL},
+};
+
+static void users_simple(const void *reply, struct buf *out)
+{
+    const Etcdserverpb__AuthUserListResponse *list = reply;
+    auth__print_names(list->users, list->n_users, out);
+}
+
+static int user_list_run(const struct command_call *call)
+{
+    static const struct auth_query query = {
+        .method = METHOD_USER_LIST,
+        .no_args = "user list command requires no arguments",
+        .simple = users_simple,
+        .title = "User",
+    };
+    return auth__query(call, &query);
+}
+
+#define PASSWORD_LINE_MAX 4096
+
+static int ask_once(struct ctl *ctl, const char *prompt, char **out)
+{
+    struct buf password = {0};
+    struct errbuf why = {{0}};
+    buf_append_str(&ctl->out, prompt);
+    ctl__flush(ctl);
+    enum err err = ctl->terminal->read_password == NULL
+                       ? errf(&why, ERR_IO,
+                              "cannot prompt for the password without a terminal: use "
+                              "--interactive=false to read it from standard input")
+                       : ctl->terminal->read_password(ctl->terminal->ctx, &password, &why);
+    buf_append_byte(&ctl->out, '\n');
+    *out = arena_strndup(&ctl->arena, buf_cstr(&password), password.len);
+    buf_fini(&password);
+    return err == ERR_OK ? CTL_OK
+                         : ctl__fail(ctl, CTL_BAD_ARGS, "failed to ask password: %s.", why.text);
+}
+
+/* Reads the first line of standard input; blanks belong to the password, unlike in etcdctl, which ends it
+ * at the first one. Compatibility: an empty input is an empty password. */
+static int password_line(struct ctl *ctl, char **out)
+{
+    struct buf line = {0};
+    enum err err = ctl__read_line(ctl, PASSWORD_LINE_MAX, &line);
+    if (err == ERR_EOF) {
+        buf_append_slice(&line, buf_slice(&ctl->in)); /* a last line without a newline */
+    }
+    const char *text = buf_cstr(&line);
+    *out = arena_strndup(&ctl->arena, text, strcspn(text, "\r\n"));
+    buf_fini(&line);
+    return err == ERR_TOO_LARGE ? ctl__fail(ctl, CTL_BAD_ARGS, "the password is too long") : CTL_OK;
+}
+
+/* Asked for twice, or with --interactive=false read from standard input. */
+static int new_password(const struct command_call *call, const char *user, char **out)
+{
+    struct ctl *ctl = ctl_of(call);
+    char *again = NULL;
+    if (!pflag_bool(call->flags, "interactive")) {
+        return password_line(ctl, out);
+    }
+    int code = ask_once(ctl, arena_printf(&ctl->arena, "Password of %s: ", user), out);
+    if (code == CTL_OK && (*out)[0] == 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "empty password");
+    }
+    if (code == CTL_OK) {
+        code = ask_once(
+            ctl, arena_printf(&ctl->arena, "Type password of %s again for confirmation: ", user),
+            &again);
+    }
+    if (code == CTL_OK && again[0] == 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "the password was not entered a second time; to read it once from "
+                         "standard input, use --interactive=false");
+    }
+    return code == CTL_OK && strcmp(*out, again) != 0
+               ? ctl__fail(ctl, CTL_BAD_ARGS, "given passwords are different")
+               : code;
+}
+
+static int user_add_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    Etcdserverpb__AuthUserAddRequest request;
+    Authpb__UserAddOptions options;
+    const char *given = pflag_str(call->flags, "new-user-password");
+    int code = CTL_OK;
+    etcdserverpb__auth_user_add_request__init(&request);
+    authpb__user_add_options__init(&options);
+    if (!auth__has_args(call, 1, "user add command requires user name as its argument", &code)) {
+        return code;
+    }
+    request.name = auth__argument(call, 0);
+    request.options = &options;
+    options.no_password = pflag_bool(call->flags, "no-password");
+    char *colon = strchr(request.name, ':');
+    if (options.no_password) {
+        colon = NULL;
+    } else if (given[0] != 0) {
+        request.password = arena_strndup(&ctl->arena, given, strlen(given));
+    } else if (colon == NULL) {
+        code = new_password(call, request.name, &request.password);
+    } else {
+        *colon = 0;
+        request.password = colon + 1;
+        code = request.name[0] == 0 ? ctl__fail(ctl, CTL_BAD_ARGS, "empty user name is not allowed")
+                                    : CTL_OK;
+    }
+    return code != CTL_OK
+               ? code
+               : AUTH_CHANGE(call, METHOD_USER_ADD, &request, "User %s created", request.name);
+}
+
+static int user_delete_run(const struct command_call *call)
+{
+    Etcdserverpb__AuthUserDeleteRequest request;
+    int code = CTL_OK;
+    etcdserverpb__auth_user_delete_request__init(&request);
+    if (!auth__has_args(call, 1, "user delete command requires user name as its argument", &code)) {
+        return code;
+    }
+    request.name = auth__argument(call, 0);
+    return AUTH_CHANGE(call, METHOD_USER_DELETE, &request, "User %s deleted", request.name);
+}
+
+static int user_passwd_run(const struct command_call *call)
+{
+    Etcdserverpb__AuthUserChangePasswordRequest request;
+    int code = CTL_OK;
+    etcdserverpb__auth_user_change_password_request__init(&request);
+    if (!auth__has_args(call, 1, "user passwd command requires user name as its argument", &code)) {
+        return code;
+    }
+    request.name = auth__argument(call, 0);
+    code = new_password(call, request.name, &request.password);
+    return code != CTL_OK ? code
+                          : AUTH_CHANGE(call, METHOD_USER_PASSWORD, &request, "Password updated");
+}
+
+static int user_grant_run(const struct command_call *call)
+{
+    Etcdserverpb__AuthUserGrantRoleRequest request;
+    int code = CTL_OK;
+    etcdserverpb__auth_user_grant_role_request__init(&request);
+    if (!auth__has_args(call, 2,
+                        "user grant command requires user name and role name as its argument",
+                        &code)) {
+        return code;
+    }
+    request.user = auth__argument(call, 0);
+    request.role = auth__argument(call, 1);
+    return AUTH_CHANGE(call, METHOD_USER_GRANT, &request, "Role %s is granted to user %s",
+                       request.role, request.user);
+}
+
+static int user_revoke_run(const struct command_call *call)
+{
+    Etcdserverpb__AuthUserRevokeRoleRequest request;
+    int code = CTL_OK;
+    etcdserverpb__auth_user_revoke_role_request__init(&request);
+    if (!auth__has_args(
+            call, 2, "user revoke-role requires user name and role name as its argument", &code)) {
+        return code;
+    }
+    request.name = auth__argument(call, 0);
+    request.role = auth__argument(call, 1);
+    return AUTH_CHANGE(call, METHOD_USER_REVOKE, &request, "Role %s is revoked from user %s",
+                       request.role, request.name);
+}
+
+/* Fetches the permissions of each role of a user. CTL_OK, or the code of a printed error. */
+static int get_roles(struct ctl *ctl, const Etcdserverpb__AuthUserGetResponse *user,
+                     const Etcdserverpb__AuthRoleGetResponse ***out)
+{
+    const Etcdserverpb__AuthRoleGetResponse **roles =
+        arena_alloc(&ctl->arena, (user->n_roles + 1) * sizeof(*roles));
+    for (size_t i = 0; i < user->n_roles; i++) {
+        struct ctl_rpc rpc;
+        int code = auth__get_role(ctl, user->roles[i], &rpc);
+        if (code != CTL_OK) {
+            return code;
+        }
+        roles[i] = rpc.reply;
+    }
+    *out = roles;
+    return CTL_OK;
+}
+
+/* The answer of `user get` with one field more:
+ * "permissions":[{"role":"r","perm":[{"permType":1,"key":"...","range_end":"..."}]}] */
+static void json_of_user(struct printer *p, const Etcdserverpb__AuthUserGetResponse *user,
+                         const Etcdserverpb__AuthRoleGetResponse *const *roles)
+{
+    print__json(p, user);
+    p->out->len--; /* its closing bracket */
+    bool is_empty = p->out->data[p->out->len - 1] == '{';
+    buf_append_str(p->out, is_empty ? "\"permissions\":[" : ",\"permissions\":[");
+    for (size_t i = 0; i < user->n_roles; i++) {
+        buf_append_str(p->out, i == 0 ? "{\"role\":" : ",{\"role\":");
+        json_append_string(p->out, slice_str(user->roles[i]));
+        buf_append_str(p->out, ",\"perm\":[");
+        for (size_t k = 0; k < roles[i]->n_perm; k++) {
+            buf_append_str(p->out, k == 0 ? "" : ",");
+            print__json(p, roles[i]->perm[k]);
+        }
+        buf_append_str(p->out, "]}");
+    }
+    buf_append_str(p->out, "]}\n");
+}
+
+/* user get --detail: prints the permissions of the roles as well. */
+static int show_details(struct ctl *ctl, const char *name,
+                        const Etcdserverpb__AuthUserGetResponse *user)
+{
+    struct printer *p = &ctl->printer;
+    const Etcdserverpb__AuthRoleGetResponse **roles = NULL;
+    int code = get_roles(ctl, user, &roles);
+    if (code != CTL_OK || p->format == PRINT_JSON) {
+        if (code == CTL_OK) {
+            json_of_user(p, user, roles);
+        }
+        return code;
+    }
+    buf_printf(p->out, "User: %s\n", name);
+    for (size_t i = 0; i < user->n_roles; i++) {
+        buf_append_byte(p->out, '\n');
+        if (p->format == PRINT_FIELDS) {
+            auth__fields_of_role(p, roles[i]);
+        } else {
+            auth__print_role(ctl, user->roles[i], roles[i]);
+        }
+    }
+    return CTL_OK;
+}
+
+static void print_user(struct ctl *ctl, const char *name,
+                       const Etcdserverpb__AuthUserGetResponse *user)
+{
+    buf_printf(&ctl->out, "User: %s\nRoles:", name);
+    for (size_t i = 0; i < user->n_roles; i++) {
+        buf_printf(&ctl->out, " %s", user->roles[i]);
+    }
+    buf_append_byte(&ctl->out, '\n');
+}
+
+static int user_get_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    Etcdserverpb__AuthUserGetRequest request;
+    struct ctl_rpc rpc = {.method = METHOD_USER_GET, .request = &request};
+    int code = CTL_OK;
+    etcdserverpb__auth_user_get_request__init(&request);
+    if (!auth__has_args(call, 1, "user get command requires user name as its argument", &code)) {
+        return code;
+    }
+    request.name = auth__argument(call, 0);
+    code = ctl__open(ctl, call);
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
+    if (code != CTL_OK) {
+        return code;
+    }
+    enum print_format format = ctl->printer.format;
+    if (pflag_bool(call->flags, "detail") && format != PRINT_PROTOBUF && format != PRINT_TABLE) {
+        return show_details(ctl, request.name, rpc.reply);
+    }
+    if (format == PRINT_SIMPLE) {
+        print_user(ctl, request.name, rpc.reply);
+        return CTL_OK;
+    }
+    return ctl__shown(ctl, format == PRINT_FIELDS ? ERR_UNSUPPORTED
+                                                  : auth__show_header(&ctl->printer, rpc.reply));
+}
+
+static const struct command user_commands[] = {
+    {.name = "add",
+     .use = "add <user name or user:password> [options]",
+     .summary = "Adds a user",
+     .example = "etcdctl user add alice\n"
+                "echo \"her password\" | etcdctl user add alice --interactive=false",
+     FLAGS(user_add_flags),
+     .run = user_add_run},
+    {.name = "delete",
+     .use = "delete <user name>",
+     .summary = "Deletes a user",
+     .example = "etcdctl user delete alice",
+     .run = user_delete_run},
+    {.name = "get",
+     .use = "get <user name> [options]",
+     .summary = "Prints the roles of a user",
+     .example = "etcdctl user get alice --detail",
+     FLAGS(user_get_flags),
+     .run = user_get_run},
+    {.name = "grant-role",
+     .use = "grant-role <user name> <role name>",
+     .summary = "Grants a role to a user",
+     .example = "etcdctl user grant-role alice reader",
+     .run = user_grant_run},
+    {.name = "list",
+     .use = "list",
+     .summary = "Lists the users",
+     .example = "etcdctl user list",
+     .run = user_list_run},
+    {.name = "passwd",
+     .use = "passwd <user name> [options]",
+     .summary = "Changes the password of a user",
+     .example = "etcdctl user passwd alice",
+     FLAGS(user_passwd_flags),
+     .run = user_passwd_run},
+    {.name = "revoke-role",
+     .use = "revoke-role <user name> <role name>",
+     .summary = "Revokes a role from a user",
+     .example = "etcdctl user revoke-role alice reader",
+     .run = user_revoke_run},
+};
+
+const struct command ctl__user_command = {
+    .name = "user",
+    .group = GROUP_AUTH,
+    .use = "user <subcommand>",
+    .summary = "Manages users",
+    CHILDREN(user_commands),
+};

@@ -1,0 +1,443 @@
+/* auth, user, role. */
+#include "programs/etcdctl_v2/ctl2_priv.h"
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+/* Asks /v2/auth and waits for its JSON. CTL2_OK, or the code after the error has been printed;
+ * `json` (may be NULL) gets NULL for an empty body. */
+static int ask(struct ctl2 *ctl, const struct urfave_call *call, const char *method,
+               const char *path, struct buf *body, const struct json **out)
+{
+    struct client2_request request = {.method = method, .path = path, .query = ""};
+    struct client2_answer answer;
+    struct json *json = NULL;
+    struct errbuf why;
+    if (body != NULL) {
+        request.content_type = "application/json";
+        request.body = slice_of(arena_dup(&ctl->arena, body->data, body->len), body->len);
+        buf_fini(body);
+    }
+    ctl2__ask(ctl, call, &request, &answer);
+    if (answer.err != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", answer.why);
+    }
+    bool is_refused = answer.status != 200 && answer.status != 201;
+    if ((out != NULL || is_refused) && ctl2__read_json(ctl, &answer, &json, &why) != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    if (is_refused) {
+        struct slice message = json_string_or(json_get(json, "message"), SLICE(""));
+        return ctl2__refuse(ctl, "%s", (const char *)message.data);
+    }
+    if (out != NULL) {
+        *out = json;
+    }
+    return CTL2_OK;
+}
+
+static int open_client(struct ctl2 *ctl, const struct urfave_call *call)
+{
+    int code = ctl2__open(ctl, call, true);
+    if (code == CTL2_OK && urfave_global_bool(call, "debug")) {
+        ctl2__show_endpoints(ctl); /* once more, as etcdctl */
+    }
+    return code;
+}
+
+/* The client, for commands that take one name. */
+static int open_with_name(struct ctl2 *ctl, const struct urfave_call *call, const char *refusal)
+{
+    return urfave_narg(call) == 1 ? open_client(ctl, call) : ctl2__refuse(ctl, "%s", refusal);
+}
+
+#define NO_USER "Please provide a username"
+#define NO_ROLE "Please provide a role name"
+
+/* Appends ,"name":["a","b"]; an item may hold several names separated by commas. */
+static void add_list(struct buf *out, const char *name, const char *const *items, size_t count)
+{
+    const char *separator = "";
+    buf_printf(out, ",\"%s\":[", name);
+    for (size_t i = 0; i < count; i++) {
+        struct slice rest = slice_str(items[i]);
+        do {
+            struct slice item;
+            rest = slice_split(rest, ',', &item);
+            buf_append_str(out, separator);
+            json_append_string(out, ctl2__trim(item));
+            separator = ",";
+        } while (rest.data != NULL);
+    }
+    buf_append_byte(out, ']');
+}
+
+/* ---- auth ------------------------------------------------------------------------------------ */
+
+static int switch_auth(const struct urfave_call *call, const char *method, const char *state)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    if (urfave_narg(call) != 0) {
+        return ctl2__refuse(ctl, "No arguments accepted");
+    }
+    int code = open_client(ctl, call);
+    code = code == CTL2_OK ? ask(ctl, call, method, "/v2/auth/enable", NULL, NULL) : code;
+    if (code == CTL2_OK) {
+        buf_printf(&ctl->out, "Authentication %s\n", state);
+    }
+    return code;
+}
+
+int ctl2__auth_enable_run(const struct urfave_call *call)
+{
+    return switch_auth(call, "PUT", "Enabled");
+}
+
+int ctl2__auth_disable_run(const struct urfave_call *call)
+{
+    return switch_auth(call, "DELETE", "Disabled");
+}
+
+/* ---- lists ----------------------------------------------------------------------------------- */
+
+/* Prints the names of /v2/auth/users or /v2/auth/roles. */
+static int list(const struct urfave_call *call, const char *path, const char *list_name,
+                const char *name)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    const struct json *json = NULL;
+    if (urfave_narg(call) != 0) {
+        return ctl2__refuse(ctl, "No arguments accepted");
+    }
+    int code = open_client(ctl, call);
+    code = code == CTL2_OK ? ask(ctl, call, "GET", path, NULL, &json) : code;
+    const struct json *items = json_get(json, list_name);
+    if (code != CTL2_OK || items == NULL || items->kind != JSON_ARRAY) {
+        return code;
+    }
+    for (const struct json *item = items->children.first; item != NULL; item = item->next) {
+        buf_append_slice(&ctl->out, json_string_or(json_get(item, name), SLICE_EMPTY));
+        buf_append_byte(&ctl->out, '\n');
+    }
+    return CTL2_OK;
+}
+
+int ctl2__user_list_run(const struct urfave_call *call)
+{
+    return list(call, "/v2/auth/users", "users", "user");
+}
+
+int ctl2__role_list_run(const struct urfave_call *call)
+{
+    return list(call, "/v2/auth/roles", "roles", "role");
+}
+
+/* ---- users ----------------------------------------------------------------------------------- */
+
+static const char *user_path(struct ctl2 *ctl, const char *name)
+{
+    return ctl2__path(ctl, "/v2/auth/users", name);
+}
+
+static void begin_user(struct buf *out, const char *name, const char *password)
+{
+    buf_append_str(out, "{\"user\":");
+    json_append_string(out, slice_str(name));
+    if (password[0] != 0) {
+        buf_append_str(out, ",\"password\":");
+        json_append_string(out, slice_str(password));
+    }
+    buf_append_str(out, ",\"roles\":null");
+}
+
+int ctl2__user_add_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct buf body = {0};
+    const char *password = "";
+    int code = open_with_name(ctl, call, NO_USER);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    const char *name = urfave_arg(call, 0);
+    const char *colon = strchr(name, ':');
+    if (colon != NULL) {
+        password = colon + 1;
+        name = arena_strndup(&ctl->arena, name, (size_t)(colon - name));
+    } else {
+        code = ctl2__ask_password(ctl, "New password: ", &password);
+    }
+    if (code == CTL2_OK) {
+        begin_user(&body, name, password);
+        buf_append_byte(&body, '}');
+        code = ask(ctl, call, "PUT", user_path(ctl, name), &body, NULL);
+    }
+    if (code == CTL2_OK) {
+        buf_printf(&ctl->out, "User %s created\n", name);
+    }
+    return code;
+}
+
+int ctl2__user_remove_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    int code = open_with_name(ctl, call, NO_USER);
+    if (code == CTL2_OK) {
+        code = ask(ctl, call, "DELETE", user_path(ctl, urfave_arg(call, 0)), NULL, NULL);
+    }
+    if (code == CTL2_OK) {
+        buf_printf(&ctl->out, "User %s removed\n", urfave_arg(call, 0));
+    }
+    return code;
+}
+
+int ctl2__user_passwd_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct buf body = {0};
+    const char *password = "";
+    const struct json *json = NULL;
+    int code = open_with_name(ctl, call, NO_USER);
+    code = code == CTL2_OK ? ctl2__ask_password(ctl, "New password: ", &password) : code;
+    if (code == CTL2_OK) {
+        begin_user(&body, urfave_arg(call, 0), password);
+        buf_append_byte(&body, '}');
+        code = ask(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
+    }
+    if (code == CTL2_OK) {
+        buf_append_str(&ctl->out, "Password updated\n");
+    }
+    return code;
+}
+
+static int change_roles(const struct urfave_call *call, const char *change)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct buf body = {0};
+    size_t count = 0;
+    const struct json *json = NULL;
+    const char *const *roles = urfave_strs(call, "roles", &count);
+    if (count == 0) {
+        return ctl2__refuse(ctl, "No roles specified; please use `--roles`");
+    }
+    int code = open_with_name(ctl, call, NO_USER);
+    if (code == CTL2_OK) {
+        begin_user(&body, urfave_arg(call, 0), "");
+        add_list(&body, change, roles, count);
+        buf_append_byte(&body, '}');
+        code = ask(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
+    }
+    if (code == CTL2_OK) {
+        buf_printf(&ctl->out, "User %s updated\n", urfave_arg(call, 0));
+    }
+    return code;
+}
+
+int ctl2__user_grant_run(const struct urfave_call *call)
+{
+    return change_roles(call, "grant");
+}
+
+int ctl2__user_revoke_run(const struct urfave_call *call)
+{
+    return change_roles(call, "revoke");
+}
+
+int ctl2__user_get_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    const struct json *json = NULL;
+    int code = open_with_name(ctl, call, NO_USER);
+    if (code == CTL2_OK) {
+        code = ask(ctl, call, "GET", user_path(ctl, urfave_arg(call, 0)), NULL, &json);
+    }
+    if (code != CTL2_OK) {
+        return code;
+    }
+    const struct json *roles = json_get(json, "roles");
+    const struct json *role =
+        roles != NULL && roles->kind == JSON_ARRAY ? roles->children.first : NULL;
+    buf_append_str(&ctl->out, "User: ");
+    buf_append_slice(&ctl->out, json_string_or(json_get(json, "user"), SLICE_EMPTY));
+    buf_append_str(&ctl->out, "\nRoles: ");
+    /* Servers since 2.3 send whole roles. etcdctl reads each as a name first, which gives it an empty
+     * one, and joins them all with blanks. */
+    for (const struct json *one = role; one != NULL; one = one->next) {
+        buf_append_str(&ctl->out, one->kind == JSON_OBJECT ? " " : "");
+    }
+    for (size_t i = 0; role != NULL; role = role->next, i++) {
+        struct slice name = json_string_or(json_get(role, "role"), SLICE_EMPTY);
+        buf_append_str(&ctl->out, i > 0 ? " " : "");
+        buf_append_slice(&ctl->out, json_string_or(role, name));
+    }
+    buf_append_byte(&ctl->out, '\n');
+    return CTL2_OK;
+}
+
+/* ---- roles ----------------------------------------------------------------------------------- */
+
+static const char *role_path(struct ctl2 *ctl, const char *name)
+{
+    return ctl2__path(ctl, "/v2/auth/roles", name);
+}
+
+static void begin_role(struct buf *out, const char *name)
+{
+    buf_append_str(out, "{\"role\":");
+    json_append_string(out, slice_str(name));
+    buf_append_str(out, ",\"permissions\":{\"kv\":{\"read\":null,\"write\":null}}");
+}
+
+int ctl2__role_add_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct buf body = {0};
+    struct client2_answer answer;
+    int code = open_with_name(ctl, call, NO_ROLE);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    const char *name = urfave_arg(call, 0);
+    const struct client2_request current = {
+        .method = "GET", .path = role_path(ctl, name), .query = ""};
+    ctl2__ask(ctl, call, &current, &answer);
+    if (answer.err == ERR_OK && answer.status == 200) {
+        return ctl2__refuse(ctl, "Role %s already exists", name);
+    }
+    begin_role(&body, name);
+    buf_append_byte(&body, '}');
+    code = ask(ctl, call, "PUT", role_path(ctl, name), &body, NULL);
+    if (code == CTL2_OK) {
+        buf_printf(&ctl->out, "Role %s created\n", name);
+    }
+    return code;
+}
+
+int ctl2__role_remove_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    int code = open_with_name(ctl, call, NO_ROLE);
+    if (code == CTL2_OK) {
+        code = ask(ctl, call, "DELETE", role_path(ctl, urfave_arg(call, 0)), NULL, NULL);
+    }
+    if (code == CTL2_OK) {
+        buf_printf(&ctl->out, "Role %s removed\n", urfave_arg(call, 0));
+    }
+    return code;
+}
+
+/* The paths that a role may "read" or "write"; NULL: none. */
+static const struct json *paths_of(const struct json *role, const char *right)
+{
+    const struct json *paths = json_get(json_get(json_get(role, "permissions"), "kv"), right);
+    return paths != NULL && paths->kind == JSON_ARRAY ? paths->children.first : NULL;
+}
+
+static void print_paths(struct ctl2 *ctl, const char *title, const struct json *path)
+{
+    buf_printf(&ctl->out, "%s:\n", title);
+    for (; path != NULL; path = path->next) {
+        buf_append_byte(&ctl->out, '\t');
+        buf_append_slice(&ctl->out, json_string_or(path, SLICE_EMPTY));
+        buf_append_byte(&ctl->out, '\n');
+    }
+}
+
+int ctl2__role_get_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    const struct json *json = NULL;
+    int code = open_with_name(ctl, call, NO_ROLE);
+    if (code == CTL2_OK) {
+        code = ask(ctl, call, "GET", role_path(ctl, urfave_arg(call, 0)), NULL, &json);
+    }
+    if (code == CTL2_OK) {
+        buf_append_str(&ctl->out, "Role: ");
+        buf_append_slice(&ctl->out, json_string_or(json_get(json, "role"), SLICE_EMPTY));
+        buf_append_byte(&ctl->out, '\n');
+        print_paths(ctl, "KV Read", paths_of(json, "read"));
+        print_paths(ctl, "KV Write", paths_of(json, "write"));
+    }
+    return code;
+}
+
+static bool is_same_list(const struct json *a, const struct json *b)
+{
+    for (; a != NULL && b != NULL; a = a->next, b = b->next) {
+        if (!slice_eq(json_string_or(a, SLICE_EMPTY), json_string_or(b, SLICE_EMPTY))) {
+            return false;
+        }
+    }
+    return a == b;
+}
+
+/* Which of --read, --write and --readwrite was given; CTL2_OK when it is exactly one. */
+static int read_rights(struct ctl2 *ctl, const struct urfave_call *call, bool *read_out,
+                       bool *write_out)
+{
+    const char *path = urfave_str(call, "path");
+    bool reads = urfave_bool(call, "read");
+    bool writes = urfave_bool(call, "write");
+    bool does_both = urfave_bool(call, "readwrite");
+    if (path[0] == 0) {
+        return ctl2__refuse(ctl, "No path specified; please use `--path`");
+    }
+    struct slice clean = http_path_clean(slice_str(path), &ctl->arena);
+    if (!slice_eq_str(clean, path)) {
+        return ctl2__refuse(ctl, "Not canonical path; please use `--path=%.*s`", (int)clean.len,
+                            (const char *)clean.data);
+    }
+    if (reads + writes + does_both != 1) {
+        return ctl2__refuse(ctl, "Please specify exactly one of --read, --write or --readwrite");
+    }
+    *read_out = reads || does_both;
+    *write_out = writes || does_both;
+    return CTL2_OK;
+}
+
+static int change_rights(const struct urfave_call *call, const char *change, const char *unchanged)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct buf body = {0};
+    struct buf path = {0};
+    bool reads = false;
+    bool writes = false;
+    const struct json *before = NULL;
+    const struct json *after = NULL;
+    int code = read_rights(ctl, call, &reads, &writes);
+    code = code == CTL2_OK ? open_with_name(ctl, call, NO_ROLE) : code;
+    if (code != CTL2_OK) {
+        return code;
+    }
+    const char *name = urfave_arg(call, 0);
+    code = ask(ctl, call, "GET", role_path(ctl, name), NULL, &before);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    buf_append_byte(&path, '[');
+    json_append_string(&path, slice_str(urfave_str(call, "path")));
+    begin_role(&body, name);
+    buf_append_byte(&path, ']');
+    buf_printf(&body, ",\"%s\":{\"kv\":{\"read\":%s,\"write\":%s}}}", change,
+               reads ? buf_cstr(&path) : "null", writes ? buf_cstr(&path) : "null");
+    buf_fini(&path);
+    code = ask(ctl, call, "PUT", role_path(ctl, name), &body, &after);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    if (is_same_list(paths_of(before, "read"), paths_of(after, "read")) &&
+        is_same_list(paths_of(before, "write"), paths_of(after, "write"))) {
+        buf_append_str(&ctl->out, unchanged); /* etcdctl has no newline here */
+    }
+    buf_printf(&ctl->out, "Role %s updated\n", name);
+    return CTL2_OK;
+}
+
+int ctl2__role_grant_run(const struct urfave_call *call)
+{
+    return change_rights(call, "grant", "Role unchanged; already granted");
+}
+
+int ctl2__role_revoke_run(const struct urfave_call *call)
+{
+    return change_rights(call, "revoke", "Role unchanged; already revoked");
+}

@@ -1,0 +1,430 @@
+/* cluster-health, member. */
+#include "programs/etcdctl_v2/ctl2_priv.h"
+
+#include "base/text/gotext.h"
+#include "base/text/url.h"
+
+#define MEMBERS "/v2/members"
+
+/* ---- members --------------------------------------------------------------------------------- */
+
+const char *ctl2__join(struct ctl2 *ctl, const char *const *items, const char *separator)
+{
+    struct buf text = {0};
+    for (size_t i = 0; items[i] != NULL; i++) {
+        buf_printf(&text, "%s%s", i > 0 ? separator : "", items[i]);
+    }
+    const char *copy = arena_strndup(&ctl->arena, buf_cstr(&text), text.len);
+    buf_fini(&text);
+    return copy;
+}
+
+static const char *text_of(const struct json *json, const char *name)
+{
+    return (const char *)json_string_or(json_get(json, name), SLICE("")).data;
+}
+
+static const char *const *texts_of(struct ctl2 *ctl, const struct json *json, const char *name)
+{
+    const struct json *list = json_get(json, name);
+    size_t count = list != NULL && list->kind == JSON_ARRAY ? list->children.count : 0;
+    const char **items = arena_alloc(&ctl->arena, (count + 1) * sizeof(*items));
+    const struct json *item = count > 0 ? list->children.first : NULL;
+    for (size_t i = 0; i < count; i++, item = item->next) {
+        items[i] = (const char *)json_string_or(item, SLICE("")).data;
+    }
+    items[count] = NULL;
+    return items;
+}
+
+static struct ctl2_member member_of(struct ctl2 *ctl, const struct json *json)
+{
+    return (struct ctl2_member){
+        .id = text_of(json, "id"),
+        .name = text_of(json, "name"),
+        .peer_urls = texts_of(ctl, json, "peerURLs"),
+        .client_urls = texts_of(ctl, json, "clientURLs"),
+    };
+}
+
+/* Asks for a JSON document. False: *why is the sentence, *answer the failure. */
+static bool ask_json(struct ctl2 *ctl, const struct urfave_call *call,
+                     const struct client2_request *request, unsigned status,
+                     struct client2_answer *answer, struct json **out, struct errbuf *why)
+{
+    ctl2__ask(ctl, call, request, answer);
+    if (answer->err != ERR_OK) {
+        errf(why, answer->err, "%s", answer->why);
+        return false;
+    }
+    if (answer->status != status) {
+        errf(why, ERR_INVALID, "unexpected status code %u", answer->status);
+        return false;
+    }
+    return ctl2__read_json(ctl, answer, out, why) == ERR_OK;
+}
+
+bool ctl2__list_members(struct ctl2 *ctl, const struct urfave_call *call, struct ctl2_members *out,
+                        struct client2_answer *answer, struct errbuf *why)
+{
+    const struct client2_request request = {.method = "GET", .path = MEMBERS, .query = ""};
+    struct client2_answer own = {.err = ERR_OK};
+    struct json *json = NULL;
+    answer = answer == NULL ? &own : answer;
+    if (!ask_json(ctl, call, &request, 200, answer, &json, why)) {
+        return false;
+    }
+    const struct json *list = json_get(json, "members");
+    size_t count = list != NULL && list->kind == JSON_ARRAY ? list->children.count : 0;
+    struct ctl2_member *items = arena_alloc(&ctl->arena, count * sizeof(*items));
+    const struct json *item = count > 0 ? list->children.first : NULL;
+    for (size_t i = 0; i < count; i++, item = item->next) {
+        items[i] = member_of(ctl, item);
+    }
+    *out = (struct ctl2_members){items, count};
+    return true;
+}
+
+int ctl2__member_list_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    const struct client2_request request = {
+        .method = "GET", .path = MEMBERS "/leader", .query = ""};
+    struct ctl2_members members;
+    struct client2_answer answer;
+    struct json *leader = NULL;
+    struct errbuf why;
+    if (urfave_narg(call) != 0) {
+        return ctl2__refuse(ctl, "No arguments accepted");
+    }
+    int code = ctl2__open(ctl, call, true);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    if (!ask_json(ctl, call, &request, 200, &answer, &leader, &why)) {
+        return ctl2__refuse(ctl, "Failed to get leader:  %s", why.text);
+    }
+    for (size_t i = 0; i < members.count; i++) {
+        const struct ctl2_member *member = &members.items[i];
+        const char *peer_urls = ctl2__join(ctl, member->peer_urls, ",");
+        if (member->name[0] == 0) {
+            buf_printf(&ctl->out, "%s[unstarted]: peerURLs=%s\n", member->id, peer_urls);
+        } else {
+            buf_printf(&ctl->out, "%s: name=%s peerURLs=%s clientURLs=%s isLeader=%s\n", member->id,
+                       member->name, peer_urls, ctl2__join(ctl, member->client_urls, ","),
+                       strcmp(member->id, text_of(leader, "id")) == 0 ? "true" : "false");
+        }
+    }
+    return CTL2_OK;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+/* {"peerURLs":["http://..."]}. ERR_INVALID with the sentence of etcd's types.NewURLs. */
+static FALLIBLE set_peer_urls(struct ctl2 *ctl, const char *text, struct client2_request *request,
+                              struct errbuf *why)
+{
+    struct url_list urls;
+    struct buf body = {0};
+    TRY(url_list_parse(&ctl->arena, slice_str(text), &urls, why));
+    buf_append_str(&body, "{\"peerURLs\":[");
+    for (size_t i = 0; i < urls.count; i++) {
+        buf_append_str(&body, i > 0 ? "," : "");
+        json_append_string(&body, slice_str(urls.items[i].text));
+    }
+    buf_append_str(&body, "]}");
+    request->content_type = "application/json";
+    request->body = slice_of(arena_dup(&ctl->arena, body.data, body.len), body.len);
+    buf_fini(&body);
+    return ERR_OK;
+}
+
+/* What a refusal says: {"message":"..."}. */
+static int refuse_message(struct ctl2 *ctl, const struct client2_answer *answer)
+{
+    struct json *json = NULL;
+    struct errbuf why;
+    if (ctl2__read_json(ctl, answer, &json, &why) != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    return ctl2__refuse(ctl, "%s", text_of(json, "message"));
+}
+
+static void print_quoted(struct ctl2 *ctl, const char *name, const char *value)
+{
+    buf_printf(&ctl->out, "%s=", name);
+    go_quote(slice_str(value), &ctl->out);
+    buf_append_byte(&ctl->out, '\n');
+}
+
+/* The variables with which the new member is to be started. */
+static void print_start(struct ctl2 *ctl, const struct ctl2_members *members, const char *id,
+                        const char *name)
+{
+    struct buf cluster = {0};
+    for (size_t i = 0; i < members->count; i++) {
+        const struct ctl2_member *member = &members->items[i];
+        for (const char *const *url = member->peer_urls; *url != NULL; url++) {
+            buf_printf(&cluster, "%s%s=%s", cluster.len > 0 ? "," : "",
+                       strcmp(member->id, id) == 0 ? name : member->name, *url);
+        }
+    }
+    buf_append_byte(&ctl->out, '\n');
+    print_quoted(ctl, "ETCD_NAME", name);
+    print_quoted(ctl, "ETCD_INITIAL_CLUSTER", buf_cstr(&cluster));
+    print_quoted(ctl, "ETCD_INITIAL_CLUSTER_STATE", "existing");
+    buf_fini(&cluster);
+}
+
+int ctl2__member_add_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct client2_request request = {.method = "POST", .path = MEMBERS, .query = ""};
+    struct client2_answer answer;
+    struct ctl2_members members;
+    struct json *json = NULL;
+    struct errbuf why;
+    if (urfave_narg(call) != 2) {
+        return ctl2__refuse(ctl, "Provide a name and a single member peerURL");
+    }
+    int code = ctl2__open(ctl, call, true);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    if (set_peer_urls(ctl, urfave_arg(call, 1), &request, &why) != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    bool is_added = ask_json(ctl, call, &request, 201, &answer, &json, &why);
+    if (answer.err == ERR_OK && answer.status == 409) {
+        return refuse_message(ctl, &answer);
+    }
+    if (!is_added) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    const char *name = urfave_arg(call, 0);
+    const char *id = text_of(json, "id");
+    buf_printf(&ctl->out, "Added member named %s with ID %s to cluster\n", name, id);
+    if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    print_start(ctl, &members, id, name);
+    return CTL2_OK;
+}
+
+/* Is there a member with this id? Who gives a name is told the id. */
+static bool knows_member(struct ctl2 *ctl, const struct ctl2_members *members, const char *id)
+{
+    bool is_known = false;
+    for (size_t i = 0; i < members->count; i++) {
+        const struct ctl2_member *member = &members->items[i];
+        is_known = is_known || strcmp(member->id, id) == 0;
+        if (strcmp(member->name, id) == 0) {
+            buf_printf(
+                &ctl->err,
+                "Found a member named %s; if this is correct, please use its ID, eg:\n"
+                "\tetcdctl member remove %s\n"
+                "For more details, read the documentation at https://github.com/etcd-io/etcd/"
+                "blob/master/Documentation/runtime-configuration"
+                ".md#remove-a-member\n\n",
+                member->name, member->id);
+        }
+    }
+    return is_known;
+}
+
+int ctl2__member_remove_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct client2_request request = {.method = "DELETE", .query = ""};
+    struct client2_answer answer;
+    struct ctl2_members members;
+    struct errbuf why;
+    if (urfave_narg(call) != 1) {
+        return ctl2__refuse(ctl, "Provide a single member ID");
+    }
+    int code = ctl2__open(ctl, call, true);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    const char *id = urfave_arg(call, 0);
+    if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
+        return ctl2__refuse(ctl, "Error while verifying ID against known members: %s", why.text);
+    }
+    if (!knows_member(ctl, &members, id)) {
+        return ctl2__refuse(ctl, "Couldn't find a member in the cluster with an ID of %s.", id);
+    }
+    request.path = ctl2__path(ctl, MEMBERS, id);
+    ctl2__ask(ctl, call, &request, &answer);
+    if (answer.err != ERR_OK) {
+        return ctl2__refuse(ctl, "Received an error trying to remove member %s: %s", id,
+                            answer.why);
+    }
+    if (answer.status != 204 && answer.status != 410) {
+        return ctl2__refuse(
+            ctl, "Received an error trying to remove member %s: unexpected status code %u", id,
+            answer.status);
+    }
+    buf_printf(&ctl->out, "Removed member %s from cluster\n", id);
+    return CTL2_OK;
+}
+
+int ctl2__member_update_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct client2_request request = {.method = "PUT", .query = ""};
+    struct client2_answer answer;
+    struct errbuf why;
+    if (urfave_narg(call) != 2) {
+        return ctl2__refuse(ctl, "Provide an ID and a list of comma separated peerURL (0xabcd "
+                                 "http://example.com,http://example1.com)");
+    }
+    int code = ctl2__open(ctl, call, true);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    request.path = ctl2__path(ctl, MEMBERS, urfave_arg(call, 0));
+    if (set_peer_urls(ctl, urfave_arg(call, 1), &request, &why) != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", why.text);
+    }
+    ctl2__ask(ctl, call, &request, &answer);
+    if (answer.err != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", answer.why);
+    }
+    if (answer.status == 404 || answer.status == 409) {
+        return refuse_message(ctl, &answer);
+    }
+    if (answer.status != 204) {
+        return ctl2__refuse(ctl, "unexpected status code %u", answer.status);
+    }
+    buf_printf(&ctl->out, "Updated member with ID %s in cluster\n", urfave_arg(call, 0));
+    return CTL2_OK;
+}
+
+/* ---- cluster-health -------------------------------------------------------------------------- */
+
+#define HEALTH_MAX ((size_t)64 * 1024)
+#define HEALTH_PAUSE_NS (10 * NS_PER_SEC)
+
+struct checkup {
+    struct ctl2 *ctl;
+    struct errbuf why; /* "": there was an answer */
+    bool is_healthy;
+    bool is_over;
+};
+
+static void on_health(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+{
+    struct checkup *checkup = ctx;
+    struct ctl2 *ctl = checkup->ctl;
+    struct json *json = NULL;
+    UNUSED(fetch);
+    checkup->is_over = true;
+    if (answer->err != ERR_OK) {
+        errf(&checkup->why, answer->err, "%s", answer->why);
+        return;
+    }
+    const struct client2_answer copy = {.body = answer->body};
+    if (ctl2__read_json(ctl, &copy, &json, &checkup->why) == ERR_OK) {
+        const struct json *health = json_get(json, "health");
+        checkup->is_healthy = slice_eq_str(json_string_or(health, SLICE_EMPTY), "true") ||
+                              json_bool_or(health, false);
+        checkup->why.text[0] = 0;
+    }
+}
+
+static void ask_health(struct ctl2 *ctl, const struct urfave_call *call, const char *url,
+                       struct checkup *out)
+{
+    const struct http_fetch_options options = {
+        .url = url,
+        .method = "GET",
+        .target = "/health",
+        .answer_max = HEALTH_MAX,
+        .total_ns = ctl2__total_timeout_ns(call),
+        .done = on_health,
+        .ctx = out,
+    };
+    *out = (struct checkup){.ctl = ctl};
+    if (ctl2__open_tls(ctl, call, url, &out->why) != ERR_OK) {
+        return;
+    }
+    struct http_fetch *fetch = http_fetch_start(ctl->http, &options);
+    ctl2__wait(ctl, &out->is_over);
+    if (!out->is_over) {
+        http_fetch_cancel(&fetch);
+    }
+}
+
+/* Asks one URL after the other until one answers. */
+static bool check_member(struct ctl2 *ctl, const struct urfave_call *call,
+                         const struct ctl2_member *member)
+{
+    struct checkup checkup;
+    if (member->client_urls[0] == NULL) {
+        buf_printf(&ctl->out, "member %s is unreachable: no available published client urls\n",
+                   member->id);
+        return false;
+    }
+    for (const char *const *url = member->client_urls; *url != NULL && ctl->signum == 0; url++) {
+        ask_health(ctl, call, *url, &checkup);
+        if (checkup.why.text[0] == 0) {
+            const char *state = checkup.is_healthy ? "healthy" : "unhealthy";
+            buf_printf(&ctl->out, "member %s is %s: got %s result from %s\n", member->id, state,
+                       state, *url);
+            return checkup.is_healthy;
+        }
+        buf_printf(&ctl->out,
+                   "failed to check the health of member %s on %s: Get \"%s/health\": %s\n",
+                   member->id, *url, *url, checkup.why.text);
+    }
+    buf_printf(&ctl->out, "member %s is unreachable: [%s] are all unreachable\n", member->id,
+               ctl2__join(ctl, member->client_urls, " "));
+    return false;
+}
+
+static bool check_cluster(struct ctl2 *ctl, const struct urfave_call *call,
+                          const struct ctl2_members *members)
+{
+    size_t healthy = 0;
+    for (size_t i = 0; i < members->count; i++) {
+        healthy += check_member(ctl, call, &members->items[i]);
+    }
+    buf_printf(&ctl->out, "cluster is %s\n",
+               healthy == members->count ? "healthy"
+               : healthy == 0            ? "unavailable"
+                                         : "degraded");
+    return healthy == members->count;
+}
+
+int ctl2__cluster_health_run(const struct urfave_call *call)
+{
+    struct ctl2 *ctl = ctl2_of(call);
+    struct client2_answer answer;
+    struct ctl2_members members;
+    struct errbuf why;
+    bool is_forever = urfave_bool(call, "forever");
+    int code = ctl2__open(ctl, call, false);
+    if (code != CTL2_OK) {
+        return code;
+    }
+    if (!ctl2__list_members(ctl, call, &members, &answer, &why)) {
+        buf_append_str(&ctl->out, "cluster may be unhealthy: failed to list members\n");
+        return answer.err != ERR_OK ? ctl2__fail_answer(ctl, CTL2_SERVER_ERROR, &answer)
+                                    : ctl2__fail(ctl, CTL2_SERVER_ERROR, why.text);
+    }
+    if (is_forever) {
+        ctl2__catch_signals(ctl);
+    }
+    bool is_healthy = check_cluster(ctl, call, &members);
+    while (is_forever && ctl->signum == 0) {
+        buf_append_str(&ctl->out, "\nnext check after 10 second...\n\n");
+        ctl2__sleep(ctl, HEALTH_PAUSE_NS);
+        if (ctl->signum == 0) {
+            check_cluster(ctl, call, &members);
+        }
+    }
+    return is_forever ? ctl2__signal_code(ctl) : is_healthy ? CTL2_OK : CTL2_NOT_HEALTHY;
+}

@@ -1,0 +1,293 @@
+/* snapshot restore: of etcdutl, and as etcdctl had it until 3.5. */
+#include "programs/etcdutl/utl_priv.h"
+
+#include "backup/split.h"
+#include "offline/restore.h"
+#include "programs/backup_service/restore_point.h"
+#include "programs/common/input/time_text.h"
+#include "programs/common/output/progress.h"
+#include "programs/common/scratch.h"
+
+#include <inttypes.h>
+
+/* A warning lists at most this many leases. */
+#define LEASES_SHOWN 10
+
+const char utl__restore_long[] = "With --from, the newest snapshot before the wanted revision or "
+                                 "time is restored, followed by the\n"
+                                 "changes after it. Users and roles are those of that snapshot, "
+                                 "and alarms are cleared. Keys keep\n"
+                                 "their leases; a lease whose TTL was not recorded gets one hour, "
+                                 "with a warning. Keys of the v2 API\n"
+                                 "are not restored.";
+
+const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
+    {"data-dir", 0, PFLAG_STRING, "", "data directory to create (default: <name>.etcd)", NULL},
+    {"wal-dir", 0, PFLAG_STRING, "", "separate directory for the WAL", NULL},
+    {"initial-cluster", 0, PFLAG_STRING, "default=http://localhost:2380",
+     "members of the restored cluster: name=peer-url,name=peer-url", NULL},
+    {"initial-cluster-token", 0, PFLAG_STRING, "etcd-cluster",
+     "token that makes the IDs of the restored cluster and its members unique", NULL},
+    {"initial-advertise-peer-urls", 0, PFLAG_STRING, "http://localhost:2380",
+     "comma-separated peer URLs of the restored member", NULL},
+    {"name", 0, PFLAG_STRING, "default", "the name of this member", NULL},
+    {"skip-hash-check", 0, PFLAG_BOOL, "false",
+     "skip the integrity check; required for a file copied from a data directory", NULL},
+    {"initial-memory-map-size", 0, PFLAG_UINT64, "0",
+     "has no effect: a restore needs no memory map", NULL},
+    {"bump-revision", 0, PFLAG_UINT64, "0",
+     "amount to add to the latest revision after the restore", NULL},
+    {"mark-compacted", 0, PFLAG_BOOL, "false",
+     "mark the bumped revision as compacted (required with --bump-revision)", NULL},
+    {"from", 0, PFLAG_NONEMPTY, "",
+     "restore from this continuous backup directory instead of a snapshot file; '-' reads the "
+     "concatenated backup files from standard input",
+     NULL},
+    {"timeline", 0, PFLAG_NONEMPTY, "",
+     "with --from: ID of the timeline to restore. Each restore of the cluster starts a new "
+     "timeline in the backup; etcdctl backup list shows them (default: the newest that covers the "
+     "time or revision)",
+     NULL},
+    {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
+     NULL},
+    {"to-time", 0, PFLAG_TIME, "",
+     "with --from: the point in time to restore, such as '2026-12-23 10:41' or '2 hours ago'",
+     NULL},
+};
+
+void utl__show_progress(void *ctx, uint64_t done, uint64_t total)
+{
+    if (done < total) {
+        progress_show(ctx, done, total);
+    } else {
+        progress_end(ctx);
+    }
+}
+
+static int fail(const struct restore_options *options, struct ctl *ctl, const struct errbuf *why)
+{
+    progress_end(options->ctx);
+    return ctl__fail(ctl, CTL_ERROR, "%s", why->text);
+}
+
+static void show_restored(struct ctl *ctl, const struct restore_point *moment, int64_t written_ms)
+{
+    int64_t ms = moment->ms != 0 ? moment->ms : written_ms;
+    buf_printf(&ctl->out, "Restored revision %" PRId64, moment->revision);
+    if (ms != 0) {
+        buf_append_str(&ctl->out, moment->ms != 0 ? ", current at " : ", written by ");
+        time_text_print(ms, &ctl->out);
+    }
+    buf_append_str(&ctl->out, ".\n");
+}
+
+static void warn_of_leases(struct ctl *ctl, const struct buf *leases)
+{
+    size_t count = leases->len / sizeof(int64_t);
+    if (count == 0) {
+        return;
+    }
+    buf_printf(
+        &ctl->err,
+        "Warning: the TTL of %zu leases was not recorded. Their keys expire after one hour, unless "
+        "you run `etcdctl lease revoke`:",
+        count);
+    for (size_t i = 0; i < count && i < LEASES_SHOWN; i++) {
+        uint64_t id;
+        memcpy(&id, leases->data + i * sizeof(id), sizeof(id));
+        buf_printf(&ctl->err, " %016" PRIx64, id);
+    }
+    buf_append_str(&ctl->err, count > LEASES_SHOWN ? " ...\n" : "\n");
+}
+
+/* Clients may have seen any revision of the backup. A bump counts from the highest of them if an earlier restore has
+ * raised it, or if the bump would not get above it otherwise. */
+static int64_t bump_base(const struct restore_point *moment, uint64_t bump)
+{
+    const struct backup_folder *folder = &moment->folder;
+    struct backup_file highest = {.timeline = moment->status.timeline,
+                                  .last = moment->status.covered.revision};
+    for (size_t i = 0; i < folder->all_count; i++) {
+        highest = folder->all[i].last > highest.last ? folder->all[i] : highest;
+    }
+    bool is_far =
+        highest.last > moment->revision && (highest.timeline != folder->timeline ||
+                                            (uint64_t)(highest.last - moment->revision) >= bump);
+    return is_far ? highest.last : moment->revision;
+}
+
+static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
+                               const struct restore_options *common, struct errbuf *why)
+{
+    struct restore_options options = *common;
+    struct backup_findings findings = {0};
+    struct timeline times = {.discarded_from_ms = moment->ms};
+    bool had_alarms = false;
+    /* A compaction after the last write is in no change file. */
+    if (moment->status.timeline == moment->folder.timeline &&
+        moment->status.covered.revision == moment->revision) {
+        findings.compact_revision = moment->status.covered.compact_revision;
+    }
+    options.folder = &moment->folder;
+    options.chain = &moment->chain;
+    options.revision = moment->revision;
+    options.bump_base = bump_base(moment, options.revision_bump);
+    options.findings = &findings;
+    options.had_alarms = &had_alarms;
+    options.snapshot_path = backup_folder_path(&moment->folder, moment->chain.snapshot);
+    options.times = &times;
+    enum err err = restore_run(&options, why);
+    progress_end(options.ctx);
+    if (err == ERR_OK) {
+        warn_of_leases(ctl, &findings.guessed_leases);
+        buf_append_str(&ctl->err,
+                       had_alarms ? "Warning: the snapshot had active alarms, which were cleared.\n"
+                                  : "");
+        buf_append_str(&ctl->err,
+                       moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
+        show_restored(ctl, moment, findings.written_ms);
+    }
+    buf_fini(&findings.guessed_leases);
+    timeline_fini(&times);
+    return err;
+}
+
+/* The newest timeline may be that of a member that came back empty. */
+static void mention_older_timelines(struct ctl *ctl, const struct restore_point_wish *wish,
+                                    const struct backup_folder *folder)
+{
+    if (wish->timeline[0] == '\0' && wish->revision == 0 && wish->time[0] == '\0' &&
+        folder->count < folder->all_count) {
+        buf_append_str(&ctl->err, "Warning: restoring the newest timeline, which began at ");
+        time_text_print(backup_timeline_ms(folder->timeline), &ctl->err);
+        buf_append_str(
+            &ctl->err,
+            ". Earlier data may exist only in older timelines; see `etcdctl backup list`.\n");
+    }
+}
+
+static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
+                          const struct restore_options *options)
+{
+    const struct restore_point_wish wish = {.directory = dir,
+                                            .timeline = pflag_str(call->flags, "timeline"),
+                                            .revision = pflag_i64(call->flags, "to-revision"),
+                                            .time = pflag_str(call->flags, "to-time")};
+    struct errbuf why = {{0}};
+    struct restore_point moment;
+    enum err err = ERR_OK;
+    bool is_outdated = true;
+    for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
+        err = restore_point_open(ctl, &wish, &moment, &why);
+        if (err != ERR_OK) {
+            break;
+        }
+        mention_older_timelines(ctl, &wish, &moment.folder);
+        ctl__flush(ctl);
+        do {
+            err = restore_moment(ctl, &moment, options, &why);
+        } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, &why));
+        is_outdated = restore_point_is_outdated(&moment, err);
+        restore_point_fini(&moment);
+    }
+    return err == ERR_OK ? CTL_OK : fail(options, ctl, &why);
+}
+
+static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+{
+    const struct terminal *terminal = ctx;
+    UNUSED(why);
+    *n_out = terminal->read(terminal->ctx, data, len);
+    return ERR_OK;
+}
+
+/* A folder is made of the input, on the disk that has room for the restored directory. */
+static int restore_input(struct ctl *ctl, const struct command_call *call,
+                         const struct restore_options *options)
+{
+    union {
+        const struct terminal *in;
+        void *out;
+    } terminal = {ctl->terminal};
+    const struct changefile_source source = {
+        .read = read_input, .ctx = terminal.out, .name = "standard input"};
+    struct errbuf why = {{0}};
+    const char *dir = NULL;
+    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+    if (scratch_make_beside(ctl, options->data_dir, &dir, &why) != ERR_OK) {
+        return fail(options, ctl, &why);
+    }
+    int code = backup_split(&source, ctl->env->disk, dir, now_ms, &why) == ERR_OK
+                   ? restore_folder(ctl, call, dir, options)
+                   : fail(options, ctl, &why);
+    scratch_remove(ctl, dir);
+    return code;
+}
+
+static int restore_file(struct ctl *ctl, const struct command_call *call,
+                        struct restore_options *options)
+{
+    struct errbuf why = {{0}};
+    options->snapshot_path = pflag_arg(call->flags, 0);
+    return restore_run(options, &why) == ERR_OK ? CTL_OK : fail(options, ctl, &why);
+}
+
+static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
+{
+    bool has_folder = pflag_str(flags, "from")[0] != '\0';
+    bool has_revision = pflag_i64(flags, "to-revision") != 0;
+    bool has_time = pflag_str(flags, "to-time")[0] != '\0';
+    if (has_folder && pflag_narg(flags) != 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "give either a file or --from, not both");
+    }
+    if (!has_folder && pflag_narg(flags) != 1) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "snapshot restore requires exactly one argument");
+    }
+    if (!has_folder && (has_revision || has_time)) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--to-revision and --to-time need --from");
+    }
+    if (!has_folder && pflag_changed(flags, "timeline")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --from");
+    }
+    if ((has_revision && has_time) || pflag_i64(flags, "to-revision") < 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "specify either a positive --to-revision or a --to-time, not both");
+    }
+    if ((pflag_u64(flags, "bump-revision") > 0) != pflag_bool(flags, "mark-compacted")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
+    }
+    return CTL_OK;
+}
+
+int utl__restore(struct ctl *ctl, const struct command_call *call)
+{
+    struct progress progress = {.ctl = ctl};
+    const struct pflag_set *flags = call->flags;
+    const char *data_dir = pflag_str(flags, "data-dir");
+    const char *wal_dir = pflag_str(flags, "wal-dir");
+    const char *from = pflag_str(flags, "from");
+    int code = check_restore(ctl, flags);
+    if (code != CTL_OK) {
+        return code;
+    }
+    struct restore_options options = {
+        .env = ctl->env,
+        .log = &ctl->log,
+        .data_dir = data_dir[0] != '\0'
+                        ? data_dir
+                        : arena_printf(&ctl->arena, "%s.etcd", pflag_str(flags, "name")),
+        .wal_dir = wal_dir[0] == '\0' ? NULL : wal_dir,
+        .name = pflag_str(flags, "name"),
+        .peer_urls = pflag_str(flags, "initial-advertise-peer-urls"),
+        .initial_cluster = pflag_str(flags, "initial-cluster"),
+        .initial_cluster_token = pflag_str(flags, "initial-cluster-token"),
+        .skip_hash_check = pflag_bool(flags, "skip-hash-check"),
+        .revision_bump = pflag_u64(flags, "bump-revision"),
+        .mark_compacted = pflag_bool(flags, "mark-compacted"),
+        .progress = utl__show_progress,
+        .ctx = &progress,
+    };
+    return from[0] == '\0'          ? restore_file(ctl, call, &options)
+           : strcmp(from, "-") == 0 ? restore_input(ctl, call, &options)
+                                    : restore_folder(ctl, call, from, &options);
+}

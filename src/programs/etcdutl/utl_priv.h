@@ -1,0 +1,57 @@
+/* What etcdutl's commands share, some of them with etcdctl. */
+#ifndef CTL_UTL_UTL_PRIV_H
+#define CTL_UTL_UTL_PRIV_H
+
+#include "programs/common/ctl_priv.h"
+
+/* etcdutl's only global flag into the printer; the loggers as etcdutl's. CTL_OK, or an exit code
+ * after the error has been printed. */
+int utl__setup(struct ctl *ctl, const struct command_call *call);
+
+#define UTL_RESTORE_FLAGS 14
+extern const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS];
+extern const char utl__restore_long[];
+/* The work of `snapshot restore`, of both programs. */
+int utl__restore(struct ctl *ctl, const struct command_call *call);
+/* The work of `snapshot status`; etcdutl 3.6 tells the storage version too. */
+int utl__status(struct ctl *ctl, const struct command_call *call, bool with_version);
+
+/* HashKV of a database at a revision (0: the newest), compacted to another one where that is above its
+ * own (0: as it is). */
+struct backend;
+struct mvcc_hash_result;
+FALLIBLE utl__hash_store(struct ctl *ctl, struct backend *backend, int64_t compact_revision,
+                         int64_t revision, struct mvcc_hash_result *out, struct errbuf *why);
+
+/* Draws a `struct progress`, and takes it away when all is done. */
+void utl__show_progress(void *ctx, uint64_t done, uint64_t total);
+
+/* The database of a member that may still be running, and how long to wait for it: --timeout.
+ *
+ *     do {
+ *         err = open(path, ...);
+ *     } while (utl__lock_is_awaited(&lock, err, &why)); */
+struct utl_lock {
+    struct ctl *ctl;
+    const char *path;
+    mono_ns began;
+    uint64_t timeout_ns; /* 0: for ever */
+    bool has_said;       /* that it waits */
+};
+struct utl_lock utl__lock(struct ctl *ctl, const struct command_call *call, const char *path);
+/* After ERR_LOCKED, while there is time: pauses and says true. When there is none, `why` gets the
+ * sentence for ERR_LOCKED. */
+bool utl__lock_is_awaited(struct utl_lock *lock, enum err err, struct errbuf *why);
+
+/* ERR_INVALID with cobra's sentence unless all these flags, up to NULL, are given. */
+FALLIBLE utl__need_flags(const struct command_call *call, const char *const *names,
+                         struct buf *why);
+
+/* Requires the flag --data-dir. */
+command_args_fn utl__needs_data_dir;
+
+#define COMMAND(name) extern const struct command utl__##name##_command;
+#include "programs/etcdutl/commands.def"
+#undef COMMAND
+
+#endif

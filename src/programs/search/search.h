@@ -1,0 +1,65 @@
+/* Searches the name and the value of one key after the other, for `etcdctl grep` and the web UI.
+ *
+ * The name counts as line 0, and the lines of the value follow. A Kubernetes object is searched as the
+ * YAML of programs/decode/decode.h, so the masked data of a Secret cannot match. Any other value is searched as it
+ * is stored.
+ *
+ *     search_begin(&search, key, value);
+ *     while ((err = search_next(&search, &hit)) == ERR_OK) { ... }
+ *
+ * Ownership: the key and the value are borrowed, and hits are valid, until the next search_begin().
+ * Threads:   one at a time. */
+#ifndef SEARCH_SEARCH_H
+#define SEARCH_SEARCH_H
+
+#include "programs/search/matcher.h"
+
+/* One key may take this much work (programs/search/matcher.h), plus an allowance for its length that no linear
+ * search exceeds. That is about a second. */
+#define SEARCH_KEY_WORK_MAX ((uint64_t)1000 * 1000 * 1000)
+
+struct search_options {
+    struct matcher_options matcher;
+    bool in_keys;
+    bool in_values;
+    bool is_inverted; /* The hits are the lines that do not match. */
+    bool is_raw; /* Kubernetes objects are searched as they are stored, unless they are masked. */
+    bool show_secrets;
+};
+
+struct search_hit {
+    uint64_t line_number;     /* It is 0 for the key name. */
+    struct slice line;        /* It has no newline, unless it is a key name with one. */
+    struct matcher_span span; /* It is empty in an inverted search. */
+};
+
+struct search {
+    uint64_t work; /* This is the total of all keys so far. */
+    /* The remaining fields are private. */
+    struct search_options options;
+    struct matcher *matcher;
+    struct slice key;
+    struct slice value;
+    struct buf decoded;
+    struct slice text; /* This is the value or its decoded form. */
+    struct slice rest;
+    uint64_t next_line;
+    uint64_t budget;
+    bool is_truncated;
+};
+
+/* The errors are those of matcher_new(). search_fini() is safe after an error. */
+FALLIBLE search_init(struct search *search, const struct search_options *options,
+                     struct errbuf *why);
+void search_fini(struct search *search);
+
+void search_begin(struct search *search, struct slice key, struct slice value);
+/* Finds the next hit of the key.
+ *
+ * ERR_EOF        there are no more
+ * ERR_TOO_LARGE  the rest of the key cannot be searched; *why has the cause */
+FALLIBLE search_next(struct search *search, struct search_hit *out, struct errbuf *why);
+/* After a hit in the value, returns true if the searched text has a NUL byte or invalid UTF-8. */
+bool search_is_binary(const struct search *search);
+
+#endif

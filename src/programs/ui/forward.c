@@ -1,0 +1,339 @@
+/* Calls of the gateway, on their way to the cluster.
+ *
+ * A unary call goes through the client, which waits for a connection and sends again what may be
+ * sent again. A stream is bound to one member and ends with it: the page opens it again.
+ *
+ * The gateway trusts what its handlers send. So each message of the cluster is decoded here once:
+ * a server that sends nonsense is an error that the page shows. */
+#include "programs/ui/ui_priv.h"
+
+#include "client/client_rpc.h"
+#include "client/client_stream.h"
+#include "codec/proto/pb.h"
+
+#include "rpc.pb-c.h"
+
+#define READ_ONLY                                                                                  \
+    "the web UI is read-only: start `etcdctl ui --write` to change keys or the cluster"
+
+static const struct method *method_of(const struct grpc_call *call)
+{
+    return grpc_call_method(call)->tag;
+}
+
+static struct ui *ui_of(const struct grpc_call *call)
+{
+    return grpc_call_server_ctx(call);
+}
+
+static bool is_message(const ProtobufCMessageDescriptor *type, struct slice bytes)
+{
+    struct arena arena;
+    void *decoded = NULL;
+    arena_init(&arena);
+    enum err err = pb_decode_limits(&arena, type, bytes, CLIENT_REPLY_LIMITS, &decoded, NULL);
+    arena_fini(&arena);
+    return err == ERR_OK;
+}
+
+#define BAD_REPLY "the server's response cannot be decoded as a message of this method"
+
+/* Ends the call as the cluster has, with a hint where its words give none. */
+static void finish(struct grpc_call *call, const struct client_result *result)
+{
+    const char *text = result->message;
+    const char *connection = client_connection_error(ui_of(call)->client);
+    enum grpc_status status =
+        result->status < GRPC_STATUS_COUNT ? (enum grpc_status)result->status : GRPC_UNKNOWN;
+    if (status == GRPC_DEADLINE_EXCEEDED && connection[0] != 0) {
+        status = GRPC_UNAVAILABLE;
+        text = arena_printf(grpc_call_arena(call), "no member can be reached: %s", connection);
+    } else if (status == GRPC_RESOURCE_EXHAUSTED &&
+               strstr(text, "received message larger") != NULL) {
+        text = arena_printf(
+            grpc_call_arena(call),
+            "%s: request fewer keys, or start etcdctl with a larger --max-recv-bytes", text);
+    }
+    grpc_call_finish(call, status, text);
+}
+
+/* False: the call is refused, and has ended. */
+static bool is_admitted(struct grpc_call *call)
+{
+    const struct ui *ui = ui_of(call);
+    struct http_stats stats;
+    http_server_stats(ui->server, &stats);
+    if (stats.calls > UI_CALLS_MAX) {
+        grpc_call_finish(call, GRPC_RESOURCE_EXHAUSTED, "too many concurrent requests");
+        return false;
+    }
+    return true;
+}
+
+/* ---- unary calls ------------------------------------------------------------------------------ */
+
+/* Lives in the call's arena. */
+struct unary {
+    struct client_call upstream;
+    struct grpc_call *call;
+};
+
+/* Returns the fixed revision of the web UI for a Range call, and otherwise 0. */
+static int64_t fixed_revision(const struct grpc_call *call)
+{
+    return method_of(call) == method_get(METHOD_RANGE) ? ui_of(call)->options.fixed.revision : 0;
+}
+
+/* Makes a Range request without a revision read the fixed one. */
+static struct slice pin_request(struct grpc_call *call, struct slice message)
+{
+    struct arena *arena = grpc_call_arena(call);
+    void *decoded = NULL;
+    if (fixed_revision(call) == 0 ||
+        pb_decode(arena, method_of(call)->spec.request, message, &decoded, NULL) != ERR_OK) {
+        return message;
+    }
+    Etcdserverpb__RangeRequest *range = decoded;
+    range->revision = range->revision > 0 ? range->revision : fixed_revision(call);
+    return pb_encode_arena(range, arena);
+}
+
+/* Puts the fixed revision into the header of a Range response, where the server has its latest. */
+static struct slice pin_response(struct grpc_call *call, struct slice reply)
+{
+    struct arena *arena = grpc_call_arena(call);
+    void *decoded = NULL;
+    if (fixed_revision(call) == 0 ||
+        client_rpc_decode(arena, METHOD_RANGE, reply, &decoded, NULL) != ERR_OK) {
+        return reply;
+    }
+    Etcdserverpb__RangeResponse *range = decoded;
+    if (range->header != NULL) {
+        range->header->revision = fixed_revision(call);
+    }
+    return pb_encode_arena(range, arena);
+}
+
+static void unary_done(struct client_call *upstream, const struct client_result *result,
+                       struct slice reply)
+{
+    struct grpc_call *call = ((struct unary *)upstream->ctx)->call;
+    if (result->status != GRPC_OK) {
+        finish(call, result);
+    } else if (is_message(method_of(call)->spec.response, reply)) {
+        grpc_call_send_copy(call, pin_response(call, reply));
+        grpc_call_finish(call, GRPC_OK, NULL);
+    } else {
+        grpc_call_finish(call, GRPC_INTERNAL, BAD_REPLY);
+    }
+}
+
+static mono_ns deadline_of(const struct grpc_call *call)
+{
+    const struct ui *ui = ui_of(call);
+    mono_ns own = method_of(call)->is_long_running || ui->options.timeout_ns == 0
+                      ? UINT64_MAX
+                      : loop_now(ui->options.loop) + ui->options.timeout_ns;
+    mono_ns asked = grpc_call_deadline(call);
+    return asked < own ? asked : own;
+}
+
+static void unary_message(struct grpc_call *call, struct slice message)
+{
+    struct ui *ui = ui_of(call);
+    const struct method *method = method_of(call);
+    if (!is_admitted(call)) {
+        return;
+    }
+    if (!ui->options.may_write && method->access == METHOD_ACCESS_BY_MESSAGE &&
+        !ui_message_reads(method, message)) {
+        grpc_call_finish(call, GRPC_PERMISSION_DENIED, READ_ONLY);
+        return;
+    }
+    struct unary *unary = ARENA_NEW(grpc_call_arena(call), struct unary);
+    unary->call = call;
+    unary->upstream = (struct client_call){
+        .path = method->spec.grpc_path,
+        .request = pin_request(call, message),
+        .deadline = deadline_of(call),
+        .is_repeatable = method->is_repeatable,
+        .done = unary_done,
+        .ctx = unary,
+    };
+    grpc_call_set_data(call, unary);
+    client_call_start(ui->client, &unary->upstream);
+}
+
+static void unary_cancel(struct grpc_call *call, enum grpc_status why)
+{
+    UNUSED(why);
+    client_call_abort(&((struct unary *)grpc_call_data(call))->upstream);
+}
+
+static const struct grpc_handler unary_handler = {
+    .message = unary_message,
+    .cancel = unary_cancel,
+};
+static const struct grpc_handler password_handler = {
+    .message = unary_message,
+    .cancel = unary_cancel,
+    .has_secret = true,
+};
+
+/* ---- streams ---------------------------------------------------------------------------------- */
+
+/* Lives in the call's arena. */
+struct pipe {
+    struct client_stream upstream;
+    struct grpc_call *call;
+};
+
+static void upstream_message(struct client_stream *upstream, struct slice message)
+{
+    struct grpc_call *call = ((struct pipe *)upstream->ctx)->call;
+    if (!is_message(method_of(call)->spec.response, message)) {
+        client_stream_cancel(upstream);
+        grpc_call_finish(call, GRPC_INTERNAL, BAD_REPLY);
+        return;
+    }
+    grpc_call_send_copy(call, message);
+    if (!grpc_call_writable(call)) {
+        client_stream_pause(upstream, true);
+    }
+}
+
+static void upstream_end(struct client_stream *upstream, const struct client_result *result)
+{
+    finish(((struct pipe *)upstream->ctx)->call, result);
+}
+
+static void upstream_writable(struct client_stream *upstream)
+{
+    grpc_call_pause(((struct pipe *)upstream->ctx)->call, false);
+}
+
+static const struct client_stream_handler upstream_events = {
+    .message = upstream_message,
+    .end = upstream_end,
+    .writable = upstream_writable,
+};
+
+/* NULL: the call was refused. */
+static struct pipe *pipe_open(struct grpc_call *call)
+{
+    if (!is_admitted(call)) {
+        return NULL;
+    }
+    struct pipe *pipe = ARENA_NEW(grpc_call_arena(call), struct pipe);
+    pipe->call = call;
+    pipe->upstream = (struct client_stream){
+        .path = method_of(call)->spec.grpc_path,
+        .handler = &upstream_events,
+        .deadline = grpc_call_deadline(call),
+        .requires_leader = true,
+        .ctx = pipe,
+    };
+    grpc_call_set_data(call, pipe);
+    client_stream_open(ui_of(call)->client, &pipe->upstream);
+    return pipe;
+}
+
+static void stream_start(struct grpc_call *call)
+{
+    pipe_open(call);
+}
+
+static void stream_message(struct grpc_call *call, struct slice message)
+{
+    struct client_stream *upstream = &((struct pipe *)grpc_call_data(call))->upstream;
+    client_stream_send(upstream, message);
+    if (!client_stream_writable(upstream)) {
+        grpc_call_pause(call, true);
+    }
+}
+
+static void stream_half_close(struct grpc_call *call)
+{
+    client_stream_close_send(&((struct pipe *)grpc_call_data(call))->upstream);
+}
+
+static void stream_cancel(struct grpc_call *call, enum grpc_status why)
+{
+    client_stream_cancel(&((struct pipe *)grpc_call_data(call))->upstream);
+    grpc_call_finish(call, why, NULL);
+}
+
+static void stream_writable(struct grpc_call *call)
+{
+    client_stream_pause(&((struct pipe *)grpc_call_data(call))->upstream, false);
+}
+
+static const struct grpc_handler bidi_handler = {
+    .start = stream_start,
+    .message = stream_message,
+    .half_close = stream_half_close,
+    .cancel = stream_cancel,
+    .writable = stream_writable,
+};
+
+/* The only message of a stream of replies. */
+static void replies_message(struct grpc_call *call, struct slice message)
+{
+    struct pipe *pipe = pipe_open(call);
+    if (pipe != NULL) {
+        client_stream_send(&pipe->upstream, message);
+        client_stream_close_send(&pipe->upstream);
+    }
+}
+
+static const struct grpc_handler replies_handler = {
+    .message = replies_message,
+    .cancel = stream_cancel,
+    .writable = stream_writable,
+};
+
+/* ---- registration ------------------------------------------------------------------------------ */
+
+struct ui_services {
+    struct grpc_method methods[METHOD_COUNT];
+    struct grpc_service services[METHOD_COUNT];
+};
+
+static const struct grpc_handler *handler_of(const struct method_spec *spec)
+{
+    return spec->kind == GRPC_BIDI            ? &bidi_handler
+           : spec->kind == GRPC_SERVER_STREAM ? &replies_handler
+           : pb_has_password(spec->request)   ? &password_handler
+                                              : &unary_handler;
+}
+
+void ui__add_services(struct ui *ui)
+{
+    ui->services = ARENA_NEW(&ui->arena, struct ui_services);
+    for (enum method_id i = METHOD_FIRST; i < METHOD_COUNT; i++) {
+        const struct method *method = method_get(i);
+        if (method->spec.http_path == NULL) {
+            continue;
+        }
+        struct grpc_method *registered = &ui->services->methods[i];
+        *registered = (struct grpc_method){
+            .name = method->spec.name,
+            .kind = method->spec.kind,
+            .handler = handler_of(&method->spec),
+            .tag = method,
+        };
+        ui->services->services[i] = (struct grpc_service){
+            .name = method->spec.service, .methods = registered, .method_count = 1};
+        http_server_service(ui->server, &ui->services->services[i]);
+    }
+}
+
+void ui__call(struct ui *ui, struct http_request *request)
+{
+    const struct method *method = ui_method_at(http_path(request));
+    if (method != NULL && method->access == METHOD_ACCESS_WRITE && !ui->options.may_write) {
+        gateway_refuse(&ui->gateway, request, GRPC_PERMISSION_DENIED, READ_ONLY);
+        return;
+    }
+    gateway_serve(&ui->gateway, request, method == NULL ? NULL : &method->spec);
+}

@@ -1,0 +1,154 @@
+#include "programs/ui/members.h"
+
+#include "client/survey.h"
+#include "codec/json/json.h"
+#include "codec/json/pbjson.h"
+
+struct ui_members {
+    struct ui *ui;
+    struct surveyor *surveyor;
+    struct list queries;
+};
+
+/* A query lives in the arena of its request. */
+struct query {
+    struct list link;
+    struct ui *ui;
+    struct http_request *request;
+    struct survey *survey;
+};
+
+static const char *json_bool(bool value)
+{
+    return value ? "true" : "false";
+}
+
+static void append_text(const char *name, const char *text, struct buf *out)
+{
+    buf_printf(out, ",\"%s\":", name);
+    json_append_string(out, slice_str(text));
+}
+
+static void append_strings(const char *name, char *const *items, size_t count, struct buf *out)
+{
+    buf_printf(out, ",\"%s\":[", name);
+    for (size_t i = 0; i < count; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        json_append_string(out, slice_str(items[i]));
+    }
+    buf_append_byte(out, ']');
+}
+
+static void append_member(const struct health_member *row, struct buf *out)
+{
+    const Etcdserverpb__Member *member = row->member;
+    buf_printf(out, "{\"id\":\"%llx\"", (unsigned long long)member->id);
+    append_text("name", member->name, out);
+    append_text("state", health_member_state_name(row->state), out);
+    append_text("endpoint", row->probe == NULL ? "" : row->probe->endpoint, out);
+    append_strings("peerURLs", member->peerurls, member->n_peerurls, out);
+    append_strings("clientURLs", member->clienturls, member->n_clienturls, out);
+    buf_printf(out, ",\"isLearner\":%s,\"status\":", json_bool(member->islearner));
+    if (row->status != NULL) {
+        pbjson_encode(row->status, PBJSON_PROTO, out);
+    } else {
+        buf_append_str(out, "null");
+    }
+    append_text("error", row->error, out);
+    buf_append_byte(out, '}');
+}
+
+static void append_result(const struct survey_result *result, struct buf *out)
+{
+    const struct health *health = &result->health;
+    buf_append_str(out, "{\"members\":[");
+    for (size_t i = 0; i < health->count; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        append_member(&health->members[i], out);
+    }
+    buf_append_str(out, "],\"alarms\":[");
+    for (size_t i = 0; result->alarms != NULL && i < result->alarms->n_alarms; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        pbjson_encode(result->alarms->alarms[i], PBJSON_PROTO, out);
+    }
+    buf_printf(out, "],\"state\":\"%s\",\"leader\":\"", health_state_name(health->state));
+    if (health->leader != 0) {
+        buf_printf(out, "%llx", (unsigned long long)health->leader);
+    }
+    buf_printf(out, "\",\"isQuorumLost\":%s,\"isComplete\":%s,\"viaProxy\":%s",
+               json_bool(health->is_quorum_lost), json_bool(health->is_complete),
+               json_bool(health->via_proxy));
+    append_text("note", health->note, out);
+    if (health->tolerance != NULL) {
+        buf_printf(out, ",\"failureTolerance\":{\"failures\":%u", health->tolerance->failures);
+        append_text("reason", health->tolerance->reason, out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_byte(out, '}');
+}
+
+static void on_survey(void *ctx, const struct survey_result *result)
+{
+    struct query *query = ctx;
+    struct survey *survey = query->survey;
+    struct buf out = {0};
+    list_del(&query->link);
+    if (result->health.state == HEALTH_UNKNOWN) {
+        gateway_refuse(&query->ui->gateway, query->request,
+                       result->status < GRPC_STATUS_COUNT ? (enum grpc_status)result->status
+                                                          : GRPC_UNKNOWN,
+                       result->error);
+    } else {
+        append_result(result, &out);
+        ui__reply_json(query->ui, query->request, buf_slice(&out));
+    }
+    buf_fini(&out);
+    survey_free(&survey);
+}
+
+void ui_members_serve(struct ui_members *members, struct http_request *request)
+{
+    struct query *query = ARENA_NEW(http_arena(request), struct query);
+    const struct survey_options options = {
+        .timeout_ns = MEMBERS_TIMEOUT_NS, .wants_alarms = true, .done = on_survey, .ctx = query};
+    query->ui = members->ui;
+    query->request = request;
+    list_add_tail(&members->queries, &query->link);
+    query->survey = survey_start(members->surveyor, &options);
+}
+
+bool ui_members_know(const struct ui_members *members, struct slice endpoint)
+{
+    return surveyor_knows(members->surveyor, endpoint);
+}
+
+void ui_members_stop(struct ui_members *members)
+{
+    const struct survey_result result = {
+        .health.state = HEALTH_UNKNOWN, .status = GRPC_UNAVAILABLE, .error = "etcdctl is exiting"};
+    LIST_FOR_EACH (&members->queries, node) {
+        on_survey(CONTAINER_OF(node, struct query, link), &result);
+    }
+}
+
+FALLIBLE ui_members_new(struct ui *ui, struct ui_members **out, struct errbuf *why)
+{
+    struct surveyor *surveyor = NULL;
+    TRY(surveyor_new(ui->options.env, ui->options.loop, &ui->options.cluster, &surveyor, why));
+    struct ui_members *members = NEW(struct ui_members);
+    members->ui = ui;
+    members->surveyor = surveyor;
+    list_init(&members->queries);
+    *out = members;
+    return ERR_OK;
+}
+
+void ui_members_free(struct ui_members **members)
+{
+    if (*members != NULL) {
+        ASSERT(list_empty(&(*members)->queries));
+        surveyor_free(&(*members)->surveyor);
+        mem_free(*members);
+        *members = NULL;
+    }
+}

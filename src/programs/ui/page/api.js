@@ -1,0 +1,141 @@
+/**
+ * Requests to `etcdctl ui`, which hands those below /v3/ to the cluster: etcd's JSON gateway, where int64
+ * are strings, bytes are base64, and fields that are 0 or empty are left out. Failures are a `Refusal`.
+ */
+import { SESSION_HEADERS, sessionSecret, storedSecret } from './session.js';
+
+/** @typedef {{key: string, value?: string, create_revision: string, mod_revision: string, version: string, lease?: string}} KvMessage */
+/** @typedef {{cluster_id?: string, revision: string, member_id: string, raft_term: string}} Header */
+/** @typedef {{header: Header, kvs?: KvMessage[], more?: boolean, count?: string}} RangeAnswer */
+/** @typedef {{type?: 'DELETE', kv: KvMessage, prev_kv?: KvMessage}} EventMessage */
+/** @typedef {{header: Header, created?: boolean, canceled?: boolean, cancel_reason?: string, compact_revision?: string, events?: EventMessage[]}} WatchAnswer */
+/** @typedef {{write: boolean, separator: string, endpoints: string[], user: string, version: string, page: number, fixed?: Fixed}} Info */
+/** @typedef {{revision: string, at: string, backup: string}} Fixed the past state that the UI shows (src/programs/ui/undo.h) */
+/** @typedef {{version?: string, dbSize?: string, dbSizeInUse?: string, dbSizeQuota?: string, leader?: string, raftIndex?: string, raftTerm?: string, raftAppliedIndex?: string, errors?: string[], isLearner?: boolean}} Status */
+/** @typedef {{id: string, name: string, endpoint: string, peerURLs: string[], clientURLs: string[], isLearner: boolean, status: Status | null, error: string, state: MemberState}} Member */
+/** @typedef {'ok' | 'no_leader' | 'down' | 'unreachable' | 'not_started'} MemberState see src/programs/ui/members.h */
+/** @typedef {{state: string, leader: string, isQuorumLost: boolean, isComplete: boolean, viaProxy: boolean, note: string, members: Member[], alarms: {memberID?: string, alarm?: string}[], failureTolerance?: {failures: number, reason: string}}} Members */
+
+/** gRPC status codes. */
+export const PERMISSION_DENIED = 7;
+export const UNIMPLEMENTED = 12;
+export const UNAVAILABLE = 14;
+
+/** A request without a signal of its own is abandoned after this time, which frees a connection that has fallen silent. */
+const REQUEST_MS = 30_000;
+
+/** What to do about an error: by a part of its message, or by its gRPC code. The first that fits counts. */
+/** @type {[RegExp | number, string][]} */
+const ADVICE = [
+  [/authentication failed|invalid auth|user name is empty/i,
+    'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
+  // These say themselves what to do.
+  [/etcdctl ui|--backup/i, ''],
+  [/read-?only/i, 'Restart etcdctl ui with --write to allow changes.'],
+  [/permission denied/i, 'The current user lacks the required permission. See docs/users.md to grant roles.'],
+  [/space exceeded/i, 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/disk-space.md for the steps.'],
+  [/compacted/i, 'That revision has been compacted. Choose a later revision, or open a backup with etcdctl ui --backup.'],
+  [/no leader/i, 'An election is in progress, or the member cannot reach a majority. The Cluster view shows which.'],
+  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MiB by default. See docs/limits.md for all limits.'],
+  [/corrupt/i, 'Data inconsistency detected between members. See docs/reliability.md for recovery.'],
+  [16, 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
+  [7, 'The current user lacks the required permission. See docs/users.md to grant roles.'],
+  [14, 'Check that the members are running and that --endpoints of etcdctl ui is correct. See docs/trouble.md for troubleshooting.'],
+  [4, 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/trouble.md for troubleshooting.'],
+];
+
+/** A request that was not done: the message is a sentence with the cause, `advice` says what to do. */
+export class Refusal extends Error {
+  /** @param {string} message @param {number} code gRPC's @param {string} [advice] */
+  constructor(message, code, advice) {
+    super(message);
+    this.name = 'Refusal';
+    this.code = code;
+    this.advice = advice ??
+      ADVICE.find(([what]) => typeof what === 'number' ? what === code : what.test(message))?.[1] ?? '';
+  }
+}
+
+/** @param {any} body of an answer that is no success @param {number} status of HTTP @returns {Refusal} */
+export function toRefusal(body, status) {
+  const inner = typeof body?.error === 'object' ? body.error : body;
+  const message = String(inner?.message ?? inner?.error ?? `HTTP status ${status}`).replace(/^etcdserver: /, '');
+  const sentence = message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
+  return new Refusal(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2));
+}
+
+/** The response of /ui/info that this tab was started with. */
+let infoText = '';
+
+/**
+ * Continues with the secret of a restarted `etcdctl ui`, once another tab has opened its address. The endpoints,
+ * user and mode must be the same.
+ * @param {AbortSignal} signal
+ * @returns {Promise<boolean>} whether the secret was replaced
+ */
+async function adoptSession(signal) {
+  const secret = storedSecret();
+  if (infoText === '' || secret === '' || secret === sessionSecret()) {
+    return false;
+  }
+  const headers = { 'X-Etcdctl-Session': secret };
+  const response = await fetch('/ui/info', { headers, signal });
+  if (response.ok && await response.text() !== infoText) {
+    throw new Refusal('etcdctl ui was restarted with other settings.', 16, 'Reload this tab.');
+  }
+  if (response.ok) {
+    Object.assign(SESSION_HEADERS, headers);
+  }
+  return response.ok;
+}
+
+/** @param {string} path @param {RequestInit} options @returns {Promise<string>} the body of a successful response */
+async function send(path, options) {
+  const signal = options.signal ?? AbortSignal.timeout(REQUEST_MS);
+  let response;
+  let text;
+  try {
+    response = await fetch(path, { ...options, signal, headers: SESSION_HEADERS });
+    // A request without a valid session has had no effect, so it is safe to repeat.
+    if (response.status === 401 && await adoptSession(signal)) {
+      response = await fetch(path, { ...options, signal, headers: SESSION_HEADERS });
+    }
+    text = await response.text();
+  } catch (error) {
+    if (error instanceof Refusal || signal.reason?.name === 'AbortError') {
+      throw error;
+    }
+    throw new Refusal('etcdctl ui does not respond.', UNAVAILABLE,
+      'It has exited, or its host is unreachable. Restart it and open the address that it prints.');
+  }
+  if (!response.ok) {
+    throw toRefusal(response.headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : null, response.status);
+  }
+  return text;
+}
+
+/** @template T @param {string} path @param {object} request @param {AbortSignal} [signal] @returns {Promise<T>} */
+export async function post(path, request, signal) {
+  return JSON.parse(await send(path, { method: 'POST', body: JSON.stringify(request), signal }));
+}
+
+/** @template T @param {string} path below /v3/ @param {object} request @param {AbortSignal} [signal] @returns {Promise<T>} */
+export function call(path, request, signal) {
+  return post(`/v3/${path}`, request, signal);
+}
+
+/** @template T @param {string} path @param {AbortSignal} [signal] @returns {Promise<T>} */
+export async function getJson(path, signal) {
+  return JSON.parse(await send(path, { signal }));
+}
+
+/** @param {string} path @param {AbortSignal} [signal] @returns {Promise<string>} */
+export function getText(path, signal) {
+  return send(path, { signal });
+}
+
+/** @returns {Promise<Info>} */
+export async function getInfo() {
+  infoText ||= await getText('/ui/info');
+  return JSON.parse(infoText);
+}

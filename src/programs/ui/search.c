@@ -1,0 +1,442 @@
+/* A step reads one page of keys and searches it on a thread pool. It ends early when it has enough
+ * matches or has done enough work; the next step then reads the rest of the page again. */
+#include "programs/ui/search.h"
+
+#include "base/digest.h"
+#include "client/client_rpc.h"
+#include "client/paging.h"
+#include "codec/json/json.h"
+#include "programs/search/search.h"
+
+#include "rpc.pb-c.h"
+
+/* Each step holds a page of up to UI_REPLY_MAX bytes. Further requests are rejected. */
+#define STEPS_MAX 8
+/* A step begins no further key after this much work (programs/search/matcher.h) or this many bytes of keys. */
+#define STEP_WORK_MAX (SEARCH_KEY_WORK_MAX / 4)
+#define STEP_OUTPUT_MAX ((size_t)1024 * 1024)
+/* The request has a pattern, a prefix and a key, so this only excludes keys of several megabytes. */
+#define BODY_MAX ((size_t)4 * 1024 * 1024)
+/* A line is shortened to these numbers of bytes before, of and after the match. */
+#define BEFORE_MAX 60
+#define MATCH_MAX 200
+#define AFTER_MAX 140
+
+struct ui_search {
+    struct ui *ui;
+    struct list steps;
+    size_t step_count;
+    bool is_stopping;
+};
+
+/* A cursor is base64 of the first three fields, as 64-bit numbers, and of the key. */
+struct position {
+    int64_t revision;
+    uint64_t scanned;
+    int64_t limit;
+    struct slice key;
+};
+
+/* A step lives in the arena of its request, which it alone responds to. */
+struct step {
+    struct list link;
+    struct ui_search *owner;
+    struct http_request *request;
+    struct client_call call;
+    bool is_reading;
+    bool is_canceled;
+    struct job job;
+    /* The following fields belong to the job while it runs. */
+    struct search search;
+    struct position at;
+    struct slice end;
+    struct buf page;
+    struct buf matches;
+    struct buf skipped;
+    size_t match_count;
+    struct buf response;
+    struct errbuf why;
+};
+
+static void append_base64(struct slice bytes, struct buf *out)
+{
+    buf_append_byte(out, '"');
+    base64_encode(bytes, out);
+    buf_append_byte(out, '"');
+}
+
+/* ---- the job --------------------------------------------------------------------------------- */
+
+/* Returns the start of the character that contains the byte at `offset`. */
+static size_t character_start(struct slice text, size_t offset)
+{
+    while (offset > 0 && offset < text.len && (text.data[offset] & 0xc0) == 0x80) {
+        offset--;
+    }
+    return offset < text.len ? offset : text.len;
+}
+
+static void append_excerpt(const struct search_hit *hit, struct buf *out)
+{
+    static const char *const names[] = {"before", "match", "after"};
+    struct slice line = hit->line;
+    struct matcher_span span = hit->span;
+    size_t end = span.end - span.start > MATCH_MAX ? span.start + MATCH_MAX : span.end;
+    const size_t cuts[] = {
+        character_start(line, span.start > BEFORE_MAX ? span.start - BEFORE_MAX : 0),
+        character_start(line, span.start),
+        character_start(line, end),
+        character_start(line, end < span.end ? end : end + AFTER_MAX),
+    };
+    struct buf whole = {0};
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        size_t start = whole.len;
+        buf_append_str(&whole, i == 0 && cuts[0] > 0 ? "…" : "");
+        buf_append(&whole, slice_skip(line, cuts[i]).data, cuts[i + 1] - cuts[i]);
+        buf_append_str(&whole, i == 2 && cuts[3] < line.len ? "…" : "");
+        buf_printf(out, ",\"%s\":", names[i]);
+        json_append_string(out, slice_skip(buf_slice(&whole), start));
+    }
+    buf_append_str(out, ",\"line\":");
+    json_append_string(out, buf_slice(&whole));
+    buf_fini(&whole);
+}
+
+static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
+{
+    struct search_hit hit = {0};
+    search_begin(&step->search, pb_bytes(kv->key), pb_bytes(kv->value));
+    enum err err = search_next(&step->search, &hit, NULL);
+    bool in_key = err == ERR_OK && hit.line_number == 0;
+    if (in_key) {
+        hit = (struct search_hit){0};
+        err = search_next(&step->search, &hit, NULL);
+    }
+    if (err == ERR_TOO_LARGE) {
+        buf_append_str(&step->skipped, step->skipped.len == 0 ? "" : ",");
+        append_base64(pb_bytes(kv->key), &step->skipped);
+    }
+    if (!in_key && err != ERR_OK) {
+        return;
+    }
+    bool is_binary = err == ERR_OK && search_is_binary(&step->search);
+    struct buf *out = &step->matches;
+    buf_append_str(out, step->match_count++ == 0 ? "{\"key\":" : ",{\"key\":");
+    append_base64(pb_bytes(kv->key), out);
+    buf_printf(out, ",\"mod_revision\":\"%lld\",\"in_key\":%s,\"line_number\":%llu,\"binary\":%s",
+               (long long)kv->mod_revision, in_key ? "true" : "false",
+               (unsigned long long)hit.line_number, is_binary ? "true" : "false");
+    if (is_binary) {
+        hit = (struct search_hit){0};
+    }
+    append_excerpt(&hit, out);
+    buf_append_byte(out, '}');
+}
+
+static void append_cursor(const struct step *step, const Etcdserverpb__RangeResponse *page,
+                          size_t done, struct buf *out)
+{
+    struct buf cursor = {0};
+    int64_t limit = done == page->n_kvs ? paging_next_limit(page) : 2 * (int64_t)done;
+    put_le64(buf_extend(&cursor, 8), (uint64_t)step->at.revision);
+    put_le64(buf_extend(&cursor, 8), step->at.scanned + done);
+    put_le64(buf_extend(&cursor, 8), (uint64_t)(limit < PAGING_KEYS_MAX ? limit : PAGING_KEYS_MAX));
+    buf_append_slice(&cursor, pb_bytes(page->kvs[done - 1]->key));
+    buf_append_byte(&cursor, 0);
+    buf_append_str(out, ",\"cursor\":");
+    append_base64(buf_slice(&cursor), out);
+    buf_fini(&cursor);
+}
+
+static void search_page(struct step *step, const Etcdserverpb__RangeResponse *page)
+{
+    struct buf *out = &step->response;
+    size_t done = 0;
+    if (step->at.revision == 0 && page->header != NULL) {
+        step->at.revision = page->header->revision;
+    }
+    while (done < page->n_kvs && step->match_count < UI_SEARCH_MATCHES_MAX &&
+           step->search.work < STEP_WORK_MAX &&
+           step->matches.len + step->skipped.len < STEP_OUTPUT_MAX) {
+        search_key(step, page->kvs[done++]);
+    }
+    buf_printf(out, "{\"matches\":[%s],\"skipped\":[%s]", buf_cstr(&step->matches),
+               buf_cstr(&step->skipped));
+    buf_printf(out, ",\"scanned\":%llu,\"total\":%llu,\"revision\":\"%lld\"",
+               (unsigned long long)step->at.scanned + done,
+               (unsigned long long)step->at.scanned + (unsigned long long)page->count,
+               (long long)step->at.revision);
+    if (done > 0 && (done < page->n_kvs || page->more)) {
+        append_cursor(step, page, done, out);
+    }
+    buf_append_byte(out, '}');
+}
+
+static void step_run(struct job *job)
+{
+    struct step *step = CONTAINER_OF(job, struct step, job);
+    struct arena arena;
+    void *page = NULL;
+    arena_init(&arena);
+    if (client_rpc_decode(&arena, METHOD_RANGE, buf_slice(&step->page), &page, &step->why) ==
+        ERR_OK) {
+        search_page(step, page);
+    }
+    arena_fini(&arena);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* Responds with step->response, or with an error if `status` is not GRPC_OK. */
+static void step_finish(struct step *step, enum grpc_status status, const char *error)
+{
+    struct ui *ui = step->owner->ui;
+    struct buf response = step->response;
+    list_del(&step->link);
+    step->owner->step_count--;
+    search_fini(&step->search);
+    buf_fini(&step->page);
+    buf_fini(&step->matches);
+    buf_fini(&step->skipped);
+    if (status == GRPC_OK) {
+        ui__reply_json(ui, step->request, buf_slice(&response));
+    } else {
+        gateway_refuse(&ui->gateway, step->request, status, error);
+    }
+    buf_fini(&response);
+}
+
+static void step_done(struct job *job)
+{
+    struct step *step = CONTAINER_OF(job, struct step, job);
+    step_finish(step, step->response.len > 0 ? GRPC_OK : GRPC_INTERNAL, step->why.text);
+}
+
+static const char *explain(struct step *step, const struct client_result *result)
+{
+    struct arena *arena = http_arena(step->request);
+    if (strcmp(result->message, PAGING_COMPACTED) == 0) {
+        return arena_printf(arena,
+                            "revision %lld has been compacted, so the search is incomplete; "
+                            "search again at the current revision",
+                            (long long)step->at.revision);
+    }
+    if (result->status == GRPC_PERMISSION_DENIED) {
+        return "permission denied: search under a prefix that your user may read completely";
+    }
+    return result->message;
+}
+
+static void read_page(struct step *step);
+
+static void on_search_page(struct client_call *call, const struct client_result *result,
+                           struct slice reply)
+{
+    struct step *step = CONTAINER_OF(call, struct step, call);
+    step->is_reading = false;
+    if (step->is_canceled) {
+        step_finish(step, GRPC_UNAVAILABLE, "the search was canceled");
+    } else if (result->status == GRPC_RESOURCE_EXHAUSTED && step->at.limit > 1) {
+        step->at.limit = paging_smaller_limit(step->at.limit);
+        read_page(step);
+    } else if (result->status != GRPC_OK) {
+        /* Upstream's gRPC proxy replaces the status code of etcd's errors with Unknown. */
+        uint32_t status =
+            strcmp(result->message, PAGING_COMPACTED) == 0 ? GRPC_OUT_OF_RANGE : result->status;
+        step_finish(step, status < GRPC_STATUS_COUNT ? (enum grpc_status)status : GRPC_UNKNOWN,
+                    explain(step, result));
+    } else {
+        buf_append_slice(&step->page, reply);
+        step->job = (struct job){.run = step_run, .done = step_done};
+        executor_submit(env_pool(step->owner->ui->options.env, POOL_HASH), &step->job);
+    }
+}
+
+static void read_page(struct step *step)
+{
+    struct ui *ui = step->owner->ui;
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = pb_binary(step->at.key);
+    range.range_end = pb_binary(step->end);
+    range.revision = step->at.revision;
+    range.limit = step->at.limit;
+    range.keys_only = !step->search.options.in_values;
+    step->call = (struct client_call){
+        CLIENT_CALL_OF(METHOD_RANGE),
+        .request = pb_encode_arena(&range, http_arena(step->request)),
+        .deadline = loop_now(ui->options.loop) + ui->options.timeout_ns,
+        .done = on_search_page,
+    };
+    step->is_reading = true;
+    client_call_start(ui->client, &step->call);
+}
+
+/* A job is not interrupted: STEP_WORK_MAX and the limit of one key bound it. */
+static void step_cancel(struct step *step)
+{
+    if (step->is_reading && !step->is_canceled) {
+        client_call_abort(&step->call);
+    }
+    step->is_canceled = true;
+}
+
+static void on_search_gone(struct http_request *request, bool gone, void *ctx)
+{
+    UNUSED(request);
+    if (gone) {
+        step_cancel(ctx);
+    }
+}
+
+/* ---- the request ----------------------------------------------------------------------------- */
+
+static FALLIBLE check_members(const struct json *json, struct errbuf *why)
+{
+    static const struct {
+        const char *name;
+        enum json_kind kind;
+    } members[] = {
+        {"pattern", JSON_STRING}, {"prefix", JSON_STRING},     {"cursor", JSON_STRING},
+        {"regex", JSON_BOOL},     {"ignore_case", JSON_BOOL},  {"keys", JSON_BOOL},
+        {"values", JSON_BOOL},    {"show_secrets", JSON_BOOL},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(members); i++) {
+        const struct json *member = json_get(json, members[i].name);
+        bool is_absent = member == NULL || member->kind == JSON_NULL;
+        if (is_absent ? i == 0 : member->kind != members[i].kind) {
+            return errf(why, ERR_INVALID, "\"%s\" must be a %s", members[i].name,
+                        members[i].kind == JSON_BOOL ? "boolean" : "string");
+        }
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE read_base64(struct arena *arena, const struct json *json, const char *name,
+                            struct slice *out, struct errbuf *why)
+{
+    struct buf bytes = {0};
+    enum err err = base64_decode(json_string_or(json_get(json, name), SLICE_EMPTY), &bytes);
+    *out = slice_of(arena_dup(arena, buf_cstr(&bytes), bytes.len + 1), bytes.len);
+    buf_fini(&bytes);
+    return err == ERR_OK ? ERR_OK : errf(why, ERR_INVALID, "invalid base64 in \"%s\"", name);
+}
+
+static FALLIBLE read_revision(const struct json *json, int64_t *out, struct errbuf *why)
+{
+    if (json == NULL || json->kind == JSON_NULL) {
+        return ERR_OK;
+    }
+    *out = json->kind == JSON_INT ? json->integer : -1;
+    if ((json->kind == JSON_STRING && slice_to_i64(json->string, out) != ERR_OK) || *out < 0) {
+        return errf(why, ERR_INVALID, "\"revision\" must be a non-negative integer");
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE read_position(struct step *step, const struct json *json, struct errbuf *why)
+{
+    struct arena *arena = http_arena(step->request);
+    struct position *at = &step->at;
+    struct slice prefix;
+    struct slice cursor;
+    TRY(read_base64(arena, json, "prefix", &prefix, why));
+    TRY(read_base64(arena, json, "cursor", &cursor, why));
+    step->end = client_prefix_end(arena, prefix);
+    if (cursor.len == 0) {
+        at->key = prefix.len == 0 ? SLICE("\0") : prefix;
+        at->limit = PAGING_KEYS_FIRST;
+        TRY(read_revision(json_get(json, "revision"), &at->revision, why));
+        at->revision = at->revision > 0 ? at->revision : step->owner->ui->options.fixed.revision;
+        return ERR_OK;
+    }
+    struct reader reader = reader_init(cursor);
+    at->revision = (int64_t)reader_le64(&reader);
+    at->scanned = reader_le64(&reader);
+    at->limit = (int64_t)reader_le64(&reader);
+    at->key = reader_rest(&reader);
+    if (reader_finish(&reader) != ERR_OK || at->revision < 1 || at->limit < 1 ||
+        at->limit > PAGING_KEYS_MAX || at->key.len == 0 || !slice_starts(at->key, prefix)) {
+        return errf(
+            why, ERR_INVALID,
+            "the pagination \"cursor\" does not belong to this search; start the search again");
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE read_request(struct step *step, struct errbuf *why)
+{
+    struct json *json = NULL;
+    if (http_body(step->request).len > BODY_MAX) {
+        return errf(why, ERR_INVALID, "the request is larger than %zu bytes", BODY_MAX);
+    }
+    TRY(json_parse(http_arena(step->request), http_body(step->request), &json, why));
+    TRY(check_members(json, why));
+    TRY(read_position(step, json, why));
+    bool is_regex = json_bool_or(json_get(json, "regex"), false);
+    const struct search_options options = {
+        .matcher = {.patterns = &json_get(json, "pattern")->string,
+                    .pattern_count = 1,
+                    .syntax = is_regex ? MATCHER_PERL : MATCHER_FIXED,
+                    .ignores_case = json_bool_or(json_get(json, "ignore_case"), false)},
+        .in_keys = json_bool_or(json_get(json, "keys"), true),
+        .in_values = json_bool_or(json_get(json, "values"), true),
+        .show_secrets = json_bool_or(json_get(json, "show_secrets"), false),
+    };
+    if (!options.in_keys && !options.in_values) {
+        return errf(
+            why, ERR_INVALID,
+            "nothing to search: the request fields \"keys\" and \"values\" must not both be false");
+    }
+    /* The pattern is compiled on the loop, and this keeps that to a few milliseconds. */
+    if (options.matcher.patterns->len > MATCHER_PATTERN_LEN_MAX) {
+        return errf(why, ERR_INVALID,
+                    "invalid pattern: the search expression is longer than %d bytes",
+                    MATCHER_PATTERN_LEN_MAX);
+    }
+    return search_init(&step->search, &options, why);
+}
+
+void ui_search_serve(struct ui_search *search, struct http_request *request)
+{
+    struct step *step = ARENA_NEW(http_arena(request), struct step);
+    struct errbuf why = {{0}};
+    step->owner = search;
+    step->request = request;
+    list_init(&step->link);
+    list_add_tail(&search->steps, &step->link);
+    if (++search->step_count > STEPS_MAX) {
+        step_finish(step, GRPC_RESOURCE_EXHAUSTED, "too many searches are in progress");
+    } else if (search->is_stopping) {
+        step_finish(step, GRPC_UNAVAILABLE, "etcdctl is exiting");
+    } else if (read_request(step, &why) != ERR_OK) {
+        step_finish(step, GRPC_INVALID_ARGUMENT, why.text);
+    } else {
+        http_on_gone(request, on_search_gone, step);
+        read_page(step);
+    }
+}
+
+struct ui_search *ui_search_new(struct ui *ui)
+{
+    struct ui_search *search = NEW(struct ui_search);
+    search->ui = ui;
+    list_init(&search->steps);
+    return search;
+}
+
+void ui_search_stop(struct ui_search *search)
+{
+    search->is_stopping = true;
+    LIST_FOR_EACH (&search->steps, node) {
+        step_cancel(CONTAINER_OF(node, struct step, link));
+    }
+    while (search->step_count > 0) {
+        loop_turn(search->ui->options.loop, true);
+    }
+}
+
+void ui_search_free(struct ui_search **search)
+{
+    mem_free(*search);
+    *search = NULL;
+}

@@ -1,0 +1,467 @@
+#include "programs/ui/ui_priv.h"
+
+#include "base/text/url.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+#include "net/tls/tls.h"
+#include "programs/ui/decode.h"
+#include "programs/ui/members.h"
+#include "programs/ui/scrape.h"
+#include "programs/ui/search.h"
+#include "programs/ui/undo.h"
+
+#define HEAD_TIMEOUT_NS (10 * NS_PER_SEC)
+#define IDLE_TIMEOUT_NS (120 * NS_PER_SEC)
+/* What is under way when the program ends gets no more time than that. */
+#define GRACE_NS (100 * NS_PER_MS)
+
+#define TOO_LARGE "the request is too large: --max-request-bytes allows larger ones"
+#define BODY_REFUSAL "{\"error\":\"" TOO_LARGE "\",\"code\":8,\"message\":\"" TOO_LARGE "\"}"
+
+/* ---- answering --------------------------------------------------------------------------------- */
+
+/* Scripts and styles come from this server alone, as files; no other page may frame this one, open
+ * it for messages, or load its answers. */
+static const struct http_field guarding[] = {
+    {SLICE("Content-Security-Policy"),
+     SLICE("default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
+           "img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")},
+    {SLICE("X-Content-Type-Options"), SLICE("nosniff")},
+    {SLICE("X-Frame-Options"), SLICE("DENY")},
+    {SLICE("Referrer-Policy"), SLICE("no-referrer")},
+    {SLICE("Cross-Origin-Opener-Policy"), SLICE("same-origin")},
+    {SLICE("Cross-Origin-Resource-Policy"), SLICE("same-origin")},
+};
+#define OWN_FIELDS_MAX 4
+
+struct answer_fields {
+    struct http_field list[ARRAY_LEN(guarding) + 1 + OWN_FIELDS_MAX];
+    size_t count;
+};
+
+/* Answers with a tag are asked for again each time, the others are not kept at all. */
+static struct answer_fields gather(const struct http_field *fields, size_t count)
+{
+    struct answer_fields all = {.count = 0};
+    bool has_tag = false;
+    ASSERT(count <= OWN_FIELDS_MAX);
+    for (size_t i = 0; i < ARRAY_LEN(guarding); i++) {
+        all.list[all.count++] = guarding[i];
+    }
+    for (size_t i = 0; i < count; i++) {
+        has_tag = has_tag || http_field_is(&fields[i], "ETag");
+        all.list[all.count++] = fields[i];
+    }
+    all.list[all.count++] = (struct http_field){SLICE("Cache-Control"),
+                                                has_tag ? SLICE("no-cache") : SLICE("no-store")};
+    return all;
+}
+
+void ui__reply(void *ui, struct http_request *request, unsigned status,
+               const struct http_field *fields, size_t count, struct slice body)
+{
+    struct answer_fields all = gather(fields, count);
+    UNUSED(ui);
+    http_reply(request, status, all.list, all.count, body);
+}
+
+void ui__reply_begin(void *ui, struct http_request *request, unsigned status,
+                     const struct http_field *fields, size_t count, http_event_fn *on_event,
+                     void *ctx)
+{
+    struct answer_fields all = gather(fields, count);
+    UNUSED(ui);
+    http_reply_begin(request, status, all.list, all.count, on_event, ctx);
+}
+
+static void reply_as(struct ui *ui, struct http_request *request, unsigned status, const char *type,
+                     struct slice body)
+{
+    const struct http_field field = {SLICE("Content-Type"), slice_str(type)};
+    ui__reply(ui, request, status, &field, 1, body);
+}
+
+void ui__reply_json(struct ui *ui, struct http_request *request, struct slice json)
+{
+    reply_as(ui, request, 200, "application/json", json);
+}
+
+/* ---- the page's files --------------------------------------------------------------------------- */
+
+static const struct ui_file *file_called(struct slice name)
+{
+    for (size_t i = 0; i < ui_file_count; i++) {
+        if (slice_eq_str(name, ui_files[i].name)) {
+            return &ui_files[i];
+        }
+    }
+    return NULL;
+}
+
+/* Returns the static file that is served at `path`, or NULL. */
+static const struct ui_file *file_at(struct slice path)
+{
+    const struct slice directory = SLICE("/ui/");
+    if (slice_eq_str(path, "/")) {
+        return file_called(SLICE("index.html"));
+    }
+    return slice_starts(path, directory) ? file_called(slice_skip(path, directory.len)) : NULL;
+}
+
+static void serve_file(struct ui *ui, struct http_request *request, const struct ui_file *file)
+{
+    struct slice known;
+    const struct http_field fields[] = {
+        {SLICE("Content-Type"), slice_str(file->type)},
+        {SLICE("ETag"), slice_str(file->tag)},
+    };
+    bool is_known = http_header(request, "If-None-Match", &known) && slice_eq_str(known, file->tag);
+    ui__reply(ui, request, is_known ? 304 : 200, fields, ARRAY_LEN(fields),
+              is_known ? SLICE_EMPTY : slice_of(file->data, file->len));
+}
+
+/* ---- /ui/info ----------------------------------------------------------------------------------- */
+
+static void serve_info(struct ui *ui, struct http_request *request)
+{
+    const struct client_options *cluster = &ui->options.cluster;
+    struct buf out = {0};
+    buf_printf(&out, "{\"write\":%s,\"separator\":", ui->options.may_write ? "true" : "false");
+    json_append_string(&out, slice_str(ui->options.separator));
+    buf_append_str(&out, ",\"endpoints\":[");
+    for (size_t i = 0; i < cluster->endpoint_count; i++) {
+        buf_append_str(&out, i == 0 ? "" : ",");
+        json_append_string(&out, slice_str(cluster->endpoints[i]));
+    }
+    buf_append_str(&out, "],\"user\":");
+    json_append_string(&out, slice_str(cluster->username == NULL ? "" : cluster->username));
+    buf_append_str(&out, ",\"version\":");
+    json_append_string(&out, slice_str(ui->options.version));
+    if (ui->options.fixed.revision != 0) {
+        buf_printf(&out, ",\"fixed\":{\"revision\":\"%lld\",\"at\":",
+                   (long long)ui->options.fixed.revision);
+        json_append_string(&out, slice_str(ui->options.fixed.at));
+        buf_append_str(&out, ",\"backup\":");
+        json_append_string(&out, slice_str(ui->options.fixed.backup));
+        buf_append_byte(&out, '}');
+    }
+    buf_append_str(&out, ",\"page\":1}");
+    ui__reply_json(ui, request, buf_slice(&out));
+    buf_fini(&out);
+}
+
+/* ---- who asks ----------------------------------------------------------------------------------- */
+
+static struct slice field_of(const struct http_request *request, const char *name)
+{
+    struct slice value = SLICE_EMPTY;
+    return http_header(request, name, &value) ? value : SLICE_EMPTY;
+}
+
+static bool is_get_or_head(const struct http_request *request)
+{
+    return slice_eq_str(http_method(request), "GET") || slice_eq_str(http_method(request), "HEAD");
+}
+
+/* The web UI watches over WebSockets, because a browser limits all tabs together to six HTTP/1.1
+ * connections per host. */
+static bool is_watch_socket(const struct http_request *request)
+{
+    return slice_eq_str(http_path(request), "/ui/watch") && gateway_is_upgrade(request);
+}
+
+/* Returns the session secret that the request presents, or an empty slice. */
+static struct slice session_of(const struct http_request *request)
+{
+    const struct slice scheme = SLICE("Bearer, ");
+    struct slice protocols = field_of(request, "Sec-WebSocket-Protocol");
+    return is_watch_socket(request) && slice_starts(protocols, scheme)
+               ? slice_skip(protocols, scheme.len)
+               : field_of(request, GUARD_SESSION_HEADER);
+}
+
+/* Responds with index.html and the session secret: in a <meta> element for the web UI, and in a
+ * header for scripts. A redirect to a URL with the secret would leave it in the browser's history.
+ * The response has no ETag, so it is not cached. */
+static void begin_session(struct ui *ui, struct http_request *request)
+{
+    static const char slot[] = "<meta name=\"session\" content=\"";
+    struct arena *arena = http_arena(request);
+    const struct ui_file *file = file_at(SLICE("/"));
+    ASSERT(file != NULL);
+    const char *html = arena_strndup(arena, file->data, file->len);
+    const char *rest = strstr(html, slot);
+    ASSERT(rest != NULL);
+    rest += strlen(slot);
+    const char *body =
+        arena_printf(arena, "%.*s%s%s", (int)(rest - html), html, ui->guard.session, rest);
+    const struct http_field fields[] = {
+        {SLICE("Content-Type"), slice_str(file->type)},
+        {SLICE(GUARD_SESSION_HEADER), slice_str(ui->guard.session)},
+    };
+    ui__reply(ui, request, 200, fields, ARRAY_LEN(fields), slice_str(body));
+}
+
+/* People see the refusal of the page itself, scripts that of the rest. */
+static void turn_away(struct ui *ui, struct http_request *request, bool is_entry,
+                      enum grpc_status status, const char *text)
+{
+    if (is_entry) {
+        reply_as(ui, request, 403, "text/plain; charset=utf-8",
+                 slice_str(arena_printf(http_arena(request), "%s\n", text)));
+    } else {
+        gateway_refuse(&ui->gateway, request, status, text);
+    }
+}
+
+/* False: the request has been answered. */
+static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entry)
+{
+    struct guard_request asked = {
+        .host = field_of(request, "Host"),
+        .origin = field_of(request, "Origin"),
+        .site = field_of(request, "Sec-Fetch-Site"),
+        .session = session_of(request),
+        .is_entry = is_entry,
+        .is_static = is_get_or_head(request) && file_at(http_path(request)) != NULL,
+    };
+    if (is_entry) {
+        http_query_get(http_query(request), "token", 0, http_arena(request), &asked.token);
+    }
+    switch (guard_judge(&ui->guard, &asked)) {
+    case GUARD_SERVE:
+        return true;
+    case GUARD_BEGIN_SESSION:
+        begin_session(ui, request);
+        return false;
+    case GUARD_WRONG_HOST:
+        turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
+                  "unrecognized Host header: use the address that etcdctl has printed");
+        return false;
+    case GUARD_OTHER_SITE:
+        turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
+                  "cross-site requests are rejected: type the address, or let etcdctl open it");
+        return false;
+    case GUARD_WRONG_TOKEN:
+        turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
+                  "the token in this address is invalid: open the address that the running "
+                  "`etcdctl ui` has printed");
+        return false;
+    case GUARD_NO_SESSION:
+        turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
+                  "this browser has no session here: open the address that `etcdctl ui` has "
+                  "printed. If that fails, another browser or program has used the address first: "
+                  "start `etcdctl ui` again");
+        return false;
+    }
+    UNREACHABLE();
+}
+
+/* ---- routing ------------------------------------------------------------------------------------ */
+
+static void route(struct ui *ui, struct http_request *request)
+{
+    struct slice path = http_path(request);
+    const struct ui_file *file = file_at(path);
+    if (slice_starts(path, SLICE("/v3/")) && !gateway_is_upgrade(request)) {
+        ui__call(ui, request);
+    } else if (slice_eq_str(path, "/ui/decode") && slice_eq_str(http_method(request), "POST")) {
+        ui_decode_serve(ui, request);
+    } else if (slice_eq_str(path, "/ui/diff") && slice_eq_str(http_method(request), "POST")) {
+        ui_diff_serve(ui, request);
+    } else if (slice_eq_str(path, "/ui/search") && slice_eq_str(http_method(request), "POST")) {
+        ui_search_serve(ui->search, request);
+    } else if (slice_starts(path, SLICE("/ui/undo/")) &&
+               slice_eq_str(http_method(request), "POST")) {
+        ui_undo_serve(ui->undo, request);
+    } else if (is_watch_socket(request)) {
+        gateway_serve(&ui->gateway, request, &method_get(METHOD_WATCH)->spec);
+    } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
+        gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
+    } else if (file != NULL) {
+        serve_file(ui, request, file);
+    } else if (slice_eq_str(path, "/ui/info")) {
+        serve_info(ui, request);
+    } else if (slice_eq_str(path, "/ui/members")) {
+        ui_members_serve(ui->members, request);
+    } else if (slice_eq_str(path, "/ui/metrics")) {
+        ui_scraper_serve(ui->scraper, request);
+    } else if (slice_starts(path, SLICE("/ui/"))) {
+        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "file not found");
+    } else {
+        gateway_refuse(&ui->gateway, request, GRPC_NOT_FOUND, "page not found");
+    }
+}
+
+static void on_request(struct http_request *request, void *ctx)
+{
+    struct ui *ui = ctx;
+    struct http_stats stats;
+    bool is_entry =
+        slice_eq_str(http_path(request), "/") && slice_eq_str(http_method(request), "GET");
+    http_server_stats(ui->server, &stats);
+    if (stats.connections > UI_CONNECTIONS_MAX) {
+        turn_away(ui, request, is_entry, GRPC_RESOURCE_EXHAUSTED, "too many connections");
+    } else if (is_welcome(ui, request, is_entry)) {
+        route(ui, request);
+    }
+}
+
+static bool has_secret(struct http_request *request, void *ctx)
+{
+    const struct method *method = ui_method_at(http_path(request));
+    UNUSED(ctx);
+    return method != NULL && pb_has_password(method->spec.request);
+}
+
+/* ---- life --------------------------------------------------------------------------------------- */
+
+static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
+{
+    const struct ui_options *options = &ui->options;
+    const struct tls_options tls = {
+        .is_server = true, .cert_file = options->cert_file, .key_file = options->key_file};
+    if (options->cert_file[0] != 0 && options->key_file[0] != 0) {
+        return tls_new(options->env, options->loop, &tls, &ui->tls, why);
+    }
+    if (options->cert_file[0] != 0 || options->key_file[0] != 0) {
+        return errf(why, ERR_INVALID, "--listen-cert and --listen-key are needed together");
+    }
+    if (!guard_is_loopback(options->host)) {
+        return errf(why, ERR_INVALID,
+                    "%s is reachable from other hosts, so the web UI requires TLS: specify "
+                    "--listen-cert and --listen-key, or listen on 127.0.0.1",
+                    options->host[0] == 0 ? "this address" : options->host);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE listen_for_browser(struct ui *ui, struct errbuf *why)
+{
+    const struct ui_options *options = &ui->options;
+    const struct listen_options plain = {.backlog = 0};
+    struct listener *listener = NULL;
+    struct sock_addr bound;
+    struct slice host;
+    struct slice port;
+    uint8_t secrets[2 * GUARD_SECRET_LEN];
+    TRY(net_listen(options->env->net, options->host, options->port, &plain, NULL, NULL, &listener,
+                   why));
+    http_server_take(ui->server, ui->tls == NULL ? listener : tls_listener(ui->tls, listener));
+    http_server_addr(ui->server, 0, &bound);
+    TRY(host_port_split(slice_str(bound.text), &host, &port, why));
+    env_random(options->env, secrets, sizeof(secrets));
+    guard_init(&ui->guard, options->host,
+               arena_strndup(&ui->arena, (const char *)port.data, port.len), ui->tls != NULL,
+               secrets);
+    ui->address = arena_printf(
+        &ui->arena, "%s://%s:%s/?token=%s", ui->tls == NULL ? "http" : "https",
+        ui->guard.host[0] == 0 ? "localhost" : ui->guard.host, ui->guard.port, ui->guard.token);
+    return ERR_OK;
+}
+
+/* Calls would log in by themselves when they are refused, but watches are only told that they may not. */
+static void on_login(struct client *client, const struct client_result *result, void *ctx)
+{
+    UNUSED(client);
+    UNUSED(result); /* the page's calls try again, and show why */
+    UNUSED(ctx);
+}
+
+static uint32_t request_max(const struct client_options *cluster)
+{
+    size_t max = cluster->request_max == 0 ? CLIENT_REQUEST_MAX : cluster->request_max;
+    return max < UINT32_MAX ? (uint32_t)max : UINT32_MAX;
+}
+
+static FALLIBLE start(struct ui *ui, struct errbuf *why)
+{
+    const struct http_options options = {
+        .grpc_message_max = request_max(&ui->options.cluster),
+        .http_body_max = ui->gateway.body_max,
+        .body_refusal = BODY_REFUSAL,
+        .head_timeout_ns = HEAD_TIMEOUT_NS,
+        .idle_timeout_ns = IDLE_TIMEOUT_NS,
+        .grpc_off = true, /* calls come through the gateway, behind the guard */
+        .on_request = on_request,
+        .has_secret = has_secret,
+        .ctx = ui,
+        .grpc_ctx = ui,
+    };
+    TRY(open_tls(ui, why));
+    TRY(client_new(ui->options.env, ui->options.loop, &ui->options.cluster, &ui->client, why));
+    client_login(ui->client, on_login, ui);
+    TRY(ui_members_new(ui, &ui->members, why));
+    TRY(ui_scraper_new(ui, &ui->scraper, why));
+    ui->search = ui_search_new(ui);
+    ui->undo = ui_undo_new(ui);
+    ui->server = http_server_new(ui->options.env, ui->options.loop, &options);
+    ui__add_services(ui);
+    return listen_for_browser(ui, why);
+}
+
+FALLIBLE ui_new(const struct ui_options *options, struct ui **out, struct errbuf *why)
+{
+    struct ui *ui = NEW(struct ui);
+    arena_init(&ui->arena);
+    ui->options = *options;
+    if (ui->options.cluster.reply_max == 0) {
+        ui->options.cluster.reply_max = UI_REPLY_MAX;
+    }
+    ui->gateway = (struct gateway_host){
+        .loop = options->loop,
+        .pool = env_pool(options->env, POOL_CODEC),
+        /* In JSON: base64 makes four bytes of three. */
+        .body_max = (size_t)request_max(&options->cluster) * 2,
+        .says_error_twice = true,
+        .reply = ui__reply,
+        .reply_begin = ui__reply_begin,
+        .ctx = ui,
+    };
+    enum err err = start(ui, why);
+    if (err != ERR_OK) {
+        ui_free(&ui);
+        return err;
+    }
+    *out = ui;
+    return ERR_OK;
+}
+
+const char *ui_address(const struct ui *ui)
+{
+    return ui->address;
+}
+
+static void on_stopped(void *ctx)
+{
+    *(bool *)ctx = true;
+}
+
+void ui_free(struct ui **ui)
+{
+    if (*ui == NULL) {
+        return;
+    }
+    struct ui *old = *ui;
+    struct loop *loop = old->options.loop;
+    if (old->server != NULL) {
+        bool is_stopped = false;
+        ui_search_stop(old->search);
+        ui_undo_stop(old->undo);
+        ui_members_stop(old->members);
+        http_server_stop(old->server, loop_now(loop) + GRACE_NS, on_stopped, &is_stopped);
+        while (!is_stopped) {
+            loop_turn(loop, true);
+        }
+        http_server_free(&old->server);
+    }
+    ui_search_free(&old->search);
+    ui_undo_free(&old->undo);
+    ui_scraper_free(&old->scraper);
+    ui_members_free(&old->members);
+    client_free(&old->client);
+    tls_free(&old->tls);
+    arena_fini(&old->arena);
+    mem_free(old);
+    *ui = NULL;
+}

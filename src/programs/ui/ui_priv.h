@@ -1,0 +1,55 @@
+/* Shared inside src/programs/ui. */
+#ifndef UI_UI_PRIV_H
+#define UI_UI_PRIV_H
+
+#include "net/json_gateway/gateway.h"
+#include "programs/ui/guard.h"
+#include "programs/ui/methods.h"
+#include "programs/ui/ui.h"
+
+/* Larger answers of the cluster are refused with the advice to ask for less, unless
+ * --max-recv-bytes allows them: one takes several times its length while it becomes JSON. */
+#define UI_REPLY_MAX ((size_t)16 * 1024 * 1024)
+#define UI_CONNECTIONS_MAX 64
+#define UI_CALLS_MAX 64 /* to the cluster at once */
+
+struct ui {
+    struct ui_options options;
+    struct arena arena; /* what lives as long as the ui */
+    struct client *client;
+    struct http_server *server;
+    struct tls *tls; /* for the browser; NULL: without */
+    struct gateway_host gateway;
+    struct guard guard;
+    const char *address;
+    struct ui_services *services;
+    struct ui_members *members;
+    struct ui_scraper *scraper;
+    struct ui_search *search;
+    struct ui_undo *undo;
+};
+
+/* A file of the page: generated from src/programs/ui/page by pack_page.py. */
+struct ui_file {
+    const char *name; /* "main.js" */
+    const char *type;
+    const char *tag; /* for ETag; changes with the content */
+    const char *data;
+    size_t len;
+};
+extern const struct ui_file ui_files[];
+extern const size_t ui_file_count;
+
+/* ui.c: http_reply() and http_reply_begin() with the fields that every answer has. */
+void ui__reply(void *ui, struct http_request *request, unsigned status,
+               const struct http_field *fields, size_t count, struct slice body);
+void ui__reply_begin(void *ui, struct http_request *request, unsigned status,
+                     const struct http_field *fields, size_t count, http_event_fn *on_event,
+                     void *ctx);
+void ui__reply_json(struct ui *ui, struct http_request *request, struct slice json);
+
+/* forward.c: the services whose calls go to the cluster, and a request for them. */
+void ui__add_services(struct ui *ui);
+void ui__call(struct ui *ui, struct http_request *request);
+
+#endif

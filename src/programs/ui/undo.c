@@ -1,0 +1,445 @@
+#include "programs/ui/undo.h"
+
+#include "base/digest.h"
+#include "codec/json/json.h"
+#include "programs/undo/time_point.h"
+#include "programs/undo/undo.h"
+
+#include <inttypes.h>
+
+/* A plan stays in memory, because a temporary file would block the loop. A larger one is rejected
+ * with a pointer to the commands. */
+#define PLAN_BYTES_MAX ((size_t)32 * 1024 * 1024)
+#define PLANS_MAX 4
+#define BODY_MAX 65536
+/* A preview lists changes up to both limits, and counts the rest. */
+#define LISTED_MAX 1000
+#define LISTED_BYTES_MAX ((size_t)1024 * 1024)
+
+#define READ_ONLY "the web UI is read-only: start `etcdctl ui --write` to restore keys"
+
+/* A slot is free, busy with a request, or holds a previewed plan. */
+struct slot {
+    struct ui_undo *owner;
+    struct arena arena;
+    uint64_t serial;              /* orders the plans by age; 0: the slot is free */
+    const char *id;               /* NULL until the preview is complete, and once it is applied */
+    struct http_request *request; /* waits for a response, or NULL */
+    bool is_applying;
+    struct undo_request wanted;
+    int64_t time_ms; /* 0: the request has no time */
+    struct client_rpc *points;
+    struct undo *undo;
+};
+
+struct ui_undo {
+    struct ui *ui;
+    struct slot slots[PLANS_MAX];
+    uint64_t serial;
+    bool is_stopped;
+};
+
+static void release(struct slot *slot)
+{
+    ASSERT(slot->request == NULL);
+    client_rpc_abort(&slot->points);
+    undo_free(&slot->undo);
+    arena_fini(&slot->arena);
+    *slot = (struct slot){.owner = slot->owner};
+    arena_init(&slot->arena);
+}
+
+/* Fails the slot's request, if it has one, and frees the slot. */
+static void reject(struct slot *slot, enum grpc_status status, const char *text)
+{
+    struct http_request *request = slot->request;
+    slot->request = NULL;
+    if (request != NULL) {
+        gateway_refuse(&slot->owner->ui->gateway, request, status, text);
+    }
+    release(slot);
+}
+
+/* Completes a JSON object with the warnings, and sends it. */
+static void respond(struct slot *slot, struct buf *json)
+{
+    struct http_request *request = slot->request;
+    const char *text = NULL;
+    buf_append_str(json, ",\"warnings\":[");
+    for (size_t i = 0; (text = undo_take_warning(slot->undo)) != NULL; i++) {
+        buf_append_str(json, i == 0 ? "" : ",");
+        json_append_string(json, slice_str(text));
+    }
+    buf_append_str(json, "]}");
+    slot->request = NULL;
+    ui__reply_json(slot->owner->ui, request, buf_slice(json));
+    buf_fini(json);
+}
+
+static void append_counts(const struct undo_counts *counts, struct buf *out)
+{
+    buf_printf(out, "\"create\":%" PRIu64 ",\"update\":%" PRIu64 ",\"delete\":%" PRIu64,
+               counts->created, counts->updated, counts->deleted);
+}
+
+/* ---- preview ---------------------------------------------------------------------------------- */
+
+struct listing {
+    struct buf json;
+    uint64_t count;
+};
+
+static bool list_change(void *ctx, const struct undo_change *change)
+{
+    struct listing *listing = ctx;
+    struct buf *out = &listing->json;
+    buf_printf(out, "%s{\"action\":\"%s\",\"key\":\"", listing->count == 0 ? "" : ",",
+               change->action == UNDO_CREATE   ? "create"
+               : change->action == UNDO_UPDATE ? "update"
+                                               : "delete");
+    base64_encode(change->key, out);
+    buf_printf(out,
+               "\",\"from_revision\":\"%" PRId64 "\",\"current_revision\":\"%" PRId64
+               "\",\"size\":%zu,\"loses_lease\":%s}",
+               change->from_revision, change->current_revision, change->value.len,
+               change->loses_lease ? "true" : "false");
+    return ++listing->count < LISTED_MAX && out->len < LISTED_BYTES_MAX;
+}
+
+static void ui_undo_on_plan(void *ctx)
+{
+    struct slot *slot = ctx;
+    const struct undo_summary *summary = undo_summary(slot->undo);
+    uint64_t total = undo_counts_total(&summary->planned);
+    struct listing listing = {0};
+    struct buf *out = &listing.json;
+    struct errbuf why;
+    if (undo_error(slot->undo) != NULL) {
+        reject(slot, GRPC_FAILED_PRECONDITION, undo_error(slot->undo));
+        return;
+    }
+    buf_append_byte(out, '{');
+    if (total > 0) {
+        slot->id =
+            arena_printf(&slot->arena, "%016" PRIx64, env_random_u64(slot->owner->ui->options.env));
+        buf_printf(out, "\"plan\":\"%s\",", slot->id);
+    }
+    buf_printf(out, "\"revision\":\"%" PRId64 "\",\"counts\":{", summary->revision);
+    append_counts(&summary->planned, out);
+    buf_printf(out, ",\"unchanged\":%" PRIu64 ",\"skipped\":%" PRIu64 "},\"changes\":[",
+               summary->unchanged, summary->skipped);
+    if (undo_visit(slot->undo, list_change, &listing, &why) != ERR_OK) {
+        buf_fini(out);
+        reject(slot, GRPC_INTERNAL, why.text);
+        return;
+    }
+    buf_printf(out, "],\"more\":%" PRIu64, total - listing.count);
+    respond(slot, out);
+    if (total == 0) {
+        release(slot);
+    }
+}
+
+static void start_plan(struct slot *slot)
+{
+    const struct ui *ui = slot->owner->ui;
+    const struct undo_store store = {.env = ui->options.env,
+                                     .loop = ui->options.loop,
+                                     .client = ui->client,
+                                     .timeout_ns = ui->options.timeout_ns};
+    const struct undo_options options = {.source = store,
+                                         .target = store,
+                                         .spool = {.env = store.env, .memory_max = PLAN_BYTES_MAX}};
+    struct errbuf why;
+    if (undo_request_check(&slot->wanted, &why) != ERR_OK) {
+        reject(slot, GRPC_INVALID_ARGUMENT, why.text);
+        return;
+    }
+    slot->undo = undo_new(&options, &slot->wanted);
+    undo_plan(slot->undo, ui_undo_on_plan, slot);
+}
+
+static void ui_undo_on_points(void *ctx, const struct client_result *result, void *reply)
+{
+    struct slot *slot = ctx;
+    const Etcdcpb__PointsResponse *points = reply;
+    size_t at = 0;
+    slot->points = NULL;
+    if (points == NULL) {
+        reject(slot, GRPC_FAILED_PRECONDITION,
+               result->status == GRPC_UNIMPLEMENTED
+                   ? "this server does not record revision times (only etcd.c does): enter a "
+                     "revision, or use etcdctl with --at and --backup"
+                   : result->error);
+        return;
+    }
+    switch (time_point_find(points, slot->time_ms, &at)) {
+    case TIME_POINT_FOUND:
+        slot->wanted.revision = points->revisions[at];
+        start_plan(slot);
+        return;
+    case TIME_POINT_MALFORMED:
+        reject(slot, GRPC_INTERNAL, "the server returned a malformed list of revision timestamps");
+        return;
+    case TIME_POINT_TOO_OLD:
+        reject(slot, GRPC_OUT_OF_RANGE,
+               "that time is before the retained history: " UNDO_BACKUP_HINT);
+        return;
+    case TIME_POINT_DISCARDED:
+        reject(slot, GRPC_OUT_OF_RANGE,
+               "a restore has discarded the history of that time: " UNDO_BACKUP_HINT);
+        return;
+    case TIME_POINT_GAP:
+        reject(slot, GRPC_FAILED_PRECONDITION,
+               arena_printf(&slot->arena,
+                            "the server was down at that time, between revisions %" PRId64
+                            " and %" PRId64 ": enter a revision",
+                            points->revisions[at], points->revisions[at + 1]));
+        return;
+    }
+}
+
+/* Reads a positive number that is given as a number or as a string. An absent one stays 0. */
+static FALLIBLE read_number(const struct json *body, const char *name, int64_t *out,
+                            struct errbuf *why)
+{
+    const struct json *member = json_get(body, name);
+    if (member == NULL || member->kind == JSON_NULL) {
+        return ERR_OK;
+    }
+    int64_t number = member->kind == JSON_INT ? member->integer : 0;
+    if ((member->kind == JSON_STRING && slice_to_i64(member->string, &number) != ERR_OK) ||
+        number <= 0) {
+        return errf(why, ERR_INVALID, "\"%s\" must be a positive integer", name);
+    }
+    *out = number;
+    return ERR_OK;
+}
+
+/* A misspelled member must not widen an operation, so each one is checked. */
+static FALLIBLE check_members(const struct json *body, struct errbuf *why)
+{
+    static const char *const strings[] = {"operation", "key", "namespace", "etcd_prefix"};
+    for (const struct json *member = body->children.first; member != NULL; member = member->next) {
+        bool is_valid = slice_eq_str(member->key, "revision") ||
+                        slice_eq_str(member->key, "time_ms") ||
+                        (slice_eq_str(member->key, "prefix") && member->kind == JSON_BOOL);
+        for (size_t i = 0; i < ARRAY_LEN(strings); i++) {
+            is_valid |= slice_eq_str(member->key, strings[i]) && member->kind == JSON_STRING;
+        }
+        if (!is_valid) {
+            return errf(why, ERR_INVALID,
+                        "the JSON field \"%.*s\" is unknown or has the wrong type",
+                        member->key.len < 64 ? (int)member->key.len : 64,
+                        member->key.len == 0 ? "" : (const char *)member->key.data);
+        }
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE read_subject(struct slot *slot, const struct json *body, struct errbuf *why)
+{
+    struct undo_request *wanted = &slot->wanted;
+    const struct json *key = json_get(body, "key");
+    const struct json *name = json_get(body, "namespace");
+    struct buf bytes = {0};
+    wanted->is_prefix = json_bool_or(json_get(body, "prefix"), false);
+    if ((key == NULL) == (name == NULL) ||
+        (name != NULL && (wanted->operation != UNDO_UNDELETE || wanted->is_prefix))) {
+        return errf(why, ERR_INVALID,
+                    "the request needs the field \"key\", or \"namespace\" to undelete a "
+                    "Kubernetes namespace");
+    }
+    enum err err = ERR_OK;
+    if (name != NULL) {
+        wanted->operation = UNDO_NAMESPACE;
+        wanted->etcd_prefix = undo_etcd_prefix(
+            &slot->arena, json_string_or(json_get(body, "etcd_prefix"), SLICE(UNDO_ETCD_PREFIX)));
+        buf_append_slice(&bytes, name->string);
+    } else if (base64_decode(key->string, &bytes) != ERR_OK) {
+        err = errf(why, ERR_INVALID, "invalid base64 in \"key\"");
+    }
+    wanted->key = slice_of(arena_dup(&slot->arena, bytes.data, bytes.len), bytes.len);
+    buf_fini(&bytes);
+    return err;
+}
+
+static FALLIBLE read_preview(struct slot *slot, const struct json *body, struct errbuf *why)
+{
+    struct slice operation = json_string_or(json_get(body, "operation"), SLICE_EMPTY);
+    TRY(check_members(body, why));
+    if (!slice_eq_str(operation, "undelete") && !slice_eq_str(operation, "revert")) {
+        return errf(why, ERR_INVALID, "\"operation\" must be \"undelete\" or \"revert\"");
+    }
+    slot->wanted.operation = slice_eq_str(operation, "revert") ? UNDO_REVERT : UNDO_UNDELETE;
+    TRY(read_subject(slot, body, why));
+    TRY(read_number(body, "revision", &slot->wanted.revision, why));
+    TRY(read_number(body, "time_ms", &slot->time_ms, why));
+    if (slot->time_ms != 0 && slot->wanted.revision != 0) {
+        return errf(why, ERR_INVALID, "\"revision\" and \"time_ms\" are mutually exclusive");
+    }
+    if (slot->time_ms > env_now_wall(slot->owner->ui->options.env) / (int64_t)NS_PER_MS) {
+        return errf(why, ERR_INVALID, "the time to restore (\"time_ms\") is in the future");
+    }
+    return ERR_OK;
+}
+
+static void ui_undo_on_gone(struct http_request *request, bool gone, void *ctx)
+{
+    struct slot *slot = ctx;
+    if (gone && slot->request == request) {
+        reject(slot, GRPC_CANCELED, "the preview was canceled");
+    }
+}
+
+/* Returns a free slot, or else that of the oldest plan, or NULL if all are busy. */
+static struct slot *take_slot(struct ui_undo *undo)
+{
+    struct slot *oldest = NULL;
+    for (size_t i = 0; i < PLANS_MAX; i++) {
+        struct slot *slot = &undo->slots[i];
+        if (slot->request == NULL && (oldest == NULL || slot->serial < oldest->serial)) {
+            oldest = slot;
+        }
+    }
+    if (oldest != NULL) {
+        release(oldest);
+        oldest->serial = ++undo->serial;
+    }
+    return oldest;
+}
+
+static void serve_preview(struct ui_undo *undo, struct http_request *request,
+                          const struct json *body)
+{
+    struct ui *ui = undo->ui;
+    struct slot *slot = take_slot(undo);
+    struct errbuf why;
+    if (slot == NULL) {
+        gateway_refuse(&ui->gateway, request, GRPC_RESOURCE_EXHAUSTED,
+                       "too many restores are in progress");
+        return;
+    }
+    slot->request = request;
+    if (read_preview(slot, body, &why) != ERR_OK) {
+        reject(slot, GRPC_INVALID_ARGUMENT, why.text);
+        return;
+    }
+    http_on_gone(request, ui_undo_on_gone, slot);
+    if (slot->time_ms == 0) {
+        start_plan(slot);
+        return;
+    }
+    const Etcdcpb__PointsRequest points = time_point_request(slot->time_ms);
+    const struct undo_store store = {.env = ui->options.env, .timeout_ns = ui->options.timeout_ns};
+    slot->points = client_rpc_start(ui->client, METHOD_POINTS, &points, undo_store_deadline(&store),
+                                    ui_undo_on_points, slot);
+}
+
+/* ---- apply ------------------------------------------------------------------------------------ */
+
+static void ui_undo_on_applied(void *ctx)
+{
+    struct slot *slot = ctx;
+    const struct undo_outcome *outcome = undo_outcome(slot->undo);
+    const char *error = undo_error(slot->undo);
+    struct buf out = {0};
+    buf_printf(&out, "{\"complete\":%s,\"applied\":{", error == NULL ? "true" : "false");
+    append_counts(&outcome->applied, &out);
+    buf_printf(&out, "},\"unknown\":%" PRIu64 ",\"not_applied\":%" PRIu64, outcome->unknown,
+               outcome->pending);
+    if (error != NULL) {
+        buf_append_str(&out, ",\"error\":");
+        json_append_string(&out, slice_str(error));
+    }
+    respond(slot, &out);
+    release(slot);
+}
+
+static void serve_apply(struct ui_undo *undo, struct http_request *request, const struct json *body)
+{
+    struct slice id = json_string_or(json_get(body, "plan"), SLICE_EMPTY);
+    if (!undo->ui->options.may_write) {
+        gateway_refuse(&undo->ui->gateway, request, GRPC_PERMISSION_DENIED, READ_ONLY);
+        return;
+    }
+    for (size_t i = 0; i < PLANS_MAX; i++) {
+        struct slot *slot = &undo->slots[i];
+        if (slot->id != NULL && slice_eq_str(id, slot->id)) {
+            slot->id = NULL;
+            slot->request = request;
+            slot->is_applying = true;
+            undo_apply(slot->undo, ui_undo_on_applied, slot);
+            return;
+        }
+    }
+    gateway_refuse(&undo->ui->gateway, request, GRPC_NOT_FOUND,
+                   "this restore preview has expired or was already applied: preview it again");
+}
+
+/* ---- the interface ---------------------------------------------------------------------------- */
+
+struct ui_undo *ui_undo_new(struct ui *ui)
+{
+    struct ui_undo *undo = NEW(struct ui_undo);
+    undo->ui = ui;
+    for (size_t i = 0; i < PLANS_MAX; i++) {
+        undo->slots[i].owner = undo;
+        arena_init(&undo->slots[i].arena);
+    }
+    return undo;
+}
+
+void ui_undo_stop(struct ui_undo *undo)
+{
+    if (undo == NULL) {
+        return;
+    }
+    undo->is_stopped = true;
+    for (size_t i = 0; i < PLANS_MAX; i++) {
+        struct slot *slot = &undo->slots[i];
+        if (slot->is_applying) {
+            /* The transaction in flight completes, so that the response is exact. */
+            undo_interrupt(slot->undo);
+        }
+        while (slot->is_applying) {
+            loop_turn(undo->ui->options.loop, true);
+        }
+        reject(slot, GRPC_UNAVAILABLE, "the web UI is shutting down");
+    }
+}
+
+void ui_undo_free(struct ui_undo **undo)
+{
+    for (size_t i = 0; *undo != NULL && i < PLANS_MAX; i++) {
+        release(&(*undo)->slots[i]);
+        arena_fini(&(*undo)->slots[i].arena);
+    }
+    mem_free(*undo);
+    *undo = NULL;
+}
+
+void ui_undo_serve(struct ui_undo *undo, struct http_request *request)
+{
+    const struct gateway_host *gateway = &undo->ui->gateway;
+    bool is_preview = slice_eq_str(http_path(request), "/ui/undo/preview");
+    struct json *body = NULL;
+    struct errbuf why;
+    if (!is_preview && !slice_eq_str(http_path(request), "/ui/undo/apply")) {
+        gateway_refuse(gateway, request, GRPC_NOT_FOUND, "page not found");
+    } else if (undo->is_stopped) {
+        gateway_refuse(gateway, request, GRPC_UNAVAILABLE, "the web UI is shutting down");
+    } else if (undo->ui->options.fixed.revision != 0) {
+        gateway_refuse(gateway, request, GRPC_FAILED_PRECONDITION,
+                       "the web UI cannot restore keys while it shows a past state: use `etcdctl "
+                       "undelete` or `etcdctl revert`");
+    } else if (http_body(request).len > BODY_MAX) {
+        gateway_refuse(gateway, request, GRPC_INVALID_ARGUMENT, "the request is too large");
+    } else if (json_parse(http_arena(request), http_body(request), &body, &why) != ERR_OK) {
+        gateway_refuse(gateway, request, GRPC_INVALID_ARGUMENT, why.text);
+    } else if (body->kind != JSON_OBJECT) {
+        gateway_refuse(gateway, request, GRPC_INVALID_ARGUMENT, "the request is not a JSON object");
+    } else {
+        (is_preview ? serve_preview : serve_apply)(undo, request, body);
+    }
+}

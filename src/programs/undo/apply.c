@@ -1,0 +1,434 @@
+/* Applies a plan in passes over its batches:
+ *
+ * 1. CHECK sends each batch with guards that cannot hold, and with the largest value only. The server
+ *    checks permissions and the request size regardless, so these failures precede the first write.
+ * 2. WRITE sends the batches with their real guards, and stops at the first conflict. In a namespace,
+ *    controllers are expected to interfere, so a conflicting object is decided again instead.
+ * 3. VERIFY, for a namespace, reads the objects after the controllers have had time to react.
+ *
+ * No API reports --max-txn-ops or --max-request-bytes, so a rejected transaction is halved. */
+#include "programs/undo/undo_priv.h"
+
+#include "programs/undo/object_graph.h"
+
+#include <inttypes.h>
+
+#define BATCH_KEYS_MAX 128 /* the default of --max-txn-ops */
+#define BATCH_BYTES_MAX ((size_t)1024 * 1024)
+#define NO_REVISION (-1) /* No key has this mod_revision. */
+#define CONFLICTS_MAX 20 /* in one batch of a namespace; then the undo stops */
+
+/* The namespace controller completes the pass over all resources that it has begun. */
+#define STOP_DELETION_NS (5 * NS_PER_SEC)
+/* The garbage collector remembers deleted owners by UID. If it sees a Pod before its ReplicaSet, it
+ * examines the ReplicaSet, takes the Deployment for deleted, and deletes both. It does not examine
+ * an object that it has seen being created, so each generation gets a head start. */
+#define GENERATION_NS NS_PER_SEC
+#define VERIFY_NS (2 * NS_PER_SEC)
+
+enum pass { PASS_CHECK, PASS_WRITE, PASS_VERIFY };
+
+struct applier {
+    enum pass pass;
+    struct spool_reader reader;
+    struct undo_change next; /* was read but did not fit into the batch; points into the reader */
+    bool has_next;
+    struct arena arena; /* of the batch */
+    struct undo_change batch[BATCH_KEYS_MAX];
+    bool is_planned[BATCH_KEYS_MAX]; /* The change counts as pending. */
+    size_t count;
+    size_t first;    /* Earlier changes of the batch are complete. */
+    size_t part;     /* the number of changes in the next transaction */
+    size_t part_max; /* what --max-txn-ops allows */
+    size_t largest;  /* the bytes of the plan's largest change; 0 after CHECK has sent it */
+    unsigned conflicts;
+    int written_stage; /* of the last write, or -1 */
+    mono_ns pause_end;
+    struct client_rpc *rpc;
+    uint64_t deleted_again; /* objects without an owner that VERIFY did not find */
+};
+
+static bool is_namespace(const struct undo *undo)
+{
+    return undo->request.operation == UNDO_NAMESPACE;
+}
+
+static size_t bytes_of(const struct undo_change *change)
+{
+    return change->key.len + change->value.len;
+}
+
+/* ---- transactions ----------------------------------------------------------------------------- */
+
+static Etcdserverpb__Compare *new_guard(struct arena *arena, struct slice key, int64_t revision)
+{
+    Etcdserverpb__Compare *compare = pb_new(arena, &etcdserverpb__compare__descriptor);
+    compare->key = pb_binary(key);
+    compare->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
+    compare->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+    compare->mod_revision = revision;
+    return compare;
+}
+
+static Etcdserverpb__RequestOp *new_read(struct arena *arena, struct slice key, bool keys_only)
+{
+    Etcdserverpb__RequestOp *op = pb_new(arena, &etcdserverpb__request_op__descriptor);
+    op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+    op->request_range = pb_new(arena, &etcdserverpb__range_request__descriptor);
+    op->request_range->key = pb_binary(key);
+    op->request_range->keys_only = keys_only;
+    return op;
+}
+
+static Etcdserverpb__RequestOp *new_write(struct arena *arena, const struct undo_change *change,
+                                          bool has_value)
+{
+    Etcdserverpb__RequestOp *op = pb_new(arena, &etcdserverpb__request_op__descriptor);
+    if (change->action == UNDO_DELETE) {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+        op->request_delete_range = pb_new(arena, &etcdserverpb__delete_range_request__descriptor);
+        op->request_delete_range->key = pb_binary(change->key);
+        return op;
+    }
+    op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+    op->request_put = pb_new(arena, &etcdserverpb__put_request__descriptor);
+    op->request_put->key = pb_binary(change->key);
+    op->request_put->value = pb_binary(has_value ? change->value : SLICE_EMPTY);
+    op->request_put->ignore_lease = change->action == UNDO_UPDATE;
+    return op;
+}
+
+/* The failure branch reads every key, which identifies a conflict. VERIFY always takes it. */
+static Etcdserverpb__TxnRequest *new_txn(const struct undo *undo, struct arena *arena)
+{
+    const struct applier *applier = undo->applier;
+    enum pass pass = applier->pass;
+    Etcdserverpb__TxnRequest *txn = pb_new(arena, &etcdserverpb__txn_request__descriptor);
+    txn->compare = arena_alloc(arena, applier->part * sizeof(Etcdserverpb__Compare *));
+    txn->success = arena_alloc(arena, applier->part * sizeof(Etcdserverpb__RequestOp *));
+    txn->failure = arena_alloc(arena, applier->part * sizeof(Etcdserverpb__RequestOp *));
+    for (size_t i = applier->first; i < applier->first + applier->part; i++) {
+        const struct undo_change *change = &applier->batch[i];
+        txn->compare[txn->n_compare++] = new_guard(
+            arena, change->key, pass == PASS_WRITE ? change->current_revision : NO_REVISION);
+        txn->failure[txn->n_failure++] =
+            new_read(arena, change->key, pass == PASS_CHECK || !is_namespace(undo));
+        if (pass != PASS_VERIFY && change->action != UNDO_KEEP) {
+            txn->success[txn->n_success++] = new_write(
+                arena, change, pass == PASS_WRITE || bytes_of(change) == applier->largest);
+        }
+    }
+    return txn;
+}
+
+/* ---- responses -------------------------------------------------------------------------------- */
+
+static void complete_part(struct undo *undo)
+{
+    struct applier *applier = undo->applier;
+    for (size_t i = applier->first; i < applier->first + applier->part; i++) {
+        const struct undo_change *change = &applier->batch[i];
+        if (applier->pass == PASS_CHECK && bytes_of(change) == applier->largest &&
+            change->action != UNDO_KEEP) {
+            applier->largest = 0;
+        } else if (applier->pass == PASS_WRITE) {
+            undo__count(&undo->outcome.applied, change->action);
+            undo->outcome.pending -= applier->is_planned[i];
+            applier->written_stage =
+                change->action == UNDO_KEEP ? applier->written_stage : change->stage;
+        }
+    }
+    applier->first += applier->part;
+}
+
+/* Adapts a change to a key that is not as planned. Returns false after failing the undo. */
+static bool resolve_conflict(struct undo *undo, struct undo_change *change,
+                             const struct kv_row *current)
+{
+    if (change->action == UNDO_DELETE && current == NULL) {
+        /* Leases expire during a long revert, and the key's absence is what the plan wants. */
+        change->action = UNDO_KEEP;
+        change->current_revision = 0;
+        return true;
+    }
+    if (is_namespace(undo) && change->stage != STAGE_STOP_DELETION) {
+        bool was_create = change->action == UNDO_CREATE;
+        undo__decide_object(undo, change, current);
+        if (was_create && change->action == UNDO_KEEP) {
+            undo__warn(
+                undo, TOPIC_RECREATED,
+                "%s was recreated by another client during the restore, so it is left unchanged.",
+                undo__show(change->key).text);
+        }
+        return true;
+    }
+    if (is_namespace(undo) && change->action == UNDO_DELETE &&
+        current->create_revision == change->create_revision) {
+        change->current_revision = current->mod_revision; /* Its status changes all the time. */
+        return true;
+    }
+    return undo__fail(undo, "%s was modified concurrently by another client and was not restored",
+                      undo__show(change->key).text);
+}
+
+static void verify_object(struct undo *undo, const struct undo_change *change,
+                          const struct kv_row *current)
+{
+    struct kube_object object;
+    struct arena arena;
+    if (change->action == UNDO_DELETE ||
+        (current != NULL && !kube_object_is_terminating(current->value))) {
+        return;
+    }
+    arena_init(&arena);
+    /* A controller may replace the objects that it owns at any time. */
+    kube_object_read(&arena, change->value, &object);
+    undo->applier->deleted_again += object.owners.count == 0;
+    arena_fini(&arena);
+    undo__warn(undo, TOPIC_DELETED_AGAIN,
+               "%s was restored, but another client has already deleted it again.",
+               undo__show(change->key).text);
+}
+
+static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *reply)
+{
+    struct applier *applier = undo->applier;
+    for (size_t i = 0; i < applier->part; i++) {
+        struct undo_change *change = &applier->batch[applier->first + i];
+        if (i >= reply->n_responses || reply->responses[i]->response_case !=
+                                           ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE) {
+            undo__fail(undo, "invalid transaction response from the server: the result of a key "
+                             "read is missing");
+            return;
+        }
+        const Etcdserverpb__RangeResponse *range = reply->responses[i]->response_range;
+        struct kv_row row = {0};
+        const struct kv_row *current = NULL;
+        if (range->n_kvs > 0) {
+            row = cursor_row_of(range->kvs[0]);
+            current = &row;
+        }
+        if (applier->pass == PASS_VERIFY) {
+            verify_object(undo, change, current);
+        } else if (row.mod_revision != change->current_revision &&
+                   !resolve_conflict(undo, change, current)) {
+            return;
+        }
+    }
+    if (applier->pass == PASS_VERIFY) {
+        complete_part(undo);
+    } else if (++applier->conflicts > CONFLICTS_MAX + applier->count) {
+        undo__fail(undo,
+                   "cannot restore %s: the write repeatedly conflicts with writes of other clients",
+                   undo__show(applier->batch[applier->first].key).text);
+    }
+}
+
+static void handle_error(struct undo *undo, const struct client_result *result)
+{
+    struct applier *applier = undo->applier;
+    bool is_too_many = strstr(result->error, "too many operations in txn request") != NULL;
+    bool is_too_large = strstr(result->error, "request is too large") != NULL ||
+                        strstr(result->error, "larger than max") != NULL;
+    if ((is_too_many || is_too_large) && applier->part > 1) {
+        applier->part /= 2;
+        applier->part_max = is_too_many ? applier->part : applier->part_max;
+        return;
+    }
+    if (is_too_large) {
+        undo__fail(undo,
+                   "cannot write %s: %s. Check --max-request-bytes on both the server and etcdctl",
+                   undo__show(applier->batch[applier->first].key).text, result->error);
+        return;
+    }
+    /* RESOURCE_EXHAUSTED is no rejection: upstream applies the write that exceeds its quota. */
+    bool is_rejected = result->status == GRPC_INVALID_ARGUMENT ||
+                       result->status == GRPC_PERMISSION_DENIED ||
+                       result->status == GRPC_UNAUTHENTICATED;
+    for (size_t i = 0; i < applier->part && applier->pass == PASS_WRITE && !is_rejected; i++) {
+        undo->outcome.unknown += applier->is_planned[applier->first + i];
+        undo->outcome.pending -= applier->is_planned[applier->first + i];
+    }
+    undo__fail(undo, "%s%s", applier->pass == PASS_VERIFY ? "cannot verify the result: " : "",
+               result->error);
+}
+
+static void applier_on_reply(void *ctx, const struct client_result *result, void *reply)
+{
+    struct undo *undo = ctx;
+    const Etcdserverpb__TxnResponse *response = reply;
+    undo->applier->rpc = NULL;
+    if (response == NULL) {
+        handle_error(undo, result);
+    } else if (response->succeeded || undo->applier->pass == PASS_CHECK) {
+        complete_part(undo);
+    } else {
+        handle_reads(undo, response);
+    }
+    undo__resume(undo);
+}
+
+/* ---- batches ---------------------------------------------------------------------------------- */
+
+static void pause_for(struct undo *undo, uint64_t ns)
+{
+    undo->applier->pause_end = env_now_mono(undo->options.target.env) + ns;
+}
+
+/* Reads the next batch, which is empty at the end of the plan. Returns false on failure. */
+static bool load_batch(struct undo *undo)
+{
+    struct applier *applier = undo->applier;
+    size_t bytes = 0;
+    arena_reset(&applier->arena);
+    applier->count = applier->first = applier->conflicts = 0;
+    while (applier->count < BATCH_KEYS_MAX) {
+        if (!applier->has_next) {
+            struct spool_entry entry;
+            struct errbuf why;
+            enum err err = spool_read(&applier->reader, &entry, &why);
+            if (err != ERR_OK) {
+                return err == ERR_EOF || undo__fail_spool(undo, err, &why);
+            }
+            applier->next = undo__decode(&entry);
+            applier->has_next = true;
+        }
+        struct undo_change change = applier->next;
+        bytes += bytes_of(&change);
+        if (applier->count > 0 &&
+            (bytes > BATCH_BYTES_MAX || change.stage != applier->batch[0].stage)) {
+            break;
+        }
+        change.key.data = arena_dup(&applier->arena, change.key.data, change.key.len);
+        change.value.data = arena_dup(&applier->arena, change.value.data, change.value.len);
+        applier->is_planned[applier->count] = change.action != UNDO_KEEP;
+        applier->batch[applier->count++] = change;
+        applier->has_next = false;
+    }
+    return true;
+}
+
+static void start_pass(struct undo *undo, enum pass pass)
+{
+    struct applier *applier = undo->applier;
+    applier->pass = pass;
+    spool_reader_fini(&applier->reader);
+    spool_reader_init(&applier->reader, &undo->plan, 0, spool_end(&undo->plan));
+}
+
+static bool end_pass(struct undo *undo)
+{
+    struct applier *applier = undo->applier;
+    if (applier->pass == PASS_CHECK) {
+        start_pass(undo, PASS_WRITE);
+        return true;
+    }
+    if (applier->pass == PASS_WRITE && is_namespace(undo) && undo->plan.count > 0) {
+        start_pass(undo, PASS_VERIFY);
+        pause_for(undo, VERIFY_NS);
+        return true;
+    }
+    if (applier->deleted_again > 0) {
+        return undo__fail(undo, "Kubernetes deleted %" PRIu64 " of the restored objects again",
+                          applier->deleted_again);
+    }
+    return undo__finish(undo);
+}
+
+static void pause_between_stages(struct undo *undo)
+{
+    struct applier *applier = undo->applier;
+    int stage = applier->batch[0].stage;
+    if (applier->pass != PASS_WRITE || applier->written_stage < 0 ||
+        applier->written_stage == stage) {
+        return;
+    }
+    if (applier->written_stage == STAGE_STOP_DELETION) {
+        pause_for(undo, STOP_DELETION_NS);
+    } else if (stage > STAGE_UNOWNED + 1) {
+        pause_for(undo, GENERATION_NS);
+    }
+    applier->written_stage = -1;
+}
+
+static bool apply_step(struct undo *undo)
+{
+    struct applier *applier = undo->applier;
+    const struct undo_store *target = &undo->options.target;
+    if (applier->rpc != NULL) {
+        return false;
+    }
+    if (applier->first == applier->count) {
+        if (!load_batch(undo)) {
+            return false;
+        }
+        if (applier->count == 0) {
+            return end_pass(undo);
+        }
+        applier->part = applier->part_max;
+        pause_between_stages(undo);
+    }
+    if (undo->is_interrupted) {
+        undo->outcome.was_interrupted = true;
+        return undo__fail(undo, "the restore was interrupted");
+    }
+    if (env_now_mono(target->env) < applier->pause_end) {
+        timer_start(target->loop, &undo->timer, applier->pause_end);
+        return false;
+    }
+    struct arena arena;
+    size_t left = applier->count - applier->first;
+    applier->part = applier->part < left ? applier->part : left;
+    arena_init(&arena);
+    const Etcdserverpb__TxnRequest *txn = new_txn(undo, &arena);
+    mono_ns deadline = undo_store_deadline(target);
+    applier->rpc =
+        applier->pass == PASS_WRITE
+            ? client_rpc_start(target->client, METHOD_TXN, txn, deadline, applier_on_reply, undo)
+            : client_rpc_start_idempotent_txn(target->client, txn, deadline, applier_on_reply,
+                                              undo);
+    arena_fini(&arena);
+    return false;
+}
+
+static bool note_size(void *ctx, const struct undo_change *change)
+{
+    struct applier *applier = ctx;
+    applier->largest = bytes_of(change) > applier->largest ? bytes_of(change) : applier->largest;
+    return true;
+}
+
+bool undo__apply(struct undo *undo)
+{
+    struct errbuf why;
+    struct applier *applier = NEW(struct applier);
+    undo->applier = applier;
+    arena_init(&applier->arena);
+    applier->part_max = BATCH_KEYS_MAX;
+    applier->written_stage = -1;
+    enum err err = undo_visit(undo, note_size, applier, &why);
+    if (err != ERR_OK) {
+        return undo__fail_spool(undo, err, &why);
+    }
+    /* A single change is its own check. */
+    start_pass(undo, undo->plan.count > 1 ? PASS_CHECK : PASS_WRITE);
+    undo->step = apply_step;
+    return true;
+}
+
+bool undo__is_writing(const struct undo *undo)
+{
+    return undo->applier != NULL && undo->applier->rpc != NULL;
+}
+
+void undo__free_applier(struct undo *undo)
+{
+    struct applier *applier = undo->applier;
+    if (applier != NULL) {
+        client_rpc_abort(&applier->rpc);
+        spool_reader_fini(&applier->reader);
+        arena_fini(&applier->arena);
+        mem_free(applier);
+        undo->applier = NULL;
+    }
+}

@@ -1,0 +1,415 @@
+/* Plans undelete and revert for a key or a prefix, by merging two streams in key order: the old
+ * values, and the target's current keys.
+ *
+ * With a revision, the old values are the source's keys at that revision. Without one, they are the
+ * previous values of the deletions in the source's history, sorted; the last one of each key counts.
+ * A backup may end before a deletion, so its newest keys count as deleted after all others. */
+#include "programs/undo/undo_priv.h"
+
+#include "programs/spool/sorter.h"
+#include "programs/undo/kube_object.h"
+
+#include <inttypes.h>
+
+/* The search for the version before a Kubernetes deletion steps back this many versions, which
+ * usually suffices, and then bisects. */
+#define LINEAR_PROBES 3
+
+struct key_planner {
+    struct sorter *deletions; /* NULL with a revision. An entry's number is the deletion's. */
+    struct spool_entry ahead; /* the sorter's next entry */
+    bool has_ahead;
+    /* The old value that is being merged. The row points into the buffers. */
+    bool has_old;
+    struct kv_row old;
+    int64_t deleted_at; /* 0: the source has no deletion */
+    struct buf key;
+    struct buf value;
+    uint64_t old_count;
+    uint64_t current_count;
+    int64_t first_deletion; /* the range of the deletions that the plan undoes */
+    int64_t last_deletion;
+    uint64_t unrecorded; /* planned keys whose deletion the backup lacks */
+    /* The last version without deletionTimestamp is at `low` - 1 or later, and before `high`. */
+    struct cursor probe;
+    int64_t low;
+    int64_t high;
+    unsigned probe_count;
+    bool has_intact_version;
+};
+
+static bool merge_step(struct undo *undo);
+
+static void set_old(struct key_planner *keys, const struct kv_row *row)
+{
+    buf_reset(&keys->key);
+    buf_reset(&keys->value);
+    buf_append_slice(&keys->key, row->key);
+    buf_append_slice(&keys->value, row->value);
+    keys->old = *row;
+    keys->old.key = buf_slice(&keys->key);
+    keys->old.value = buf_slice(&keys->value);
+    keys->has_old = true;
+}
+
+static bool add_create(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    struct undo_change change = undo__change(&keys->old, NULL);
+    int64_t at = keys->deleted_at;
+    keys->has_old = false;
+    keys->unrecorded += at == 0 && keys->deletions != NULL;
+    if (at != 0 && (keys->first_deletion == 0 || at < keys->first_deletion)) {
+        keys->first_deletion = at;
+    }
+    keys->last_deletion = at > keys->last_deletion ? at : keys->last_deletion;
+    return undo__add(undo, &change);
+}
+
+/* ---- the version before a Kubernetes deletion ------------------------------------------------- */
+
+static bool end_search(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    struct undo_text key = undo__show(keys->old.key);
+    undo->step = merge_step;
+    if (keys->has_intact_version) {
+        bool is_namespace = strstr(key.text, "/namespaces/") != NULL;
+        undo__warn(undo, TOPIC_TERMINATING,
+                   "%s was last stored with a deletionTimestamp, so Kubernetes would delete it "
+                   "again. Its earlier value from revision %" PRId64 " is restored instead.%s",
+                   key.text, keys->old.mod_revision,
+                   is_namespace ? " To restore its objects too, use `undelete --namespace`." : "");
+        return add_create(undo);
+    }
+    const char *reason = arena_printf(&undo->keys->probe.arena,
+                                      "%s has a deletionTimestamp in every retained version, so "
+                                      "Kubernetes would delete it again%s",
+                                      key.text, undo__backup_hint(undo));
+    if (!undo->request.is_prefix) {
+        return undo__fail(undo, "%s", reason);
+    }
+    undo__warn(undo, TOPIC_LOST, "%s.", reason);
+    undo->summary.skipped++;
+    undo->summary.lost++;
+    keys->has_old = false;
+    return true;
+}
+
+static bool search_step(struct undo *undo);
+
+static bool start_probe(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    if (keys->low >= keys->high) {
+        return end_search(undo);
+    }
+    int64_t revision = keys->probe_count++ < LINEAR_PROBES
+                           ? keys->high - 1
+                           : keys->low + (keys->high - keys->low) / 2;
+    cursor_open(&keys->probe, &undo->options.source,
+                &(struct cursor_range){.key = keys->old.key, .revision = revision});
+    undo->step = search_step;
+    return true;
+}
+
+/* Kubernetes never removes a deletionTimestamp, so the versions that have one are the last ones. */
+static bool search_step(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    const struct kv_row *row = NULL;
+    enum cursor_state state = cursor_peek(&keys->probe, &row);
+    if (state == CURSOR_WAIT) {
+        return false;
+    }
+    if (state == CURSOR_FAILED && !cursor_is_compacted(&keys->probe)) {
+        return undo__fail(undo, "%s", keys->probe.error.text);
+    }
+    if (row != NULL && kube_object_is_terminating(row->value)) {
+        keys->high =
+            row->mod_revision < keys->probe.revision ? row->mod_revision : keys->probe.revision;
+        return start_probe(undo);
+    }
+    keys->low = keys->probe.revision + 1;
+    if (row != NULL) {
+        set_old(keys, row);
+        keys->has_intact_version = true;
+    }
+    return start_probe(undo);
+}
+
+/* ---- the merge -------------------------------------------------------------------------------- */
+
+static bool read_ahead(struct undo *undo)
+{
+    struct errbuf why;
+    enum err err = sorter_next(undo->keys->deletions, &undo->keys->ahead, &why);
+    undo->keys->has_ahead = err == ERR_OK;
+    return err == ERR_OK || err == ERR_EOF || undo__fail_spool(undo, err, &why);
+}
+
+/* Loads the next old value, if there is one. Returns false if the step has to return. */
+static bool load_old(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    const struct kv_row *row = NULL;
+    if (keys->deletions == NULL) {
+        if (!undo__peek(undo, &undo->old, &row)) {
+            return false;
+        }
+        if (row != NULL) {
+            set_old(keys, row);
+            cursor_next(&undo->old);
+        }
+    }
+    while (keys->has_ahead && (!keys->has_old || slice_eq(keys->ahead.key, keys->old.key))) {
+        struct kv_row deleted;
+        if (kv_row_decode(keys->ahead.value, &deleted) != ERR_OK) {
+            return undo__fail(undo, "the temporary file that lists the keys to restore is corrupt; "
+                                    "run the command again");
+        }
+        deleted.key = keys->ahead.key;
+        set_old(keys, &deleted);
+        keys->deleted_at = keys->ahead.number;
+        if (!read_ahead(undo)) {
+            return false;
+        }
+    }
+    keys->old_count += keys->has_old;
+    return true;
+}
+
+static bool fail_without_old_values(struct undo *undo)
+{
+    const struct undo_request *request = &undo->request;
+    struct undo_text key = undo__show(request->key);
+    if (request->revision != 0 && request->is_prefix) {
+        return undo__fail(undo, "no key with the prefix %s existed at revision %" PRId64, key.text,
+                          request->revision);
+    }
+    if (request->revision != 0) {
+        return undo__fail(undo, "%s did not exist at revision %" PRId64, key.text,
+                          request->revision);
+    }
+    if (undo__reads_backup(undo)) {
+        return undo__fail(undo, "the backup has no key %s%s",
+                          request->is_prefix ? "with the prefix " : "", key.text);
+    }
+    return undo__fail(undo,
+                      request->is_prefix
+                          ? "the history has no deleted key with the prefix %s. If the deletion "
+                            "has been compacted, " UNDO_BACKUP_HINT
+                          : "%s has no history: it never existed, or its deletion has been "
+                            "compacted. In that case, " UNDO_BACKUP_HINT,
+                      key.text);
+}
+
+static bool conclude(struct undo *undo)
+{
+    const struct key_planner *keys = undo->keys;
+    const struct undo_request *request = &undo->request;
+    if (request->operation == UNDO_UNDELETE && !request->is_prefix && keys->current_count > 0) {
+        return undo__fail(undo, "%s is not deleted", undo__show(request->key).text);
+    }
+    if (keys->old_count == 0) {
+        return fail_without_old_values(undo);
+    }
+    if (keys->first_deletion != keys->last_deletion) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "These keys were deleted at different revisions, from %" PRId64 " to %" PRId64
+                   ". To restore the keys of a single point in time, add --at or --rev. For "
+                   "example, --rev=%" PRId64 " undoes only the last deletion.",
+                   keys->first_deletion, keys->last_deletion, keys->last_deletion - 1);
+    }
+    if (keys->unrecorded > 0) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "The backup ends at revision %" PRId64 ", and %" PRIu64
+                   " of these keys were deleted later. Changes made to them after the backup ended "
+                   "are not restored.",
+                   change_feed_newest(undo->feed), keys->unrecorded);
+    } else {
+        undo__warn_if_stale(undo);
+    }
+    if (request->is_prefix && undo->feed != NULL && change_feed_compacted(undo->feed) > 0 &&
+        !undo__reads_backup(undo)) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "The history up to revision %" PRId64 " is compacted. For keys that were "
+                   "deleted earlier, " UNDO_BACKUP_HINT ".",
+                   change_feed_compacted(undo->feed));
+    }
+    return undo__finish(undo);
+}
+
+static bool plan_undelete(struct undo *undo, const struct kv_row *current)
+{
+    struct key_planner *keys = undo->keys;
+    if (current != NULL) {
+        keys->has_old = false;
+        undo->summary.unchanged++;
+        return true;
+    }
+    if (!kube_object_is_terminating(keys->old.value)) {
+        return add_create(undo);
+    }
+    keys->low = keys->old.create_revision;
+    keys->high = keys->old.mod_revision;
+    keys->probe_count = 0;
+    keys->has_intact_version = false;
+    return start_probe(undo);
+}
+
+static bool plan_revert(struct undo *undo, const struct kv_row *current)
+{
+    struct key_planner *keys = undo->keys;
+    struct undo_change change = undo__change(&keys->old, current);
+    keys->has_old = false;
+    if (current != NULL && current->lease != 0 && keys->old.lease == 0) {
+        undo__warn(undo, TOPIC_NEW_LEASE,
+                   "%s is reverted to a value that had no lease, but stays attached to its current "
+                   "lease %016" PRIx64
+                   ". To keep the key from expiring, put it again without --lease.",
+                   undo__show(change.key).text, (uint64_t)current->lease);
+    }
+    /* A single key is written even if it has the value, as a put would do. */
+    if (undo->request.is_prefix && current != NULL && slice_eq(current->value, change.value)) {
+        undo->summary.unchanged++;
+        return true;
+    }
+    if (kube_object_is_terminating(change.value)) {
+        undo__warn(undo, TOPIC_TERMINATING,
+                   "%s has a deletionTimestamp at this revision, so Kubernetes will delete it "
+                   "again. Choose an earlier revision, or use `undelete`.",
+                   undo__show(change.key).text);
+    }
+    return undo__add(undo, &change);
+}
+
+static bool merge_step(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    const struct kv_row *current = NULL;
+    bool is_revert = undo->request.operation == UNDO_REVERT;
+    if ((!keys->has_old && !load_old(undo)) || !undo__peek(undo, &undo->current, &current)) {
+        return false;
+    }
+    int order = !keys->has_old ? 1 : current == NULL ? -1 : slice_cmp(keys->old.key, current->key);
+    if (order >= 0 && current != NULL) {
+        keys->current_count++;
+        cursor_next(&undo->current);
+    }
+    if (order <= 0) {
+        return (is_revert ? plan_revert : plan_undelete)(undo, order == 0 ? current : NULL);
+    }
+    if (!keys->has_old && (current == NULL || !is_revert || keys->old_count == 0)) {
+        return conclude(undo);
+    }
+    return !is_revert || undo__add(undo, &(struct undo_change){
+                                             .action = UNDO_DELETE,
+                                             .key = current->key,
+                                             .current_revision = current->mod_revision,
+                                         });
+}
+
+static bool start_merge(struct undo *undo)
+{
+    const struct undo_request *request = &undo->request;
+    cursor_open(&undo->current, &undo->options.target,
+                &(struct cursor_range){.key = request->key,
+                                       .is_prefix = request->is_prefix,
+                                       .keys_only = request->operation == UNDO_UNDELETE});
+    undo->step = merge_step;
+    return true;
+}
+
+/* ---- deletions in the history ----------------------------------------------------------------- */
+
+static bool add_deletion(struct undo *undo, struct kv_row row, int64_t revision)
+{
+    struct errbuf why;
+    struct spool_entry entry = {.key = row.key, .number = revision};
+    row.key = SLICE_EMPTY;
+    buf_reset(&undo->scratch);
+    kv_row_encode(&row, &undo->scratch);
+    entry.value = buf_slice(&undo->scratch);
+    enum err err = sorter_add(undo->keys->deletions, &entry, &why);
+    return err == ERR_OK || undo__fail_spool(undo, err, &why);
+}
+
+static bool keys_on_change(void *ctx, const Mvccpb__Event *event)
+{
+    struct undo *undo = ctx;
+    if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE) {
+        return true;
+    }
+    if (event->prev_kv == NULL) {
+        /* The feed starts after the compaction, so only a newer one can have taken the value.
+         * A backup lacks it only after a gap, of which the user has been warned. */
+        return undo__reads_backup(undo) ||
+               undo__fail(
+                   undo,
+                   "cannot restore %s: its last value was compacted while the history was read%s",
+                   undo__show(pb_bytes(event->kv->key)).text, undo__backup_hint(undo));
+    }
+    return add_deletion(undo, cursor_row_of(event->prev_kv), event->kv->mod_revision);
+}
+
+static bool sort_step(struct undo *undo)
+{
+    struct errbuf why;
+    enum err err = sorter_finish(undo->keys->deletions, &why);
+    return err != ERR_OK ? undo__fail_spool(undo, err, &why)
+                         : read_ahead(undo) && start_merge(undo);
+}
+
+static bool backup_keys_step(struct undo *undo)
+{
+    const struct kv_row *row = NULL;
+    if (!undo__peek(undo, &undo->old, &row)) {
+        return false;
+    }
+    if (row == NULL) {
+        return sort_step(undo);
+    }
+    cursor_next(&undo->old);
+    return add_deletion(undo, *row, 0);
+}
+
+static bool history_step(struct undo *undo)
+{
+    if (!undo->is_feed_over) {
+        return false;
+    }
+    undo->step = undo__reads_backup(undo) ? backup_keys_step : sort_step;
+    return true;
+}
+
+bool undo__plan_keys(struct undo *undo)
+{
+    const struct undo_request *request = &undo->request;
+    undo->keys = NEW(struct key_planner);
+    cursor_init(&undo->keys->probe, undo__resume, undo);
+    cursor_open(&undo->old, &undo->options.source,
+                &(struct cursor_range){.key = request->key,
+                                       .is_prefix = request->is_prefix,
+                                       .revision = request->revision});
+    if (request->revision != 0) {
+        return start_merge(undo);
+    }
+    undo->keys->deletions = sorter_new(&undo->options.spool);
+    undo__start_feed(undo, request->key, request->is_prefix, keys_on_change);
+    undo->step = history_step;
+    return true;
+}
+
+void undo__free_keys(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    if (keys != NULL) {
+        sorter_free(&keys->deletions);
+        cursor_fini(&keys->probe);
+        buf_fini(&keys->key);
+        buf_fini(&keys->value);
+        mem_free(keys);
+        undo->keys = NULL;
+    }
+}

@@ -1,0 +1,614 @@
+/* Plans the recovery of a Kubernetes namespace:
+ *
+ * 1. The history of the Namespace's key gives the last revision before its deletion began.
+ * 2. The source is searched at that revision, resource by resource, for keys of the form
+ *    PREFIX/RESOURCE/NAMESPACE/NAME, and each is compared with the target.
+ * 3. The target is checked for what the objects refer to: Service addresses, volumes, definitions.
+ * 4. The objects are added to the plan in the order of programs/undo/object_graph.h.
+ *
+ * Values are restored byte for byte under their keys, so they keep their UIDs, and encrypted ones
+ * stay valid. An object that exists and is not being deleted is never overwritten. */
+#include "programs/undo/undo_priv.h"
+
+#include "programs/undo/object_graph.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+/* This is enough for about 200,000 objects, more than Kubernetes supports in a namespace. */
+#define GRAPH_BYTES_MAX ((size_t)64 * 1024 * 1024)
+
+/* What the history of the Namespace's key has shown so far. */
+struct trail {
+    int64_t deletion;   /* the revision at which the last deletion began, or 0 */
+    bool has_beginning; /* The version before that revision is retained. */
+    bool is_opaque;     /* That version cannot be read, so the deletion may have begun earlier. */
+    bool is_deleting;   /* The last version has a deletionTimestamp. */
+    bool is_alive;      /* The last version has none, as far as it can be read. */
+    bool is_last_opaque;
+};
+
+/* An address that a Service of the namespace had. */
+struct address {
+    struct slice text;
+    size_t node;
+};
+
+struct namespace_planner {
+    struct slice key; /* of the Namespace */
+    struct trail trail;
+    bool exists; /* The target has the Namespace, as `now`. */
+    bool is_terminating;
+    struct kv_row now;
+    int64_t target_revision;
+    struct buf resource;   /* the key prefix of the current resource: "/registry/pods/" */
+    size_t resource_first; /* its first node */
+    struct arena scratch;
+    struct spool values;
+    struct object_graph graph;
+    struct buf addresses; /* an array of struct address */
+    size_t next;          /* the node that a step continues with */
+};
+
+static bool resource_step(struct undo *undo);
+
+static struct undo_text name_of(const struct undo *undo)
+{
+    return undo__show(undo->request.key);
+}
+
+/* Opens the cursor on the target at the etcd prefix followed by `directory` and `name`. */
+static void open_target(struct undo *undo, const char *directory, struct slice name, bool is_prefix)
+{
+    struct buf key = {0};
+    buf_append_slice(&key, undo->request.etcd_prefix);
+    buf_append_str(&key, directory);
+    buf_append_slice(&key, name);
+    cursor_open(&undo->current, &undo->options.target,
+                &(struct cursor_range){.key = buf_slice(&key),
+                                       .is_prefix = is_prefix,
+                                       .revision = undo->namespace->target_revision});
+    buf_fini(&key);
+}
+
+void undo__decide_object(const struct undo *undo, struct undo_change *change,
+                         const struct kv_row *current)
+{
+    struct kube_object object;
+    struct arena arena;
+    change->current_revision = current == NULL ? 0 : current->mod_revision;
+    change->action = current == NULL ? UNDO_CREATE : UNDO_KEEP;
+    if (current == NULL || slice_eq(current->value, change->value)) {
+        return;
+    }
+    arena_init(&arena);
+    struct kube_object old;
+    if (kube_object_read(&arena, current->value, &object)) {
+        kube_object_read(&arena, change->value, &old);
+        change->action =
+            object.is_terminating && slice_eq(object.uid, old.uid) ? UNDO_UPDATE : UNDO_KEEP;
+    } else if (undo->is_namespace_down && current->create_revision == change->create_revision) {
+        /* An encrypted object that changed while its namespace was deleted is terminating too. */
+        change->action = UNDO_UPDATE;
+    }
+    arena_fini(&arena);
+}
+
+/* ---- the plan --------------------------------------------------------------------------------- */
+
+/* The API server keeps its allocations in keys of its own, which only it can update safely. */
+static void warn_of_addresses(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    if (planner->addresses.len > 0) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "The API server learns of the node ports and cluster IPs of restored Services "
+                   "only at its next repair run, by default within 3 minutes. Until then, do not "
+                   "create Services: they could get the same ones.");
+    }
+}
+
+static bool emit_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    struct spool_reader reader;
+    struct spool_entry entry;
+    struct errbuf why;
+    if (planner->next == object_graph_count(&planner->graph)) {
+        if (undo_counts_total(&undo->summary.planned) > 0) {
+            undo__warn(undo, TOPIC_GENERAL,
+                       "Not restored: Events, volume contents, external resources such as load "
+                       "balancers, and cluster-scoped objects such as PersistentVolumes.");
+            warn_of_addresses(undo);
+        }
+        return undo__finish(undo);
+    }
+    const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
+    if (node->is_orphan) {
+        undo__warn(undo, TOPIC_ORPHAN,
+                   "%s is skipped: its owner is not restored, so Kubernetes would delete it again.",
+                   undo__show(node->key).text);
+    }
+    if (node->is_skipped) {
+        undo->summary.skipped++;
+        return true;
+    }
+    spool_reader_init(&reader, &planner->values, node->start, node->end);
+    enum err err = spool_read(&reader, &entry, &why);
+    bool is_added = err == ERR_OK || undo__fail_spool(undo, err, &why);
+    if (is_added) {
+        struct undo_change change = undo__decode(&entry);
+        change.stage = node->stage;
+        undo->summary.unchanged += change.action == UNDO_KEEP;
+        /* The namespace controller may still delete an object that is intact now. */
+        is_added =
+            (change.action == UNDO_KEEP && !planner->is_terminating) || undo__add(undo, &change);
+    }
+    spool_reader_fini(&reader);
+    return is_added;
+}
+
+/* The namespace controller deletes whatever appears in a terminating namespace, and an active one
+ * would let controllers replace the missing objects. Without the Namespace, neither happens. */
+static bool start_emitting(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    object_graph_order(&planner->graph);
+    planner->next = 0;
+    undo->step = emit_step;
+    return !planner->is_terminating ||
+           undo__add(undo, &(struct undo_change){.action = UNDO_DELETE,
+                                                 .key = planner->key,
+                                                 .create_revision = planner->now.create_revision,
+                                                 .current_revision = planner->now.mod_revision,
+                                                 .stage = STAGE_STOP_DELETION});
+}
+
+/* ---- what the objects refer to ---------------------------------------------------------------- */
+
+static bool next_volume(struct undo *undo);
+
+static bool volume_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct kv_row *row = NULL;
+    if (!undo__peek(undo, &undo->current, &row)) {
+        return false;
+    }
+    const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
+    undo__warn(undo, TOPIC_VOLUME,
+               "Restoring the claim %s does not restore the data of its PersistentVolume %s. The "
+               "volume %s.",
+               undo__show(node->key).text, undo__show(node->volume).text,
+               row == NULL || kube_object_is_terminating(row->value)
+                   ? "has been deleted: recover the volume and its contents separately"
+                   : "still exists. If it was released, its reclaim policy decides whether its "
+                     "contents remain");
+    return next_volume(undo);
+}
+
+static bool next_volume(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    for (; planner->next < object_graph_count(&planner->graph); planner->next++) {
+        const struct object_node *node = object_graph_at(&planner->graph, planner->next);
+        if (node->volume.len > 0 && !node->is_present && !node->is_skipped) {
+            open_target(undo, "persistentvolumes/", node->volume, false);
+            undo->step = volume_step;
+            return true;
+        }
+    }
+    return start_emitting(undo);
+}
+
+static int compare_addresses(const void *left, const void *right)
+{
+    return slice_cmp(((const struct address *)left)->text, ((const struct address *)right)->text);
+}
+
+/* Two Services with one address would receive each other's traffic. */
+static bool service_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct kv_row *row = NULL;
+    struct kube_object other;
+    if (!undo__peek(undo, &undo->current, &row)) {
+        return false;
+    }
+    if (row == NULL) {
+        return next_volume(undo);
+    }
+    cursor_next(&undo->current);
+    arena_reset(&planner->scratch);
+    kube_object_read(&planner->scratch, row->value, &other);
+    for (size_t i = 0; i < other.addresses.count; i++) {
+        const struct address wanted = {.text = other.addresses.items[i]};
+        const struct address *taken =
+            bsearch(&wanted, planner->addresses.data, planner->addresses.len / sizeof(wanted),
+                    sizeof(wanted), compare_addresses);
+        struct object_node *node =
+            taken == NULL ? NULL : object_graph_at(&planner->graph, taken->node);
+        if (node != NULL && !node->is_skipped) {
+            node->is_skipped = true;
+            undo->summary.lost++;
+            undo__warn(undo, TOPIC_LOST,
+                       "The Service %s cannot be restored: its %s is now used by the Service %s. "
+                       "Create the Service again.",
+                       undo__show(node->key).text, undo__show(wanted.text).text,
+                       undo__show(row->key).text);
+        }
+    }
+    return true;
+}
+
+static bool start_checks(struct undo *undo)
+{
+    struct buf *addresses = &undo->namespace->addresses;
+    if (addresses->len == 0) {
+        return next_volume(undo);
+    }
+    qsort(addresses->data, addresses->len / sizeof(struct address), sizeof(struct address),
+          compare_addresses);
+    open_target(undo, "services/specs/", SLICE_EMPTY, true);
+    undo->step = service_step;
+    return true;
+}
+
+/* ---- the objects ------------------------------------------------------------------------------ */
+
+/* Decides whether the object is restored over `current`, which is NULL for an absent key. */
+static void judge_object(struct undo *undo, struct object_node *node,
+                         const struct kube_object *object, const struct kv_row *current)
+{
+    struct namespace_planner *planner = undo->namespace;
+    struct kube_object now = {0};
+    if (current != NULL) {
+        kube_object_read(&planner->scratch, current->value, &now);
+    }
+    node->is_present = current != NULL && slice_eq(now.uid, object->uid);
+    if (object->is_terminating) {
+        node->is_skipped = true;
+        undo__warn(undo, TOPIC_TERMINATING,
+                   "%s is not restored: it was already terminating when the deletion of the "
+                   "namespace began.",
+                   undo__show(node->key).text);
+    } else if (current != NULL && !node->is_present) {
+        node->is_skipped = true;
+        undo->summary.lost += now.is_terminating;
+        undo__warn(undo, now.is_terminating ? TOPIC_LOST : TOPIC_RECREATED,
+                   "%s is not restored, because a new object with the same name and another UID "
+                   "exists. The new object is %s.",
+                   undo__show(node->key).text,
+                   now.is_terminating ? "being deleted: run the command again when it is gone"
+                                      : "kept");
+    }
+    for (size_t i = 0; i < object->addresses.count && current == NULL && !node->is_skipped; i++) {
+        struct address address = {
+            .text = object_graph_copy(&planner->graph, object->addresses.items[i]),
+            .node = object_graph_count(&planner->graph) - 1};
+        buf_append(&planner->addresses, &address, sizeof(address));
+    }
+}
+
+static bool add_object(struct undo *undo, const struct kv_row *old, const struct kv_row *current)
+{
+    struct namespace_planner *planner = undo->namespace;
+    struct kube_object object;
+    struct errbuf why;
+    if (planner->graph.bytes > GRAPH_BYTES_MAX) {
+        return undo__fail(undo, "namespace %s has too many objects: more than %zu",
+                          name_of(undo).text, object_graph_count(&planner->graph));
+    }
+    arena_reset(&planner->scratch);
+    bool is_readable = kube_object_read(&planner->scratch, old->value, &object);
+    struct object_node *node = object_graph_add(&planner->graph, old->key, &object,
+                                                slice_eq(old->key, planner->key) ? STAGE_NAMESPACE
+                                                : is_readable                    ? STAGE_UNOWNED
+                                                                                 : STAGE_OPAQUE);
+    judge_object(undo, node, &object, current);
+    struct undo_change change = undo__change(old, current);
+    undo__decide_object(undo, &change, current);
+    struct spool_entry entry = undo__encode(undo, &change);
+    node->create_revision = old->create_revision;
+    node->start = spool_end(&planner->values);
+    enum err err = spool_append(&planner->values, &entry, &why);
+    node->end = spool_end(&planner->values);
+    return err == ERR_OK || undo__fail_spool(undo, err, &why);
+}
+
+/* Looks for the first key of the source from `from` on. */
+static bool seek_resource(struct undo *undo, struct slice from)
+{
+    cursor_open(&undo->old, &undo->options.source,
+                &(struct cursor_range){.key = undo->request.etcd_prefix,
+                                       .is_prefix = true,
+                                       .from = from,
+                                       .revision = undo->summary.revision,
+                                       .keys_only = true,
+                                       .wants_one = true});
+    undo->step = resource_step;
+    return true;
+}
+
+static bool skip_resource(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    arena_reset(&planner->scratch);
+    return seek_resource(undo, client_prefix_end(&planner->scratch, buf_slice(&planner->resource)));
+}
+
+/* Returns the name of the CustomResourceDefinition of the current resource, or nothing for a
+ * built-in one. It is valid until the scratch arena is reset. */
+static struct slice definition_name(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    struct slice group;
+    struct slice plural;
+    struct slice path = slice_skip(buf_slice(&planner->resource), undo->request.etcd_prefix.len);
+    slice_split(slice_split(path, '/', &group), '/', &plural);
+    if (memchr(group.data, '.', group.len) == NULL) {
+        return SLICE_EMPTY;
+    }
+    return slice_str(arena_printf(&planner->scratch, "%.*s.%.*s", (int)plural.len,
+                                  (const char *)plural.data, (int)group.len,
+                                  (const char *)group.data));
+}
+
+static bool definition_step(struct undo *undo)
+{
+    const struct kv_row *row = NULL;
+    if (!undo__peek(undo, &undo->current, &row)) {
+        return false;
+    }
+    if (row == NULL) {
+        undo__warn(undo, TOPIC_DEFINITION,
+                   "The CustomResourceDefinition %s does not exist. Its objects are restored, but "
+                   "stay invisible until it is created again.",
+                   undo__show(definition_name(undo)).text);
+    }
+    return skip_resource(undo);
+}
+
+static bool object_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct kv_row *old = NULL;
+    const struct kv_row *current = NULL;
+    if (!undo__peek(undo, &undo->old, &old)) {
+        return false;
+    }
+    if (old == NULL) {
+        struct slice name = definition_name(undo);
+        if (name.len == 0 || planner->resource_first == object_graph_count(&planner->graph)) {
+            return skip_resource(undo);
+        }
+        open_target(undo, "apiextensions.k8s.io/customresourcedefinitions/", name, false);
+        undo->step = definition_step;
+        return true;
+    }
+    if (!undo__peek(undo, &undo->current, &current)) {
+        return false;
+    }
+    int order = current == NULL ? -1 : slice_cmp(old->key, current->key);
+    if (order >= 0) {
+        cursor_next(&undo->current);
+    }
+    if (order > 0) {
+        return true;
+    }
+    cursor_next(&undo->old);
+    return add_object(undo, old, order == 0 ? current : NULL);
+}
+
+static bool resource_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    struct buf *resource = &planner->resource;
+    const struct kv_row *row = NULL;
+    if (!undo__peek(undo, &undo->old, &row)) {
+        return false;
+    }
+    if (row == NULL) {
+        return start_checks(undo);
+    }
+    size_t prefix_len = undo->request.etcd_prefix.len;
+    if (!slice_starts(row->key, undo->request.etcd_prefix)) {
+        return undo__fail(undo, "the server returned a key outside the requested range");
+    }
+    struct slice path = slice_skip(row->key, prefix_len);
+    size_t len = kube_resource_len(path);
+    buf_reset(resource);
+    buf_append(resource, row->key.data, len == 0 ? row->key.len : prefix_len + len);
+    if (len == 0) {
+        buf_append_byte(resource, 0);
+        return seek_resource(undo, buf_slice(resource));
+    }
+    if (slice_starts(path, SLICE("events/"))) {
+        return skip_resource(undo);
+    }
+    struct buf objects = {0};
+    buf_append_slice(&objects, buf_slice(resource));
+    buf_append_slice(&objects, undo->request.key);
+    buf_append_byte(&objects, '/');
+    struct cursor_range range = {
+        .key = buf_slice(&objects), .is_prefix = true, .revision = undo->summary.revision};
+    cursor_open(&undo->old, &undo->options.source, &range);
+    range.revision = planner->target_revision;
+    cursor_open(&undo->current, &undo->options.target, &range);
+    buf_fini(&objects);
+    planner->resource_first = object_graph_count(&planner->graph);
+    undo->step = object_step;
+    return true;
+}
+
+/* ---- the Namespace ---------------------------------------------------------------------------- */
+
+static bool old_namespace_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct kv_row *old = NULL;
+    if (!undo__peek(undo, &undo->old, &old)) {
+        return false;
+    }
+    if (old == NULL || kube_object_is_terminating(old->value)) {
+        return undo__fail(undo, "namespace %s %s at revision %" PRId64, name_of(undo).text,
+                          old == NULL ? "did not exist" : "was already terminating",
+                          undo->summary.revision);
+    }
+    if (planner->is_terminating) {
+        undo__warn(
+            undo, TOPIC_GENERAL,
+            "Namespace %s is still terminating. To keep Kubernetes from deleting the restored "
+            "objects, this command temporarily removes the Namespace object and restores it last.",
+            name_of(undo).text);
+    } else if (planner->exists) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "Namespace %s exists. Its current objects are kept, and only missing ones are "
+                   "restored.",
+                   name_of(undo).text);
+    }
+    return add_object(undo, old, undo->is_namespace_down ? NULL : &planner->now) &&
+           seek_resource(undo, SLICE_EMPTY);
+}
+
+static bool start_objects(struct undo *undo)
+{
+    if (undo->request.operation == UNDO_LOCATE) {
+        return undo__finish(undo);
+    }
+    cursor_open(
+        &undo->old, &undo->options.source,
+        &(struct cursor_range){.key = undo->namespace->key, .revision = undo->summary.revision});
+    undo->step = old_namespace_step;
+    return true;
+}
+
+static bool namespace_on_change(void *ctx, const Mvccpb__Event *event)
+{
+    struct undo *undo = ctx;
+    struct trail *trail = &undo->namespace->trail;
+    struct kube_object object;
+    bool is_put = event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE;
+    arena_reset(&undo->namespace->scratch);
+    bool is_readable =
+        kube_object_read(&undo->namespace->scratch, pb_bytes(event->kv->value), &object);
+    if ((!is_put || object.is_terminating) && !trail->is_deleting) {
+        trail->deletion = event->kv->mod_revision;
+        trail->has_beginning = trail->is_alive;
+        trail->is_opaque = trail->is_last_opaque;
+    }
+    trail->is_deleting = object.is_terminating;
+    trail->is_alive = is_put && !object.is_terminating;
+    trail->is_last_opaque = is_put && !is_readable;
+    return true;
+}
+
+static bool fail_without_deletion(struct undo *undo)
+{
+    const struct namespace_planner *planner = undo->namespace;
+    bool is_backup = undo__reads_backup(undo);
+    if (planner->trail.is_alive) {
+        return undo__fail(undo, "namespace %s is not deleted%s", name_of(undo).text,
+                          is_backup || change_feed_compacted(undo->feed) == 0
+                              ? ""
+                              : ". If it was recreated and its deletion has been "
+                                "compacted, " UNDO_BACKUP_HINT);
+    }
+    return undo__fail(undo,
+                      "namespace %s has no history under %s: check the name and --etcd-prefix%s",
+                      name_of(undo).text, undo__show(undo->request.etcd_prefix).text,
+                      is_backup ? "" : ". If its deletion has been compacted, " UNDO_BACKUP_HINT);
+}
+
+static bool trail_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct trail *trail = &planner->trail;
+    if (!undo->is_feed_over) {
+        return false;
+    }
+    /* The namespace is intact at the end of the backup, but was deleted or recreated later. */
+    if (undo__reads_backup(undo) && trail->is_alive &&
+        (undo->is_namespace_down ||
+         planner->now.create_revision > change_feed_newest(undo->feed))) {
+        undo->summary.revision = change_feed_newest(undo->feed);
+        undo__warn(
+            undo, TOPIC_GENERAL,
+            "The backup ends at revision %" PRId64
+            ", before namespace %s was deleted. Later changes to the namespace are not restored.",
+            undo->summary.revision, name_of(undo).text);
+        return start_objects(undo);
+    }
+    if (trail->deletion == 0) {
+        return fail_without_deletion(undo);
+    }
+    if (!trail->has_beginning) {
+        return undo__fail(undo,
+                          "cannot restore namespace %s, because its state before the deletion is "
+                          "not available: it %s%s",
+                          name_of(undo).text,
+                          undo__reads_backup(undo) ? "is not in the backup" : "has been compacted",
+                          undo__backup_hint(undo));
+    }
+    if (trail->is_opaque) {
+        return undo__fail(undo,
+                          "cannot tell when the deletion of namespace %s began, because the "
+                          "Namespace is encrypted or in an unknown format: pass an earlier state "
+                          "with --at or --rev. `etcdctl history %s` lists its changes",
+                          name_of(undo).text, undo__show(planner->key).text);
+    }
+    undo->summary.revision = trail->deletion - 1;
+    undo__warn_if_stale(undo);
+    return start_objects(undo);
+}
+
+static bool current_namespace_step(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct kv_row *row = NULL;
+    if (!undo__peek(undo, &undo->current, &row)) {
+        return false;
+    }
+    planner->target_revision = undo->current.revision;
+    planner->exists = row != NULL;
+    if (row != NULL) {
+        planner->now = *row;
+        planner->now.key = planner->key;
+        planner->now.value = object_graph_copy(&planner->graph, row->value);
+        planner->is_terminating = kube_object_is_terminating(row->value);
+    }
+    undo->is_namespace_down = !planner->exists || planner->is_terminating;
+    if (undo->request.revision != 0) {
+        return start_objects(undo);
+    }
+    undo__start_feed(undo, planner->key, false, namespace_on_change);
+    undo->step = trail_step;
+    return true;
+}
+
+bool undo__plan_namespace(struct undo *undo)
+{
+    struct namespace_planner *planner = NEW(struct namespace_planner);
+    undo->namespace = planner;
+    planner->key = undo_namespace_key(&undo->arena, &undo->request);
+    arena_init(&planner->scratch);
+    spool_init(&planner->values, &undo->options.spool);
+    object_graph_init(&planner->graph);
+    cursor_open(&undo->current, &undo->options.target, &(struct cursor_range){.key = planner->key});
+    undo->step = current_namespace_step;
+    return true;
+}
+
+void undo__free_namespace(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    if (planner != NULL) {
+        buf_fini(&planner->resource);
+        buf_fini(&planner->addresses);
+        arena_fini(&planner->scratch);
+        spool_fini(&planner->values);
+        object_graph_fini(&planner->graph);
+        mem_free(planner);
+        undo->namespace = NULL;
+    }
+}

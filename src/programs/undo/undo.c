@@ -1,0 +1,446 @@
+#include "programs/undo/undo_priv.h"
+
+#include "base/text/gotext.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#define SHOWN_BYTES_MAX 200 /* Quoting makes at most four bytes of each. */
+#define WARNINGS_PER_TOPIC 10
+#define NAMESPACE_NAME_MAX 63
+/* The loop serves other work after this many steps, each of which handles about one key. */
+#define STEPS_PER_ITERATION 1000
+
+/* ---- messages --------------------------------------------------------------------------------- */
+
+struct undo_text undo__show(struct slice bytes)
+{
+    struct undo_text shown;
+    struct buf quoted = {0};
+    struct slice part =
+        slice_of(bytes.data, bytes.len < SHOWN_BYTES_MAX ? bytes.len : SHOWN_BYTES_MAX);
+    go_quote(part, &quoted);
+    struct slice text = part.len > 0 && quoted.len == part.len + 2 ? part : buf_slice(&quoted);
+    snprintf(shown.text, sizeof(shown.text), "%.*s%s", (int)text.len, (const char *)text.data,
+             part.len < bytes.len ? "…" : "");
+    buf_fini(&quoted);
+    return shown;
+}
+
+__attribute__((format(printf, 2, 0))) static const char *
+format_message(struct undo *undo, const char *format, va_list args)
+{
+    char text[4 * sizeof(struct undo_text)];
+    vsnprintf(text, sizeof(text), format, args);
+    return arena_printf(&undo->arena, "%s", text);
+}
+
+void undo__warn(struct undo *undo, enum undo_topic topic, const char *format, ...)
+{
+    if (topic != TOPIC_GENERAL && ++undo->topic_counts[topic] > WARNINGS_PER_TOPIC) {
+        return;
+    }
+    va_list args;
+    va_start(args, format);
+    const char *text = format_message(undo, format, args);
+    va_end(args);
+    buf_append(&undo->warnings, (const void *)&text, sizeof(text));
+}
+
+static void summarize_warnings(struct undo *undo)
+{
+    static const char *const rest[TOPIC_COUNT] = {
+        [TOPIC_LEASE] = "keys are restored without their leases",
+        [TOPIC_NEW_LEASE] = "keys keep a lease that they did not have",
+        [TOPIC_TERMINATING] = "objects were being deleted",
+        [TOPIC_LOST] = "keys cannot be restored",
+        [TOPIC_RECREATED] = "objects were recreated and are kept",
+        [TOPIC_ORPHAN] = "objects are skipped because their owners are not restored",
+        [TOPIC_VOLUME] = "PersistentVolumeClaims need their volumes checked",
+        [TOPIC_DEFINITION] = "CustomResourceDefinitions no longer exist",
+        [TOPIC_DELETED_AGAIN] = "objects were deleted again",
+    };
+    for (size_t topic = TOPIC_GENERAL + 1; topic < TOPIC_COUNT; topic++) {
+        if (undo->topic_counts[topic] > WARNINGS_PER_TOPIC) {
+            undo__warn(undo, TOPIC_GENERAL, "%" PRIu64 " more %s.",
+                       undo->topic_counts[topic] - WARNINGS_PER_TOPIC, rest[topic]);
+        }
+        undo->topic_counts[topic] = 0;
+    }
+}
+
+bool undo__reads_backup(const struct undo *undo)
+{
+    return undo->options.source.client != undo->options.target.client;
+}
+
+const char *undo__backup_hint(const struct undo *undo)
+{
+    return undo__reads_backup(undo) ? "" : ": " UNDO_BACKUP_HINT;
+}
+
+void undo__warn_if_stale(struct undo *undo)
+{
+    if (undo->feed != NULL && undo__reads_backup(undo) &&
+        change_feed_newest(undo->feed) < undo->summary.target_revision) {
+        undo__warn(
+            undo, TOPIC_GENERAL,
+            "The backup ends at revision %" PRId64 ", and the cluster is at revision %" PRId64
+            ". Keys or values written after the end of the backup cannot be restored from it.",
+            change_feed_newest(undo->feed), undo->summary.target_revision);
+    }
+}
+
+/* ---- steps ------------------------------------------------------------------------------------ */
+
+static void resume_soon(struct undo *undo)
+{
+    timer_start(undo->options.target.loop, &undo->timer, 0);
+}
+
+void undo__resume(void *ctx)
+{
+    struct undo *undo = ctx;
+    for (int i = 0; i < STEPS_PER_ITERATION; i++) {
+        if (undo->step == NULL || !undo->step(undo)) {
+            return;
+        }
+    }
+    resume_soon(undo);
+}
+
+/* Releases what planning needed, including every reference to the source's client. */
+static void stop_reading(struct undo *undo)
+{
+    change_feed_free(&undo->feed);
+    cursor_fini(&undo->old);
+    cursor_fini(&undo->current);
+    cursor_init(&undo->old, undo__resume, undo);
+    cursor_init(&undo->current, undo__resume, undo);
+    undo__free_keys(undo);
+    undo__free_namespace(undo);
+}
+
+static void undo_on_timer(struct timer *timer)
+{
+    struct undo *undo = CONTAINER_OF(timer, struct undo, timer);
+    if (undo->step != NULL) {
+        undo__resume(undo);
+        return;
+    }
+    stop_reading(undo);
+    summarize_warnings(undo);
+    undo->done(undo->ctx);
+}
+
+bool undo__finish(struct undo *undo)
+{
+    undo->step = NULL;
+    resume_soon(undo);
+    return false;
+}
+
+bool undo__fail(struct undo *undo, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    undo->error = undo->error != NULL ? undo->error : format_message(undo, format, args);
+    va_end(args);
+    return undo__finish(undo);
+}
+
+bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why)
+{
+    if (undo->options.spool.dir == NULL && err == ERR_TOO_LARGE) {
+        return undo__fail(undo,
+                          "the values to restore exceed %zu MiB: use `etcdctl undelete` or "
+                          "`etcdctl revert`, which have no such limit",
+                          undo->options.spool.memory_max >> 20);
+    }
+    return undo__fail(
+        undo,
+        "cannot use a temporary file for the planned restore: %s. Set TMPDIR to a directory "
+        "with free space",
+        why->text);
+}
+
+bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **out)
+{
+    enum cursor_state state = cursor_peek(cursor, out);
+    if (cursor == &undo->current && undo->summary.target_revision == 0) {
+        undo->summary.target_revision = cursor->revision;
+        undo->summary.target_cluster_id = cursor->cluster_id;
+    }
+    if (state != CURSOR_FAILED) {
+        return state != CURSOR_WAIT;
+    }
+    if (!cursor_is_compacted(cursor)) {
+        return undo__fail(undo, "%s", cursor->error.text);
+    }
+    return undo__fail(undo, "%s%s", cursor->error.text,
+                      cursor == &undo->old ? undo__backup_hint(undo)
+                                           : " while it was read: run the command again");
+}
+
+static void undo_on_feed_end(void *ctx, const char *error)
+{
+    struct undo *undo = ctx;
+    undo->is_feed_over = true;
+    if (error != NULL) {
+        undo__fail(undo, "%s", error);
+    }
+    resume_soon(undo);
+}
+
+void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
+                      bool (*on_change)(void *undo, const Mvccpb__Event *event))
+{
+    undo->feed = change_feed_new(&(struct change_feed_options){.store = &undo->options.source,
+                                                               .key = key,
+                                                               .is_prefix = is_prefix,
+                                                               .with_prev = true,
+                                                               .on_change = on_change,
+                                                               .on_end = undo_on_feed_end,
+                                                               .ctx = undo});
+}
+
+/* ---- the plan --------------------------------------------------------------------------------- */
+
+/* An entry's number is the change's current_revision, and its value begins with this header:
+ * le64 from_revision, le64 create_revision, and a byte each for action, loses_lease and stage. */
+#define ENTRY_HEADER_LEN 19
+
+struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change)
+{
+    buf_reset(&undo->scratch);
+    uint8_t *header = buf_extend(&undo->scratch, ENTRY_HEADER_LEN);
+    put_le64(header, (uint64_t)change->from_revision);
+    put_le64(header + 8, (uint64_t)change->create_revision);
+    header[16] = (uint8_t)change->action;
+    header[17] = change->loses_lease;
+    header[18] = change->stage;
+    buf_append_slice(&undo->scratch, change->value);
+    return (struct spool_entry){
+        .key = change->key, .value = buf_slice(&undo->scratch), .number = change->current_revision};
+}
+
+struct undo_change undo__decode(const struct spool_entry *entry)
+{
+    const uint8_t *header = entry->value.data;
+    struct slice value = slice_skip(entry->value, ENTRY_HEADER_LEN);
+    return (struct undo_change){.key = entry->key,
+                                .value = value,
+                                .from_revision = (int64_t)get_le64(header),
+                                .create_revision = (int64_t)get_le64(header + 8),
+                                .current_revision = entry->number,
+                                .action = (enum undo_action)header[16],
+                                .loses_lease = header[17] != 0,
+                                .stage = header[18]};
+}
+
+struct undo_change undo__change(const struct kv_row *old, const struct kv_row *current)
+{
+    return (struct undo_change){
+        .action = current == NULL ? UNDO_CREATE : UNDO_UPDATE,
+        .key = old->key,
+        .value = old->value,
+        .from_revision = old->mod_revision,
+        .create_revision = old->create_revision,
+        .current_revision = current == NULL ? 0 : current->mod_revision,
+        .loses_lease = old->lease != 0 && (current == NULL || current->lease == 0),
+    };
+}
+
+void undo__count(struct undo_counts *counts, enum undo_action action)
+{
+    counts->created += action == UNDO_CREATE;
+    counts->updated += action == UNDO_UPDATE;
+    counts->deleted += action == UNDO_DELETE;
+}
+
+bool undo__add(struct undo *undo, const struct undo_change *change)
+{
+    struct errbuf why;
+    struct spool_entry entry = undo__encode(undo, change);
+    enum err err = spool_append(&undo->plan, &entry, &why);
+    if (err != ERR_OK) {
+        return undo__fail_spool(undo, err, &why);
+    }
+    undo__count(&undo->summary.planned, change->action);
+    if (change->loses_lease && change->action != UNDO_KEEP) {
+        undo__warn(undo, TOPIC_LEASE,
+                   "%s had a lease and is restored without it, so it will not expire.",
+                   undo__show(change->key).text);
+    }
+    return true;
+}
+
+/* ---- the interface ---------------------------------------------------------------------------- */
+
+static bool is_for_namespace(const struct undo_request *request)
+{
+    return request->operation == UNDO_NAMESPACE || request->operation == UNDO_LOCATE;
+}
+
+FALLIBLE undo_request_check(const struct undo_request *request, struct errbuf *why)
+{
+    struct slice name = request->key;
+    if (request->revision < 0 || (request->revision == 0 && request->operation == UNDO_REVERT)) {
+        return errf(why, ERR_INVALID, "the revision to restore must be positive");
+    }
+    if (!is_for_namespace(request)) {
+        return name.len > 0 || request->is_prefix ? ERR_OK
+                                                  : errf(why, ERR_INVALID, "the key is empty");
+    }
+    bool is_valid = name.len > 0 && name.len <= NAMESPACE_NAME_MAX;
+    for (size_t i = 0; i < name.len; i++) {
+        uint8_t c = name.data[i];
+        is_valid = is_valid && ((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-');
+    }
+    return is_valid ? ERR_OK
+                    : errf(why, ERR_INVALID,
+                           "invalid Kubernetes namespace name: it must have 1 to %d lowercase "
+                           "letters, digits "
+                           "and hyphens",
+                           NAMESPACE_NAME_MAX);
+}
+
+static struct slice copy_of(struct arena *arena, struct slice bytes)
+{
+    return slice_of(arena_dup(arena, bytes.data, bytes.len), bytes.len);
+}
+
+/* The API server joins the flag to "/" as a path, which adds and removes slashes. */
+struct slice undo_etcd_prefix(struct arena *arena, struct slice flag)
+{
+    struct buf prefix = {0};
+    buf_append_byte(&prefix, '/');
+    while (flag.len > 0) {
+        struct slice part;
+        flag = slice_split(flag, '/', &part);
+        buf_append_slice(&prefix, part);
+        buf_append_str(&prefix, part.len > 0 ? "/" : "");
+    }
+    struct slice copy = copy_of(arena, buf_slice(&prefix));
+    buf_fini(&prefix);
+    return copy;
+}
+
+struct slice undo_namespace_key(struct arena *arena, const struct undo_request *request)
+{
+    struct buf key = {0};
+    buf_append_slice(&key, request->etcd_prefix);
+    buf_append_str(&key, "namespaces/");
+    buf_append_slice(&key, request->key);
+    struct slice copy = copy_of(arena, buf_slice(&key));
+    buf_fini(&key);
+    return copy;
+}
+
+struct undo *undo_new(const struct undo_options *options, const struct undo_request *request)
+{
+    struct undo *undo = NEW(struct undo);
+    undo->options = *options;
+    arena_init(&undo->arena);
+    undo->request = *request;
+    undo->request.key = copy_of(&undo->arena, request->key);
+    undo->request.etcd_prefix = copy_of(&undo->arena, request->etcd_prefix);
+    undo->summary.revision = request->revision;
+    timer_init(&undo->timer, undo_on_timer);
+    cursor_init(&undo->old, undo__resume, undo);
+    cursor_init(&undo->current, undo__resume, undo);
+    spool_init(&undo->plan, &undo->options.spool);
+    return undo;
+}
+
+void undo_free(struct undo **undo)
+{
+    struct undo *old = *undo;
+    if (old == NULL) {
+        return;
+    }
+    timer_stop(old->options.target.loop, &old->timer);
+    stop_reading(old);
+    undo__free_applier(old);
+    spool_fini(&old->plan);
+    buf_fini(&old->scratch);
+    buf_fini(&old->warnings);
+    arena_fini(&old->arena);
+    mem_free(old);
+    *undo = NULL;
+}
+
+static void start(struct undo *undo, undo_step_fn *step, undo_done_fn *done, void *ctx)
+{
+    ASSERT(undo->step == NULL);
+    ASSERT(undo->error == NULL);
+    undo->step = step;
+    undo->done = done;
+    undo->ctx = ctx;
+    resume_soon(undo);
+}
+
+void undo_plan(struct undo *undo, undo_done_fn *done, void *ctx)
+{
+    start(undo, is_for_namespace(&undo->request) ? undo__plan_namespace : undo__plan_keys, done,
+          ctx);
+}
+
+void undo_apply(struct undo *undo, undo_done_fn *done, void *ctx)
+{
+    ASSERT(undo->applier == NULL);
+    undo->outcome.pending = undo_counts_total(&undo->summary.planned);
+    start(undo, undo__apply, done, ctx);
+}
+
+void undo_interrupt(struct undo *undo)
+{
+    undo->is_interrupted = true;
+    if (undo->step != NULL && !undo__is_writing(undo)) {
+        resume_soon(undo); /* This cuts a pause short. */
+    }
+}
+
+const char *undo_error(const struct undo *undo)
+{
+    return undo->error;
+}
+
+const struct undo_summary *undo_summary(const struct undo *undo)
+{
+    return &undo->summary;
+}
+
+const struct undo_outcome *undo_outcome(const struct undo *undo)
+{
+    return &undo->outcome;
+}
+
+const char *undo_take_warning(struct undo *undo)
+{
+    const char *text = NULL;
+    if (undo->warnings_taken < undo->warnings.len / sizeof(text)) {
+        memcpy((void *)&text, undo->warnings.data + undo->warnings_taken++ * sizeof(text),
+               sizeof(text));
+    }
+    return text;
+}
+
+FALLIBLE undo_visit(const struct undo *undo,
+                    bool (*visit)(void *ctx, const struct undo_change *change), void *ctx,
+                    struct errbuf *why)
+{
+    struct spool_reader reader;
+    struct spool_entry entry;
+    enum err err;
+    spool_reader_init(&reader, &undo->plan, 0, spool_end(&undo->plan));
+    while ((err = spool_read(&reader, &entry, why)) == ERR_OK) {
+        struct undo_change change = undo__decode(&entry);
+        if (change.action != UNDO_KEEP && !visit(ctx, &change)) {
+            break;
+        }
+    }
+    spool_reader_fini(&reader);
+    return err == ERR_EOF ? ERR_OK : err;
+}

@@ -1,0 +1,126 @@
+/* Plans and applies `undelete` and `revert`, for etcdctl and the web UI.
+ *
+ * Planning only reads. It compares the old values in the source, which is the cluster's history or a
+ * backup, with the target cluster at one revision, and records the changes with their values. The
+ * plan therefore survives a compaction. Applying first has the server check permissions and sizes,
+ * and then writes transactions in which each key is guarded by the revision that the plan saw. A
+ * plan that fits into one transaction is atomic; a namespace's plan never is.
+ *
+ *     undo = undo_new(&options, &request);
+ *     undo_plan(undo, done, ctx);      then undo_error(), undo_summary(), undo_visit()
+ *     undo_apply(undo, done, ctx);     then undo_error(), undo_outcome()
+ *
+ * Memory:    a few pages of keys, and about four times spool.memory_max. A namespace adds up to
+ *            64 MiB for the order of its objects.
+ * Ownership: the request is copied. The source's client is borrowed until planning is done, and the
+ *            target's until undo_free().
+ * Threads:   loop thread only. done() comes from the loop, and may free the undo. Only a spool with
+ *            a directory blocks on the disk.
+ * Failure:   a message. Messages and warnings quote stored bytes, so they are safe to print. */
+#ifndef UNDO_UNDO_H
+#define UNDO_UNDO_H
+
+#include "programs/spool/spool.h"
+#include "programs/undo/cursor.h"
+
+#define UNDO_BACKUP_HINT "use --backup with the directory of `etcdctl backup run`"
+#define UNDO_ETCD_PREFIX "/registry" /* the default of kube-apiserver's --etcd-prefix */
+
+struct undo;
+
+enum undo_operation {
+    UNDO_UNDELETE,  /* Creates the keys that are missing. */
+    UNDO_REVERT,    /* Also overwrites keys, and with a prefix deletes those that are newer. */
+    UNDO_NAMESPACE, /* Restores a Kubernetes namespace with its objects. */
+    UNDO_LOCATE,    /* Only finds the revision that UNDO_NAMESPACE would restore. */
+};
+
+struct undo_request {
+    enum undo_operation operation;
+    struct slice key; /* or the name of the namespace */
+    bool is_prefix;
+    struct slice etcd_prefix; /* for a namespace: see undo_etcd_prefix() */
+    /* The state to restore, which UNDO_REVERT requires. 0 selects the last value of each deleted
+     * key, or the revision before the namespace's deletion began. */
+    int64_t revision;
+};
+
+struct undo_options {
+    struct undo_store source;
+    struct undo_store target; /* has the source's client unless the source is a backup */
+    struct spool_options spool;
+};
+
+enum undo_action { UNDO_CREATE, UNDO_UPDATE, UNDO_DELETE, UNDO_KEEP };
+
+struct undo_change {
+    enum undo_action action; /* UNDO_KEEP is internal: the key is restored only if it disappears. */
+    struct slice key;
+    struct slice value;
+    int64_t from_revision;    /* the mod_revision of the value */
+    int64_t create_revision;  /* of the key when it had the value */
+    int64_t current_revision; /* the mod_revision of the key in the target; 0: it is absent */
+    bool loses_lease;
+    uint8_t stage; /* A transaction has changes of one stage only. */
+};
+
+struct undo_counts {
+    uint64_t created;
+    uint64_t updated;
+    uint64_t deleted;
+};
+
+struct undo_summary {
+    int64_t revision;        /* of the restored state; 0: each key has its own */
+    int64_t target_revision; /* with which the plan compared */
+    uint64_t target_cluster_id;
+    struct undo_counts planned;
+    uint64_t unchanged;
+    uint64_t skipped; /* keys that the plan leaves out, for reasons that the warnings give */
+    uint64_t lost;    /* those of them that the user has to recover in another way */
+};
+
+struct undo_outcome {
+    struct undo_counts applied;
+    uint64_t unknown; /* changes in a transaction whose outcome is unknown */
+    uint64_t pending; /* changes that were certainly not applied */
+    bool was_interrupted;
+};
+
+typedef void undo_done_fn(void *ctx);
+
+/* Returns ERR_INVALID with a message for an empty key or an impossible namespace. */
+FALLIBLE undo_request_check(const struct undo_request *request, struct errbuf *why);
+/* Returns what the keys of an API server with this --etcd-prefix begin with: "/registry/". */
+struct slice undo_etcd_prefix(struct arena *arena, struct slice flag);
+struct slice undo_namespace_key(struct arena *arena, const struct undo_request *request);
+
+/* The request must have passed undo_request_check(). */
+struct undo *undo_new(const struct undo_options *options, const struct undo_request *request);
+/* Abandons the work in progress without calling done(). Safe on NULL. */
+void undo_free(struct undo **undo);
+
+void undo_plan(struct undo *undo, undo_done_fn *done, void *ctx);
+/* May be called once, after planning has succeeded. */
+void undo_apply(struct undo *undo, undo_done_fn *done, void *ctx);
+/* Makes undo_apply() stop after the transaction in flight. */
+void undo_interrupt(struct undo *undo);
+
+/* Returns why planning or applying has failed, or NULL. */
+const char *undo_error(const struct undo *undo);
+const struct undo_summary *undo_summary(const struct undo *undo);
+const struct undo_outcome *undo_outcome(const struct undo *undo);
+/* Returns the next warning that has not been taken yet, or NULL. It lives as long as the undo. */
+const char *undo_take_warning(struct undo *undo);
+/* Calls `visit` with the planned changes in order, until it returns false. It fails only if the
+ * temporary file cannot be read. */
+FALLIBLE undo_visit(const struct undo *undo,
+                    bool (*visit)(void *ctx, const struct undo_change *change), void *ctx,
+                    struct errbuf *why);
+
+static inline uint64_t undo_counts_total(const struct undo_counts *counts)
+{
+    return counts->created + counts->updated + counts->deleted;
+}
+
+#endif

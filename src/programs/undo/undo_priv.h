@@ -1,0 +1,106 @@
+/* Shared inside src/programs/undo.
+ *
+ * The work is a chain of steps. A step returns true to have undo->step called next, which it may
+ * have replaced, and false when it waits or has ended the work. A waiting step is called again
+ * from its beginning, so it changes nothing before its last undo__peek(). */
+#ifndef UNDO_UNDO_PRIV_H
+#define UNDO_UNDO_PRIV_H
+
+#include "programs/undo/change_feed.h"
+#include "programs/undo/undo.h"
+
+typedef bool undo_step_fn(struct undo *undo);
+
+/* Warnings that can apply to many keys. Only the first few of each topic are kept. */
+enum undo_topic {
+    TOPIC_GENERAL,
+    TOPIC_LEASE,
+    TOPIC_NEW_LEASE,
+    TOPIC_TERMINATING,
+    TOPIC_LOST,
+    TOPIC_RECREATED,
+    TOPIC_ORPHAN,
+    TOPIC_VOLUME,
+    TOPIC_DEFINITION,
+    TOPIC_DELETED_AGAIN,
+    TOPIC_COUNT,
+};
+
+struct undo {
+    struct undo_options options;
+    struct undo_request request;
+    struct arena arena;
+    undo_step_fn *step; /* NULL: no work is in progress */
+    struct timer timer; /* resumes the step, or calls done() */
+    undo_done_fn *done;
+    void *ctx;
+    const char *error;
+    struct cursor old;     /* reads the source */
+    struct cursor current; /* reads the target */
+    struct change_feed *feed;
+    bool is_feed_over;
+    struct spool plan;
+    struct buf scratch;
+    struct undo_summary summary;
+    struct undo_outcome outcome;
+    bool is_interrupted;
+    bool is_namespace_down; /* The namespace was absent or terminating when the plan was made. */
+    struct buf warnings;    /* an array of const char * */
+    size_t warnings_taken;
+    uint64_t topic_counts[TOPIC_COUNT];
+    struct key_planner *keys;
+    struct namespace_planner *namespace;
+    struct applier *applier;
+};
+
+/* undo.c */
+void undo__resume(void *undo);
+/* These two end the work, and return false for the step to pass on. */
+bool undo__finish(struct undo *undo);
+__attribute__((format(printf, 2, 3))) bool undo__fail(struct undo *undo, const char *format, ...);
+bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why);
+/* Returns false if the step has to wait or the read has failed. *out is NULL after the last row. */
+bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **out);
+/* Reads the source's history. undo->is_feed_over is set before the step is resumed. */
+void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
+                      bool (*on_change)(void *undo, const Mvccpb__Event *event));
+bool undo__reads_backup(const struct undo *undo);
+/* Returns ": use --backup ...", or "" if the source is a backup. */
+const char *undo__backup_hint(const struct undo *undo);
+/* Warns if the feed has read a backup that lacks the target's latest changes. */
+void undo__warn_if_stale(struct undo *undo);
+
+/* Stored bytes for a message: shortened, and quoted if necessary. undo__show(bytes).text is valid
+ * until the end of the full expression. */
+struct undo_text {
+    char text[1024];
+};
+struct undo_text undo__show(struct slice bytes);
+__attribute__((format(printf, 3, 4))) void undo__warn(struct undo *undo, enum undo_topic topic,
+                                                      const char *format, ...);
+
+/* Returns the change that gives a key the old row's value; `current` is NULL for an absent key. */
+struct undo_change undo__change(const struct kv_row *old, const struct kv_row *current);
+/* Appends a change to the plan, counts it and warns of a lost lease. Returns false on failure. */
+bool undo__add(struct undo *undo, const struct undo_change *change);
+void undo__count(struct undo_counts *counts, enum undo_action action);
+/* Convert between a change and an entry of a spool. The entry is valid until the next call. */
+struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change);
+struct undo_change undo__decode(const struct spool_entry *entry);
+
+/* plan_keys.c, plan_namespace.c and apply.c: the first steps, and the ends of their states. */
+bool undo__plan_keys(struct undo *undo);
+void undo__free_keys(struct undo *undo);
+bool undo__plan_namespace(struct undo *undo);
+void undo__free_namespace(struct undo *undo);
+bool undo__apply(struct undo *undo);
+void undo__free_applier(struct undo *undo);
+/* Returns true while a transaction is in flight. */
+bool undo__is_writing(const struct undo *undo);
+
+/* Sets the action and the guard with which a namespace's object is restored over `current`, which
+ * is NULL for an absent key. */
+void undo__decide_object(const struct undo *undo, struct undo_change *change,
+                         const struct kv_row *current);
+
+#endif
