@@ -126,7 +126,7 @@ subdir('src/cli')
 subdir('src/programs/benchmark')
 subdir('src/proxy')
 subdir('src/programs/ui')
-subdir('src/programs/common')
+subdir('src/programs')
 subdir('src/programs/etcdctl_v2')
 subdir('sim')
 

@@ -71,7 +71,7 @@ ctl_sources = files(
 
 # A line in commands.def is enough for a command that has a file of its name.
 fs = import('fs')
-foreach directory : ['command', 'utl']
+foreach directory : ['etcdctl', 'etcdutl']
   foreach line : fs.read(directory / 'commands.def').split('\n')
     if line.startswith('COMMAND(')
       source = directory / line.split('(')[1].split(')')[0] + '.c'

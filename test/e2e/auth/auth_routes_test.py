@@ -213,7 +213,7 @@ REQUESTED = {("src/programs/ui/scrape.c", "/metrics")}
 def routed_paths():
     """(listeners, path) for each path literal in a file that handles HTTP requests."""
     for directory, listeners in LISTENERS.items():
-        for name in sorted(glob.glob(f"{directory}/*.c", root_dir=SOURCE)):
+        for name in sorted(glob.glob(f"{directory}/**/*.c", root_dir=SOURCE, recursive=True)):
             text = source(name)
             if "struct http_request" in text and not re.search(r"_(test|fixture|fuzz|bench)\.c$", name):
                 yield from ((listeners, MOUNTS.get(name, "") + path) for path in re.findall(r'"(/\w[\w/.-]*)"', text)
