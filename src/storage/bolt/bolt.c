@@ -234,6 +234,7 @@ static FALLIBLE free_load(struct bolt *db, struct errbuf *why)
         (void)errf(why, err, "%s", tx->why.text);
     }
     tx->view->free_pages = db->free.free_count; /* nobody else has seen the view yet */
+    tx->view->meta.freelist_len = tx->meta.freelist_len;
     bolt_read_end(&tx);
     return err;
 }

@@ -212,6 +212,7 @@ FALLIBLE bolt__freelist_read(struct bolt_tx *tx, bolt_free_fn *each, void *ctx)
     if (bolt__freelist_is_broken(page)) {
         return bolt__tx_page_error(tx, pgno, "has a checksum mismatch");
     }
+    tx->meta.freelist_len = page.len;
     uint64_t count = get_le16(page.data + 10);
     const uint8_t *ids = page.data + PAGE_HEADER_LEN;
     uint64_t room = (page.len - PAGE_HEADER_LEN) / 8;

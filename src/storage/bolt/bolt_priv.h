@@ -78,6 +78,9 @@ struct bolt_meta {
     uint64_t freelist;
     uint64_t hwm; /* one past the highest page in use */
     uint64_t txid;
+    /* Not stored: the bytes of the freelist, as verified at opening or as written. A commit frees that
+     * many, whatever the page says by then. */
+    size_t freelist_len;
 };
 
 /* A branch or leaf page whose header has been checked. */

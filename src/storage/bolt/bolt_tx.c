@@ -224,9 +224,8 @@ static FALLIBLE freelist_spill(struct bolt_tx *tx)
 {
     struct bolt *db = tx->db;
     if (tx->meta.freelist != BOLT_NO_FREELIST) {
-        struct slice old = SLICE_EMPTY;
-        TRY(bolt__page_bytes(tx, tx->meta.freelist, &old));
-        TRY(bolt__page_free(tx, tx->meta.freelist, old.len));
+        ASSERT(tx->meta.freelist_len > 0);
+        TRY(bolt__page_free(tx, tx->meta.freelist, tx->meta.freelist_len));
     }
     if (db->options.no_freelist_sync) {
         tx->meta.freelist = BOLT_NO_FREELIST;
@@ -238,6 +237,7 @@ static FALLIBLE freelist_spill(struct bolt_tx *tx)
     uint64_t len = PAGE_HEADER_LEN + ids_max * 8 + FREELIST_CHECKSUM_LEN;
     uint64_t pages = (len + db->page_size - 1) >> db->page_shift;
     uint8_t *page = bolt__page_allocate(tx, pages, &tx->meta.freelist);
+    tx->meta.freelist_len = pages << db->page_shift;
     memset(page, 0, pages << db->page_shift);
     bolt__hwm_lower(tx);
     uint64_t count = bolt__free_count(&db->free);

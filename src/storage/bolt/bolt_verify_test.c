@@ -333,3 +333,22 @@ TEST(bolt_verify, a_freelist_with_a_changed_id_is_refused)
     assert_non_null(strstr(why.text, "has a checksum mismatch"));
     world_close(&w);
 }
+
+/* A longer freelist would free the pages after it, which are in use. */
+TEST(bolt_verify, a_commit_ignores_a_freelist_length_that_has_changed_since_opening)
+{
+    struct world w;
+    struct bolt_tx *tx = NULL;
+    struct bolt_bucket *bucket = NULL;
+    world_open(&w, true);
+    world_reopen(&w);
+    uint64_t freelist = bolt_head(w.db).freelist;
+    assert_true(sim_disk_flip(w.disk, "db", freelist * PAGE + 12, 6));
+    assert_int_equal(bolt_write_begin(w.db, &tx, NULL), ERR_OK);
+    assert_int_equal(bolt_bucket_create(bolt_root(tx), SLICE("other"), &bucket), ERR_OK);
+    assert_int_equal(bolt_commit(&tx, NULL), ERR_OK);
+    tx = bolt_read_begin(w.db);
+    assert_int_equal(bolt_check(tx, NULL), ERR_OK);
+    bolt_read_end(&tx);
+    world_close(&w);
+}
