@@ -145,8 +145,9 @@ struct config {
     int64_t raft_read_timeout_ns;  /* >= 5 s */
     int64_t raft_write_timeout_ns; /* >= 5 s */
     bool memory_mlock;
-    bool gates[CONFIG_GATE_COUNT]; /* effective values */
-    const char *gates_text;        /* as etcd shows what was set: "A=true,B=false", "" */
+    bool gates[CONFIG_GATE_COUNT];         /* effective values */
+    bool gates_set_off[CONFIG_GATE_COUNT]; /* false by a flag, and not only by default */
+    const char *gates_text;                /* as etcd shows what was set: "A=true,B=false", "" */
 
     /* ---- clustering ---------------------------------------------------------------------- */
     struct url_list initial_advertise_peer_urls;

@@ -183,6 +183,7 @@ FALLIBLE config__gates_finish(struct config *config, struct errbuf *why)
     memcpy(priv->gates, carried, sizeof(carried));
     for (size_t gate = 0; gate < CONFIG_GATE_COUNT; gate++) {
         config->gates[gate] = enabled(priv, NAME_FIRST_GATE + gate);
+        config->gates_set_off[gate] = priv->gates[NAME_FIRST_GATE + gate] == CONFIG_GATE_OFF;
     }
     config->gates_text = gates_text(config);
     return ERR_OK;

@@ -75,9 +75,10 @@ enum status apply_alarm(struct apply *apply, const Etcdserverpb__AlarmRequest *r
 enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGrantRequest *request,
                               struct arena *arena, struct slice *reply_out);
 /* Always stores the remaining TTLs, as upstream does from 3.6 on. The gate LeaseCheckpoint only
- * decides whether a leader proposes checkpoints. There is no response. */
+ * decides whether a leader proposes checkpoints. A single member proposes them without the gate, and so `is_alone`
+ * hides them from upstream (lessor_checkpoint()). There is no response. */
 void apply_lease_checkpoint(struct apply *apply,
-                            const Etcdserverpb__LeaseCheckpointRequest *request);
+                            const Etcdserverpb__LeaseCheckpointRequest *request, bool is_alone);
 
 /* What may be large is applied in steps (machine/txn_exec.h). All of it at once, for whoever has no
  * turns to think of: */

@@ -27,10 +27,11 @@ enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGran
 }
 
 void apply_lease_checkpoint(struct apply *apply,
-                            const Etcdserverpb__LeaseCheckpointRequest *request)
+                            const Etcdserverpb__LeaseCheckpointRequest *request, bool is_alone)
 {
     for (size_t i = 0; i < request->n_checkpoints; i++) {
         const Etcdserverpb__LeaseCheckpoint *checkpoint = request->checkpoints[i];
-        lessor_checkpoint(apply->options.lessor, checkpoint->id, checkpoint->remaining_ttl);
+        lessor_checkpoint(apply->options.lessor, checkpoint->id, checkpoint->remaining_ttl,
+                          is_alone);
     }
 }

@@ -49,7 +49,7 @@ enum status machine__apply_lease_checkpoint(struct machine *machine, const void 
 {
     UNUSED(arena);
     UNUSED(reply_out);
-    apply_lease_checkpoint(machine->apply, message);
+    apply_lease_checkpoint(machine->apply, message, member_set_count(machine->members) == 1);
     return STATUS_OK;
 }
 

@@ -247,6 +247,20 @@ TEST(server_lease, no_turn_keeps_what_is_left_of_more_leases_than_it_has_work_fo
     teardown(&w);
 }
 
+TEST(server_lease, a_single_member_makes_checkpoints_unless_the_gate_is_turned_off)
+{
+    for (int is_off = 0; is_off < 2; is_off++) {
+        struct world w;
+        setup(&w);
+        config->gates_set_off[CONFIG_GATE_LEASE_CHECKPOINT] = is_off;
+        grant(&w, 7, 1000);
+        run_for(&w, 310 * NS_PER_SEC);
+        world_restart(&w);
+        assert_int_equal(remaining(&w, 7), is_off ? 1001 : 701);
+        teardown(&w);
+    }
+}
+
 /* ---- running out ----------------------------------------------------------------------------- */
 
 TEST(server_lease, an_unrenewed_lease_runs_out_with_its_keys)

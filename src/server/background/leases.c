@@ -190,7 +190,10 @@ static void propose_checkpoints(struct lease_desk *desk, const struct lease_left
  * a leader without the gate still resets them at a renewal. */
 static bool makes_checkpoints(const struct server *server)
 {
-    return server->config->gates[CONFIG_GATE_LEASE_CHECKPOINT] || machine_is_alone(server->machine);
+    const struct config *config = server->config;
+    return config->gates[CONFIG_GATE_LEASE_CHECKPOINT] ||
+           (machine_is_alone(server->machine) &&
+            !config->gates_set_off[CONFIG_GATE_LEASE_CHECKPOINT]);
 }
 
 /* Takes one slice of expired leases although WINDOW is full. Returns how many. */

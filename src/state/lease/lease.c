@@ -44,8 +44,8 @@ struct lease *lease__find(const struct lessor *lessor, lease_id id)
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-/* leasepb.Lease */
-enum { ROW_ID = 1, ROW_TTL = 2, ROW_LEFT = 3 };
+/* leasepb.Lease, and a field that upstream etcd ignores. */
+enum { ROW_ID = 1, ROW_TTL = 2, ROW_LEFT = 3, ROW_PRIVATE_LEFT = 15 };
 
 static struct slice row_key(lease_id id, uint8_t key[8])
 {
@@ -58,13 +58,13 @@ static uint8_t *put_int(uint8_t *at, uint32_t number, int64_t value)
     return value == 0 ? at : pbwire_put_uint(at, number, (uint64_t)value);
 }
 
-static void row_put(const struct lessor *lessor, const struct lease *lease)
+static void row_put(const struct lessor *lessor, const struct lease *lease, bool is_private)
 {
     uint8_t key[8];
     uint8_t row[3 * (1 + PBWIRE_VARINT_MAX)];
     uint8_t *end = put_int(row, ROW_ID, lease->id);
     end = put_int(end, ROW_TTL, lease->ttl);
-    end = put_int(end, ROW_LEFT, lease->left);
+    end = put_int(end, is_private ? ROW_PRIVATE_LEFT : ROW_LEFT, lease->left);
     backend_put(lessor->options.backend, BUCKET_LEASE, row_key(lease->id, key),
                 slice_of(row, (size_t)(end - row)));
 }
@@ -74,10 +74,10 @@ static FALLIBLE row_read(struct slice key, struct slice row, struct lease *out)
     struct pbwire_iter it = pbwire_iter_init(row);
     struct pbwire_field field;
     while (pbwire_next(&it, &field)) {
-        int64_t *place = field.number == ROW_ID     ? &out->id
-                         : field.number == ROW_TTL  ? &out->ttl
-                         : field.number == ROW_LEFT ? &out->left
-                                                    : NULL;
+        int64_t *place = field.number == ROW_ID                                         ? &out->id
+                         : field.number == ROW_TTL                                      ? &out->ttl
+                         : field.number == ROW_LEFT || field.number == ROW_PRIVATE_LEFT ? &out->left
+                                                                                        : NULL;
         if (place != NULL && field.type == PBWIRE_VARINT) {
             *place = (int64_t)field.value;
         }
@@ -250,7 +250,7 @@ FALLIBLE lessor_grant(struct lessor *lessor, lease_id id, int64_t ttl, int64_t *
         lease.ttl = LEASE_TTL_MIN;
     }
     insert(lessor, &lease);
-    row_put(lessor, &lease);
+    row_put(lessor, &lease, false);
     if (lessor->is_primary) {
         begin(lessor, lease__find(lessor, id), lessor->now + time_ns(ttl_of(lessor, &lease)));
     }
@@ -285,7 +285,7 @@ void lessor_revoke(struct lessor *lessor, lease_id id)
     lessor->changes++;
 }
 
-void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left)
+void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left, bool is_private)
 {
     struct lease *lease = lease__find(lessor, id);
     if (lease == NULL) {
@@ -295,7 +295,7 @@ void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left)
     lessor->changes++;
     lease->left = left;
     if (!PLANTED(checkpoint_not_stored) && !(left == 0 && PLANTED(checkpoint_reset_not_stored))) {
-        row_put(lessor, lease);
+        row_put(lessor, lease, is_private);
     }
     if (lessor->is_primary) {
         lease->is_checkpointing = lease->is_checkpointing && left > 0;

@@ -68,8 +68,11 @@ bool lessor_first_key(const struct lessor *lessor, lease_id id, struct slice *ou
 void lessor_revoke_begin(struct lessor *lessor, lease_id id);
 /* Forgets the lease, which exists, and any key it still has. */
 void lessor_revoke(struct lessor *lessor, lease_id id);
-/* Stores that `left` seconds remained of the lease; 0: all. An unknown lease is ignored. */
-void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left);
+/* Stores that `left` seconds remained of the lease; 0: all. An unknown lease is ignored.
+ *
+ * With `is_private`, upstream etcd does not see the checkpoint in the database. Without its gate it
+ * never resets one, so after a rollback a renewed lease would expire early. */
+void lessor_checkpoint(struct lessor *lessor, lease_id id, int64_t left, bool is_private);
 /* `key` now belongs to `lease`, or to none (0). One that does not exist is as good as none: etcd
  * leaves such keys behind. Has the form of mvcc_hooks.attach. */
 void lessor_attach(void *lessor, struct slice key, lease_id lease);

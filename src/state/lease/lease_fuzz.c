@@ -263,7 +263,7 @@ static void do_checkpoint(struct world *world, unsigned lease, int64_t left)
 {
     struct entry *entry = &world->leases[lease];
     begin(world);
-    lessor_checkpoint(world->lessor, id_of(lease), left);
+    lessor_checkpoint(world->lessor, id_of(lease), left, left % 2 == 0);
     end(world);
     if (entry->exists) {
         entry->left = left;

@@ -1,6 +1,7 @@
 #include "state/lease/lease.h"
 
 #include "base/mem.h"
+#include "codec/proto/pbwire.h"
 #include "state/mvcc/mvcc.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
@@ -104,7 +105,7 @@ static void revoke(struct fixture *f, lease_id id)
 static void checkpoint(struct fixture *f, lease_id id, int64_t left)
 {
     begin(f);
-    lessor_checkpoint(f->lessor, id, left);
+    lessor_checkpoint(f->lessor, id, left, false);
     end(f);
 }
 
@@ -815,4 +816,26 @@ TEST(lease, agrees_with_the_model)
         data[0] = 0;
         assert_int_equal(LLVMFuzzerTestOneInput(data, sizeof(data)), 0);
     }
+}
+
+TEST(lease, a_private_checkpoint_survives_a_restart_and_upstream_does_not_see_it)
+{
+    static const uint8_t key[8] = {[7] = 1};
+    struct fixture f;
+    struct lease_info info;
+    struct slice row;
+    struct pbwire_field field;
+    setup(&f);
+    grant(&f, 1, 360);
+    begin(&f);
+    lessor_checkpoint(f.lessor, 1, 60, true);
+    end(&f);
+    restart(&f);
+    assert_true(lessor_get(f.lessor, 1, &info));
+    assert_int_equal(info.left, 60);
+    assert_true(backend_get(f.backend, BUCKET_LEASE, slice_of(key, sizeof(key)), &row));
+    for (struct pbwire_iter it = pbwire_iter_init(row); pbwire_next(&it, &field);) {
+        assert_int_not_equal(field.number, 3); /* leasepb.Lease.RemainingTTL */
+    }
+    teardown(&f);
 }
