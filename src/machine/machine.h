@@ -95,6 +95,8 @@ struct machine_options {
     /* The learner limit for a new entry of upstream etcd or an older release, which states none. A
      * replay does not use it; see membership.c. */
     int64_t unstated_learner_limit;
+    /* The cluster's members at the time that this one joined; borrowed. NULL: unknown. */
+    const struct member_set *joined_members;
 };
 
 struct machine {

@@ -7,8 +7,9 @@
  * time of applying, so a changed flag changes who votes. Here the first of these decides:
  *
  *   1. The limit in the entry. etcd.c states the proposer's limit, so the log decides.
- *   2. The database, if it has applied the entry. It lists every member that was ever accepted.
- *   3. machine_options.unstated_learner_limit, for the first application of an entry that upstream or
+ *   2. The member list that this member got when it joined: the cluster has accepted whoever is on it.
+ *   3. The database, if it has applied the entry. It lists every member that was ever accepted.
+ *   4. machine_options.unstated_learner_limit, for the first application of an entry that upstream or
  *      an older release proposed. Those members decide by their flag and record the outcome nowhere in
  *      the log, so only the same flag can match them.
  *
@@ -184,6 +185,12 @@ struct rejected_addition {
     struct change change;
 };
 
+static const struct member *listed_at_join(const struct machine *machine, member_id id)
+{
+    const struct member_set *joined = machine->options.joined_members;
+    return joined == NULL ? NULL : member_set_find(joined, id);
+}
+
 /* The entry determines whether replicas count, because upstream members and older releases always
  * count them, and every member must accept the same changes. */
 static enum status judge_learner(const struct machine *machine, const struct change *change,
@@ -200,6 +207,8 @@ static enum status judge_learner(const struct machine *machine, const struct cha
     }
     if (change->states_limit) {
         is_accepted = count < change->learner_limit;
+    } else if (listed_at_join(machine, change->member.id) != NULL) {
+        is_accepted = true;
     } else if (!writes && database_records_members(machine) && !PLANTED(replay_ignores_database)) {
         is_accepted = database_knows(machine, change->member.id);
     }
@@ -398,12 +407,16 @@ static void admit_proven(struct machine *machine, member_id id, bool writes)
 }
 
 /* An ID derives from the URLs and the second of the request. So a learner that was rejected and
- * immediately added as a voter is in the database, and a replay has accepted it as a learner. */
-static bool repeats_rejected_learner(const struct machine *machine, const struct change *change)
+ * immediately added as a voter is in the database or on the list, and has been accepted as a learner. */
+static bool repeats_rejected_learner(const struct machine *machine, const struct change *change,
+                                     bool writes)
 {
     const struct member *old = member_set_find(machine->members, change->member.id);
+    const struct member *listed = listed_at_join(machine, change->member.id);
     return change->type == RAFT_CONF_ADD_NODE && old != NULL && old->is_learner &&
-           old->id == machine->unstated_learner && database_has_voter(machine, old->id);
+           old->id == machine->unstated_learner &&
+           ((listed != NULL && !listed->is_learner) ||
+            (!writes && database_has_voter(machine, old->id)));
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
@@ -427,7 +440,7 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
         admit_proven(machine, change.member.id, writes);
     }
     if (is_ours) {
-        change.promotes |= !writes && repeats_rejected_learner(machine, &change);
+        change.promotes |= repeats_rejected_learner(machine, &change, writes);
         status = judge(machine, &change, writes);
     }
     if (status == STATUS_TOO_MANY_LEARNERS && writes && !change.states_limit) {

@@ -15,6 +15,7 @@ struct fixture {
     char *path;
     struct raft_entry log[16];
     size_t count;
+    struct member_set *joined;
 };
 
 /* Does what Raft would do with a change of one member. */
@@ -65,6 +66,7 @@ static void start(struct fixture *f, int64_t max_learners)
         .env = &f->manual.env,
         .member_dir = test_dir(),
         .unstated_learner_limit = max_learners,
+        .joined_members = f->joined,
         .hooks = {.ctx = f,
                   .conf_change = on_conf_change,
                   .published = on_published,
@@ -242,6 +244,27 @@ TEST(membership, a_rejected_learner_that_is_added_as_a_voter_with_the_same_id_st
     add_learner(&f, 3, "c", UNSTATED);
     add_voter(&f, 3, "c");
     finish_with_members(&f, "v1 l2 v3");
+}
+
+TEST(membership, a_new_member_accepts_the_learners_that_the_cluster_listed_when_it_joined)
+{
+    struct fixture f;
+    struct member_set *joined = member_set_new(2);
+    for (member_id id = 3; id <= 4; id++) {
+        const struct member member = {.id = id, .name = (char[]){""}, .is_learner = id == 3};
+        assert_int_equal(member_set_add(joined, &member), ERR_OK);
+    }
+    setup(&f, 1);
+    stop(&f);
+    f.joined = joined;
+    start(&f, 1);
+    add_learner(&f, 3, "c", UNSTATED);
+    add_learner(&f, 4, "d", UNSTATED); /* The others reject it, and accept it as a voter. */
+    add_voter(&f, 4, "d");
+    add_learner(&f, 5, "e", UNSTATED);
+    f.joined = NULL; /* The list is gone after a restart. */
+    finish_with_members(&f, "v1 l2 l3 v4");
+    member_set_free(&joined);
 }
 
 TEST(membership, a_limit_below_that_of_upstream_members_is_overruled_by_the_log)
