@@ -23,5 +23,6 @@ founding_dep = declare_dependency(link_with: founding_lib,
 
 units += [
   ['ids', files('ids_test.c'), founding_dep],
+  ['rollback', files('rollback_test.c'), founding_dep],
   ['join_match', files('join_match_test.c'), founding_dep],
 ]

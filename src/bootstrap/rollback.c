@@ -25,8 +25,9 @@ enum err rollback_explain(const struct config *config, const char *evidence, str
 {
     return errf(why, ERR_CORRUPT,
                 "the data directory %s was rolled back or has lost acknowledged writes (%s); start "
-                "this member with --join, or replace it: `etcdctl member remove`, `etcdctl member "
-                "add`, and an empty data directory",
+                "this member with --join, which keeps that directory, or back it up and replace "
+                "the member: `etcdctl member remove`, `etcdctl member add`, and an empty data "
+                "directory",
                 config->data_dir, evidence);
 }
 
@@ -107,6 +108,24 @@ static FALLIBLE move_wal_files(struct disk *disk, struct arena *arena, const cha
     return disk_sync_dir(disk, dir, why);
 }
 
+static void count_aside(const char *name, void *ctx)
+{
+    *(size_t *)ctx += slice_starts(slice_str(name), SLICE(ASIDE_PREFIX));
+}
+
+static FALLIBLE check_room(const struct config *config, struct disk *disk, struct errbuf *why)
+{
+    size_t count = 0;
+    TRY(disk_list(disk, config->data_dir, count_aside, &count, why));
+    if (count >= ROLLBACK_KEPT_MAX) {
+        return errf(why, ERR_EXISTS,
+                    "%s already holds %zu earlier ones (" ASIDE_PREFIX
+                    "*); move or delete one, and restart",
+                    config->data_dir, count);
+    }
+    return ERR_OK;
+}
+
 /* The mark is in the member directory, so that directory moves last. */
 static FALLIBLE move_aside(const struct config *config, struct env *env, struct arena *arena,
                            struct errbuf *why)
@@ -115,6 +134,7 @@ static FALLIBLE move_aside(const struct config *config, struct env *env, struct 
     int64_t stamp = env_now_wall(env) / (int64_t)NS_PER_SEC;
     const char *name;
     const char *aside;
+    TRY(check_room(config, env->disk, why));
     do { /* A rollback may have reset the clock, too. */
         name = arena_printf(arena, ASIDE_PREFIX "%" PRId64, stamp++);
         aside = arena_printf(arena, "%s/%s", config->data_dir, name);

@@ -9,6 +9,9 @@
 #include "config/config.h"
 #include "env/env.h"
 
+/* A directory that was set aside is never deleted. With this many, the next one stays in place. */
+#define ROLLBACK_KEPT_MAX 3
+
 /* Writes the mark durably. `evidence` is one line for the operator. */
 FALLIBLE rollback_mark(const struct config *config, struct disk *disk, const char *evidence,
                        struct errbuf *why);
@@ -31,7 +34,7 @@ FALLIBLE rollback_check(const struct config *config, struct disk *disk, struct e
 
 /* If the directory is marked, renames `member` to `member.rolled-back-<Unix time>`, which leaves the host
  * empty. The files of a separate --wal-dir move to a subdirectory of that name. After a crash in between, the
- * next call completes the work. */
+ * next call completes the work. ERR_EXISTS: ROLLBACK_KEPT_MAX is reached. */
 FALLIBLE rollback_set_aside(const struct config *config, struct env *env, struct errbuf *why);
 
 #endif
