@@ -15,8 +15,10 @@
 #include "base/planted.h"
 #include "server/replaced_database.h"
 
-/* Committed entries accumulate in memory while applying pauses, so an attempt is abandoned after this long. */
-#define ATTEMPT_NS (600 * NS_PER_SEC)
+/* Committed entries accumulate in memory while applying pauses, so an attempt is abandoned after this long.
+ * Each timeout doubles the limit, so that a large database on a slow link arrives in the end. */
+#define ATTEMPT_MIN_NS (600 * NS_PER_SEC)
+#define ATTEMPT_MAX_NS (16 * ATTEMPT_MIN_NS)
 /* The pause after a failed attempt doubles from the first value up to the second. */
 #define RETRY_MIN_NS NS_PER_SEC
 #define RETRY_MAX_NS (300 * NS_PER_SEC)
@@ -38,6 +40,7 @@ struct resync {
     mono_ns began;
     mono_ns retry_at;
     uint64_t retry_ns;
+    uint64_t attempt_ns;
     struct raft_snapshot *snapshot; /* It is held from READING on. */
     struct takeover takeover;
     struct job job;
@@ -131,6 +134,11 @@ static void fail_attempt(struct resync *resync, const char *reason)
         resync->retry_at = loop_now(server->loop) + resync->retry_ns;
         resync->retry_ns =
             resync->retry_ns < RETRY_MAX_NS / 2 ? 2 * resync->retry_ns : RETRY_MAX_NS;
+    }
+    if (resync->step != RESYNC_IDLE &&
+        loop_now(server->loop) - resync->began >= resync->attempt_ns &&
+        resync->attempt_ns < ATTEMPT_MAX_NS) {
+        resync->attempt_ns *= 2;
     }
     takeover_abandon(&resync->takeover, server);
     end_attempt(resync);
@@ -230,6 +238,7 @@ static void place(struct resync *resync)
     }
     end_attempt(resync);
     resync->retry_ns = RETRY_MIN_NS;
+    resync->attempt_ns = ATTEMPT_MIN_NS;
     /* The earlier log may be of another history, and must not be replayed. */
     snapshotter_force(server->snapshotter);
     LOG_INFO(&server->log, "resynchronized the database from the leader",
@@ -247,8 +256,9 @@ static const char *obstacle_of(const struct resync *resync)
     if (raft_current_term(raft) != resync->term || raft_leader(raft) == RAFT_NONE) {
         return "the leader has changed";
     }
-    return loop_now(server->loop) - resync->began >= ATTEMPT_NS ? "the transfer has timed out"
-                                                                : NULL;
+    return loop_now(server->loop) - resync->began >= resync->attempt_ns
+               ? "the transfer has timed out"
+               : NULL;
 }
 
 static void resync_turn(struct server *server)
@@ -285,6 +295,7 @@ static void resync_load(struct server *server)
     struct resync *resync = NEW(struct resync);
     resync->server = server;
     resync->retry_ns = RETRY_MIN_NS;
+    resync->attempt_ns = ATTEMPT_MIN_NS;
     server->resync = resync;
 }
 
