@@ -9,7 +9,9 @@
  *
  *   - every key that a member's database has held is still on its disk, in that database or in a kept one;
  *   - a database is resynchronized only to data that a majority of the voters has;
- *   - a member is fenced only if some member has other data;
+ *   - a member is fenced only if some member has other data, and stays fenced when it restarts;
+ *   - a member is outvoted only by data that was restored on a majority, not by copies of it;
+ *   - once a majority knows a write to be committed, every new leader has it, and no member that has it exits;
  *   - only a minority exits as diverged, and no member exits without a reason;
  *   - a member that serves a linearizable read has its leader's history.
  *
@@ -34,6 +36,8 @@
 #define SEEDS 24
 #define STEP_NS (20 * NS_PER_MS)
 #define PATIENCE_NS (40 * NS_PER_SEC)
+/* A member stores the identity of a term within a heartbeat and a write of its first entry. */
+#define RIPENING_NS (400 * NS_PER_MS)
 #define KEYS_MAX 64 /* A key set is one word. */
 #define MOMENTS 3
 #define SNAP_DIR "/data/member/snap"
@@ -42,9 +46,18 @@ enum mistake { MISTAKE_RESTORE, MISTAKE_IMAGES, MISTAKE_MIGRATION };
 
 struct host_state {
     struct disk *images[MOMENTS];
-    uint64_t keys;    /* The member had these keys when it last ran. */
-    uint64_t durable; /* Its database file has held these since the operator's mistake. */
-    bool is_known;    /* `keys` is from after the mistake. */
+    uint64_t keys;     /* The member had these keys when it last ran. */
+    uint64_t durable;  /* Its database file has held these since the operator's mistake. */
+    bool is_known;     /* `keys` is from after the mistake. */
+    uint64_t ripening; /* `durable` was this at `ripe_at` less RIPENING_NS. */
+    mono_ns ripe_at;   /* 0: the member has not had a leader since. */
+    uint64_t
+        ripe; /* These keys have been durable for RIPENING_NS, while the member had a leader. */
+    raft_term led_term;
+    mono_ns paused_until;
+    unsigned moment; /* The member was restored from this snapshot. */
+    bool is_replaced;
+    unsigned fenced_steps;
     bool has_exited;
     size_t flag_count; /* These flags never change. */
     struct tally read;
@@ -62,6 +75,7 @@ struct run {
     struct tally writes;
     unsigned key_count;
     uint64_t old_keys; /* These were written before the mistake. */
+    uint64_t settled;  /* These later keys have been ripe on a majority. */
     bool is_checking;
     bool has_differed;
     unsigned diverged;
@@ -99,13 +113,19 @@ static raft_term term_of(struct server *server)
     return raft_current_term(node_raft(server->node));
 }
 
-/* Returns the number of hosts if no member has applied an entry as the leader of `term`; 0 means any term. */
-static unsigned find_leader(const struct run *run, raft_term term)
+/* Returns true if the member has applied an entry as the leader of `term`; 0 means any term. */
+static bool leads(const struct run *run, unsigned at, raft_term term)
+{
+    struct server *server = server_at(run, at);
+    return server != NULL && server->is_leader && (term == 0 || term_of(server) == term) &&
+           server->machine->applied_term == term_of(server);
+}
+
+/* Returns the number of hosts if there is none. */
+static unsigned find_leader(const struct run *run)
 {
     for (unsigned at = 0; at < run->voters; at++) {
-        struct server *server = server_at(run, at);
-        if (server != NULL && server->is_leader && (term == 0 || term_of(server) == term) &&
-            server->machine->applied_term == term_of(server)) {
+        if (leads(run, at, 0)) {
             return at;
         }
     }
@@ -186,6 +206,7 @@ static void check_replacement(struct run *run, unsigned at, uint64_t old_keys)
         votes += i != at && run->hosts[i].is_known && old_keys_at(run, i) == old_keys;
     }
     run->replacements++;
+    run->hosts[at].is_replaced = true;
     if (!run->has_short_log && (votes <= run->voters / 2 || run->only_fences)) {
         RUN_FAIL(run, "the data of m%u was replaced on the word of %u voters", at + 1, votes);
     }
@@ -212,16 +233,80 @@ static void check_data(struct run *run, unsigned at, const struct server *server
     host->is_known = true;
 }
 
+static bool hears_leader(struct server *server)
+{
+    return server->leader != RAFT_NONE && raft_leaderless_ticks(node_raft(server->node)) <= 1;
+}
+
+static void ripen(struct run *run, unsigned at, struct server *server)
+{
+    struct host_state *host = &run->hosts[at];
+    mono_ns now = sim_now(run->cluster.sim);
+    if (!hears_leader(server)) {
+        host->ripe_at = 0;
+    } else if (now >= host->ripe_at) {
+        host->ripe |= host->ripe_at == 0 ? 0 : host->ripening;
+        host->ripening = host->durable & ~run->old_keys;
+        host->ripe_at = now + RIPENING_NS;
+    }
+    for (uint64_t rest = host->ripe & ~run->settled; rest != 0; rest &= rest - 1) {
+        uint64_t key = rest & -rest;
+        unsigned holders = 0;
+        for (unsigned i = 0; i < run->voters; i++) {
+            holders += (run->hosts[i].ripe & key) != 0;
+        }
+        run->settled |= holders > run->voters / 2 ? key : 0;
+    }
+}
+
+static void check_new_leader(struct run *run, unsigned at, struct server *server)
+{
+    struct host_state *host = &run->hosts[at];
+    if (!leads(run, at, 0) || host->led_term == term_of(server)) {
+        return;
+    }
+    host->led_term = term_of(server);
+    if ((run->settled & ~host->keys) != 0) {
+        RUN_FAIL(run, "m%u leads without writes that a majority has committed", at + 1);
+    }
+}
+
+static void check_outvoted(struct run *run, unsigned at, const struct server *server)
+{
+    const char *error = comparison_error(server);
+    unsigned counts[MOMENTS] = {0};
+    bool has_other_majority = false;
+    if (run->mistake != MISTAKE_RESTORE || error == NULL || strstr(error, "differs from") == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < run->voters; i++) {
+        unsigned moment = run->hosts[i].moment;
+        has_other_majority |= ++counts[moment] > run->voters / 2 &&
+                              (moment != run->hosts[at].moment || run->hosts[at].is_replaced);
+    }
+    if (!has_other_majority) {
+        RUN_FAIL(run, "m%u is outvoted by data that no majority was restored from", at + 1);
+    }
+}
+
 /* A restored database has no history that a member could check, and is served as upstream etcd does. */
 static void check_read(struct run *run, unsigned at)
 {
     struct host_state *host = &run->hosts[at];
-    unsigned leader = find_leader(run, host->read_term);
-    if (host->read.succeeded > 0 && run->mistake == MISTAKE_IMAGES && leader < run->voters &&
-        comparison_error(server_at(run, leader)) == NULL &&
-        old_keys_at(run, at) != old_keys_at(run, leader)) {
-        RUN_FAIL(run, "m%u has served a linearizable read from another history than leader m%u's",
-                 at + 1, leader + 1);
+    bool has_leader = false;
+    bool has_history = false;
+    /* A suspended leader may have the same term as the one that has replaced it. */
+    for (unsigned i = 0; i < run->voters; i++) {
+        if (leads(run, i, host->read_term) &&
+            sim_now(run->cluster.sim) >= run->hosts[i].paused_until) {
+            has_leader = true;
+            has_history |= comparison_error(server_at(run, i)) != NULL ||
+                           old_keys_at(run, at) == old_keys_at(run, i);
+        }
+    }
+    if (host->read.succeeded > 0 && run->mistake == MISTAKE_IMAGES && has_leader && !has_history) {
+        RUN_FAIL(run, "m%u has served a linearizable read from another history than its leader's",
+                 at + 1);
     }
     host->read.succeeded = 0;
 }
@@ -239,6 +324,9 @@ static void check_exit(struct run *run, unsigned at)
     if (run->mistake != MISTAKE_IMAGES || (!has_diverged && strstr(words, "rolled back") == NULL)) {
         RUN_FAIL(run, "m%u has exited: %s", at + 1, words);
     }
+    if ((run->hosts[at].ripe & run->settled) != 0) {
+        RUN_FAIL(run, "m%u has exited, although it has the majority's writes: %s", at + 1, words);
+    }
     if (run->diverged > (run->voters - 1) / 2) {
         RUN_FAIL(run, "a majority has exited as diverged");
     }
@@ -251,6 +339,8 @@ static void check_step(struct run *run)
         check_exit(run, at);
         if (server_at(run, at) != NULL) {
             check_data(run, at, server_at(run, at));
+            check_new_leader(run, at, server_at(run, at));
+            ripen(run, at, server_at(run, at));
         }
     }
     for (unsigned at = 0; at < count; at++) {
@@ -259,6 +349,9 @@ static void check_step(struct run *run)
             continue;
         }
         check_read(run, at);
+        check_outvoted(run, at, server);
+        run->hosts[at].fenced_steps =
+            server_is_fenced(server) ? run->hosts[at].fenced_steps + 1 : 0;
         if (!run->has_differed && (server_is_fenced(server) || comparison_error(server) != NULL)) {
             RUN_FAIL(run, "m%u reports an inconsistency, although all data is equal", at + 1);
         }
@@ -302,13 +395,20 @@ static void start_host(struct run *run, unsigned at)
         sim_member_flag(member, "--snapshot-catchup-bytes=1");
     }
     run->hosts[at].read = (struct tally){0};
+    run->hosts[at].ripe_at = 0;
     (void)sim_member_boot(member);
+    /* Nothing else replaces the member's data, so the fence cannot have been lifted just before a crash. */
+    if (run->only_fences && !run->has_short_log && run->hosts[at].fenced_steps > 10 &&
+        server_at(run, at) != NULL && !server_is_fenced(server_at(run, at))) {
+        RUN_FAIL(run, "a restart has lifted the fence of m%u", at + 1);
+    }
 }
 
 static bool takes_requests(const struct run *run, unsigned at)
 {
     const struct server *server = server_at(run, at);
-    return server != NULL && server_is_current(server) && !server->is_stopping;
+    return server != NULL && server_is_current(server) && !server->is_stopping &&
+           sim_now(run->cluster.sim) >= run->hosts[at].paused_until;
 }
 
 /* Once the keys are used up, writes only lengthen the log. */
@@ -370,7 +470,7 @@ static bool accepts_write(struct run *run, bool restarts)
         for (unsigned at = 0; at < run->cluster.count && restarts; at++) {
             start_host(run, at);
         }
-        unsigned leader = find_leader(run, 0);
+        unsigned leader = find_leader(run);
         if (leader < run->voters && takes_requests(run, leader)) {
             cluster_put(&run->cluster, leader, "filler", 8, 0, &tally);
         }
@@ -479,18 +579,24 @@ static void restore_members(struct run *run)
         sim_boot(host_at(run, at), restore_main, &job);
         sim_kill(host_at(run, at), SIM_DEATH_KILL);
         moments |= 1u << moment;
+        run->hosts[at].moment = moment;
     }
     run->has_differed = (moments & (moments - 1)) != 0;
 }
 
-/* The members that the operator forgets may keep running, unless they lead. */
+/* The members that the operator forgets may keep running. A leader among them is stopped or suspended. */
 static void revert_members(struct run *run)
 {
     unsigned usual = draw(run, MOMENTS);
-    unsigned leader = find_leader(run, 0);
+    unsigned leader = find_leader(run);
     for (unsigned at = 0; at < run->cluster.count; at++) {
         bool is_reverted = at < run->voters && draw(run, 4) > 0;
-        if (is_reverted || at == leader || draw(run, 3) > 0) {
+        if (!is_reverted && at == leader && draw(run, 2) == 0) {
+            struct host_state *host = &run->hosts[at];
+            host->led_term = term_of(server_at(run, at));
+            host->paused_until = sim_now(run->cluster.sim) + draw(run, 10000) * NS_PER_MS;
+            sim_host_pause(host_at(run, at), host->paused_until);
+        } else if (is_reverted || at == leader || draw(run, 3) > 0) {
             kill_host(run, at);
         }
         if (is_reverted) {
@@ -517,7 +623,7 @@ static const char *unsettled_reason(struct run *run)
 {
     bool differ = false;
     bool is_reported = false;
-    unsigned leader = find_leader(run, 0);
+    unsigned leader = find_leader(run);
     for (unsigned at = 0; at < run->cluster.count && leader < run->voters; at++) {
         const struct server *server = server_at(run, at);
         differ |= server != NULL && run->hosts[at].keys != run->hosts[leader].keys;
@@ -534,7 +640,9 @@ static const char *unsettled_reason(struct run *run)
     for (unsigned at = 0; at < run->voters; at++) {
         like_leader += server_at(run, at) != NULL && run->hosts[at].keys == run->hosts[leader].keys;
     }
-    return differ && like_leader > run->voters / 2 && !run->only_fences
+    /* A voter that was restored and then got a Raft snapshot is no witness. */
+    bool has_copies = run->mistake == MISTAKE_RESTORE && run->has_short_log;
+    return differ && like_leader > run->voters / 2 && !run->only_fences && !has_copies
                ? "a member is not resynchronized, although a majority agrees"
                : NULL;
 }
@@ -548,8 +656,33 @@ static unsigned running_voters(const struct run *run)
     return count;
 }
 
+static bool reports_conflict(const struct run *run, unsigned at)
+{
+    struct buf text = {0};
+    sim_enter(host_at(run, at));
+    metrics_write(server_at(run, at)->options.metrics, &text);
+    bool has_none = strstr(buf_cstr(&text), "\netcdc_server_history_conflicts_total 0\n") != NULL;
+    buf_fini(&text);
+    sim_leave(host_at(run, at));
+    return !has_none;
+}
+
+/* After some voters have exited, the others may be split between two histories. */
+static bool lacks_common_history(const struct run *run)
+{
+    bool is_split = false;
+    for (unsigned at = 0; at < run->voters; at++) {
+        is_split |= server_at(run, at) != NULL && reports_conflict(run, at);
+    }
+    return is_split && running_voters(run) < run->voters && run->settled == 0;
+}
+
 static void settle(struct run *run)
 {
+    for (unsigned at = 0; at < run->voters; at++) {
+        mono_ns now = sim_now(run->cluster.sim);
+        advance(run, run->hosts[at].paused_until > now ? run->hosts[at].paused_until - now : 0);
+    }
     for (unsigned a = 0; a < run->cluster.count; a++) {
         for (unsigned b = 0; b < a; b++) {
             set_link(run, a, b, false);
@@ -559,7 +692,7 @@ static void settle(struct run *run)
         }
     }
     if (!accepts_write(run, true)) {
-        if (running_voters(run) > run->voters / 2) {
+        if (running_voters(run) > run->voters / 2 && !lacks_common_history(run)) {
             RUN_FAIL(run, "a majority runs, and accepts no write");
         }
         return;
@@ -577,7 +710,7 @@ static void settle(struct run *run)
 /* One follower misses a write, and returns when the leader has failed. The other has the longest log. */
 static void fail_over(struct run *run)
 {
-    unsigned leader = find_leader(run, 0);
+    unsigned leader = find_leader(run);
     unsigned absent = (leader + 1 + draw(run, 2)) % run->voters;
     if (leader >= run->voters || has_failed(run)) {
         return;

@@ -55,6 +55,13 @@
     X(fenced_never_leads, "a fenced member with the longest log blocks the election")              \
     X(fork_serves, "a member serves linearizable reads from a history that the cluster has lost")  \
     X(any_leader_is_right, "a majority exits because a leader without a quorum contradicts it")    \
+    X(history_ignored,                                                                             \
+      "a member of a discarded history is elected by a majority that has moved on")                \
+    X(history_not_stored, "a restarted member does not know which history its terms belong to")    \
+    X(stale_leader_stops,                                                                          \
+      "one heartbeat of a suspended leader stops a majority that has moved on")                    \
+    X(copy_votes, "a copy of the leader's database counts as a second vote for it")                \
+    X(fence_not_stored, "a restart lifts the fence")                                               \
     /* The log. */                                                                                 \
     X(skip_sync, "the log is not synced")                                                          \
     X(skip_dir_sync, "the name of a new segment is not synced")                                    \

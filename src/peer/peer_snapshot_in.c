@@ -38,7 +38,8 @@ struct peer_arrival {
     mono_ns began;
     raft_id from;
     struct buf head;
-    struct raft_message message; /* once the head is whole; owns its snapshot */
+    struct raft_message message;  /* once the head is whole; owns its snapshot */
+    struct raft_entry annotation; /* The only entry that `message` may have. */
     bool has_message;
     bool is_last; /* the whole body is here */
     bool is_finished;
@@ -88,6 +89,7 @@ static void arrival_free(struct peer_arrival *arrival)
     }
     list_del(&arrival->link);
     raft_snapshot_unref(&arrival->message.snapshot);
+    raft_payload_unref(&arrival->annotation.payload);
     buf_fini(&arrival->head);
     buf_fini(&arrival->waiting);
     buf_fini(&arrival->writing);
@@ -284,8 +286,12 @@ static void on_message(void *ctx, const struct raft_message *message, size_t len
         message->snapshot->index > 0) {
         arrival->message = *message;
         arrival->message.snapshot = raft_snapshot_ref(message->snapshot);
-        arrival->message.entries = NULL;
-        arrival->message.entry_count = 0;
+        arrival->message.entries = &arrival->annotation;
+        arrival->message.entry_count = message->entry_count > 0;
+        if (message->entry_count > 0) {
+            arrival->annotation = message->entries[0];
+            raft_payload_ref(arrival->annotation.payload);
+        }
         arrival->message.context = SLICE_EMPTY;
         arrival->has_message = true;
     }

@@ -20,6 +20,8 @@ server_lib = static_library('server', files(
   'server_recover.c',
   'server_watch.c',
   'signed_tokens.c',
+  'state_file.c',
+  'term_history.c',
   'tokens.c',
   'background/backpressure.c',
   'background/compact_hash.c',
@@ -31,6 +33,7 @@ server_lib = static_library('server', files(
   'background/divergence.c',
   'background/duties.c',
   'background/election.c',
+  'background/forks.c',
   'background/guard.c',
   'background/history.c',
   'background/leases.c',
@@ -77,6 +80,8 @@ units += [
   ['node', files('node_test.c'), server_dep],
   ['node_cluster', files('node_cluster_test.c'), server_dep],
   ['pacer', files('pacer_test.c'), server_dep],
+  ['state_file', files('state_file_test.c'), server_dep],
+  ['term_history', files('term_history_test.c'), server_dep],
   ['server_cold', files('server_cold_test.c'), server_dep],
   ['request', files('request_test.c'), server_dep],
   ['server_compactor', files('server_compactor_test.c'), server_dep],
@@ -92,3 +97,5 @@ units += [
   ['server_crash', files('server_crash_test.c'), server_dep],
   ['server_lease', files('server_lease_test.c'), server_dep],
 ]
+
+fuzzers += [['term_history', files('term_history_fuzz.c'), server_dep]]

@@ -6,7 +6,9 @@
 #include "server/request/read_ahead.h"
 
 #include "bootstrap/bootstrapped.h"
+#include "bootstrap/joining.h"
 #include "server/signed_tokens.h"
+#include "server/state_file.h"
 #include "server/tokens.h"
 
 /* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
@@ -19,6 +21,22 @@ static void kicked(struct task *task)
 void server__kick(struct server *server)
 {
     loop_task_add(server->loop, LOOP_STEP, &server->kick_task);
+}
+
+struct state_file *server__open_state_file(const struct server *server, const char *name,
+                                           struct buf *contents)
+{
+    const struct state_file_options options = {
+        .env = server->options.env,
+        .loop = server->loop,
+        .log = server->log,
+        .metrics = server->options.metrics,
+        .dir = config_member_dir(server->config),
+        .name = name,
+        .cluster_id = server->machine->cluster_id,
+        .member_id = server->machine->member_id,
+    };
+    return state_file_open(&options, contents);
 }
 
 /* ---- turns ---------------------------------------------------------------------------------- */
@@ -133,6 +151,7 @@ static struct machine *new_machine(struct server *server)
             (uint32_t)(config_compaction_sleep_ns(server->config) / (int64_t)NS_PER_MS),
         .log = server->log,
         .unstated_learner_limit = server->config->max_learners,
+        .joined_members = server->options.joined == NULL ? NULL : server->options.joined->members,
         .hooks = {.ctx = server,
                   .conf_change = on_conf_change,
                   .published = server__published,

@@ -20,6 +20,7 @@
 #include "server/server_priv.h"
 
 #include "base/planted.h"
+#include "server/background/forks.h"
 #include "server/background/replicas.h"
 #include "storage/bolt/bolt.h"
 
@@ -153,7 +154,13 @@ static void send_if_ready(struct delivery *delivery)
         return;
     }
     advance_message(delivery, index);
-    if (!peers_send_snapshot(server->peers, &delivery->message, delivery->tx, on_sent, delivery)) {
+    struct raft_message message = delivery->message;
+    struct raft_entry history;
+    message.entries = &history;
+    message.entry_count = forks_annotate(server, &delivery->message, &history);
+    bool is_begun = peers_send_snapshot(server->peers, &message, delivery->tx, on_sent, delivery);
+    raft_payload_unref(&history.payload);
+    if (!is_begun) {
         end_failed(delivery, 0);
     } else if (server->observer.sending_snapshot != NULL) {
         server->observer.sending_snapshot(server->observer.ctx, delivery->message.to,

@@ -4,6 +4,7 @@
 
 #include "bootstrap/joining.h"
 #include "server/background/divergence.h"
+#include "server/background/forks.h"
 #include "server/background/guard.h"
 #include "server/background/priority.h"
 #include "server/background/replicas.h"
@@ -17,13 +18,28 @@ static bool is_heartbeat(const struct raft_message *message)
     return message->type == RAFT_MSG_HEARTBEAT || message->type == RAFT_MSG_HEARTBEAT_RESP;
 }
 
+/* Returns true if the sender continues another history than this member, which must then drop the message. */
+static bool is_of_other_history(struct server *server, const struct raft_message *message)
+{
+    if (divergence_intercepts(server, message)) {
+        return true;
+    }
+    if (!forks_reject(server, message)) {
+        return false;
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT || message->type == RAFT_MSG_SNAP) {
+        guard_on_other_history(server, message);
+    }
+    return true;
+}
+
 static void on_message(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     server_stats_received(server, message);
     roster_note_message(server, message);
     if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
-        guard_detects_rival(server, message) || divergence_intercepts(server, message)) {
+        guard_detects_rival(server, message) || is_of_other_history(server, message)) {
         return;
     }
     if (message->type != RAFT_MSG_SNAP) { /* without a database it is worth nothing */
@@ -45,7 +61,7 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
-        divergence_intercepts(server, message)) {
+        is_of_other_history(server, message)) {
         return;
     }
     if (resync_take_snapshot(server, message)) {
@@ -131,18 +147,28 @@ static void watch_heartbeats(struct server *server, const struct raft_message *m
     }
 }
 
-/* Adds what members of etcd.c exchange in heartbeats and transfers. */
+static bool is_annotated(const struct raft_message *message)
+{
+    return is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW ||
+           message->type == RAFT_MSG_VOTE || message->type == RAFT_MSG_PRE_VOTE;
+}
+
+/* Adds what members of etcd.c exchange in heartbeats, elections and transfers. */
 static void send_annotated(struct server *server, const struct raft_message *message)
 {
-    struct raft_entry entry = {.payload = comparison_payload(server, message)};
+    struct raft_entry entries[2] = {{.payload = comparison_payload(server, message)}};
     struct raft_message annotated = *message;
-    if (entry.payload != NULL) {
-        annotated.entries = &entry;
-        annotated.entry_count = 1;
+    size_t count = entries[0].payload != NULL;
+    count += forks_annotate(server, message, &entries[count]);
+    annotated.entries = entries;
+    annotated.entry_count = count;
+    if (is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW) {
+        priority_write(server, &annotated);
     }
-    priority_write(server, &annotated);
     peers_send(server->peers, &annotated, 1);
-    raft_payload_unref(&entry.payload);
+    for (size_t i = 0; i < count; i++) {
+        raft_payload_unref(&entries[i].payload);
+    }
 }
 
 void server__send(void *ctx, const struct raft_message *messages, size_t count)
@@ -158,8 +184,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
             continue;
         }
         bool is_snapshot = messages[i].type == RAFT_MSG_SNAP;
-        if (!is_snapshot && !is_heartbeat(&messages[i]) &&
-            messages[i].type != RAFT_MSG_TIMEOUT_NOW) {
+        if (!is_snapshot && !is_annotated(&messages[i])) {
             continue;
         }
         struct raft_message own = messages[i];

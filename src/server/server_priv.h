@@ -73,6 +73,7 @@ struct digests;
 struct divergence;
 struct duty_turns;
 struct elections;
+struct forks;
 struct founder_check;
 struct guard;
 struct history;
@@ -155,6 +156,7 @@ struct server {
     struct digests *digests;
     struct divergence *divergence;
     struct elections *elections;
+    struct forks *forks;
     struct guard *guard;
     struct history *history;
     struct installer *installer;
@@ -228,6 +230,9 @@ struct server {
 /* Another turn is to follow without a wait. */
 void server__kick(struct server *server);
 struct node_hooks server__node_hooks(struct server *server);
+/* Opens member/`name` with state_file_open(). */
+struct state_file *server__open_state_file(const struct server *server, const char *name,
+                                           struct buf *contents);
 static inline struct startup_log_member server__log_identity(const struct server *server)
 {
     return (struct startup_log_member){.member_id = server->machine->member_id,

@@ -10,7 +10,8 @@
  *   5. A member with the leader's hash adopts the leader's digest, which ends its requests.
  *
  * If hashes differ and there is no verdict, all members report a dispute and no database is replaced. A voter that
- * starts later is counted then.
+ * starts later is counted then, unless it needs a Raft snapshot first: a copy of the leader's database is no second
+ * witness for it.
  *
  * Two known digests that differ indicate different histories, as after voters were reverted to disk images. Raft
  * cannot see that if the terms repeat. Such a follower therefore holds its linearizable reads until the check
@@ -22,6 +23,7 @@
 #include "base/planted.h"
 #include "server/background/divergence.h"
 #include "server/background/duties.h"
+#include "server/state_file.h"
 
 /* A member that has not connected yet gets messages through the pipeline, and may run either program. */
 static bool is_upstream(const struct server *server, raft_id id)
@@ -37,6 +39,14 @@ static bool only_reports(const struct server *server)
 
 /* ---- what this member concludes -------------------------------------------------------------- */
 
+static void store_standing(struct comparison *comparison)
+{
+    const uint8_t bytes[] = {(uint8_t)comparison->standing, comparison->is_copy};
+    if (!PLANTED(fence_not_stored)) {
+        state_file_store(comparison->file, slice_of(bytes, sizeof(bytes)));
+    }
+}
+
 void comparison__set_standing(struct comparison *comparison, enum standing standing)
 {
     struct server *server = comparison->server;
@@ -44,6 +54,7 @@ void comparison__set_standing(struct comparison *comparison, enum standing stand
         return;
     }
     comparison->standing = standing;
+    store_standing(comparison);
     metric_set(comparison->outvoted_metric, standing == STANDING_OUTVOTED);
     if (standing == STANDING_SOUND) {
         LOG_INFO(&server->log, "the data of this member is consistent again");
@@ -60,6 +71,21 @@ void comparison__set_standing(struct comparison *comparison, enum standing stand
                   log_str("on-inconsistency", server->config->on_inconsistency));
     }
     resync_set_fenced(server, standing != STANDING_SOUND && !only_reports(server));
+}
+
+void comparison__set_confirmed(struct comparison *comparison)
+{
+    if (comparison->is_copy) {
+        comparison->is_copy = false;
+        store_standing(comparison);
+    }
+    comparison__set_standing(comparison, STANDING_SOUND);
+}
+
+void comparison_on_copy(struct server *server)
+{
+    server->comparison->is_copy = !PLANTED(copy_votes);
+    store_standing(server->comparison);
 }
 
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
@@ -98,7 +124,7 @@ void comparison_on_install(struct server *server)
     digests_forget(server->digests);
     follower->relation = RELATION_PENDING;
     follower->has_sample = follower->takes_part = follower->is_in_majority = false;
-    comparison->wants_check = false;
+    comparison->wants_check = comparison->is_copy;
     comparison__set_standing(comparison, STANDING_SOUND);
 }
 
@@ -130,7 +156,7 @@ static void track_session(struct comparison *comparison, raft_id leader, raft_te
     }
     if (follower->term != term) {
         *follower = (struct comparison_follower){.term = term};
-        comparison->wants_check |= comparison->standing != STANDING_SOUND;
+        comparison->wants_check |= comparison->standing != STANDING_SOUND || comparison->is_copy;
     }
     follower->connected_at = connected_at;
     begin_session(comparison);
@@ -250,8 +276,11 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
     }
     if (notice->verdict != 0) {
         follower->is_in_majority = own == notice->verdict && !comparison->wants_check;
-        comparison__set_standing(comparison,
-                                 own == notice->verdict ? STANDING_SOUND : STANDING_OUTVOTED);
+        if (own == notice->verdict) {
+            comparison__set_confirmed(comparison);
+        } else {
+            comparison__set_standing(comparison, STANDING_OUTVOTED);
+        }
         if (own != notice->verdict && notice->hash == notice->verdict) {
             resync_permit(server);
         }
@@ -310,6 +339,7 @@ static struct report report_of(const struct comparison *comparison)
     report.flags |= comparison->wants_check && !is_paused ? REPORT_WANTS_CHECK : 0;
     report.flags |= resync_wants_database(comparison->server) ? REPORT_WANTS_DATABASE : 0;
     report.flags |= server_is_fenced(comparison->server) ? REPORT_FENCED : 0;
+    report.flags |= comparison->is_copy ? REPORT_IS_COPY : 0;
     return report;
 }
 
@@ -332,8 +362,8 @@ static struct raft_payload *encode_words(const void *words, size_t size)
 
 static void decode_words(const struct raft_message *message, void *words, size_t size)
 {
-    struct slice bytes =
-        message->entry_count == 1 ? raft_payload_slice(message->entries[0].payload) : SLICE_EMPTY;
+    bool is_there = message->entry_count > 0 && message->entries[0].index == 0;
+    struct slice bytes = is_there ? raft_payload_slice(message->entries[0].payload) : SLICE_EMPTY;
     for (size_t at = 0; at < size; at += 8) {
         uint64_t word = at + 8 <= bytes.len ? get_le64(bytes.data + at) : 0;
         memcpy((uint8_t *)words + at, &word, 8);
@@ -400,7 +430,7 @@ static void comparison_tick(struct server *server)
     if (server->is_leader && configuration->voters.count == 1 &&
         raft_id_set_has(&configuration->voters, server->machine->member_id)) {
         comparison__set_disputed(server->comparison, false);
-        comparison__set_standing(server->comparison, STANDING_SOUND);
+        comparison__set_confirmed(server->comparison);
     }
 }
 
@@ -420,13 +450,51 @@ static void comparison_load(struct server *server)
         metrics, "etcdc_server_data_checks_total",
         "Comparisons of the members' data hashes that this leader has started.", "");
     server->comparison = comparison;
+    struct buf stored = {0};
+    comparison->file = server__open_state_file(server, "standing", &stored);
+    if (stored.len >= 2 && stored.data[0] <= STANDING_OUTVOTED) {
+        comparison->stored_standing = (enum standing)stored.data[0];
+        comparison->is_copy = stored.data[1] != 0;
+    }
+    buf_fini(&stored);
+}
+
+/* --force-new-cluster makes this member's data the cluster's. */
+static void comparison_start(struct server *server)
+{
+    struct comparison *comparison = server->comparison;
+    if (comparison->stored_standing == STANDING_SOUND) {
+        return;
+    }
+    if (server->config->force_new_cluster) {
+        store_standing(comparison);
+    } else {
+        comparison__set_standing(comparison, comparison->stored_standing);
+    }
+}
+
+static void comparison_stop(struct server *server)
+{
+    state_file_stop(server->comparison->file);
+}
+
+static bool comparison_is_stopped(struct server *server)
+{
+    return state_file_is_idle(server->comparison->file);
 }
 
 static void comparison_free(struct server *server)
 {
+    if (server->comparison != NULL) {
+        state_file_close(&server->comparison->file);
+    }
     mem_free(server->comparison);
     server->comparison = NULL;
 }
 
-const struct duty comparison_duty = {
-    .load = comparison_load, .tick = comparison_tick, .free = comparison_free};
+const struct duty comparison_duty = {.load = comparison_load,
+                                     .start = comparison_start,
+                                     .tick = comparison_tick,
+                                     .stop = comparison_stop,
+                                     .is_stopped = comparison_is_stopped,
+                                     .free = comparison_free};

@@ -39,8 +39,8 @@ static void refresh(struct comparison *comparison)
     raft_term term = raft_current_term(node_raft(server->node));
     if (leader->term != term) {
         *leader = (struct comparison_leader){.term = term};
-        comparison->wants_check |=
-            comparison->is_disputed || comparison->standing != STANDING_SOUND;
+        comparison->wants_check |= comparison->is_disputed ||
+                                   comparison->standing != STANDING_SOUND || comparison->is_copy;
     }
     for (size_t i = leader->member_count; i-- > 0;) {
         if (member_set_find(server->machine->members, leader->members[i].id) == NULL) {
@@ -51,24 +51,29 @@ static void refresh(struct comparison *comparison)
 
 /* ---- the verdict ----------------------------------------------------------------------------- */
 
-/* The majority is that of the configured voters: one that is silent counts against every hash. */
+/* The majority is that of the configured voters: one that is silent counts against every hash. Copies count
+ * only if all voters agree. */
 static bool has_majority(const struct comparison *comparison, uint64_t hash)
 {
     const struct server *server = comparison->server;
     const struct raft_conf_state *configuration = &server->machine->conf_state;
     bool is_own = own_hash(comparison)->hash == hash;
     size_t votes = is_own && is_voter(server, server->machine->member_id);
+    size_t copies = comparison->is_copy ? votes : 0;
     size_t responses = 1;
     for (size_t i = 0; i < comparison->leader.member_count; i++) {
         const struct examinee *member = &comparison->leader.members[i];
-        votes += member->report.hash == hash && is_voter(server, member->id);
+        bool agrees = member->report.hash == hash && is_voter(server, member->id);
+        votes += agrees;
+        copies += agrees && (member->report.flags & REPORT_IS_COPY) != 0;
         responses += member->report.hash != 0;
     }
     if (PLANTED(silence_agrees) && hash != 0 && is_own && responses == 1) {
         return true;
     }
     return hash != 0 && configuration->voters_outgoing.count == 0 &&
-           votes > configuration->voters.count / 2;
+           (votes - copies > configuration->voters.count / 2 ||
+            votes == configuration->voters.count);
 }
 
 static void find_verdict(struct comparison *comparison)
@@ -92,7 +97,11 @@ static void judge_self(struct comparison *comparison)
         return;
     }
     leader->is_confirmed = own->hash == leader->verdict;
-    comparison__set_standing(comparison, leader->is_confirmed ? STANDING_SOUND : STANDING_OUTVOTED);
+    if (leader->is_confirmed) {
+        comparison__set_confirmed(comparison);
+    } else {
+        comparison__set_standing(comparison, STANDING_OUTVOTED);
+    }
     /* Starting from the hash keeps the digests of different databases apart. */
     if (leader->is_confirmed && !backend_digest(server->machine->backend).is_known) {
         digests_rebase(server->digests, own->hash);

@@ -4,7 +4,7 @@
 
 #include "server/background/digests.h"
 
-/* A heartbeat and its response each carry one of the following two structures as the payload of a single entry:
+/* A heartbeat and its response each carry one of the following two structures as the payload of their first entry:
  * little-endian 64-bit words, without the zero words at the end. Unknown words and flags are ignored. Upstream
  * etcd and earlier releases ignore the entry. A state hash of 0 stands for none. */
 
@@ -36,6 +36,7 @@ enum report_flag {
     REPORT_HASHING = 1 << 3,
     REPORT_WANTS_DATABASE = 1 << 4,
     REPORT_FENCED = 1 << 5,
+    REPORT_IS_COPY = 1 << 6,
 };
 
 /* A follower sends this in its response. */
@@ -96,7 +97,11 @@ enum standing {
 struct comparison {
     struct server *server;
     uint64_t incarnation;
+    /* These two are stored in member/standing, one byte each, so that a restart does not reset them. */
     enum standing standing;
+    bool is_copy; /* The database is that of a leader whom no majority has confirmed since. */
+    enum standing stored_standing; /* It is in the file, and takes effect when the member starts. */
+    struct state_file *file;
     bool is_disputed;
     bool wants_check;
     struct comparison_follower follower;
@@ -108,6 +113,8 @@ struct comparison {
 
 /* comparison.c */
 void comparison__set_standing(struct comparison *comparison, enum standing standing);
+/* Call it when a majority has this member's hash. */
+void comparison__set_confirmed(struct comparison *comparison);
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed);
 
 /* comparison_leader.c; only the leader calls these. */

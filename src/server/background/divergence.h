@@ -1,10 +1,12 @@
 /* Decides whether this member or its leader has left the cluster's history. That takes disks that were reverted
  * to older images: Raft alone never lets committed entries differ.
  *
- * There are two signs: a leader sends an entry that contradicts a committed one, or its log is shorter than this
- * member's committed log. Neither shows who is wrong, because a member with a late image can win an election
- * against a majority that has since committed other writes. The proof is a read index, which a leader grants only
- * after it has committed an entry of its term and a majority has confirmed it:
+ * There are two signs: a leader contradicts this member with an entry or its term history (forks.h), or its log is
+ * shorter than this member's committed log. Neither shows who is wrong, because that leader may be a deposed one, or
+ * may have been elected by voters that have yet to learn of the other writes.
+ *
+ * The proof is a read index, which a leader grants only after it has committed an entry of its term and a majority
+ * has confirmed it:
  *
  *   - After a contradiction, this member stops supporting that leader, and requests a read index from it. If the
  *     leader still gets a majority, this member has diverged. Otherwise the others elect one of their own.
@@ -21,7 +23,7 @@
 
 /* Returns true if `message` is not for Raft; the caller must then drop it. */
 bool divergence_intercepts(struct server *server, const struct raft_message *message);
-/* Call it after Raft has dropped `message`, because it contradicts a committed entry. */
+/* Call it after dropping a leader's `message` that contradicts this member's history. */
 void divergence_on_conflict(struct server *server, const struct raft_message *message);
 /* Requests a read index from `leader`, whose log seems shorter than this member's committed log. */
 void divergence_suspect(struct server *server, raft_id leader);

@@ -12,6 +12,7 @@ extern const struct duty comparison_duty;   /* comparison.c */
 extern const struct duty digests_duty;      /* digests.c */
 extern const struct duty divergence_duty;   /* divergence.c */
 extern const struct duty election_duty;     /* election.c */
+extern const struct duty forks_duty;        /* forks.c */
 extern const struct duty guard_duty;        /* guard.c */
 extern const struct duty history_duty;      /* history.c */
 extern const struct duty lease_duty;        /* leases.c */

@@ -70,7 +70,8 @@ struct takeover {
     struct backend
         *own_backend; /* The database that will be replaced is pinned while it is compared. */
     struct bolt_tx *own;
-    bool is_doubted; /* The comparison of members has found a difference. */
+    bool is_doubted;     /* The comparison of members has found a difference. */
+    bool is_unconfirmed; /* The received database has no digest: no majority has confirmed it. */
     int64_t unix_time;
     char *kept_path; /* The replaced database has this second name; NULL: it is not kept. */
 };
@@ -97,7 +98,7 @@ void takeover_drop(struct takeover *takeover);
 /* Call it after each applied entry. */
 void digests_applied(struct digests *digests);
 
-/* Returns what an outgoing heartbeat or heartbeat response is to carry as its only entry, or NULL. The caller owns
+/* Returns what an outgoing heartbeat or heartbeat response is to carry as its first entry, or NULL. The caller owns
  * the reference. */
 struct raft_payload *comparison_payload(struct server *server, const struct raft_message *message);
 /* Call it for every incoming message before Raft gets it. It removes what is not Raft's. */
@@ -112,6 +113,8 @@ const char *comparison_error(const struct server *server);
 bool comparison_has_doubt(const struct server *server);
 /* Returns true, on the leader, if that member has last reported that it is fenced. */
 bool comparison_is_member_fenced(const struct server *server, member_id id);
+/* Call it when a Raft snapshot is about to install data that may be the leader's alone. */
+void comparison_on_copy(struct server *server);
 /* Call it when another member's database has replaced this one's. */
 void comparison_on_install(struct server *server);
 

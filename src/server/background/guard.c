@@ -5,6 +5,9 @@
  * truncated. So a heartbeat that commits beyond the end of the log, or in a term that this member has not seen,
  * proves that durable state is gone. A crash, a power loss, a slow disk and a snapshot cannot cause that.
  *
+ * A member that has since committed entries with another leader may hold their only copy, and may belong to a
+ * working majority. One heartbeat does not stop it: the sender has to prove a majority (divergence.h).
+ *
  * A leader knows only the acknowledgements of its own term. If the leader has changed since the member last ran,
  * the rollback goes unnoticed, and the member catches up like any other that was down.
  *
@@ -25,6 +28,7 @@
 #include "raft/conflict.h"
 #include "server/background/divergence.h"
 #include "server/background/duties.h"
+#include "server/background/forks.h"
 
 #include <inttypes.h>
 
@@ -175,6 +179,15 @@ bool guard_detects_rival(struct server *server, const struct raft_message *messa
     return true;
 }
 
+void guard_on_other_history(struct server *server, const struct raft_message *message)
+{
+    if (is_alone_without(server, message->from)) {
+        stop_outgrown(server, message->from);
+    } else {
+        divergence_on_conflict(server, message);
+    }
+}
+
 void server__on_invalid_message(struct server *server, const struct raft_message *message)
 {
     const struct raft_invalid *invalid = raft_last_invalid(node_raft(server->node));
@@ -194,6 +207,10 @@ void server__on_invalid_message(struct server *server, const struct raft_message
         !server->config->force_new_cluster && !PLANTED(rollback_ignored)) {
         struct raft_status raft;
         struct errbuf evidence;
+        if (forks_doubt_leader(server, message) && !PLANTED(stale_leader_stops)) {
+            divergence_on_conflict(server, message);
+            return;
+        }
         raft_status(node_raft(server->node), &raft);
         errf(&evidence, ERR_OK,
              "this member (%" PRIx64

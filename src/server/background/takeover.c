@@ -16,6 +16,7 @@
 
 #include "base/failpoint.h"
 #include "base/planted.h"
+#include "server/background/forks.h"
 #include "server/received_index.h"
 #include "server/replaced_database.h"
 #include "storage/bolt/bolt.h"
@@ -53,7 +54,7 @@ void takeover_begin(struct takeover *takeover, struct server *server,
                   .conf_state = snapshot->conf_state},
         .own_backend = server->machine->backend,
         .own = backend_snapshot_begin(server->machine->backend),
-        .is_doubted = comparison_has_doubt(server),
+        .is_doubted = comparison_has_doubt(server) || forks_has_crossed(server),
         .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
 }
@@ -78,6 +79,7 @@ static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server 
     struct bolt_tx *received = bolt_read_begin(takeover->state.file);
     bool has_diverged =
         takeover->is_doubted || replaced_database_has_diverged(takeover->own, received);
+    takeover->is_unconfirmed = !backend_snapshot_has_digest(received);
     bolt_read_end(&received);
     if (!has_diverged || PLANTED(replaced_not_kept)) {
         return ERR_OK;
@@ -150,6 +152,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
         metric_add(server->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
         comparison_on_install(server);
+        forks_on_install(server);
         server->has_new_members = true;
         server->has_new_urls = true;
         compact_hashes_forget(server->compact_hashes);
@@ -196,6 +199,9 @@ static void save_done(struct job *job)
     }
     if (installer->takeover.err != ERR_OK) {
         cannot_take_over(installer);
+    }
+    if (installer->takeover.kept_path != NULL || installer->takeover.is_unconfirmed) {
+        comparison_on_copy(installer->server);
     }
     FAILPOINT(raftBeforeWALSaveSnaphot);
     node_snapshot_saved(installer->server->node);

@@ -1,0 +1,392 @@
+#include "server/background/forks.h"
+
+#include "base/planted.h"
+#include "server/background/duties.h"
+#include "server/state_file.h"
+#include "server/term_history.h"
+
+/* This is the index of the entry that carries a history. The entry of comparison.c has 0. In a heartbeat response the
+ * entry is empty, and confirms that the follower has the leader's history. */
+#define HISTORY_TAG 1
+/* A follower that has been silent for this many heartbeat intervals may have restarted from another disk. */
+#define CONFIRMATION_HEARTBEATS 3
+#define LOG_INTERVAL_NS (10 * NS_PER_SEC)
+
+struct leadership {
+    raft_id id;
+    raft_term term;
+};
+
+struct confirmation {
+    struct leadership of; /* `id` is the follower's. */
+    mono_ns at;
+};
+
+struct forks {
+    struct term_history history;
+    struct state_file *file;
+    bool is_unsaved;
+    bool has_crossed;
+    raft_index observed;         /* The history covers the committed log up to this entry. */
+    struct leadership committer; /* This leader has last advanced the commit index. */
+    struct leadership compared;  /* This leader's history agrees with the own one. */
+    struct leadership adopted;   /* The own history includes this leader's. */
+    /* On a leader, these are the last confirmations of its followers. */
+    struct confirmation confirmations[RAFT_MEMBERS_MAX];
+    size_t confirmation_count;
+    mono_ns next_log_at;
+    struct metric *conflicts_total;
+};
+
+static bool is_same(struct leadership a, raft_id id, raft_term term)
+{
+    return a.id == id && a.term == term;
+}
+
+static raft_term term_at(const struct raft *raft, raft_index index)
+{
+    raft_term term = 0;
+    return raft_entry_term(raft, index, &term) == ERR_OK ? term : 0;
+}
+
+/* ---- the own history ------------------------------------------------------------------------- */
+
+static void forget(struct forks *forks)
+{
+    forks->is_unsaved |= forks->history.count > 0;
+    forks->history.count = 0;
+}
+
+/* The log is the truth. It contradicts the history only if somebody has exchanged it and left member/terms behind,
+ * or a leader that sends no history has replaced it. */
+static void record(struct server *server, const struct term_record *fact)
+{
+    struct forks *forks = server->forks;
+    if (term_history_conflict(&forks->history, fact) != NULL) {
+        LOG_WARN(&server->log,
+                 "the recorded history of terms does not match the Raft log; discarding it",
+                 log_u64("term", fact->term));
+        forget(forks);
+    }
+    forks->is_unsaved |= term_history_add(&forks->history, fact);
+}
+
+/* Returns the last entry up to `high` that has the term of entry `low`. */
+static raft_index end_of_term(const struct raft *raft, raft_index low, raft_index high)
+{
+    raft_term term = term_at(raft, low);
+    while (low < high) {
+        raft_index middle = high - (high - low) / 2;
+        if (term_at(raft, middle) == term) {
+            low = middle;
+        } else {
+            high = middle - 1;
+        }
+    }
+    return low;
+}
+
+/* Records what has been committed since the last call. */
+static void observe(struct server *server)
+{
+    struct forks *forks = server->forks;
+    const struct raft *raft = node_raft(server->node);
+    struct raft_status status;
+    raft_status(raft, &status);
+    while (forks->observed < status.hard_state.commit) {
+        raft_index base = status.first_index - 1; /* Raft still knows the term of this entry. */
+        struct term_record fact = {.first = forks->observed < base ? base : forks->observed + 1};
+        fact.term = term_at(raft, fact.first);
+        fact.last = forks->observed = end_of_term(raft, fact.first, status.hard_state.commit);
+        if (fact.term != 0) {
+            record(server, &fact);
+        }
+        if (fact.term == status.hard_state.term && status.lead != RAFT_NONE) {
+            forks->committer = (struct leadership){.id = status.lead, .term = fact.term};
+        }
+    }
+}
+
+/* A member without peers has nobody to compare with, and is spared the write. */
+static void save(struct server *server)
+{
+    struct forks *forks = server->forks;
+    struct buf bytes = {0};
+    if (!forks->is_unsaved || server->is_stopping ||
+        (machine_is_alone(server->machine) && !server->config->force_new_cluster)) {
+        return;
+    }
+    forks->is_unsaved = false;
+    term_history_encode(&forks->history, &bytes);
+    state_file_store(forks->file, PLANTED(history_not_stored) ? SLICE_EMPTY : buf_slice(&bytes));
+    buf_fini(&bytes);
+}
+
+/* Takes the facts that hold for the own log, and no others: this member may yet continue another history without
+ * the entries that it lacks. With one entry of the leader's term, it has all earlier entries of that leader. */
+static void adopt(struct server *server, const struct raft_message *heartbeat,
+                  const struct term_history *leaders)
+{
+    struct forks *forks = server->forks;
+    const struct raft *raft = node_raft(server->node);
+    struct raft_status status;
+    raft_status(raft, &status);
+    bool is_current = term_at(raft, status.last_index) == heartbeat->term;
+    raft_term reached = is_current ? heartbeat->term : term_at(raft, status.hard_state.commit);
+    for (size_t i = 0; i < leaders->count && leaders->records[i].term <= reached; i++) {
+        struct term_record fact = leaders->records[i];
+        if (fact.term == reached) {
+            fact.first = fact.last = 0;
+        }
+        record(server, &fact);
+    }
+    if (is_current) {
+        forks->adopted = (struct leadership){.id = heartbeat->from, .term = heartbeat->term};
+    }
+    save(server);
+}
+
+bool forks_has_crossed(const struct server *server)
+{
+    return server->forks->has_crossed;
+}
+
+void forks_on_install(struct server *server)
+{
+    struct forks *forks = server->forks;
+    if (forks->has_crossed) {
+        forget(forks);
+        forks->has_crossed = false;
+        forks->observed = 0;
+    }
+}
+
+/* ---- confirmations --------------------------------------------------------------------------- */
+
+static struct confirmation *find_confirmation(struct forks *forks, raft_id follower, raft_term term)
+{
+    for (size_t i = 0; i < forks->confirmation_count; i++) {
+        if (is_same(forks->confirmations[i].of, follower, term)) {
+            return &forks->confirmations[i];
+        }
+    }
+    return NULL;
+}
+
+static void note_confirmation(struct server *server, const struct raft_message *response)
+{
+    struct forks *forks = server->forks;
+    if (!server->is_leader || response->term != raft_current_term(node_raft(server->node))) {
+        return;
+    }
+    struct confirmation *confirmation = find_confirmation(forks, response->from, response->term);
+    if (confirmation == NULL) {
+        /* Former members may have filled the table; the current ones confirm again. */
+        forks->confirmation_count %= ARRAY_LEN(forks->confirmations);
+        confirmation = &forks->confirmations[forks->confirmation_count++];
+    }
+    *confirmation = (struct confirmation){.of = {.id = response->from, .term = response->term},
+                                          .at = loop_now(server->loop)};
+}
+
+/* Reads cause many heartbeats, so they omit the history while the same process keeps confirming it. */
+static bool is_confirmed(struct server *server, const struct raft_message *heartbeat)
+{
+    const struct confirmation *confirmation =
+        find_confirmation(server->forks, heartbeat->to, heartbeat->term);
+    mono_ns connected_at = 0;
+    if (PLANTED(stale_leader_stops)) {
+        return confirmation != NULL;
+    }
+    return confirmation != NULL &&
+           peers_active_since(server->peers, heartbeat->to, &connected_at) &&
+           connected_at < confirmation->at &&
+           loop_now(server->loop) - confirmation->at <
+               CONFIRMATION_HEARTBEATS * server->config->heartbeat_ms * NS_PER_MS;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+static bool is_vote_request(const struct raft_message *message)
+{
+    return message->type == RAFT_MSG_VOTE || message->type == RAFT_MSG_PRE_VOTE;
+}
+
+static bool is_from_leader(const struct raft_message *message)
+{
+    return message->type == RAFT_MSG_HEARTBEAT || message->type == RAFT_MSG_SNAP;
+}
+
+bool forks_annotate(struct server *server, const struct raft_message *message,
+                    struct raft_entry *entry_out)
+{
+    struct forks *forks = server->forks;
+    struct peer_program program;
+    struct buf bytes = {0};
+    *entry_out = (struct raft_entry){.index = HISTORY_TAG};
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
+        return is_same(forks->adopted, message->to, message->term);
+    }
+    if ((!is_vote_request(message) && !is_from_leader(message)) ||
+        (message->type == RAFT_MSG_HEARTBEAT && is_confirmed(server, message)) ||
+        (peers_program(server->peers, message->to, &program) && !program.is_etcdc)) {
+        return false;
+    }
+    observe(server);
+    term_history_encode(&forks->history, &bytes);
+    entry_out->payload = raft_payload_copy(buf_slice(&bytes));
+    buf_fini(&bytes);
+    return true;
+}
+
+static const struct raft_entry *find_annotation(const struct raft_message *message)
+{
+    for (size_t i = 0; i < message->entry_count; i++) {
+        if (message->entries[i].index == HISTORY_TAG) {
+            return &message->entries[i];
+        }
+    }
+    return NULL;
+}
+
+static bool may_log(struct server *server)
+{
+    mono_ns now = loop_now(server->loop);
+    if (now < server->forks->next_log_at) {
+        return false;
+    }
+    server->forks->next_log_at = now + LOG_INTERVAL_NS;
+    return true;
+}
+
+static bool on_conflict(struct server *server, const struct raft_message *message, raft_term term)
+{
+    bool only_reports = server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
+    metric_add(server->forks->conflicts_total, 1);
+    if (may_log(server)) {
+        LOG_ERROR(&server->log,
+                  "another member continues a different history of this cluster, as after a "
+                  "restore or a revert to disk images",
+                  log_hex("remote-member-id", message->from), log_u64("conflicting-term", term),
+                  log_str("on-inconsistency", server->config->on_inconsistency),
+                  log_str("remedy", "copy all data directories, and stop the members of the "
+                                    "history that is to be discarded"));
+    }
+    server->forks->has_crossed |= only_reports && is_from_leader(message);
+    return !only_reports;
+}
+
+bool forks_reject(struct server *server, const struct raft_message *message)
+{
+    struct forks *forks = server->forks;
+    struct term_history theirs;
+    bool is_response = message->type == RAFT_MSG_HEARTBEAT_RESP;
+    if ((!is_response && !is_vote_request(message) && !is_from_leader(message)) ||
+        find_annotation(message) == NULL || PLANTED(history_ignored)) {
+        return false;
+    }
+    if (is_response) {
+        note_confirmation(server, message);
+        return false;
+    }
+    struct slice bytes = raft_payload_slice(find_annotation(message)->payload);
+    if (term_history_decode(bytes, &theirs) != ERR_OK) {
+        if (may_log(server)) {
+            LOG_WARN(&server->log, "ignored an invalid history of terms in a Raft message",
+                     log_hex("remote-member-id", message->from));
+        }
+        return false;
+    }
+    observe(server);
+    const struct term_record *conflict = term_history_compare(&forks->history, &theirs);
+    if (conflict != NULL) {
+        return on_conflict(server, message, conflict->term);
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT) {
+        forks->compared = (struct leadership){.id = message->from, .term = message->term};
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT &&
+        message->term == raft_current_term(node_raft(server->node))) {
+        adopt(server, message, &theirs);
+    }
+    return false;
+}
+
+bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat)
+{
+    const struct forks *forks = server->forks;
+    return forks->committer.id != RAFT_NONE &&
+           !is_same(forks->committer, heartbeat->from, heartbeat->term) &&
+           !is_same(forks->compared, heartbeat->from, heartbeat->term);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void forks_tick(struct server *server)
+{
+    observe(server);
+    save(server);
+}
+
+static void forks_leader_changed(struct server *server)
+{
+    struct forks *forks = server->forks;
+    raft_term term = raft_current_term(node_raft(server->node));
+    if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
+        return;
+    }
+    const struct term_record fact = {.term = term, .id = env_random_u64(server->options.env) | 1};
+    forks->adopted = (struct leadership){.id = server->machine->member_id, .term = term};
+    forks->confirmation_count = 0;
+    record(server, &fact);
+    forks_tick(server);
+}
+
+/* --force-new-cluster deliberately begins another history. */
+static void forks_load(struct server *server)
+{
+    struct forks *forks = NEW(struct forks);
+    struct raft_status status;
+    struct buf bytes = {0};
+    server->forks = forks;
+    forks->conflicts_total = metrics_counter(
+        server->options.metrics, "etcdc_server_history_conflicts_total",
+        "Raft messages from members that continue a different history of this cluster.", "");
+    forks->file = server__open_state_file(server, "terms", &bytes);
+    if (term_history_decode(buf_slice(&bytes), &forks->history) != ERR_OK) {
+        LOG_WARN(&server->log, "the recorded history of terms is invalid; starting without it");
+    }
+    buf_fini(&bytes);
+    if (server->config->force_new_cluster) {
+        forget(forks);
+    }
+    raft_status(node_raft(server->node), &status);
+    term_history_truncate(&forks->history, status.hard_state.term, status.last_index);
+    observe(server);
+}
+
+static void forks_stop(struct server *server)
+{
+    state_file_stop(server->forks->file);
+}
+
+static bool forks_is_stopped(struct server *server)
+{
+    return state_file_is_idle(server->forks->file);
+}
+
+static void forks_free(struct server *server)
+{
+    if (server->forks != NULL) {
+        state_file_close(&server->forks->file);
+    }
+    mem_free(server->forks);
+    server->forks = NULL;
+}
+
+const struct duty forks_duty = {.load = forks_load,
+                                .tick = forks_tick,
+                                .leader_changed = forks_leader_changed,
+                                .stop = forks_stop,
+                                .is_stopped = forks_is_stopped,
+                                .free = forks_free};

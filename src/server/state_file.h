@@ -1,0 +1,42 @@
+/* A small file in the member directory that keeps the state of a background task across restarts.
+ *
+ * It is replaced atomically on the thread pool, so it may lack the last few milliseconds before a crash. A file that is
+ * corrupt or belongs to another member counts as missing. Errors are logged and counted, and a write is retried.
+ *
+ * Format: the cluster ID and the member ID, the contents, and the CRC-32C of all that, little-endian in 8, 8 and 4 bytes.
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_STATE_FILE_H
+#define SERVER_STATE_FILE_H
+
+#include "base/log.h"
+#include "base/metrics.h"
+#include "env/env.h"
+#include "env/loop.h"
+
+#define STATE_FILE_BYTES_MAX 8192
+
+struct state_file;
+
+struct state_file_options {
+    struct env *env;
+    struct loop *loop;
+    struct log log;
+    struct metrics *metrics;
+    const char *dir; /* Both strings are borrowed. */
+    const char *name;
+    uint64_t cluster_id;
+    uint64_t member_id;
+};
+
+/* Appends the stored contents to `contents`. It blocks, so call it before the member starts. */
+struct state_file *state_file_open(const struct state_file_options *options, struct buf *contents);
+/* Copies `contents` and stores them soon. Of several calls in a row, only the last may reach the disk. */
+void state_file_store(struct state_file *file, struct slice contents);
+/* Gives up retries. A write that is due is still tried once. */
+void state_file_stop(struct state_file *file);
+bool state_file_is_idle(const struct state_file *file);
+/* The file must be idle. Safe on NULL. */
+void state_file_close(struct state_file **file);
+
+#endif
