@@ -1,7 +1,7 @@
 #include "etcd_check.h"
 
 #include "bootstrap/tls_settings.h"
-#include "server/signed_tokens.h"
+#include "server/request/signed_tokens.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
  *
  * The life of a request: its row is found, the message is checked, rights are asked for, it waits for
  * the log or for a read index as the row says, and a function of its kind answers it: `apply` for what
- * goes through the log, and one of the table in src/server/request/local.c for the others.
+ * goes through the log, and one of the table in src/server/runtime/local.c for the others.
  *
  * Threads: any; nothing changes. */
 #ifndef MACHINE_REQUEST_KIND_H
@@ -28,7 +28,7 @@ enum request_way {
                               at once if the client asks for a serializable read */
     REQUEST_AT_ONCE,       /* from this member's state */
     REQUEST_BY_LOG,        /* proposed, committed, applied by every member */
-    REQUEST_BY_MEMBERSHIP, /* a ConfChange in the log (server/request/membership.c) */
+    REQUEST_BY_MEMBERSHIP, /* a ConfChange in the log (server/runtime/membership.c) */
 };
 
 /* Who may ask while authentication is enabled (machine/permit.h). */

@@ -9,7 +9,7 @@
 #include "api/password_turn.h"
 #include "base/digest.h"
 #include "base/password.h"
-#include "server/tokens.h"
+#include "server/request/tokens.h"
 
 #include "raft_internal.pb-c.h"
 

@@ -1,5 +1,5 @@
 /* Who votes, as far as the cluster decides that by itself. One change at a time, and each is judged as an
- * operator's would be (server/request/membership.c).
+ * operator's would be (server/runtime/membership.c).
  *
  *   --join                 this member is a learner: it asks the leader to make a voter of it
  *   --auto-promote         the leader makes voters of all learners that have caught up

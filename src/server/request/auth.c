@@ -4,8 +4,8 @@
 
 #include "codec/proto/pb.h"
 #include "machine/reply.h"
-#include "server/signed_tokens.h"
-#include "server/tokens.h"
+#include "server/request/signed_tokens.h"
+#include "server/request/tokens.h"
 
 #include "raft_internal.pb-c.h"
 

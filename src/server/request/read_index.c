@@ -1,5 +1,5 @@
 /* Reads, from their coming to their turn: linearizable ones share a read index, which raft's leader
- * confirms (server/request/queue.c has the states); what they read is in server/request/local.c. */
+ * confirms (server/request/queue.c has the states); what they read is in server/runtime/local.c. */
 #include "server/server_priv.h"
 
 #include "base/planted.h"

@@ -7,9 +7,9 @@
 
 #include "bootstrap/bootstrapped.h"
 #include "bootstrap/joining.h"
-#include "server/signed_tokens.h"
+#include "server/request/signed_tokens.h"
+#include "server/request/tokens.h"
 #include "server/state_file.h"
-#include "server/tokens.h"
 
 /* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
  * wait in between. */

@@ -1,4 +1,4 @@
-#include "server/signed_tokens.h"
+#include "server/request/signed_tokens.h"
 
 #include "base/digest.h"
 #include "base/text/gotext.h"

@@ -3,7 +3,7 @@
  * The database has everything that the file would hold except the keys of the v2 API. Its
  * membership is that of its consistent index, so the rebuilt snapshot moves forward to that index.
  * Replaying older membership changes over it could accept one that the cluster rejected. */
-#include "server/server_recover.h"
+#include "server/runtime/server_recover.h"
 
 #include "raft/confchange.h"
 #include "state/membership/member.h"

@@ -21,7 +21,7 @@
 #include "bootstrap/rollback.h"
 #include "codec/proto/raftpb.h"
 #include "server/received_index.h"
-#include "server/server_recover.h"
+#include "server/runtime/server_recover.h"
 #include "storage/bolt/bolt_sync.h"
 
 #include <inttypes.h>
