@@ -7,7 +7,7 @@
 
 #include "sim_member.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #define CLUSTER_MEMBERS_MAX 5
 

@@ -232,7 +232,7 @@ TEST(failover, a_read_whose_entries_never_arrive_times_out)
     cluster_wait_ok(&c, &puts);
     cluster_get(&c, late, "k", &reads);
     cluster_run(&c, NS_PER_SEC);
-    assert_false(list_empty(&cluster_server(&c, late)->requests[REQUEST_CONFIRMED]));
+    assert_false(list_empty(requests_in(cluster_server(&c, late), REQUEST_CONFIRMED)));
     sim_kill(c.members[c.leader].host, SIM_DEATH_KILL);
     sim_kill(c.members[c.followers[1]].host, SIM_DEATH_KILL);
     cluster_wait(&c, &reads);

@@ -3,7 +3,7 @@
  * whatever was acknowledged must survive. */
 #include "faults_priv.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include <stdio.h>
 

@@ -3,7 +3,7 @@
  * mishap does not come off, because another member is quicker, is as good a test. */
 #include "faults_priv.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 /* ---- acts ------------------------------------------------------------------------------------ */
 

@@ -2,7 +2,7 @@
  * hosts and sockets. */
 #include "sim_member.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "unit.h"
 

@@ -27,7 +27,7 @@ static void writer_step(struct writer *writer, struct cluster *cluster)
     struct server *server = cluster_server(cluster, writer->member);
     uint64_t waited_ns = sim_now(cluster->sim) - writer->started;
     if (writer->tally.pending == 0 && waited_ns >= WRITE_EVERY_NS) {
-        struct list *proposed = &server->requests[REQUEST_PROPOSED];
+        struct list *proposed = requests_in(server, REQUEST_PROPOSED);
         const struct list *before = proposed->prev;
         cluster_put(cluster, writer->member, writer->key, ++writer->number, 0, &writer->tally);
         writer->started = sim_now(cluster->sim);

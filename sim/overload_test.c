@@ -54,7 +54,7 @@ static void cancel_late_puts(struct cluster *cluster, unsigned at)
 {
     struct server *server = cluster_server(cluster, at);
     sim_enter(cluster->members[at].host);
-    LIST_FOR_EACH (&server->requests[REQUEST_PROPOSED], link) {
+    LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (loop_now(server->loop) - request->started >= CLIENT_TIMEOUT_S * NS_PER_SEC) {
             server_cancel(server, request, STATUS_CANCELED);
@@ -208,7 +208,7 @@ TEST(overload, is_not_assumed_because_one_client_gives_up)
     (void)run_clients(&o, 8);
     cluster_put(c, c->leader, "impatient", 10, 0, &impatient);
     struct server_request *request =
-        CONTAINER_OF(leader->requests[REQUEST_PROPOSED].prev, struct server_request, link);
+        CONTAINER_OF(requests_in(leader, REQUEST_PROPOSED)->prev, struct server_request, link);
     cluster_run(c, 600 * NS_PER_MS);
     assert_int_equal(impatient.pending, 1);
     sim_enter(c->members[c->leader].host);

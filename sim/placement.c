@@ -7,7 +7,7 @@
  * priority and stay there, also after an ordeal in which the preferred member must not get it back. */
 #include "faults_priv.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "rpc.pb-c.h"
 

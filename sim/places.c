@@ -3,7 +3,7 @@
  * clients_members.c's. */
 #include "world_priv.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include <stdio.h>
 

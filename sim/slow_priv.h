@@ -9,7 +9,7 @@
 
 #include "client/client_rpc.h"
 #include "client/client_stream.h"
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #define KIB ((uint64_t)1024)
 #define SLOW_MEMBERS_MAX 5

@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "rpc.pb-c.h"
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 #include "unit.h"
 
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "base/mem_scope.h"
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include <stdio.h>
 

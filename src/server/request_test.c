@@ -1,6 +1,6 @@
 #include "server/request.h"
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "unit.h"
 

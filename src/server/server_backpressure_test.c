@@ -33,7 +33,7 @@ TEST(server_backpressure, a_slow_database_slows_writes_and_reads_continue)
     slow_database_install(&slow, w.server, PENDING_MAX);
     call_end(&w, call_submit(&w, call_put("small", "value")), STATUS_OK);
     mono_ns began = sim_env_now(w.env);
-    uint64_t turns = w.server->turn;
+    uint64_t turns = w.server->runtime->turn;
     for (unsigned i = 0; i < PUTS + CLIENTS; i++) {
         if (i >= CLIENTS) {
             call_end(&w, calls[i % CLIENTS], STATUS_OK);
@@ -53,7 +53,7 @@ TEST(server_backpressure, a_slow_database_slows_writes_and_reads_continue)
     /* The disk is kept busy, and the loop sleeps while it waits. */
     uint64_t disk_ns = (uint64_t)PUTS * VALUE_BYTES * NS_PER_SEC / RATE;
     assert_in_range(sim_env_now(w.env) - began, disk_ns * 9 / 10, disk_ns * 12 / 10);
-    assert_in_range(w.server->turn - turns, 1, 5 * PUTS);
+    assert_in_range(w.server->runtime->turn - turns, 1, 5 * PUTS);
     close_world(&w, &config);
 }
 
@@ -152,7 +152,7 @@ TEST(server_backpressure, the_raft_log_in_memory_is_bounded_in_bytes)
     memset(value, 'v', VALUE_LEN);
     config->snapshot_catchup_entries = 5000;
     world_open(&w, config, sim_disk_new());
-    w.server->log_bytes_max = (uint64_t)LIMIT_ENTRIES * VALUE_LEN;
+    w.server->duties->log_bytes_max = (uint64_t)LIMIT_ENTRIES * VALUE_LEN;
     for (unsigned i = 0; i < 10 * LIMIT_ENTRIES; i++) {
         struct raft_status raft;
         call_end(&w, call_submit(&w, call_put("key", value)), STATUS_OK);

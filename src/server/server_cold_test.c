@@ -318,7 +318,7 @@ TEST(server_cold, no_request_makes_the_loop_wait_for_the_disk)
     }
     assert_int_equal(cold_stats(&p).blocking_rows, 0);
     assert_true(cold_stats(&p).reader_rows > 1000);
-    assert_int_equal(read_ahead_pool_bytes(p.cold.w.server->read_ahead), 0);
+    assert_int_equal(read_ahead_pool_bytes(p.cold.w.server->requests->read_ahead), 0);
     pair_close(&p);
 }
 

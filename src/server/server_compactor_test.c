@@ -231,7 +231,8 @@ TEST(server_corruption, compactions_of_a_large_database_are_hashed_only_for_the_
         struct world w;
         open_with(&w, flags, has_check);
         for (unsigned is_large = 0; is_large < 2; is_large++) {
-            w.server->compaction_hash_bytes_max = is_large ? 1 : SERVER_COMPACTION_HASH_BYTES_MAX;
+            w.server->duties->compaction_hash_bytes_max =
+                is_large ? 1 : SERVER_COMPACTION_HASH_BYTES_MAX;
             put_for(&w, 1);
             call_end(&w,
                      call_submit(&w, call_compact(mvcc_revision(w.server->machine->mvcc), true)),

@@ -2,7 +2,9 @@
 #ifndef SERVER_SERVER_FIXTURE_H
 #define SERVER_SERVER_FIXTURE_H
 
-#include "server/server_priv.h"
+#include "server/background/duties.h"
+#include "server/request/requests_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
 #include "env/sim/sim.h"

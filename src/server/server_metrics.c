@@ -1,8 +1,6 @@
 /* The server's own series, with etcd's names, help and buckets. */
 #include "server/server_priv.h"
 
-#include "server/request/read_ahead.h"
-
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -155,7 +153,6 @@ static void collect_store(struct server_metrics *m)
     metric_set(m->pending_bytes, (double)backend.pending_bytes);
     metric_set(m->reader_rows, (double)backend.reader_rows);
     metric_set(m->blocking_rows, (double)backend.blocking_rows);
-    metric_set(m->read_ahead_bytes, (double)read_ahead_pool_bytes(server->read_ahead));
     metric_set(m->db_size, (double)backend.size);
     metric_set(m->db_in_use, (double)backend.size_in_use);
 }
@@ -230,16 +227,10 @@ static void collect(void *ctx)
     wal_stats(node_wal(server->node), &wal);
     metric_set(m->proposals_applied, (double)server->machine->applied);
     metric_set(m->proposals_committed, (double)raft.hard_state.commit);
-    size_t pending = 0; /* counted when somebody asks */
-    LIST_FOR_EACH (&server->requests[REQUEST_PROPOSED], link) {
-        pending++;
-    }
-    metric_set(m->proposals_pending, (double)pending);
     struct node_stats node = node_stats(server->node);
     metric_set(m->proposal_queue_bytes, (double)node.waiting_bytes);
     metric_set(m->forwarded_dropped, (double)node.forwarded_dropped);
     metric_set(m->unapplied_bytes, (double)raft_unapplied_bytes(node_raft(server->node)));
-    metric_set(m->lease_forwards, (double)server->lease_window.in_flight);
     metric_set(m->is_learner, raft.is_learner);
     metric_set(m->wal_bytes, (double)wal.bytes);
     metric_set(m->quota, (double)config_quota(server->config));
@@ -499,6 +490,14 @@ void server_metrics_free(struct server_metrics **metrics)
 {
     mem_free(*metrics);
     *metrics = NULL;
+}
+
+void server_metrics_requests(struct server_metrics *metrics,
+                             const struct server_request_gauges *gauges)
+{
+    metric_set(metrics->proposals_pending, (double)gauges->proposals_pending);
+    metric_set(metrics->lease_forwards, (double)gauges->lease_forwards);
+    metric_set(metrics->read_ahead_bytes, (double)gauges->read_ahead_bytes);
 }
 
 void server_metrics_proposal_failed(struct server_metrics *metrics)

@@ -38,21 +38,6 @@ struct reply_header server_header(const struct server *server)
     return apply_header(server->machine->apply);
 }
 
-bool server_is_current(const struct server *server)
-{
-    if (checker_holds_clients(server->checker)) {
-        return false;
-    }
-    if (server->has_published) {
-        return true; /* through the log, behind all that it held */
-    }
-    struct raft_status raft;
-    raft_status(node_raft(server->node), &raft);
-    const struct machine *machine = server->machine;
-    return server__is_published(server) && !machine_is_alone(machine) &&
-           machine->applied >= raft.hard_state.commit;
-}
-
 uint64_t server_leader(const struct server *server)
 {
     return server->leader;
@@ -96,4 +81,51 @@ const struct config *server_config(const struct server *server)
 const struct log *server_log(const struct server *server)
 {
     return &server->log;
+}
+
+bool server__reaches(void *ctx, raft_id leader)
+{
+    const struct server *server = ctx;
+    mono_ns since = 0;
+    return peers_active_since(server->peers, leader, &since);
+}
+
+bool server__has_company(const struct server *server)
+{
+    mono_ns since = 0;
+    for (size_t i = 0; i < server->connected.count; i++) {
+        raft_id id = server->connected.ids[i];
+        if (!server__is_replica(server, id) && peers_active_since(server->peers, id, &since)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool server__is_replica(const struct server *server, member_id id)
+{
+    if (!replica_id_matches(id)) {
+        return false;
+    }
+    const struct member *member = member_set_find(server->machine->members, id);
+    return member == NULL || member_is_replica(member);
+}
+
+bool server__is_published(const struct server *server)
+{
+    const struct config *config = server->config;
+    const struct url_list *urls = &config->advertise_client_urls;
+    const struct member *self =
+        member_set_find(server->machine->members, server->machine->member_id);
+    bool is_same = self != NULL && strcmp(self->name, config->name) == 0 &&
+                   self->client_urls.count == urls->count;
+    for (size_t i = 0; is_same && i < urls->count; i++) {
+        is_same = strcmp(self->client_urls.urls[i], urls->items[i].text) == 0;
+    }
+    return is_same;
+}
+
+uint64_t server_auth_revision(const struct server *server)
+{
+    return auth_revision(server->machine->auth);
 }

@@ -1,4 +1,10 @@
-/* Shared inside server*.c only: the member's parts and how they hang together. */
+/* The core of a member: what all its parts share. The parts are layered, and each calls only those before it
+ * (tools/layers checks that):
+ *
+ *   server/              this core, the Raft driver (node.h), and metrics
+ *   server/request/      the queue of requests (requests.h); it reaches the later parts through hooks
+ *   server/background/   the background tasks (duty.h)
+ *   server/runtime/      assembles the others, and passes them entries, messages and requests */
 #ifndef SERVER_SERVER_PRIV_H
 #define SERVER_SERVER_PRIV_H
 
@@ -44,6 +50,9 @@
 #define SERVER_SOURCE_SHARED_NS (150 * NS_PER_US)
 #define SERVER_SHARED_NS (10 * NS_PER_MS)
 
+/* One look ahead for cold rows, about 1 ms of work. */
+#define SERVER_PREFETCH_KEYS_MAX 4096
+
 /* The database's file is kept this much longer than it is: enough for deletes, a compaction and the
  * alarm's own row on a full disk. */
 #define SERVER_DB_RESERVE_BYTES ((uint64_t)4 << 20)
@@ -63,40 +72,6 @@ struct server_units {
     uint64_t sources;
 };
 
-struct backpressure;
-struct preload;
-struct checker;
-struct compact_hashes;
-struct compactor;
-struct comparison;
-struct digests;
-struct divergence;
-struct duty_turns;
-struct elections;
-struct forks;
-struct founder_check;
-struct guard;
-struct history;
-struct installer;
-struct leaving;
-struct lease_desk;
-struct links;
-struct priorities;
-struct publisher;
-struct replicas;
-struct read_ahead_pool;
-struct resync;
-struct roster;
-struct server_metrics;
-struct server_stats;
-struct server_watch;
-struct snapshotter;
-struct space;
-struct timekeeper;
-struct transfers;
-struct v2_expiry;
-struct versions;
-
 /* Committed entries that wait for their turn: [first, count), with references to their payloads. */
 struct server_backlog {
     struct raft_entry *entries;
@@ -105,25 +80,13 @@ struct server_backlog {
     size_t cap;
 };
 
-/* The ReadIndex requests sent for one batch of reads. All were sent after those reads began, so the
- * response to any of them is linearizable. Each has its own context: a leader of upstream etcd
- * before 3.7 identifies requests by it, and may confirm a repeated one with stale heartbeats. */
-struct read_attempts {
-    uint64_t contexts[32]; /* ring of the newest; responses may take 32 retry intervals */
-    size_t count;          /* sent so far; 0 begins a new batch */
-    mono_ns sent_at;       /* of the last one */
-    raft_index commit;     /* this member's, before the first one */
-};
+struct duties;
+struct requests;
+struct runtime;
+struct server_metrics;
+struct server_watch;
 
-/* How many lease requests may be in flight to the leader: server/request/lease_forward.c. */
-struct lease_window {
-    size_t in_flight;
-    size_t extra;      /* allowed beyond the minimum */
-    raft_id leader;    /* for whom it has grown */
-    mono_ns grown_at;  /* waiting up to this time is accounted for in `extra` */
-    mono_ns needed_at; /* when more than half of the window was last in use */
-};
-
+/* State that only one part needs does not belong here, but in `requests`, `duties` or `runtime`. */
 struct server {
     struct server_options options;
     const struct config *config;
@@ -139,100 +102,38 @@ struct server {
     struct peers *peers;
     struct server_watch *watch;
     struct server_metrics *metrics;
-    struct tokens *tokens;
-    struct signed_tokens *signed_tokens; /* NULL: `tokens` are given out */
-    server_auth_change_fn *auth_changed; /* server_on_auth_change() */
-    void *auth_changed_ctx;
-
-    struct duty_turns *duty_turns; /* which duty has work in a turn: duties.c */
-    /* The state of its duties. Each is changed by one file of server/duty alone. */
-    struct backpressure *backpressure;
-    struct preload *preload; /* NULL unless the database file is being read ahead */
-    struct checker *checker; /* NULL: before the start */
-    struct compact_hashes *compact_hashes;
-    uint64_t compaction_hash_bytes_max; /* tests lower it */
-    struct compactor *compactor;        /* NULL: compaction is left to clients */
-    struct comparison *comparison;
-    struct digests *digests;
-    struct divergence *divergence;
-    struct elections *elections;
-    struct forks *forks;
-    struct guard *guard;
-    struct history *history;
-    struct installer *installer;
-    struct leaving *leaving;
-    struct lease_desk *leases;
-    struct links *links;
-    struct priorities *priorities;
-    struct publisher *publisher;
-    struct replicas *replicas;
-    struct resync *resync;
-    struct roster *roster;
-    struct snapshotter *snapshotter;
-    uint64_t log_bytes_max; /* tests lower it */
-    struct space *space;
-    struct server_stats *stats; /* NULL: the v2 API is not served */
-    struct timekeeper *timekeeper;
-    struct transfers *transfers;
-    struct v2_expiry *v2_expiry;
-    struct versions *versions;
+    /* Each of these is opaque outside its directory. */
+    struct requests *requests;
+    struct duties *duties;
+    struct runtime *runtime;
 
     /* Who leads. */
     uint64_t leader;
     mono_ns leader_since;     /* when the last one became known */
     mono_ns leaderless_since; /* and when it was lost */
-    mono_ns heartbeat_at;     /* when this leader sent its last; 0: none yet */
     bool is_leader;
-    bool has_published; /* clients are served */
-
-    /* The other members. */
-    struct member_set *founders; /* of a new cluster, until the start */
-    struct founder_check *founder_check;
+    bool has_published;           /* clients are served */
     struct raft_id_set connected; /* that `peers` has */
-    bool has_new_members;         /* the membership has changed in this turn */
-    bool has_new_urls;
-    struct list deliveries; /* of snapshots to other members */
-
-    /* Requests. */
-    struct map proposed;                       /* writes of a member among others, by their id */
-    struct list requests[REQUEST_STATE_COUNT]; /* by state; each in the order of their coming */
-    struct list lease_questions;               /* for the leader, not asked yet */
-    struct lease_window lease_window;
-    struct list sources;                /* struct server_source: replies on their way out */
-    struct read_ahead_pool *read_ahead; /* their memory */
-    struct list pins;                   /* struct server_pin: those that wait for a commit */
-    size_t working;                     /* hash jobs, commits and reads of rows in flight */
-    mono_ns asked_at;                   /* when the last request came */
-    struct read_attempts read_attempts; /* for the requests that are READING */
 
     /* Turns of the loop. */
-    uint64_t turn;                /* counts them */
     struct server_units per_turn; /* what a turn may spend; tests make it little */
     struct server_units left;     /* of it in this turn */
     uint64_t units_max;           /* the most that a turn has spent */
-    mono_ns sources_until;        /* for so long this turn works for sources */
     struct server_backlog backlog;
-    uint64_t entry_turn;   /* in which the large entry under way was worked on last */
-    raft_index prefetched; /* entries up to this one have been searched for cold rows */
-    bool is_prefetching;   /* no entry may begin */
-    struct hook step_hook;
-    struct hook persist_hook;
-    struct timer tick;
+    bool is_prefetching; /* no entry may begin */
+    size_t working;      /* hash jobs, commits and reads of rows in flight */
     struct task kick_task;
-
-    /* The stop. */
     bool is_stopping;
-    void (*stopped)(void *ctx);
-    void *stopped_ctx;
-    struct hook stop_hook;
 };
-/* server.c */
+
+/* server_core.c */
+void server__init(struct server *server, const struct server_options *options);
 /* Another turn is to follow without a wait. */
 void server__kick(struct server *server);
-struct node_hooks server__node_hooks(struct server *server);
 /* Opens member/`name` with state_file_open(). */
 struct state_file *server__open_state_file(const struct server *server, const char *name,
                                            struct buf *contents);
+
 static inline struct startup_log_member server__log_identity(const struct server *server)
 {
     return (struct startup_log_member){.member_id = server->machine->member_id,
@@ -250,57 +151,19 @@ static inline bool server__has_time(const struct server *server)
     return loop_turn_ns(server->loop) < SERVER_TURN_NS;
 }
 
-/* server_peers.c */
-void server__peers_open(struct server *server);
-/* At the start: the applied membership, or for a member that joins the list that it was given. */
-const struct member_set *server__known_members(const struct server *server);
-/* Connects to those of `members` that are new. */
-void server__connect(struct server *server, const struct member_set *members);
+/* server_observe.c */
 /* Is any other member there that is no read replica? */
 bool server__has_company(const struct server *server);
 bool server__reaches(void *ctx, raft_id leader);
-bool server__may_forward(void *ctx, raft_id leader);                             /* node_hooks */
-void server__send(void *ctx, const struct raft_message *messages, size_t count); /* node_hooks */
-/* Logs a change from server->leader, with the words that scripts wait for. */
-void server__tell_leader(const struct server *server, raft_id leader);
+/* Does the membership have this member with the name and client URLs of the configuration? */
+bool server__is_published(const struct server *server);
+/* Returns true if `id` is a read replica, also before its addition has been applied here. */
+bool server__is_replica(const struct server *server, member_id id);
 
-/* server_deliver.c */
-/* Sends a MsgSnap of raft's, and the database with it. */
-void server__deliver(struct server *server, const struct raft_message *message);
-bool server__is_delivering(const struct server *server, raft_id to);
-/* Members that get a snapshot, or catch up after one, need the entries after the returned index;
- * UINT64_MAX: none does. One that has the log up to `wanted` has caught up. Read replicas count only
- * `with_replicas`. */
-raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas);
-/* Frees the deliveries. Call it after peers_free(). */
-void server__drop_deliveries(struct server *server);
-
-/* server_boot.c */
-FALLIBLE server__boot(struct server *server, struct errbuf *why);
-
-/* server_origin.c: the database is not of a newer etcd, nor of another cluster than the log.
- * ERR_UNSUPPORTED, ERR_INVALID. */
-FALLIBLE server__check_origin(struct server *server, struct errbuf *why);
-
-/* server_entry.c */
-raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, size_t count);
-/* Goes on with what the last turn left. */
-void server__continue_entries(struct server *server);
-/* Is an entry half done, or does one wait? */
-bool server__is_applying(const struct server *server);
-/* The same, and backpressure does not pause it. */
-bool server__can_continue_entries(const struct server *server);
-void server__backlog_free(struct server *server);
-
-/* server_prefetch.c. Both return true if rows are being fetched: the entries or the read have to wait,
- * and a later turn continues with them. */
-bool server__prefetch_entries(struct server *server, const struct raft_entry *entries,
-                              size_t count);
-bool server__prefetch_read(struct server *server, struct server_request *request);
-
-/* server_applied.c */
-/* machine_hooks.done: metrics, warnings, what the member has to do itself, and the answer. */
-void server__applied(void *ctx, const struct machine_done *done);
+static inline bool server__runs_as_replica(const struct server *server)
+{
+    return server__is_replica(server, server->machine->member_id);
+}
 
 /* observer.c: for an entry with a summary and without an owner; machine_hooks.v2_expired. */
 void server__report_deletion(struct server *server, const struct machine_done *done);
@@ -317,6 +180,13 @@ void server__watch_flush(struct server *server);
 /* server_metrics.c */
 struct server_metrics *server_metrics_new(struct server *server);
 void server_metrics_free(struct server_metrics **metrics);
+struct server_request_gauges {
+    size_t proposals_pending;
+    size_t lease_forwards;
+    uint64_t read_ahead_bytes;
+};
+void server_metrics_requests(struct server_metrics *metrics,
+                             const struct server_request_gauges *gauges);
 void server_metrics_proposal_failed(struct server_metrics *metrics);
 /* Sets the version that clients are told from now on: "3.6.0". */
 void server_metrics_cluster_version(struct server_metrics *metrics, const char *version);
@@ -344,8 +214,5 @@ void server_metrics_ranged(struct server_metrics *metrics, bool ok, uint64_t too
 void server_metrics_answered(struct server_metrics *metrics, enum request_kind kind, bool ok,
                              uint64_t took_ns);
 void server_metrics_snapshot_read(struct server_metrics *metrics, uint64_t took_ns);
-
-#include "server/background/duty.h"
-#include "server/request/requests.h"
 
 #endif

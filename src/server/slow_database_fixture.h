@@ -2,7 +2,7 @@
 #ifndef SERVER_SLOW_DATABASE_FIXTURE_H
 #define SERVER_SLOW_DATABASE_FIXTURE_H
 
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "env/sim/sim.h"
 #include "storage/backend/backend_priv.h"

@@ -11,7 +11,7 @@
 #include "codec/proto/pb.h"
 #include "env/posix/posix.h"
 #include "net/net_fixture.h"
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "rpc.pb-c.h"
 

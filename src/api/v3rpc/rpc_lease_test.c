@@ -3,7 +3,7 @@
 
 #include "codec/proto/pb.h"
 #include "net/client/grpc_client.h"
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"
@@ -116,7 +116,7 @@ static size_t waiting_renewals(struct world *w)
     grpc_unary(w->conn, "/etcdserverpb.Maintenance/Status", slice_of(request, sizeof(request)),
                NULL, 0, UINT64_MAX, on_status, &is_done);
     member_world_turn_until(&w->member, &is_done);
-    LIST_FOR_EACH (&w->member.server->requests[REQUEST_WAITING], link) {
+    LIST_FOR_EACH (requests_in(w->member.server, REQUEST_WAITING), link) {
         count++;
     }
     return count;

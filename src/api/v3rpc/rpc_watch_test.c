@@ -6,7 +6,7 @@
 #include "codec/proto/pb.h"
 #include "env/posix/posix.h"
 #include "net/client/grpc_client.h"
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"

@@ -29,9 +29,33 @@ bool backpressure_pauses_apply(const struct server *server)
            server__compaction_lags(server) || server->is_prefetching;
 }
 
+/* While the member waits for a database, or copies the document of a snapshot, only the entry under way goes
+ * on to its end. */
+static bool may_apply(const struct server *server)
+{
+    return server->machine->entry.is_on ||
+           (!resync_pauses_apply(server) && !machine_is_copying(server->machine));
+}
+
+bool backpressure_allows_entry(const struct server *server)
+{
+    return server->machine->entry.is_on ||
+           (may_apply(server) && !backpressure_pauses_apply(server));
+}
+
+bool server__is_applying(const struct server *server)
+{
+    return server->backlog.count > 0 && may_apply(server);
+}
+
+bool server__can_continue_entries(const struct server *server)
+{
+    return server->backlog.count > 0 && backpressure_allows_entry(server);
+}
+
 bool backpressure_withholds(struct server *server, const struct raft_message *message)
 {
-    struct backpressure *state = server->backpressure;
+    struct backpressure *state = server->duties->backpressure;
     if (!state->is_withholding || message->type != RAFT_MSG_APP_RESP || message->reject ||
         PLANTED(acks_not_withheld)) {
         return false;
@@ -55,7 +79,7 @@ static raft_index unapplied_entries(const struct server *server)
 
 static void turn(struct server *server)
 {
-    struct backpressure *state = server->backpressure;
+    struct backpressure *state = server->duties->backpressure;
     mono_ns now = loop_now(server->loop);
     if (state->is_paused) {
         metric_add(state->paused_seconds, (double)(now - state->turned_at) / (double)NS_PER_SEC);
@@ -74,7 +98,8 @@ static void turn(struct server *server)
     state->is_withholding = unapplied_entries(server) > 0 && !resync_pauses_apply(server);
     if (!state->is_withholding && state->has_ack) {
         state->has_ack = false;
-        server__send(server, &state->ack, 1);
+        server_stats_sent(server, &state->ack, 1);
+        peers_send(server->peers, &state->ack, 1);
     }
 }
 
@@ -87,13 +112,13 @@ static void load(struct server *server)
     state->withheld = metrics_counter(
         server->options.metrics, "etcdc_server_acks_withheld_total",
         "Acknowledgements to the leader that were delayed until applying had caught up.", "");
-    server->backpressure = state;
+    server->duties->backpressure = state;
 }
 
 static void free_backpressure(struct server *server)
 {
-    mem_free(server->backpressure);
-    server->backpressure = NULL;
+    mem_free(server->duties->backpressure);
+    server->duties->backpressure = NULL;
 }
 
 const struct duty backpressure_duty = {.load = load, .turn = turn, .free = free_backpressure};

@@ -54,7 +54,7 @@ static bool is_too_costly(const struct server *server)
 {
     struct backend_stats stats;
     backend_stats(server->machine->backend, &stats);
-    return stats.size_in_use > server->compaction_hash_bytes_max &&
+    return stats.size_in_use > server->duties->compaction_hash_bytes_max &&
            !server->config->gates[CONFIG_GATE_COMPACT_HASH_CHECK];
 }
 
@@ -76,9 +76,10 @@ bool compact_hashes_begin(struct compact_hashes *hashes)
     return true;
 }
 
-bool compact_hashes_is_coming(const struct compact_hashes *hashes, int64_t revision)
+bool compact_hashes_is_coming(const struct server *server, int64_t revision)
 {
-    const struct mvcc *store = hashes->server->machine->mvcc;
+    const struct compact_hashes *hashes = server->duties->compact_hashes;
+    const struct mvcc *store = server->machine->mvcc;
     return revision > 0 &&
            ((hashes->hash != NULL && hashes->revision == revision) ||
             (mvcc_hash_compaction_is_due(store) && mvcc_compact_revision(store) == revision));
@@ -95,9 +96,9 @@ const struct mvcc_hash_result *compact_hashes_at(const struct compact_hashes *ha
     return age < hashes->count ? &hashes->kept[hashes->count - 1 - age] : NULL;
 }
 
-const struct mvcc_hash_result *compact_hashes_find(const struct compact_hashes *hashes,
-                                                   int64_t revision)
+const struct mvcc_hash_result *compact_hashes_find(const struct server *server, int64_t revision)
 {
+    const struct compact_hashes *hashes = server->duties->compact_hashes;
     for (size_t i = 0; i < hashes->count; i++) {
         if (hashes->kept[i].hash_revision == revision) {
             return &hashes->kept[i];
@@ -108,15 +109,15 @@ const struct mvcc_hash_result *compact_hashes_find(const struct compact_hashes *
 
 static void load(struct server *server)
 {
-    server->compact_hashes = NEW(struct compact_hashes);
-    server->compact_hashes->server = server;
+    server->duties->compact_hashes = NEW(struct compact_hashes);
+    server->duties->compact_hashes->server = server;
 }
 
 static void free_hashes(struct server *server)
 {
-    ASSERT(server->compact_hashes == NULL || server->compact_hashes->hash == NULL);
-    mem_free(server->compact_hashes);
-    server->compact_hashes = NULL;
+    ASSERT(server->duties->compact_hashes == NULL || server->duties->compact_hashes->hash == NULL);
+    mem_free(server->duties->compact_hashes);
+    server->duties->compact_hashes = NULL;
 }
 
 const struct duty compact_hash_duty = {.load = load, .free = free_hashes};

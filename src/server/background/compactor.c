@@ -206,24 +206,24 @@ static void start(struct server *server)
         compactor->wait = period;
     }
     wait_on(compactor);
-    server->compactor = compactor;
+    server->duties->compactor = compactor;
 }
 
 static void stop(struct server *server)
 {
-    if (server->compactor != NULL) {
-        timer_stop(server->loop, &server->compactor->timer);
+    if (server->duties->compactor != NULL) {
+        timer_stop(server->loop, &server->duties->compactor->timer);
     }
 }
 
 static void free_compactor(struct server *server)
 {
-    struct compactor *compactor = server->compactor;
+    struct compactor *compactor = server->duties->compactor;
     if (compactor != NULL) {
         arena_fini(&compactor->arena);
         mem_free(compactor->samples);
         mem_free(compactor);
-        server->compactor = NULL;
+        server->duties->compactor = NULL;
     }
 }
 

@@ -84,8 +84,8 @@ void comparison__set_confirmed(struct comparison *comparison)
 
 void comparison_on_copy(struct server *server)
 {
-    server->comparison->is_copy = !PLANTED(copy_votes);
-    store_standing(server->comparison);
+    server->duties->comparison->is_copy = !PLANTED(copy_votes);
+    store_standing(server->duties->comparison);
 }
 
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
@@ -102,7 +102,7 @@ void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
 
 const char *comparison_error(const struct server *server)
 {
-    const struct comparison *comparison = server->comparison;
+    const struct comparison *comparison = server->duties->comparison;
     if (comparison->standing == STANDING_OUTVOTED) {
         return "data inconsistency detected: this member differs from the majority";
     }
@@ -114,14 +114,14 @@ const char *comparison_error(const struct server *server)
 
 void comparison_request_check(struct server *server)
 {
-    server->comparison->wants_check = true;
+    server->duties->comparison->wants_check = true;
 }
 
 void comparison_on_install(struct server *server)
 {
-    struct comparison *comparison = server->comparison;
+    struct comparison *comparison = server->duties->comparison;
     struct comparison_follower *follower = &comparison->follower;
-    digests_forget(server->digests);
+    digests_forget(server->duties->digests);
     follower->relation = RELATION_PENDING;
     follower->has_sample = follower->takes_part = follower->is_in_majority = false;
     comparison->wants_check = comparison->is_copy;
@@ -130,7 +130,7 @@ void comparison_on_install(struct server *server)
 
 bool comparison_has_doubt(const struct server *server)
 {
-    const struct comparison *comparison = server->comparison;
+    const struct comparison *comparison = server->duties->comparison;
     return comparison_error(server) != NULL || comparison->follower.relation == RELATION_DIFFERENT;
 }
 
@@ -177,7 +177,7 @@ static void set_relation(struct comparison *comparison, enum relation relation)
 
 static void compare_sample(struct comparison *comparison)
 {
-    const struct digests *digests = comparison->server->digests;
+    const struct digests *digests = comparison->server->duties->digests;
     struct comparison_follower *follower = &comparison->follower;
     uint64_t own = 0;
     if (!follower->has_sample || follower->sample_index > digests_last(digests)) {
@@ -217,7 +217,7 @@ static void take_sample(struct comparison *comparison, const struct notice *noti
 
 bool comparison_holds_reads(struct server *server)
 {
-    struct comparison *comparison = server->comparison;
+    struct comparison *comparison = server->duties->comparison;
     const struct comparison_follower *follower = &comparison->follower;
     const struct raft *raft = node_raft(server->node);
     raft_id leader = raft_leader(raft);
@@ -260,7 +260,7 @@ static void join_check(struct comparison *comparison, const struct notice *notic
                            (comparison->wants_check || is_unsettled || lacks_vote(server, notice));
     if (follower->takes_part) {
         comparison->wants_check = false;
-        digests_hash_at(server->digests, notice->check_index);
+        digests_hash_at(server->duties->digests, notice->check_index);
     }
 }
 
@@ -270,7 +270,7 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
     struct comparison_follower *follower = &comparison->follower;
     bool is_like_leader = own == notice->hash;
     if (is_like_leader && (notice->flags & NOTICE_DIGEST_KNOWN) != 0 && !follower->has_rebased) {
-        digests_rebase(server->digests, notice->digest);
+        digests_rebase(server->duties->digests, notice->digest);
         follower->has_rebased = true;
         follower->relation = RELATION_PENDING;
     }
@@ -296,7 +296,7 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
 {
     struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
-    const struct state_hash *own = digests_state_hash(server->digests);
+    const struct state_hash *own = digests_state_hash(server->duties->digests);
     comparison__set_disputed(comparison, (notice->flags & NOTICE_DISPUTED) != 0);
     if (follower->incarnation != 0 && follower->incarnation != notice->incarnation) {
         begin_session(comparison);
@@ -328,7 +328,7 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
 static struct report report_of(const struct comparison *comparison)
 {
     const struct comparison_follower *follower = &comparison->follower;
-    const struct state_hash *own = digests_state_hash(comparison->server->digests);
+    const struct state_hash *own = digests_state_hash(comparison->server->duties->digests);
     bool is_paused = resync_pauses_apply(comparison->server);
     struct report report = {.flags = REPORT_PRESENT, .check_id = follower->check_id};
     if (follower->takes_part) {
@@ -372,7 +372,7 @@ static void decode_words(const struct raft_message *message, void *words, size_t
 
 struct raft_payload *comparison_payload(struct server *server, const struct raft_message *message)
 {
-    struct comparison *comparison = server->comparison;
+    struct comparison *comparison = server->duties->comparison;
     const struct raft *raft = node_raft(server->node);
     if (is_upstream(server, message->to) || message->term != raft_current_term(raft)) {
         return NULL;
@@ -391,7 +391,7 @@ struct raft_payload *comparison_payload(struct server *server, const struct raft
 
 void comparison_read(struct server *server, struct raft_message *message)
 {
-    struct comparison *comparison = server->comparison;
+    struct comparison *comparison = server->duties->comparison;
     const struct raft *raft = node_raft(server->node);
     bool is_heartbeat = message->type == RAFT_MSG_HEARTBEAT;
     bool is_leader = raft_get_state(raft) == RAFT_LEADER;
@@ -429,8 +429,8 @@ static void comparison_tick(struct server *server)
     const struct raft_conf_state *configuration = &server->machine->conf_state;
     if (server->is_leader && configuration->voters.count == 1 &&
         raft_id_set_has(&configuration->voters, server->machine->member_id)) {
-        comparison__set_disputed(server->comparison, false);
-        comparison__set_confirmed(server->comparison);
+        comparison__set_disputed(server->duties->comparison, false);
+        comparison__set_confirmed(server->duties->comparison);
     }
 }
 
@@ -449,7 +449,7 @@ static void comparison_load(struct server *server)
     comparison->checks_total = metrics_counter(
         metrics, "etcdc_server_data_checks_total",
         "Comparisons of the members' data hashes that this leader has started.", "");
-    server->comparison = comparison;
+    server->duties->comparison = comparison;
     struct buf stored = {0};
     comparison->file = server__open_state_file(server, "standing", &stored);
     if (stored.len >= 2 && stored.data[0] <= STANDING_OUTVOTED) {
@@ -462,7 +462,7 @@ static void comparison_load(struct server *server)
 /* --force-new-cluster makes this member's data the cluster's. */
 static void comparison_start(struct server *server)
 {
-    struct comparison *comparison = server->comparison;
+    struct comparison *comparison = server->duties->comparison;
     if (comparison->stored_standing == STANDING_SOUND) {
         return;
     }
@@ -475,21 +475,21 @@ static void comparison_start(struct server *server)
 
 static void comparison_stop(struct server *server)
 {
-    state_file_stop(server->comparison->file);
+    state_file_stop(server->duties->comparison->file);
 }
 
 static bool comparison_is_stopped(struct server *server)
 {
-    return state_file_is_idle(server->comparison->file);
+    return state_file_is_idle(server->duties->comparison->file);
 }
 
 static void comparison_free(struct server *server)
 {
-    if (server->comparison != NULL) {
-        state_file_close(&server->comparison->file);
+    if (server->duties->comparison != NULL) {
+        state_file_close(&server->duties->comparison->file);
     }
-    mem_free(server->comparison);
-    server->comparison = NULL;
+    mem_free(server->duties->comparison);
+    server->duties->comparison = NULL;
 }
 
 const struct duty comparison_duty = {.load = comparison_load,

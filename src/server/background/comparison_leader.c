@@ -17,8 +17,9 @@
 static const struct state_hash *own_hash(const struct comparison *comparison)
 {
     static const struct state_hash none;
-    return comparison->leader.check_id == 0 ? &none
-                                            : digests_state_hash(comparison->server->digests);
+    return comparison->leader.check_id == 0
+               ? &none
+               : digests_state_hash(comparison->server->duties->digests);
 }
 
 static bool is_voter(const struct server *server, member_id id)
@@ -104,7 +105,7 @@ static void judge_self(struct comparison *comparison)
     }
     /* Starting from the hash keeps the digests of different databases apart. */
     if (leader->is_confirmed && !backend_digest(server->machine->backend).is_known) {
-        digests_rebase(server->digests, own->hash);
+        digests_rebase(server->duties->digests, own->hash);
     }
 }
 
@@ -157,7 +158,7 @@ static void begin_check(struct comparison *comparison)
         leader->members[i].report.hash = 0;
     }
     comparison->wants_check = false;
-    digests_hash_at(server->digests, leader->check_index);
+    digests_hash_at(server->duties->digests, leader->check_index);
     metric_add(comparison->checks_total, 1);
     LOG_INFO(&server->log, "comparing the data hashes of the members",
              log_u64("index", leader->check_index));
@@ -199,8 +200,9 @@ struct notice comparison__notice(struct comparison *comparison)
         .digest = own_hash(comparison)->digest,
         .verdict = leader->verdict,
     };
-    if (digests_at(server->digests, digests_last(server->digests), &notice.sample_digest)) {
-        notice.sample_index = digests_last(server->digests);
+    if (digests_at(server->duties->digests, digests_last(server->duties->digests),
+                   &notice.sample_digest)) {
+        notice.sample_index = digests_last(server->duties->digests);
     }
     notice.flags |= backend_digest(server->machine->backend).is_known ? NOTICE_DIGEST_KNOWN : 0;
     notice.flags |= server_is_fenced(server) ? NOTICE_FENCED : 0;
@@ -235,7 +237,7 @@ static void send_database(struct comparison *comparison, member_id id)
 
 bool comparison_is_member_fenced(const struct server *server, member_id id)
 {
-    const struct comparison_leader *leader = &server->comparison->leader;
+    const struct comparison_leader *leader = &server->duties->comparison->leader;
     for (size_t i = 0; i < leader->member_count; i++) {
         if (leader->members[i].id == id) {
             return (leader->members[i].report.flags & REPORT_FENCED) != 0;

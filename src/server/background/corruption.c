@@ -367,7 +367,7 @@ void checker_healed(struct checker *checker)
 
 static void tick(struct server *server)
 {
-    struct checker *checker = server->checker;
+    struct checker *checker = server->duties->checker;
     if (checker->step != CHECK_NONE || server->is_stopping || server__runs_as_replica(server)) {
         return;
     }
@@ -416,10 +416,11 @@ static void on_peers(void *ctx)
 static void compare_compacted(struct checker *checker)
 {
     struct server *server = checker->server;
-    const struct mvcc_hash_result *kept = compact_hashes_at(server->compact_hashes, checker->age);
+    const struct mvcc_hash_result *kept =
+        compact_hashes_at(server->duties->compact_hashes, checker->age);
     while (kept != NULL && kept->hash_revision > checker->checked &&
            machine_is_alone(server->machine)) {
-        kept = compact_hashes_at(server->compact_hashes, ++checker->age);
+        kept = compact_hashes_at(server->duties->compact_hashes, ++checker->age);
     }
     if (kept == NULL || kept->hash_revision <= checker->checked || !server->is_leader) {
         log_compacted(checker, checker->age);
@@ -499,7 +500,7 @@ static void start(struct server *server)
 {
     const struct config *config = server->config;
     struct checker *checker = NEW(struct checker);
-    server->checker = checker;
+    server->duties->checker = checker;
     checker->server = server;
     checker->peers = peer_hashes_new(server);
     arena_init(&checker->arena);
@@ -525,14 +526,15 @@ static void start(struct server *server)
     }
 }
 
-bool checker_holds_clients(const struct checker *checker)
+bool checker_holds_clients(const struct server *server)
 {
+    const struct checker *checker = server->duties->checker;
     return checker != NULL && checker->holds_clients;
 }
 
 static void stop(struct server *server)
 {
-    struct checker *checker = server->checker;
+    struct checker *checker = server->duties->checker;
     timer_stop(server->loop, &checker->periodic);
     timer_stop(server->loop, &checker->compacted);
     peer_hashes_cancel(checker->peers);
@@ -540,12 +542,12 @@ static void stop(struct server *server)
 
 static void free_checker(struct server *server)
 {
-    struct checker *checker = server->checker;
+    struct checker *checker = server->duties->checker;
     if (checker != NULL) {
         peer_hashes_free(&checker->peers);
         arena_fini(&checker->arena);
         mem_free(checker);
-        server->checker = NULL;
+        server->duties->checker = NULL;
     }
 }
 

@@ -115,9 +115,10 @@ const struct state_hash *digests_state_hash(const struct digests *digests)
 
 /* ---- digests --------------------------------------------------------------------------------- */
 
-void digests_applied(struct digests *digests)
+void digests_applied(struct server *server)
 {
-    const struct machine *machine = digests->server->machine;
+    struct digests *digests = server->duties->digests;
+    const struct machine *machine = server->machine;
     raft_index index = machine->applied;
     ASSERT(index >= digests->last);
     /* After a start, or with another member's database, the database may contain later entries
@@ -158,32 +159,32 @@ void digests_forget(struct digests *digests)
     digests->target = 0;
     digests->is_obsolete = true;
     digests->first = digests->server->machine->applied;
-    digests_applied(digests);
+    digests_applied(digests->server);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
 static void digests_turn(struct server *server)
 {
-    struct digests *digests = server->digests;
+    struct digests *digests = server->duties->digests;
     if (digests->last != server->machine->applied && !server->machine->entry.is_on) {
-        digests_applied(digests); /* The member has started from a snapshot. */
+        digests_applied(digests->server); /* The member has started from a snapshot. */
     }
     begin_hash_if_due(digests);
 }
 
 static void digests_load(struct server *server)
 {
-    server->digests = NEW(struct digests);
-    server->digests->server = server;
-    server->digests->first = 1;
+    server->duties->digests = NEW(struct digests);
+    server->duties->digests->server = server;
+    server->duties->digests->first = 1;
 }
 
 static void digests_free(struct server *server)
 {
-    ASSERT(server->digests == NULL || server->digests->running == NULL);
-    mem_free(server->digests);
-    server->digests = NULL;
+    ASSERT(server->duties->digests == NULL || server->duties->digests->running == NULL);
+    mem_free(server->duties->digests);
+    server->duties->digests = NULL;
 }
 
 const struct duty digests_duty = {.load = digests_load, .turn = digests_turn, .free = digests_free};

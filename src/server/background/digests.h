@@ -12,7 +12,7 @@
 #ifndef SERVER_DUTY_DIGESTS_H
 #define SERVER_DUTY_DIGESTS_H
 
-#include "server/server_priv.h"
+#include "server/background/duties.h"
 
 enum state_hash_status {
     STATE_HASH_NONE,

@@ -28,7 +28,7 @@ struct divergence {
 
 static struct rival *find_rival(const struct server *server, raft_id id)
 {
-    struct divergence *divergence = server->divergence;
+    struct divergence *divergence = server->duties->divergence;
     for (size_t i = 0; i < divergence->count; i++) {
         if (divergence->rivals[i].id == id) {
             return &divergence->rivals[i];
@@ -55,7 +55,7 @@ static void request_read_index(struct server *server, struct rival *rival)
 
 static void question(struct server *server, raft_id id, raft_term term, bool is_contradicted)
 {
-    struct divergence *divergence = server->divergence;
+    struct divergence *divergence = server->duties->divergence;
     struct rival *rival = find_rival(server, id);
     struct raft_status raft;
     if (rival == NULL && divergence->count == ARRAY_LEN(divergence->rivals)) {
@@ -161,7 +161,7 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
 
 static void divergence_tick(struct server *server)
 {
-    struct divergence *divergence = server->divergence;
+    struct divergence *divergence = server->duties->divergence;
     mono_ns now = loop_now(server->loop);
     for (size_t i = divergence->count; i-- > 0;) {
         struct rival *rival = &divergence->rivals[i];
@@ -175,13 +175,13 @@ static void divergence_tick(struct server *server)
 
 static void divergence_load(struct server *server)
 {
-    server->divergence = NEW(struct divergence);
+    server->duties->divergence = NEW(struct divergence);
 }
 
 static void divergence_free(struct server *server)
 {
-    mem_free(server->divergence);
-    server->divergence = NULL;
+    mem_free(server->duties->divergence);
+    server->duties->divergence = NULL;
 }
 
 const struct duty divergence_duty = {

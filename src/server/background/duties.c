@@ -57,12 +57,17 @@ static void call(turn_fn *const *functions, struct server *server)
 
 void duties_open(struct server *server)
 {
-    server->duty_turns = NEW(struct duty_turns);
+    ASSERT(server->duties == NULL);
+    server->duties = NEW(struct duties);
+    server->duties->log_bytes_max = SERVER_LOG_BYTES_MAX;
+    server->duties->compaction_hash_bytes_max = SERVER_COMPACTION_HASH_BYTES_MAX;
+    list_init(&server->duties->deliveries);
+    server->duties->duty_turns = NEW(struct duty_turns);
     for (size_t i = 0; i < ARRAY_LEN(duties); i++) {
-        add(server->duty_turns->begin, duties[i]->turn_begin);
-        add(server->duty_turns->middle, duties[i]->turn);
-        add(server->duty_turns->late, duties[i]->turn_late);
-        add(server->duty_turns->end, duties[i]->turn_end);
+        add(server->duties->duty_turns->begin, duties[i]->turn_begin);
+        add(server->duties->duty_turns->middle, duties[i]->turn);
+        add(server->duties->duty_turns->late, duties[i]->turn_late);
+        add(server->duties->duty_turns->end, duties[i]->turn_end);
     }
     DO_ALL(server, open);
 }
@@ -79,22 +84,22 @@ void duties_start(struct server *server)
 
 void duties_turn_begin(struct server *server)
 {
-    call(server->duty_turns->begin, server);
+    call(server->duties->duty_turns->begin, server);
 }
 
 void duties_turn(struct server *server)
 {
-    call(server->duty_turns->middle, server);
+    call(server->duties->duty_turns->middle, server);
 }
 
 void duties_turn_late(struct server *server)
 {
-    call(server->duty_turns->late, server);
+    call(server->duties->duty_turns->late, server);
 }
 
 void duties_turn_end(struct server *server)
 {
-    call(server->duty_turns->end, server);
+    call(server->duties->duty_turns->end, server);
 }
 
 void duties_tick(struct server *server)
@@ -124,6 +129,7 @@ bool duties_are_stopped(struct server *server)
 void duties_free(struct server *server)
 {
     DO_ALL(server, free);
-    mem_free(server->duty_turns);
-    server->duty_turns = NULL;
+    mem_free(server->duties->duty_turns);
+    mem_free(server->duties);
+    server->duties = NULL;
 }

@@ -1,8 +1,46 @@
-/* The duties by name: for the table in duties.c and the files that define them. */
+/* The duties by name, and their state; private to this directory. */
 #ifndef SERVER_DUTY_DUTIES_H
 #define SERVER_DUTY_DUTIES_H
 
-#include "server/server_priv.h"
+#include "server/background/duty.h"
+
+/* Each pointer is opaque outside the file of its duty. */
+struct duties {
+    struct duty_turns *duty_turns; /* which duty has work in a turn: duties.c */
+    struct backpressure *backpressure;
+    struct preload *preload; /* NULL unless the database file is being read ahead */
+    struct checker *checker; /* NULL: before the start */
+    struct compact_hashes *compact_hashes;
+    uint64_t compaction_hash_bytes_max; /* tests lower it */
+    struct compactor *compactor;        /* NULL: compaction is left to clients */
+    struct comparison *comparison;
+    struct digests *digests;
+    struct divergence *divergence;
+    struct elections *elections;
+    struct forks *forks;
+    struct guard *guard;
+    struct history *history;
+    struct installer *installer;
+    struct leaving *leaving;
+    struct lease_desk *leases;
+    struct links *links;
+    struct priorities *priorities;
+    struct publisher *publisher;
+    struct replicas *replicas;
+    struct resync *resync;
+    struct roster *roster;
+    struct snapshotter *snapshotter;
+    uint64_t log_bytes_max; /* tests lower it */
+    struct space *space;
+    struct server_stats *stats; /* NULL: the v2 API is not served */
+    struct timekeeper *timekeeper;
+    struct transfers *transfers;
+    struct v2_expiry *v2_expiry;
+    struct versions *versions;
+    bool has_new_members; /* the membership has changed in this turn */
+    bool has_new_urls;
+    struct list deliveries; /* of snapshots to other members */
+};
 
 extern const struct duty backpressure_duty; /* backpressure.c */
 extern const struct duty checker_duty;      /* corruption.c */
@@ -18,7 +56,7 @@ extern const struct duty history_duty;      /* history.c */
 extern const struct duty lease_duty;        /* leases.c */
 extern const struct duty leaving_duty;      /* leaving.c */
 extern const struct duty links_duty;        /* links.c */
-extern const struct duty peers_duty;        /* ../server_peers.c */
+extern const struct duty peers_duty;        /* connections.c */
 extern const struct duty preload_duty;      /* preload.c */
 extern const struct duty priority_duty;     /* priority.c */
 extern const struct duty publish_duty;      /* publishing.c */

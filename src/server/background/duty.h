@@ -4,9 +4,16 @@
  * duties.c has them in a table, in the order in which they are called. The server only goes through
  * the table; what other parts of the member ask of a duty, or tell it, is declared below.
  *
- * Included by server_priv.h alone. Threads: loop thread only. */
+ * Threads: loop thread only. */
 #ifndef SERVER_DUTY_DUTY_H
 #define SERVER_DUTY_DUTY_H
+
+#include "server/request/requests.h"
+
+struct checker;
+struct compact_hashes;
+struct snapshotter;
+struct versions;
 
 /* Functions that a duty has no need of are NULL. */
 struct duty {
@@ -46,6 +53,27 @@ void duties_leader_changed(struct server *server);
 void duties_stop(struct server *server);
 bool duties_are_stopped(struct server *server); /* asks all of them */
 void duties_free(struct server *server);
+
+/* ---- connections to other members: connections.c --------------------------------------------- */
+
+/* At the start: the applied membership, or for a member that joins the list that it was given. */
+const struct member_set *server__known_members(const struct server *server);
+/* Connects to those of `members` that are new. */
+void server__connect(struct server *server, const struct member_set *members);
+/* Call it when the membership has changed. The connections follow in this turn. */
+void server__members_changed(struct server *server, bool has_new_urls);
+
+/* ---- snapshots for other members: server_deliver.c ------------------------------------------- */
+
+/* Sends a MsgSnap of raft's, and the database with it. */
+void server__deliver(struct server *server, const struct raft_message *message);
+bool server__is_delivering(const struct server *server, raft_id to);
+/* Members that get a snapshot, or catch up after one, need the entries after the returned index;
+ * UINT64_MAX: none does. One that has the log up to `wanted` has caught up. Read replicas count only
+ * `with_replicas`. */
+raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas);
+/* Frees the deliveries. Call it after peers_free(). */
+void server__drop_deliveries(struct server *server);
 
 /* ---- taking over another member's state: takeover.c ------------------------------------------ */
 
@@ -96,7 +124,7 @@ void takeover_drop(struct takeover *takeover);
 /* ---- data inconsistency: digests.c, comparison.c, resync.c ------------------------------------ */
 
 /* Call it after each applied entry. */
-void digests_applied(struct digests *digests);
+void digests_applied(struct server *server);
 
 /* Returns what an outgoing heartbeat or heartbeat response is to carry as its first entry, or NULL. The caller owns
  * the reference. */
@@ -135,7 +163,7 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
 
 /* Is the comparison not over that --initial-corrupt-check asks for? Clients are not served until
  * then. NULL: before the start. */
-bool checker_holds_clients(const struct checker *checker);
+bool checker_holds_clients(const struct server *server);
 /* The data of this member are another's: from now on its CORRUPT alarm may be wrong. */
 void checker_healed(struct checker *checker);
 
@@ -169,6 +197,12 @@ void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
 /* True while no further entry may be begun. An event of the loop ends that: no kick is needed. */
 bool backpressure_pauses_apply(const struct server *server);
+/* Returns true if an entry may begin or continue now. */
+bool backpressure_allows_entry(const struct server *server);
+/* Is an entry half done, or does one wait? */
+bool server__is_applying(const struct server *server);
+/* The same, and backpressure does not pause it. */
+bool server__can_continue_entries(const struct server *server);
 /* True if this outgoing message is an acknowledgement that has been kept, to be sent later. */
 bool backpressure_withholds(struct server *server, const struct raft_message *message);
 
@@ -191,14 +225,13 @@ void server__compact_give_up(struct server *server);
  * False: the hash of an earlier compaction is not ready, and the rows have to wait. */
 bool compact_hashes_begin(struct compact_hashes *hashes);
 /* Is a hash for this revision being made, or about to be? */
-bool compact_hashes_is_coming(const struct compact_hashes *hashes, int64_t revision);
+bool compact_hashes_is_coming(const struct server *server, int64_t revision);
 /* Forgets all hashes, because another member's state has taken the place of this one's. */
 void compact_hashes_forget(struct compact_hashes *hashes);
 /* The hash of the compaction `age` compactions ago; 0: the newest. NULL: there are fewer. Valid
  * until the loop turns. */
 const struct mvcc_hash_result *compact_hashes_at(const struct compact_hashes *hashes, size_t age);
-const struct mvcc_hash_result *compact_hashes_find(const struct compact_hashes *hashes,
-                                                   int64_t revision);
+const struct mvcc_hash_result *compact_hashes_find(const struct server *server, int64_t revision);
 
 /* ---- this member among the others: publishing.c, leaving.c, transfer.c ------------------------ */
 
@@ -266,23 +299,17 @@ void server__downgrade(struct server *server, struct server_request *request);
 /* ---- the leader's duties towards leases, and what waits for it: leases.c ---------------------- */
 
 /* Takes the answer to a read index; false when it was not asked for here. */
-bool lease_desk_read_index(struct lease_desk *desk, struct slice context);
+bool lease_desk_read_index(struct server *server, struct slice context);
 /* Chooses an id for a grant without one, and raises its TTL to this member's minimum. */
-void lease_desk_complete_grant(struct lease_desk *desk, struct server_request *request);
+void lease_desk_complete_grant(struct server *server, struct server_request *request);
 /* REQUEST_LEASE_LIST, _RENEW and _TIME_TO_LIVE: answers, or makes it wait. */
-void lease_desk_run(struct lease_desk *desk, struct server_request *request);
-
-/* Answers to a renewal, and to a question about a lease's time with the fields behind its id. */
-void server__reply_renewed(struct server *server, struct server_request *request, int64_t ttl);
-void server__reply_lease_time(struct server *server, struct server_request *request,
-                              struct slice fields);
-void server__reply_no_lease(struct server *server, struct server_request *request);
+void lease_desk_run(struct server *server, struct server_request *request);
 
 /* ---- snapshots of raft and the log behind them: snapshots.c ----------------------------------- */
 
-struct snapshotter *snapshotter_new(struct server *server, raft_index snapshot_index);
+void snapshotter_open(struct server *server, raft_index snapshot_index);
 /* After entries were applied: starts a snapshot when one is due. */
-void snapshotter_applied(struct snapshotter *snapshotter);
+void snapshotter_applied(struct server *server);
 /* Makes a snapshot due with the next applied entry, however few there are since the last. */
 void snapshotter_force(struct snapshotter *snapshotter);
 /* Call it when another member's state, as of `index`, has taken the place of this one's. */

@@ -46,7 +46,7 @@ static void log_first(const struct server *server, size_t active)
 
 static void hasten_first(struct server *server)
 {
-    struct elections *elections = server->elections;
+    struct elections *elections = server->duties->elections;
     size_t active = 0;
     if (elections->started_at == 0) {
         elections->started_at = loop_now(server->loop);
@@ -67,7 +67,7 @@ static void hasten_first(struct server *server)
  * it is: a shorter one would mean more split votes where the round trip is long. */
 static void hasten_without_leader(struct server *server)
 {
-    struct elections *elections = server->elections;
+    struct elections *elections = server->duties->elections;
     raft_term term = raft_current_term(node_raft(server->node));
     if (server->leader == RAFT_NONE || server__reaches(server, server->leader) ||
         elections->down_term != term) {
@@ -91,7 +91,8 @@ static void tick(struct server *server)
     if (machine_is_alone(server->machine) || server->is_leader || server__runs_as_replica(server)) {
         return;
     }
-    if (!server->elections->is_past_first && server->config->initial_election_tick_advance) {
+    if (!server->duties->elections->is_past_first &&
+        server->config->initial_election_tick_advance) {
         hasten_first(server);
     }
     if (server->config->pre_vote) {
@@ -106,13 +107,13 @@ static void turn(struct server *server)
     const struct machine *machine = server->machine;
     const struct raft_id_set *voters = &machine->conf_state.voters;
     struct raft_status raft;
-    if (server->elections->has_campaigned) {
+    if (server->duties->elections->has_campaigned) {
         return;
     }
     raft_status(node_raft(server->node), &raft);
     if (voters->count == 1 && voters->ids[0] == machine->member_id &&
         machine->applied == raft.hard_state.commit) {
-        server->elections->has_campaigned = true;
+        server->duties->elections->has_campaigned = true;
         raft_campaign(node_raft(server->node));
         server__kick(server);
     }
@@ -120,13 +121,13 @@ static void turn(struct server *server)
 
 static void load(struct server *server)
 {
-    server->elections = NEW(struct elections);
+    server->duties->elections = NEW(struct elections);
 }
 
 static void free_elections(struct server *server)
 {
-    mem_free(server->elections);
-    server->elections = NULL;
+    mem_free(server->duties->elections);
+    server->duties->elections = NULL;
 }
 
 const struct duty election_duty = {

@@ -61,7 +61,7 @@ static void forget(struct forks *forks)
  * or a leader that sends no history has replaced it. */
 static void record(struct server *server, const struct term_record *fact)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     if (term_history_conflict(&forks->history, fact) != NULL) {
         LOG_WARN(&server->log,
                  "the recorded history of terms does not match the Raft log; discarding it",
@@ -89,7 +89,7 @@ static raft_index end_of_term(const struct raft *raft, raft_index low, raft_inde
 /* Records what has been committed since the last call. */
 static void observe(struct server *server)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -110,7 +110,7 @@ static void observe(struct server *server)
 /* A member without peers has nobody to compare with, and is spared the write. */
 static void save(struct server *server)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     struct buf bytes = {0};
     if (!forks->is_unsaved || server->is_stopping ||
         (machine_is_alone(server->machine) && !server->config->force_new_cluster)) {
@@ -127,7 +127,7 @@ static void save(struct server *server)
 static void adopt(struct server *server, const struct raft_message *heartbeat,
                   const struct term_history *leaders)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -148,12 +148,12 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
 
 bool forks_has_crossed(const struct server *server)
 {
-    return server->forks->has_crossed;
+    return server->duties->forks->has_crossed;
 }
 
 void forks_on_install(struct server *server)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     if (forks->has_crossed) {
         forget(forks);
         forks->has_crossed = false;
@@ -175,7 +175,7 @@ static struct confirmation *find_confirmation(struct forks *forks, raft_id follo
 
 static void note_confirmation(struct server *server, const struct raft_message *response)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     if (!server->is_leader || response->term != raft_current_term(node_raft(server->node))) {
         return;
     }
@@ -193,7 +193,7 @@ static void note_confirmation(struct server *server, const struct raft_message *
 static bool is_confirmed(struct server *server, const struct raft_message *heartbeat)
 {
     const struct confirmation *confirmation =
-        find_confirmation(server->forks, heartbeat->to, heartbeat->term);
+        find_confirmation(server->duties->forks, heartbeat->to, heartbeat->term);
     mono_ns connected_at = 0;
     if (PLANTED(stale_leader_stops)) {
         return confirmation != NULL;
@@ -220,7 +220,7 @@ static bool is_from_leader(const struct raft_message *message)
 bool forks_annotate(struct server *server, const struct raft_message *message,
                     struct raft_entry *entry_out)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     struct peer_program program;
     struct buf bytes = {0};
     *entry_out = (struct raft_entry){.index = HISTORY_TAG};
@@ -252,17 +252,17 @@ static const struct raft_entry *find_annotation(const struct raft_message *messa
 static bool may_log(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    if (now < server->forks->next_log_at) {
+    if (now < server->duties->forks->next_log_at) {
         return false;
     }
-    server->forks->next_log_at = now + LOG_INTERVAL_NS;
+    server->duties->forks->next_log_at = now + LOG_INTERVAL_NS;
     return true;
 }
 
 static bool on_conflict(struct server *server, const struct raft_message *message, raft_term term)
 {
     bool only_reports = server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
-    metric_add(server->forks->conflicts_total, 1);
+    metric_add(server->duties->forks->conflicts_total, 1);
     if (may_log(server)) {
         LOG_ERROR(&server->log,
                   "another member continues a different history of this cluster, as after a "
@@ -272,13 +272,13 @@ static bool on_conflict(struct server *server, const struct raft_message *messag
                   log_str("remedy", "copy all data directories, and stop the members of the "
                                     "history that is to be discarded"));
     }
-    server->forks->has_crossed |= only_reports && is_from_leader(message);
+    server->duties->forks->has_crossed |= only_reports && is_from_leader(message);
     return !only_reports;
 }
 
 bool forks_reject(struct server *server, const struct raft_message *message)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     struct term_history theirs;
     bool is_response = message->type == RAFT_MSG_HEARTBEAT_RESP;
     if ((!is_response && !is_vote_request(message) && !is_from_leader(message)) ||
@@ -314,7 +314,7 @@ bool forks_reject(struct server *server, const struct raft_message *message)
 
 bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat)
 {
-    const struct forks *forks = server->forks;
+    const struct forks *forks = server->duties->forks;
     return forks->committer.id != RAFT_NONE &&
            !is_same(forks->committer, heartbeat->from, heartbeat->term) &&
            !is_same(forks->compared, heartbeat->from, heartbeat->term);
@@ -330,7 +330,7 @@ static void forks_tick(struct server *server)
 
 static void forks_leader_changed(struct server *server)
 {
-    struct forks *forks = server->forks;
+    struct forks *forks = server->duties->forks;
     raft_term term = raft_current_term(node_raft(server->node));
     if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
         return;
@@ -348,7 +348,7 @@ static void forks_load(struct server *server)
     struct forks *forks = NEW(struct forks);
     struct raft_status status;
     struct buf bytes = {0};
-    server->forks = forks;
+    server->duties->forks = forks;
     forks->conflicts_total = metrics_counter(
         server->options.metrics, "etcdc_server_history_conflicts_total",
         "Raft messages from members that continue a different history of this cluster.", "");
@@ -367,21 +367,21 @@ static void forks_load(struct server *server)
 
 static void forks_stop(struct server *server)
 {
-    state_file_stop(server->forks->file);
+    state_file_stop(server->duties->forks->file);
 }
 
 static bool forks_is_stopped(struct server *server)
 {
-    return state_file_is_idle(server->forks->file);
+    return state_file_is_idle(server->duties->forks->file);
 }
 
 static void forks_free(struct server *server)
 {
-    if (server->forks != NULL) {
-        state_file_close(&server->forks->file);
+    if (server->duties->forks != NULL) {
+        state_file_close(&server->duties->forks->file);
     }
-    mem_free(server->forks);
-    server->forks = NULL;
+    mem_free(server->duties->forks);
+    server->duties->forks = NULL;
 }
 
 const struct duty forks_duty = {.load = forks_load,

@@ -54,23 +54,23 @@ struct guard {
 
 bool server__is_rolled_back(const struct server *server)
 {
-    return server->guard->is_rolled_back || server->guard->exit_at != 0;
+    return server->duties->guard->is_rolled_back || server->duties->guard->exit_at != 0;
 }
 
 /* Limits the rate of the errors that repeat with every message or survey. */
 static bool may_log_error(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    if (now < server->guard->next_error_at) {
+    if (now < server->duties->guard->next_error_at) {
         return false;
     }
-    server->guard->next_error_at = now + LOG_INTERVAL_NS;
+    server->duties->guard->next_error_at = now + LOG_INTERVAL_NS;
     return true;
 }
 
 static void log_invalid(struct server *server)
 {
-    struct guard *guard = server->guard;
+    struct guard *guard = server->duties->guard;
     const struct raft_invalid *invalid = raft_last_invalid(node_raft(server->node));
     metric_set(guard->invalid_total, (double)invalid->count);
     if (invalid->count == guard->logged_count || loop_now(server->loop) < guard->next_log_at) {
@@ -88,7 +88,7 @@ static void log_invalid(struct server *server)
 void server__on_rollback(struct server *server, const char *evidence)
 {
     struct errbuf why;
-    server->guard->is_rolled_back = true;
+    server->duties->guard->is_rolled_back = true;
     resync_halt(server);
     enum err err = rollback_mark(server->config, server->options.env->disk, evidence, &why);
     if (err != ERR_OK) {
@@ -112,7 +112,7 @@ void server__on_rollback(struct server *server, const char *evidence)
 void guard_stop_diverged(struct server *server, raft_id leader, raft_term term,
                          const char *evidence)
 {
-    struct guard *guard = server->guard;
+    struct guard *guard = server->duties->guard;
     struct peer_program program;
     struct errbuf why;
     if (server__is_rolled_back(server) || server->config->force_new_cluster) {
@@ -239,7 +239,7 @@ static bool is_undersized(const struct server *server)
 static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id,
                                member_id id)
 {
-    struct guard *guard = server->guard;
+    struct guard *guard = server->duties->guard;
     if (guard->foreign_cluster != cluster_id) {
         guard->foreign_cluster = cluster_id;
         guard->foreign_members.count = 0;
@@ -292,13 +292,13 @@ static bool wants_survey(const struct server *server)
 
 static void end_survey(struct server *server)
 {
-    join_survey_free(&server->guard->survey);
-    server->guard->foreign_cluster = 0;
+    join_survey_free(&server->duties->guard->survey);
+    server->duties->guard->foreign_cluster = 0;
 }
 
 static void survey_tick(struct server *server)
 {
-    struct guard *guard = server->guard;
+    struct guard *guard = server->duties->guard;
     struct errbuf why;
     if (loop_now(server->loop) < guard->next_survey_at) {
         return;
@@ -322,7 +322,7 @@ static void survey_tick(struct server *server)
 /* The owner may stop the server, which it cannot do while a peer's input is being read. */
 static void guard_tick(struct server *server)
 {
-    struct guard *guard = server->guard;
+    struct guard *guard = server->duties->guard;
     log_invalid(server);
     if (guard->exit_at != 0 && loop_now(server->loop) >= guard->exit_at) {
         fatal("%s", guard->exit_reason.text);
@@ -336,19 +336,19 @@ static void guard_tick(struct server *server)
 
 static void guard_load(struct server *server)
 {
-    server->guard = NEW(struct guard);
-    server->guard->invalid_total =
+    server->duties->guard = NEW(struct guard);
+    server->duties->guard->invalid_total =
         metrics_counter(server->options.metrics, "etcdc_server_invalid_raft_messages_total",
                         "Raft messages from other members that were dropped as invalid.", "");
 }
 
 static void guard_free(struct server *server)
 {
-    if (server->guard != NULL) {
+    if (server->duties->guard != NULL) {
         end_survey(server);
     }
-    mem_free(server->guard);
-    server->guard = NULL;
+    mem_free(server->duties->guard);
+    server->duties->guard = NULL;
 }
 
 const struct duty guard_duty = {

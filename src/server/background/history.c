@@ -52,7 +52,7 @@ static void on_timer(struct timer *timer)
     struct server *server = history->server;
     bool is_busy = is_store_busy(server);
     if (!is_busy) {
-        history->waits_for_hash = !compact_hashes_begin(server->compact_hashes);
+        history->waits_for_hash = !compact_hashes_begin(server->duties->compact_hashes);
     }
     if (is_busy || history->waits_for_hash) {
         timer_start(server->loop, timer, loop_now(server->loop) + NS_PER_MS);
@@ -68,7 +68,7 @@ static void on_timer(struct timer *timer)
 
 void server__compact_soon(struct server *server)
 {
-    struct history *history = server->history;
+    struct history *history = server->duties->history;
     if (!server->is_stopping && !timer_running(&history->timer)) {
         history->began = loop_now(server->loop);
         timer_start(server->loop, &history->timer, loop_now(server->loop));
@@ -78,7 +78,7 @@ void server__compact_soon(struct server *server)
 /* What the next steps can pay off. */
 static uint64_t payable_debt(const struct server *server)
 {
-    const struct history *history = server->history;
+    const struct history *history = server->duties->history;
     bool is_stepping = timer_running(&history->timer) && !history->waits_for_hash;
     return is_stepping ? mvcc_compact_debt(server->machine->mvcc) : 0;
 }
@@ -92,10 +92,10 @@ static void compaction_committed(void *ctx)
 {
     struct server *server = ctx;
     ASSERT(server->working > 0);
-    ASSERT(server->history->commits > 0);
+    ASSERT(server->duties->history->commits > 0);
     server->working--;
-    server->history->commits--;
-    LIST_FOR_EACH (&server->requests[REQUEST_REMOVING], link) {
+    server->duties->history->commits--;
+    LIST_FOR_EACH (requests_in(server, REQUEST_REMOVING), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         const Etcdserverpb__CompactionRequest *message = request->message;
         if (mvcc_is_compacted(server->machine->mvcc, message->revision)) {
@@ -109,29 +109,30 @@ void server__compacted(void *ctx, int64_t revision)
     struct server *server = ctx;
     struct backend_stats stats;
     backend_stats(server->machine->backend, &stats);
-    LOG_INFO(&server->log, "finished scheduled compaction", log_i64("compact-revision", revision),
-             log_duration("took", (int64_t)(loop_now(server->loop) - server->history->began)),
-             log_u64("current-db-size-bytes", stats.size),
-             log_u64("current-db-size-in-use-bytes", stats.size_in_use));
+    LOG_INFO(
+        &server->log, "finished scheduled compaction", log_i64("compact-revision", revision),
+        log_duration("took", (int64_t)(loop_now(server->loop) - server->duties->history->began)),
+        log_u64("current-db-size-bytes", stats.size),
+        log_u64("current-db-size-in-use-bytes", stats.size_in_use));
     server_metrics_compacted(server->metrics);
-    if (!list_empty(&server->requests[REQUEST_REMOVING])) {
+    if (!list_empty(requests_in(server, REQUEST_REMOVING))) {
         server->working++;
-        server->history->commits++;
+        server->duties->history->commits++;
         backend_force_commit(server->machine->backend, compaction_committed, server);
     }
 }
 
 void server__compact_give_up(struct server *server)
 {
-    ASSERT(server->working >= server->history->commits);
-    server->working -= server->history->commits;
-    server->history->commits = 0;
+    ASSERT(server->working >= server->duties->history->commits);
+    server->working -= server->duties->history->commits;
+    server->duties->history->commits = 0;
 }
 
 static void turn(struct server *server)
 {
     if (payable_debt(server) > 0 && !is_store_busy(server)) {
-        timer_start(server->loop, &server->history->timer, loop_now(server->loop));
+        timer_start(server->loop, &server->duties->history->timer, loop_now(server->loop));
     }
     if (mvcc_tidy(server->machine->mvcc, TIDY_ROWS)) {
         server__kick(server);
@@ -140,20 +141,20 @@ static void turn(struct server *server)
 
 static void load(struct server *server)
 {
-    server->history = NEW(struct history);
-    server->history->server = server;
-    timer_init(&server->history->timer, on_timer);
+    server->duties->history = NEW(struct history);
+    server->duties->history->server = server;
+    timer_init(&server->duties->history->timer, on_timer);
 }
 
 static void stop(struct server *server)
 {
-    timer_stop(server->loop, &server->history->timer);
+    timer_stop(server->loop, &server->duties->history->timer);
 }
 
 static void free_history(struct server *server)
 {
-    mem_free(server->history);
-    server->history = NULL;
+    mem_free(server->duties->history);
+    server->duties->history = NULL;
 }
 
 const struct duty history_duty = {

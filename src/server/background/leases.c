@@ -72,8 +72,9 @@ static int64_t ttl_min_s(const struct config *config)
 
 /* ---- leading --------------------------------------------------------------------------------- */
 
-bool lease_desk_read_index(struct lease_desk *desk, struct slice context)
+bool lease_desk_read_index(struct server *server, struct slice context)
 {
+    struct lease_desk *desk = server->duties->leases;
     if (!read_attempts_match(&desk->doubt, context)) {
         return false;
     }
@@ -84,7 +85,7 @@ bool lease_desk_read_index(struct lease_desk *desk, struct slice context)
 
 static void leader_changed(struct server *server)
 {
-    struct lease_desk *desk = server->leases;
+    struct lease_desk *desk = server->duties->leases;
     if (!server->is_leader) {
         lessor_demote(server->machine->lessor);
         desk->is_sure = false;
@@ -123,7 +124,7 @@ static void look_after_waiting(struct lease_desk *desk)
     struct server *server = desk->server;
     mono_ns now = loop_now(server->loop);
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
-    LIST_FOR_EACH (&server->requests[REQUEST_WAITING], link) {
+    LIST_FOR_EACH (requests_in(server, REQUEST_WAITING), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (now - request->started >= patience) {
             server__finish(server, request,
@@ -136,7 +137,7 @@ static void look_after_waiting(struct lease_desk *desk)
 
 static void tick(struct server *server)
 {
-    struct lease_desk *desk = server->leases;
+    struct lease_desk *desk = server->duties->leases;
     uint64_t now = loop_now(server->loop);
     uint64_t gap = DOUBT_TICKS * server->config->heartbeat_ms * NS_PER_MS;
     desk->was_stopped = now - desk->ticked > gap;
@@ -259,7 +260,7 @@ static void keep_what_is_left(struct lease_desk *desk)
  * revokes have been applied, when the pace allows it, or when one that got lost is due again. */
 static void turn_late(struct server *server)
 {
-    struct lease_desk *desk = server->leases;
+    struct lease_desk *desk = server->duties->leases;
     struct lessor *lessor = server->machine->lessor;
     uint64_t now = loop_now(server->loop);
     if (!is_ready(desk) || server->is_stopping) {
@@ -290,18 +291,18 @@ static void turn_late(struct server *server)
 
 /* ---- answering ------------------------------------------------------------------------------- */
 
-void lease_desk_complete_grant(struct lease_desk *desk, struct server_request *request)
+void lease_desk_complete_grant(struct server *server, struct server_request *request)
 {
     enum { GRANT_TTL = 1, GRANT_ID = 2 };
     const Etcdserverpb__LeaseGrantRequest *asked = request->message;
-    int64_t ttl_min = ttl_min_s(desk->server->config);
+    int64_t ttl_min = ttl_min_s(server->config);
     if (asked->id != 0 && asked->ttl >= ttl_min) {
         return;
     }
     Etcdserverpb__LeaseGrantRequest *chosen = arena_dup(request->arena, asked, sizeof(*asked));
     chosen->ttl = asked->ttl < ttl_min ? ttl_min : asked->ttl;
     while (chosen->id == 0) {
-        chosen->id = (int64_t)(id_generator_next(&desk->server->ids) & INT64_MAX);
+        chosen->id = (int64_t)(id_generator_next(&server->ids) & INT64_MAX);
     }
     /* The last field of a number is the one that counts. */
     size_t len = request->encoded.len;
@@ -321,51 +322,6 @@ void lease_desk_complete_grant(struct lease_desk *desk, struct server_request *r
     ASSERT(end == encoded + len);
     request->message = chosen;
     request->encoded = slice_of(encoded, len);
-}
-
-void server__reply_lease_time(struct server *server, struct server_request *request,
-                              struct slice fields)
-{
-    const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
-    struct buf out = {0};
-    struct reply_header header = apply_header(server->machine->apply);
-    reply_put_header(&out, 1, &header);
-    reply_put_uint(&out, 2, (uint64_t)message->id);
-    buf_append_slice(&out, fields);
-    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
-    buf_fini(&out);
-    server__finish(server, request, STATUS_OK);
-}
-
-void server__reply_renewed(struct server *server, struct server_request *request, int64_t ttl)
-{
-    const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
-    uint8_t bytes[96];
-    struct buf out = {.data = bytes, .cap = sizeof(bytes)}; /* six numbers: never grows */
-    struct reply_header header = apply_header(server->machine->apply);
-    header.revision = (int64_t)request->index;
-    reply_put_header(&out, 1, &header);
-    reply_put_uint(&out, 2, (uint64_t)message->id);
-    reply_put_uint(&out, 3, (uint64_t)ttl);
-    ASSERT(out.data == bytes);
-    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
-    server__finish(server, request, STATUS_OK);
-}
-
-/* Answers that the lease is not there. A member that has forwarded the question is told by the
- * status, a client by the reply. */
-void server__reply_no_lease(struct server *server, struct server_request *request)
-{
-    if (request->is_forwarded) {
-        server__finish(server, request, STATUS_LEASE_NOT_FOUND);
-    } else if (request->kind == REQUEST_LEASE_RENEW) {
-        server__reply_renewed(server, request, 0);
-    } else {
-        struct buf fields = {0};
-        reply_put_uint(&fields, 3, (uint64_t)-1);
-        server__reply_lease_time(server, request, buf_slice(&fields));
-        buf_fini(&fields);
-    }
 }
 
 /* Another member may have told its client of a grant that this one has not applied yet. A lease that is
@@ -439,14 +395,15 @@ static bool try_answer(struct lease_desk *desk, struct server_request *request)
     return true;
 }
 
-void lease_desk_run(struct lease_desk *desk, struct server_request *request)
+void lease_desk_run(struct server *server, struct server_request *request)
 {
+    struct lease_desk *desk = server->duties->leases;
     /* Compatibility: a renewal's header is taken before it is done, so that a lease revoked at
      * revision 3 is not said to live at 4. */
-    request->index = (uint64_t)mvcc_revision(desk->server->machine->mvcc);
+    request->index = (uint64_t)mvcc_revision(server->machine->mvcc);
     if (!try_answer(desk, request)) {
-        server__move(desk->server, request, REQUEST_WAITING);
-        wait_on(desk->server, request);
+        server__move(server, request, REQUEST_WAITING);
+        wait_on(server, request);
     }
 }
 
@@ -476,16 +433,16 @@ static void look_at_waiting(struct lease_desk *desk)
     if (!has_changed) {
         return;
     }
-    LIST_FOR_EACH (&desk->server->requests[REQUEST_WAITING], link) {
+    LIST_FOR_EACH (requests_in(desk->server, REQUEST_WAITING), link) {
         (void)try_answer(desk, CONTAINER_OF(link, struct server_request, link));
     }
 }
 
 static void turn(struct server *server)
 {
-    lead(server->leases);
-    if (!list_empty(&server->requests[REQUEST_WAITING])) {
-        look_at_waiting(server->leases);
+    lead(server->duties->leases);
+    if (!list_empty(requests_in(server, REQUEST_WAITING))) {
+        look_at_waiting(server->duties->leases);
     }
 }
 
@@ -502,21 +459,21 @@ static void load(struct server *server)
     desk->server = server;
     desk->ticked = loop_now(server->loop);
     timer_init(&desk->timer, woken);
-    server->leases = desk;
+    server->duties->leases = desk;
 }
 
 static void stop(struct server *server)
 {
-    timer_stop(server->loop, &server->leases->timer);
+    timer_stop(server->loop, &server->duties->leases->timer);
     server__finish_all(server, REQUEST_WAITING, STATUS_STOPPED);
 }
 
 static void free_desk(struct server *server)
 {
-    if (server->leases != NULL) {
-        timer_stop(server->loop, &server->leases->timer);
-        mem_free(server->leases);
-        server->leases = NULL;
+    if (server->duties->leases != NULL) {
+        timer_stop(server->loop, &server->duties->leases->timer);
+        mem_free(server->duties->leases);
+        server->duties->leases = NULL;
     }
 }
 

@@ -59,7 +59,7 @@ static bool is_successor(const struct server *server, const struct json *row, ui
 
 static void await_dial(struct server *server)
 {
-    struct leaving *leaving = server->leaving;
+    struct leaving *leaving = server->duties->leaving;
     mono_ns now = loop_now(server->loop);
     if (peers_mistaken_for(server->peers) == leaving->successor) {
         struct errbuf evidence;
@@ -86,7 +86,7 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
     struct json *list = NULL;
     uint64_t id = 0;
     bool has_successor = false;
-    server->leaving->call = NULL;
+    server->duties->leaving->call = NULL;
     arena_init(&arena);
     bool is_list = answer->status == 200 && answer->cluster_id == server->machine->cluster_id &&
                    json_parse(&arena, answer->body, &list, NULL) == ERR_OK &&
@@ -98,8 +98,8 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
     arena_fini(&arena);
     if (has_successor) {
         /* The peers dial again when their streams to this host's previous process have timed out. */
-        server->leaving->successor = id;
-        server->leaving->give_up_at =
+        server->duties->leaving->successor = id;
+        server->duties->leaving->give_up_at =
             loop_now(server->loop) + (mono_ns)server->config->raft_read_timeout_ns + LEAVE_NS;
         await_dial(server);
     } else if (is_list) {
@@ -119,7 +119,7 @@ static void ask_next_member(struct server *server)
                                                   .path = "/members",
                                                   .timeout_ns = LIST_TIMEOUT_NS,
                                                   .answer_max = LIST_LEN_MAX};
-    struct leaving *leaving = server->leaving;
+    struct leaving *leaving = server->duties->leaving;
     if (leaving->asked_count >= server->connected.count) {
         announce_removal(server);
         return;
@@ -131,7 +131,7 @@ static void ask_next_member(struct server *server)
 static void on_leave(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
-    if (server->leaving->successor != RAFT_NONE && !server__is_rolled_back(server)) {
+    if (server->duties->leaving->successor != RAFT_NONE && !server__is_rolled_back(server)) {
         await_dial(server);
     } else if (server->config->join.count > 0 && server->config->join_replace &&
                !server->has_published && !server__is_rolled_back(server)) {
@@ -144,7 +144,7 @@ static void on_leave(struct timer *timer)
 /* The others may have told this member that it is removed, and not sent the entry that did it. */
 static void confirm_own_removal(struct server *server)
 {
-    LIST_FOR_EACH (&server->requests[REQUEST_PROPOSED], link) {
+    LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (request->kind == REQUEST_MEMBER_REMOVE &&
             request->index == server->machine->member_id) {
@@ -158,7 +158,7 @@ static void confirm_own_removal(struct server *server)
  * ask another member. */
 static void turn_late(struct server *server)
 {
-    if (server->leaving->is_on && !server->is_stopping && !server__is_applying(server)) {
+    if (server->duties->leaving->is_on && !server->is_stopping && !server__is_applying(server)) {
         confirm_own_removal(server);
         server__finish_all(server, REQUEST_PROPOSED, STATUS_STOPPED);
         server__finish_all(server, REQUEST_ASKING, STATUS_STOPPED);
@@ -168,9 +168,10 @@ static void turn_late(struct server *server)
 
 void server__leave(struct server *server)
 {
-    if (!server->leaving->is_on && !server->is_stopping) {
-        server->leaving->is_on = true;
-        timer_start(server->loop, &server->leaving->timer, loop_now(server->loop) + LEAVE_NS);
+    if (!server->duties->leaving->is_on && !server->is_stopping) {
+        server->duties->leaving->is_on = true;
+        timer_start(server->loop, &server->duties->leaving->timer,
+                    loop_now(server->loop) + LEAVE_NS);
     }
 }
 
@@ -178,21 +179,21 @@ void server__leave(struct server *server)
 
 static void open(struct server *server)
 {
-    server->leaving = NEW(struct leaving);
-    server->leaving->server = server;
-    timer_init(&server->leaving->timer, on_leave);
+    server->duties->leaving = NEW(struct leaving);
+    server->duties->leaving->server = server;
+    timer_init(&server->duties->leaving->timer, on_leave);
 }
 
 static void stop(struct server *server)
 {
-    timer_stop(server->loop, &server->leaving->timer);
-    peer_call_cancel(&server->leaving->call);
+    timer_stop(server->loop, &server->duties->leaving->timer);
+    peer_call_cancel(&server->duties->leaving->call);
 }
 
 static void free_leaving(struct server *server)
 {
-    mem_free(server->leaving);
-    server->leaving = NULL;
+    mem_free(server->duties->leaving);
+    server->duties->leaving = NULL;
 }
 
 const struct duty leaving_duty = {

@@ -191,8 +191,8 @@ static size_t healthy_voters(const struct server *server, member_id added,
                              const struct member_view *out[RAFT_MEMBERS_MAX])
 {
     size_t count = 0;
-    for (size_t i = 0; i < server->links->count; i++) {
-        const struct member_view *view = server->links->views[i];
+    for (size_t i = 0; i < server->duties->links->count; i++) {
+        const struct member_view *view = server->duties->links->views[i];
         if ((view->id == added || raft_id_set_has(&server->machine->conf_state.voters, view->id)) &&
             is_healthy(view)) {
             out[count++] = view;
@@ -230,7 +230,7 @@ static void find_weakness(const struct server *server, struct errbuf *why)
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf names[2];
     for (size_t i = 0; i < ids->count; i++) {
-        const struct member_view *view = find_view(server->links, ids->ids[i]);
+        const struct member_view *view = find_view(server->duties->links, ids->ids[i]);
         if (view == NULL || !is_healthy(view)) {
             errf(why, ERR_OK, "%s %s", member_label(server, ids->ids[i], &names[0]),
                  view != NULL && view->is_responsive ? "lags behind the leader"
@@ -253,7 +253,7 @@ static void find_weakness(const struct server *server, struct errbuf *why)
 
 bool server_failure_tolerance(const struct server *server, struct server_tolerance *out)
 {
-    if (!server->is_leader || server->links->count == 0) {
+    if (!server->is_leader || server->duties->links->count == 0) {
         return false;
     }
     uint64_t voters = server->machine->conf_state.voters.count;
@@ -275,7 +275,8 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
 
 bool server_link(const struct server *server, member_id id, bool *is_up_out)
 {
-    const struct member_view *view = server->is_leader ? find_view(server->links, id) : NULL;
+    const struct member_view *view =
+        server->is_leader ? find_view(server->duties->links, id) : NULL;
     if (!raft_id_set_has(&server->connected, id)) {
         return false;
     }
@@ -286,12 +287,12 @@ bool server_link(const struct server *server, member_id id, bool *is_up_out)
 
 member_id links_witness(const struct server *server, member_id id)
 {
-    const struct member_view *target = find_view(server->links, id);
+    const struct member_view *target = find_view(server->duties->links, id);
     if (target != NULL && target->is_responsive) {
         return server->machine->member_id;
     }
-    for (size_t i = 0; i < server->links->count; i++) {
-        const struct member_view *view = server->links->views[i];
+    for (size_t i = 0; i < server->duties->links->count; i++) {
+        const struct member_view *view = server->duties->links->views[i];
         if (view->has_report && raft_id_set_has(&view->report.dialed, id)) {
             return view->id;
         }
@@ -307,7 +308,7 @@ bool links_has_quorum(const struct server *server)
 
 FALLIBLE links_check_promotion(const struct server *server, member_id id, struct errbuf *why)
 {
-    const struct member_view *learner = find_view(server->links, id);
+    const struct member_view *learner = find_view(server->duties->links, id);
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf name;
     if (learner == NULL || !is_healthy(learner)) {
@@ -350,8 +351,8 @@ static void drop_view(struct links *links, size_t at)
 
 static void drop_views(struct server *server)
 {
-    while (server->links != NULL && server->links->count > 0) {
-        drop_view(server->links, 0);
+    while (server->duties->links != NULL && server->duties->links->count > 0) {
+        drop_view(server->duties->links, 0);
     }
 }
 
@@ -359,7 +360,7 @@ static void drop_views(struct server *server)
 static void update_view(struct server *server, const struct member *member,
                         const struct raft_peer_status *peer)
 {
-    struct links *links = server->links;
+    struct links *links = server->duties->links;
     struct member_view *view = find_view(links, member->id);
     mono_ns now = loop_now(server->loop);
     bool is_self = member->id == server->machine->member_id;
@@ -387,7 +388,7 @@ static void update_view(struct server *server, const struct member *member,
 
 static void links_tick(struct server *server)
 {
-    struct links *links = server->links;
+    struct links *links = server->duties->links;
     const struct raft *raft = node_raft(server->node);
     if (!server->is_leader) {
         drop_views(server);
@@ -415,19 +416,20 @@ static void links_collect(void *ctx)
     const struct server *server = ctx;
     struct server_tolerance tolerance;
     bool is_known = server_failure_tolerance(server, &tolerance);
-    metric_set(server->links->tolerance, is_known ? (double)tolerance.failures : -1);
-    metric_set(server->links->tolerance_max, is_known ? (double)tolerance.failures_max : -1);
+    metric_set(server->duties->links->tolerance, is_known ? (double)tolerance.failures : -1);
+    metric_set(server->duties->links->tolerance_max,
+               is_known ? (double)tolerance.failures_max : -1);
 }
 
 static void links_load(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
-    server->links = NEW(struct links);
-    server->links->tolerance = metrics_gauge(
+    server->duties->links = NEW(struct links);
+    server->duties->links->tolerance = metrics_gauge(
         metrics, "etcdc_server_failure_tolerance",
         "How many more voters may fail, judged by links and progress; -1 unless this member leads.",
         "");
-    server->links->tolerance_max = metrics_gauge(
+    server->duties->links->tolerance_max = metrics_gauge(
         metrics, "etcdc_server_failure_tolerance_max",
         "The failure tolerance if all voters and links were healthy; -1 unless this member leads.",
         "");
@@ -437,8 +439,8 @@ static void links_load(struct server *server)
 static void links_free(struct server *server)
 {
     drop_views(server);
-    mem_free(server->links);
-    server->links = NULL;
+    mem_free(server->duties->links);
+    server->duties->links = NULL;
 }
 
 const struct duty links_duty = {

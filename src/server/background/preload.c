@@ -37,11 +37,11 @@ static void read_step(struct job *job)
 
 static void end_preload(struct server *server)
 {
-    struct preload *preload = server->preload;
+    struct preload *preload = server->duties->preload;
     if (preload == NULL) {
         return;
     }
-    server->preload = NULL;
+    server->duties->preload = NULL;
     preload->is_canceled = true;
     executor_close(&preload->thread);
     file_close(&preload->file);
@@ -95,7 +95,7 @@ void server__preload(struct server *server)
                                 .file = file,
                                 .size = stats.size < FILE_BYTES_MAX ? stats.size : FILE_BYTES_MAX,
                                 .buffer = mem_alloc(STEP_BYTES)};
-    server->preload = preload;
+    server->duties->preload = preload;
     executor_submit(preload->thread, &preload->job);
 }
 

@@ -118,7 +118,7 @@ static const struct raft_id_set *voter_ids(const struct server *server)
 /* Returns NULL unless `id` is a voter. A slot is reused once its member is no voter any more. */
 static struct voter *voter_of(const struct server *server, member_id id)
 {
-    struct voter *voters = server->priorities->voters;
+    struct voter *voters = server->duties->priorities->voters;
     if (!raft_id_set_has(voter_ids(server), id)) {
         return NULL;
     }
@@ -158,7 +158,7 @@ static uint64_t priority_of(const struct server *server, member_id id)
 
 static void survey_voters(struct server *server)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     const struct raft_id_set *ids = voter_ids(server);
     member_id unsupported_by = 0;
     bool differ = false;
@@ -203,7 +203,7 @@ static uint64_t unreached_bit(size_t position)
 static uint64_t measure_health(struct server *server)
 {
     const struct raft_id_set *ids = voter_ids(server);
-    mono_ns apply_lag = lag_update(&server->priorities->apply_lag, server->machine->applied,
+    mono_ns apply_lag = lag_update(&server->duties->priorities->apply_lag, server->machine->applied,
                                    server_commit_index(server), loop_now(server->loop));
     bool can_lead = server->has_published && !server->is_stopping &&
                     !server__is_handing_over(server) && !server_is_fenced(server) &&
@@ -238,7 +238,7 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
     if (2 * (size_t)__builtin_popcountll(unreached) >= count) {
         return FITNESS_ISOLATED;
     }
-    return (unreached & ~server->priorities->health) != 0 ? FITNESS_PARTIAL : FITNESS_FULL;
+    return (unreached & ~server->duties->priorities->health) != 0 ? FITNESS_PARTIAL : FITNESS_FULL;
 }
 
 /* ---- holds ----------------------------------------------------------------------------------- */
@@ -246,7 +246,7 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
 static uint64_t hold_left_s(const struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    mono_ns until = server->priorities->hold_until;
+    mono_ns until = server->duties->priorities->hold_until;
     return until > now ? (until - now + NS_PER_SEC - 1) / NS_PER_SEC : 0;
 }
 
@@ -254,12 +254,12 @@ static uint64_t hold_left_s(const struct server *server)
 static bool is_held(const struct server *server)
 {
     return hold_left_s(server) > 0 &&
-           (server->config->leader_priority > 0 || server->priorities->is_hold_at_zero);
+           (server->config->leader_priority > 0 || server->duties->priorities->is_hold_at_zero);
 }
 
 void priority_hold(struct server *server, member_id target)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     uint64_t first = raft_current_term(node_raft(server->node)) * HOLDS_PER_TERM;
     state->hold_serial = state->hold_serial < first ? first : state->hold_serial + 1;
     state->hold_until = loop_now(server->loop) + (mono_ns)server->config->move_leader_hold_ns;
@@ -278,7 +278,7 @@ void priority_hold(struct server *server, member_id target)
 
 void priority_write(const struct server *server, struct raft_message *message)
 {
-    const struct priorities *state = server->priorities;
+    const struct priorities *state = server->duties->priorities;
     if (!supports_priorities(server, message->to)) {
         return;
     }
@@ -293,7 +293,7 @@ void priority_write(const struct server *server, struct raft_message *message)
 
 void priority_read(struct server *server, struct raft_message *message)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     mono_ns now = loop_now(server->loop);
     /* Each hold is adopted once. Otherwise every round trip would extend it. */
     if (message->vote >> HOLD_SERIAL_SHIFT > state->hold_serial) {
@@ -332,13 +332,13 @@ static void strike(const struct server *server, member_id id)
 
 static bool is_tenure_stable(const struct server *server)
 {
-    return loop_now(server->loop) - server->priorities->last_leader_since >=
+    return loop_now(server->loop) - server->duties->priorities->last_leader_since >=
            STABLE_TIMEOUTS * server__election_ns(server);
 }
 
 static void leader_changed(struct server *server)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct voter *voter = &state->voters[i];
         *voter = (struct voter){.id = voter->id, .strikes = voter->strikes};
@@ -362,7 +362,7 @@ static void leader_changed(struct server *server)
 
 static void settle_strikes(struct server *server)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     mono_ns patience = ATTEMPT_TIMEOUTS * server__election_ns(server);
     struct voter *leader = is_tenure_stable(server) ? voter_of(server, server->leader) : NULL;
     if (leader != NULL) {
@@ -383,7 +383,8 @@ uint64_t priority_rank(void *ctx, raft_id member)
 {
     enum { RANK_UNFIT, RANK_ZERO, RANK_DOUBTFUL };
     const struct server *server = ctx;
-    const struct voter *voter = server->priorities->is_active ? voter_of(server, member) : NULL;
+    const struct voter *voter =
+        server->duties->priorities->is_active ? voter_of(server, member) : NULL;
     uint64_t priority = priority_of(server, member);
     if (voter == NULL || voter->fitness < FITNESS_PARTIAL) {
         return RANK_UNFIT;
@@ -407,7 +408,7 @@ raft_id priority_successor(struct server *server)
     raft_id best = raft_id_set_has(ids, self) ? self : RAFT_NONE;
     for (size_t i = 0; i < ids->count; i++) {
         raft_id id = ids->ids[i];
-        bool is_better = best == RAFT_NONE || (server->priorities->is_active &&
+        bool is_better = best == RAFT_NONE || (server->duties->priorities->is_active &&
                                                priority_of(server, id) > priority_of(server, best));
         if (is_better && id != server->leader && server__reaches(server, id)) {
             best = id;
@@ -440,14 +441,14 @@ static bool is_busy(const struct server *server, const struct raft_status *raft)
             return true;
         }
     }
-    return server->priorities->attempt != 0 || raft->lead_transferee != RAFT_NONE ||
+    return server->duties->priorities->attempt != 0 || raft->lead_transferee != RAFT_NONE ||
            !raft_takes_conf_change(node_raft(server->node)) || server->is_stopping ||
            server__is_handing_over(server);
 }
 
 static void hand_over_to(struct server *server, const struct voter *voter, raft_index match)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     if (is_held(server) || is_busy(server, &raft)) {
@@ -471,7 +472,7 @@ static void hand_over_to(struct server *server, const struct voter *voter, raft_
 
 static void explain_wait(struct server *server, const struct voter *voter)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     mono_ns now = loop_now(server->loop);
     if (now < state->explain_at) {
         return;
@@ -515,7 +516,7 @@ static bool lead(struct server *server)
     if (ready != NULL) {
         hand_over_to(server, ready, ready_match);
     }
-    if (highest != NULL && server->priorities->attempt == 0) {
+    if (highest != NULL && server->duties->priorities->attempt == 0) {
         explain_wait(server, highest);
     }
     return highest != NULL;
@@ -523,7 +524,7 @@ static bool lead(struct server *server)
 
 static void tick(struct server *server)
 {
-    struct priorities *state = server->priorities;
+    struct priorities *state = server->duties->priorities;
     struct raft *raft = node_raft(server->node);
     survey_voters(server);
     settle_strikes(server);
@@ -542,7 +543,7 @@ static void tick(struct server *server)
 
 struct server_leadership server_leadership(const struct server *server)
 {
-    const struct priorities *state = server->priorities;
+    const struct priorities *state = server->duties->priorities;
     return (struct server_leadership){
         .priority = server->config->leader_priority,
         .hold_s = state->is_active ? hold_left_s(server) : 0,
@@ -577,13 +578,13 @@ static void load(struct server *server)
     state->outranked =
         metrics_gauge(metrics, "etcdc_server_leader_priority_outranked",
                       "1 if this member leads although a voter has a higher priority.", "");
-    server->priorities = state;
+    server->duties->priorities = state;
 }
 
 static void free_priorities(struct server *server)
 {
-    mem_free(server->priorities);
-    server->priorities = NULL;
+    mem_free(server->duties->priorities);
+    server->duties->priorities = NULL;
 }
 
 const struct duty priority_duty = {

@@ -14,13 +14,13 @@ static void publish(struct server *server)
     ASSERT(server->leader != RAFT_NONE);
     bool is_v3 = versions_is_v3(server);
     struct raft_payload *payload = server__encode_publish(server, is_v3);
-    server->publisher->is_on = true;
-    server->publisher->is_v3 = is_v3;
-    server->publisher->proposed_at = loop_now(server->loop);
+    server->duties->publisher->is_on = true;
+    server->duties->publisher->is_v3 = is_v3;
+    server->duties->publisher->proposed_at = loop_now(server->loop);
     node_propose(server->node, payload, false);
     raft_payload_unref(&payload);
     if (machine_is_alone(server->machine)) {
-        versions_found(server->versions);
+        versions_found(server->duties->versions);
     }
 }
 
@@ -28,7 +28,7 @@ static void publish(struct server *server)
  * depends, after it has published. */
 static void tick(struct server *server)
 {
-    const struct publisher *publisher = server->publisher;
+    const struct publisher *publisher = server->duties->publisher;
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
     bool is_late = loop_now(server->loop) - publisher->proposed_at >= patience;
     bool lacks_v3 = !publisher->is_done_v3 && versions_is_v3(server);
@@ -48,10 +48,10 @@ static void leader_changed(struct server *server)
 void server__published(void *ctx, member_id id)
 {
     struct server *server = ctx;
-    if (id == server->machine->member_id && server->publisher->is_on) {
+    if (id == server->machine->member_id && server->duties->publisher->is_on) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_published(server->config, &self);
-        server->publisher->is_done_v3 |= server->publisher->is_v3;
+        server->duties->publisher->is_done_v3 |= server->duties->publisher->is_v3;
         if (!server->has_published) {
             server->has_published = true;
             server->options.on_ready(server->options.ctx);
@@ -61,13 +61,13 @@ void server__published(void *ctx, member_id id)
 
 static void open(struct server *server)
 {
-    server->publisher = NEW(struct publisher);
+    server->duties->publisher = NEW(struct publisher);
 }
 
 static void free_publisher(struct server *server)
 {
-    mem_free(server->publisher);
-    server->publisher = NULL;
+    mem_free(server->duties->publisher);
+    server->duties->publisher = NULL;
 }
 
 const struct duty publish_duty = {

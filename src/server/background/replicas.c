@@ -39,15 +39,6 @@ struct replicas {
     struct metric *deferred;
 };
 
-bool server__is_replica(const struct server *server, member_id id)
-{
-    if (!replica_id_matches(id)) {
-        return false;
-    }
-    const struct member *member = member_set_find(server->machine->members, id);
-    return member == NULL || member_is_replica(member);
-}
-
 /* ---- unsupported members --------------------------------------------------------------------- */
 
 /* Returns a member that has announced no support for replicas, or NULL. */
@@ -135,7 +126,7 @@ static struct replica *record_of(struct replicas *replicas, member_id id)
 
 static bool may_send_snapshot(const struct server *server, const struct replica *replica)
 {
-    const struct replicas *replicas = server->replicas;
+    const struct replicas *replicas = server->duties->replicas;
     mono_ns now = loop_now(server->loop);
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
@@ -155,8 +146,9 @@ static bool may_send_snapshot(const struct server *server, const struct replica 
 bool replicas_withholds_message(struct server *server, const struct raft_message *message)
 {
     mono_ns now = loop_now(server->loop);
-    struct replica *replica =
-        server__is_replica(server, message->to) ? record_of(server->replicas, message->to) : NULL;
+    struct replica *replica = server__is_replica(server, message->to)
+                                  ? record_of(server->duties->replicas, message->to)
+                                  : NULL;
     if (replica == NULL) {
         return false;
     }
@@ -167,7 +159,7 @@ bool replicas_withholds_message(struct server *server, const struct raft_message
         replica->heartbeat_at = now;
     } else if (message->type == RAFT_MSG_SNAP) {
         if (!may_send_snapshot(server, replica)) {
-            metric_add(server->replicas->deferred, !replica->is_snapshot_deferred);
+            metric_add(server->duties->replicas->deferred, !replica->is_snapshot_deferred);
             replica->is_snapshot_deferred = true;
             return true;
         }
@@ -180,8 +172,8 @@ bool replicas_withholds_message(struct server *server, const struct raft_message
 static void track_snapshots(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    for (size_t i = 0; i < ARRAY_LEN(server->replicas->of); i++) {
-        struct replica *replica = &server->replicas->of[i];
+    for (size_t i = 0; i < ARRAY_LEN(server->duties->replicas->of); i++) {
+        struct replica *replica = &server->duties->replicas->of[i];
         if (replica->id == 0 || member_set_find(server->machine->members, replica->id) == NULL) {
             *replica = (struct replica){0};
             continue;
@@ -217,7 +209,7 @@ static void check_flag(const struct server *server)
 
 static void warn(struct server *server, const struct member *unsupported)
 {
-    struct replicas *replicas = server->replicas;
+    struct replicas *replicas = server->duties->replicas;
     mono_ns now = loop_now(server->loop);
     if (server->leader != RAFT_NONE && server__reaches(server, server->leader)) {
         replicas->leader_seen_at = now;
@@ -272,7 +264,7 @@ static void forget_silent_leader(struct server *server)
 
 static void tick(struct server *server)
 {
-    struct replicas *replicas = server->replicas;
+    struct replicas *replicas = server->duties->replicas;
     size_t count = member_set_replica_count(server->machine->members);
     const struct member *unsupported = count > 0 ? find_unsupported(server) : NULL;
     if (server->has_published && !replicas->has_checked_flag) {
@@ -309,13 +301,13 @@ static void load(struct server *server)
         metrics, "etcdc_server_read_replica_snapshots_deferred_total",
         "Snapshots for read replicas that were postponed to protect the leader's uplink.", "");
     metric_set(replicas->is_replica, server__runs_as_replica(server));
-    server->replicas = replicas;
+    server->duties->replicas = replicas;
 }
 
 static void free_replicas(struct server *server)
 {
-    mem_free(server->replicas);
-    server->replicas = NULL;
+    mem_free(server->duties->replicas);
+    server->duties->replicas = NULL;
 }
 
 const struct duty replicas_duty = {.load = load, .tick = tick, .free = free_replicas};

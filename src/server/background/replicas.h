@@ -10,14 +10,6 @@
 
 #include "server/server_priv.h"
 
-/* Returns true if `id` is a read replica, also before its addition has been applied here. */
-bool server__is_replica(const struct server *server, member_id id);
-
-static inline bool server__runs_as_replica(const struct server *server)
-{
-    return server__is_replica(server, server->machine->member_id);
-}
-
 /* Returns STATUS_OK if every member is known to support replicas. Otherwise request->text names one
  * that is not. */
 enum status replicas_may_add(const struct server *server, struct server_request *request);

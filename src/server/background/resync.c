@@ -50,13 +50,13 @@ struct resync {
 
 bool server_is_fenced(const struct server *server)
 {
-    return server->resync->is_fenced || server->resync->is_halted;
+    return server->duties->resync->is_fenced || server->duties->resync->is_halted;
 }
 
 void server_on_fence(struct server *server, void (*fenced)(void *ctx), void *ctx)
 {
-    server->resync->on_fence = fenced;
-    server->resync->on_fence_ctx = ctx;
+    server->duties->resync->on_fence = fenced;
+    server->duties->resync->on_fence_ctx = ctx;
 }
 
 static void update_candidacy(const struct resync *resync)
@@ -80,7 +80,7 @@ static void reject_clients(struct resync *resync)
 
 void resync_set_fenced(struct server *server, bool is_fenced)
 {
-    struct resync *resync = server->resync;
+    struct resync *resync = server->duties->resync;
     if (is_fenced && !server_is_fenced(server)) {
         reject_clients(resync);
     }
@@ -90,7 +90,7 @@ void resync_set_fenced(struct server *server, bool is_fenced)
 
 void resync_halt(struct server *server)
 {
-    struct resync *resync = server->resync;
+    struct resync *resync = server->duties->resync;
     if (!server_is_fenced(server)) {
         reject_clients(resync);
     }
@@ -100,19 +100,19 @@ void resync_halt(struct server *server)
 
 bool resync_pauses_apply(const struct server *server)
 {
-    return server->resync->is_halted || server->resync->step != RESYNC_IDLE;
+    return server->duties->resync->is_halted || server->duties->resync->step != RESYNC_IDLE;
 }
 
 /* ---- replacing the database ------------------------------------------------------------------ */
 
 bool resync_wants_database(const struct server *server)
 {
-    return server->resync->step == RESYNC_WAITING;
+    return server->duties->resync->step == RESYNC_WAITING;
 }
 
 bool resync_is_placing(const struct server *server)
 {
-    return server->resync->step == RESYNC_PLACING;
+    return server->duties->resync->step == RESYNC_PLACING;
 }
 
 static void end_attempt(struct resync *resync)
@@ -147,7 +147,7 @@ static void fail_attempt(struct resync *resync, const char *reason)
 /* The directory is listed on the event loop, which has no clients to delay. */
 void resync_permit(struct server *server)
 {
-    struct resync *resync = server->resync;
+    struct resync *resync = server->duties->resync;
     struct errbuf why;
     if (server->config->inconsistency_action != CONFIG_INCONSISTENCY_RESYNC ||
         resync->step != RESYNC_IDLE || resync->is_halted || server->is_stopping ||
@@ -186,7 +186,7 @@ static void resync_read_done(struct job *job)
 
 bool resync_take_snapshot(struct server *server, const struct raft_message *message)
 {
-    struct resync *resync = server->resync;
+    struct resync *resync = server->duties->resync;
     const struct raft_conf_state *own = &server->machine->conf_state;
     struct raft_snapshot *snapshot = message->snapshot;
     struct raft_status raft;
@@ -240,7 +240,7 @@ static void place(struct resync *resync)
     resync->retry_ns = RETRY_MIN_NS;
     resync->attempt_ns = ATTEMPT_MIN_NS;
     /* The earlier log may be of another history, and must not be replayed. */
-    snapshotter_force(server->snapshotter);
+    snapshotter_force(server->duties->snapshotter);
     LOG_INFO(&server->log, "resynchronized the database from the leader",
              log_u64("index", server->machine->applied));
 }
@@ -263,7 +263,7 @@ static const char *obstacle_of(const struct resync *resync)
 
 static void resync_turn(struct server *server)
 {
-    struct resync *resync = server->resync;
+    struct resync *resync = server->duties->resync;
     if (resync->has_open_streams && resync->on_fence != NULL) {
         resync->has_open_streams = false;
         resync->on_fence(resync->on_fence_ctx);
@@ -283,7 +283,7 @@ static void resync_turn(struct server *server)
 static void resync_tick(struct server *server)
 {
     if (server_is_fenced(server)) {
-        update_candidacy(server->resync);
+        update_candidacy(server->duties->resync);
         server__yield(server);
     }
 }
@@ -296,19 +296,19 @@ static void resync_load(struct server *server)
     resync->server = server;
     resync->retry_ns = RETRY_MIN_NS;
     resync->attempt_ns = ATTEMPT_MIN_NS;
-    server->resync = resync;
+    server->duties->resync = resync;
 }
 
 static bool resync_is_stopped(struct server *server)
 {
-    return server->resync->snapshot == NULL;
+    return server->duties->resync->snapshot == NULL;
 }
 
 static void resync_free(struct server *server)
 {
-    ASSERT(server->resync == NULL || server->resync->snapshot == NULL);
-    mem_free(server->resync);
-    server->resync = NULL;
+    ASSERT(server->duties->resync == NULL || server->duties->resync->snapshot == NULL);
+    mem_free(server->duties->resync);
+    server->duties->resync = NULL;
 }
 
 const struct duty resync_duty = {.load = resync_load,

@@ -206,7 +206,7 @@ void roster_note_message(struct server *server, const struct raft_message *messa
     if (message->type != RAFT_MSG_PRE_VOTE && message->type != RAFT_MSG_VOTE) {
         return;
     }
-    struct campaign *campaigns = server->roster->campaigns;
+    struct campaign *campaigns = server->duties->roster->campaigns;
     struct campaign *slot = &campaigns[0];
     for (size_t i = 1; i < RAFT_MEMBERS_MAX && slot->id != message->from; i++) {
         bool is_better = campaigns[i].id == message->from || campaigns[i].at < slot->at;
@@ -219,7 +219,7 @@ void roster_note_message(struct server *server, const struct raft_message *messa
  * election timeouts. */
 static bool is_campaigning(const struct server *server, member_id id)
 {
-    const struct campaign *campaigns = server->roster->campaigns;
+    const struct campaign *campaigns = server->duties->roster->campaigns;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         if (campaigns[i].id == id) {
             return loop_now(server->loop) - campaigns[i].at < 3 * server__election_ns(server);
@@ -342,7 +342,7 @@ static FALLIBLE check_removal(const struct roster *roster, member_id id, struct 
 enum status roster_judge_removal(struct server *server, struct server_request *request,
                                  member_id id)
 {
-    struct roster *roster = server->roster;
+    struct roster *roster = server->duties->roster;
     bool decides = server->is_leader || request->has_old_leader;
     mono_ns now = loop_now(server->loop);
     struct errbuf why;
@@ -382,8 +382,8 @@ enum status roster_judge_removal(struct server *server, struct server_request *r
 void roster_note_proposal(struct server *server, const struct server_request *request)
 {
     if (request->kind == REQUEST_MEMBER_REMOVE && request->is_automatic &&
-        request != &server->roster->request) {
-        metric_add(server->roster->actions[ROSTER_REPLACE], 1);
+        request != &server->duties->roster->request) {
+        metric_add(server->duties->roster->actions[ROSTER_REPLACE], 1);
         LOG_WARN(&server->log, "removing a member because a joining host has taken its peer URL",
                  log_hex("member-id", request->index));
     }
@@ -443,10 +443,10 @@ static FALLIBLE check_identity(const struct roster *roster, const struct member 
 bool roster_allows_promotion(struct server *server, const struct member *learner,
                              struct errbuf *why)
 {
-    bool is_allowed = check_identity(server->roster, learner, why) == ERR_OK &&
+    bool is_allowed = check_identity(server->duties->roster, learner, why) == ERR_OK &&
                       links_check_promotion(server, learner->id, why) == ERR_OK;
     if (!is_allowed) {
-        note_obstacle(server->roster, learner->id, why->text);
+        note_obstacle(server->duties->roster, learner->id, why->text);
     }
     return is_allowed;
 }
@@ -539,7 +539,7 @@ static void warn_if_alone(const struct server *server)
 
 static void tick(struct server *server)
 {
-    struct roster *roster = server->roster;
+    struct roster *roster = server->duties->roster;
     const struct member *self =
         member_set_find(server->machine->members, server->machine->member_id);
     note_absences(roster);
@@ -586,15 +586,15 @@ static void load(struct server *server)
     roster->server = server;
     roster->pause_ns = PAUSE_NS;
     arena_init(&roster->arena);
-    server->roster = roster;
+    server->duties->roster = roster;
 }
 
 static void free_roster(struct server *server)
 {
-    if (server->roster != NULL) {
-        arena_fini(&server->roster->arena);
-        mem_free(server->roster);
-        server->roster = NULL;
+    if (server->duties->roster != NULL) {
+        arena_fini(&server->duties->roster->arena);
+        mem_free(server->duties->roster);
+        server->duties->roster = NULL;
     }
 }
 

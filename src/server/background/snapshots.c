@@ -129,7 +129,7 @@ static raft_index forget_to(const struct server *server, raft_index to, raft_ind
 /* Drops the next slice of the entries up to `compact_to`, if there are any. */
 static void compact_step(struct server *server)
 {
-    struct snapshotter *s = server->snapshotter;
+    struct snapshotter *s = server->duties->snapshotter;
     if (s->compact_to == 0) {
         return;
     }
@@ -172,7 +172,7 @@ static void compact_log(struct snapshotter *s)
     to = forget_to(server, to, s->record.index, entry_bytes_max(server));
     /* Large entries are kept for catching up only while a member may lack them. */
     raft_index spare =
-        budget_least(forget_to(server, to, s->record.index, server->log_bytes_max / 2),
+        budget_least(forget_to(server, to, s->record.index, server->duties->log_bytes_max / 2),
                      held_by_all(server, true));
     to = spare > to ? spare : to;
     if (!machine_is_alone(server->machine)) {
@@ -269,14 +269,14 @@ static void recorded(void *ctx)
     compact_log(s);
     s->last_index = s->record.index > s->last_index ? s->record.index : s->last_index;
     s->is_busy = false;
-    versions_saved(server->versions, s->last_index);
-    if (server->space->wal != WAL_SPACE_OK) {
+    versions_saved(server->duties->versions, s->last_index);
+    if (server->duties->space->wal != WAL_SPACE_OK) {
         purge(s, 1);
     }
     if (s->is_forced ||
         server->machine->exempt_index >
             s->last_index) { /* since this one was begun; perhaps no further entry comes */
-        snapshotter_applied(s);
+        snapshotter_applied(s->server);
     }
 }
 
@@ -355,21 +355,22 @@ static void prepare(struct snapshotter *s, raft_index index, raft_term term, boo
 /* Whether entries behind the newest snapshot take more memory than they may. */
 static bool is_heavy(struct snapshotter *s)
 {
-    uint64_t max = budget_least(entry_bytes_max(s->server), s->server->log_bytes_max);
+    uint64_t max = budget_least(entry_bytes_max(s->server), s->server->duties->log_bytes_max);
     raft_index applied = s->server->machine->applied;
     s->fresh_bytes += bytes_of(node_raft(s->server->node), s->counted, applied);
     s->counted = applied;
     return s->fresh_bytes > max;
 }
 
-void snapshotter_applied(struct snapshotter *s)
+void snapshotter_applied(struct server *server)
 {
-    const struct machine *machine = s->server->machine;
+    struct snapshotter *s = server->duties->snapshotter;
+    const struct machine *machine = server->machine;
     ASSERT(machine->applied >= s->last_index);
     uint64_t count = machine->applied - s->last_index;
     bool is_forced = is_heavy(s) || s->is_forced || machine->exempt_index > s->last_index;
-    if (!s->is_busy && !s->is_short && !s->server->is_stopping &&
-        (count > s->server->config->snapshot_count || (is_forced && count > 0))) {
+    if (!s->is_busy && !s->is_short && !server->is_stopping &&
+        (count > server->config->snapshot_count || (is_forced && count > 0))) {
         prepare(s, machine->applied, machine->applied_term, is_forced);
         s->is_forced = false;
         s->fresh_bytes = 0;
@@ -413,7 +414,7 @@ void snapshotter_make_room(struct snapshotter *s)
         committed(s);
     } else if (!s->is_busy && s->is_short) {
         s->is_short = false;
-        snapshotter_applied(s);
+        snapshotter_applied(s->server);
     }
     purge(s, 1);
 }
@@ -437,24 +438,24 @@ void snapshotter_installed(struct snapshotter *s, raft_index index)
 
 static bool is_stopped(struct server *server)
 {
-    return !server->snapshotter->is_busy && !server->snapshotter->is_purging;
+    return !server->duties->snapshotter->is_busy && !server->duties->snapshotter->is_purging;
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-struct snapshotter *snapshotter_new(struct server *server, raft_index snapshot_index)
+void snapshotter_open(struct server *server, raft_index snapshot_index)
 {
     struct snapshotter *s = NEW(struct snapshotter);
     s->server = server;
     s->last_index = s->counted = snapshot_index;
     timer_init(&s->purge_timer, on_purge);
     timer_start(server->loop, &s->purge_timer, loop_now(server->loop) + SERVER_PURGE_NS);
-    return s;
+    server->duties->snapshotter = s;
 }
 
 static void free_snapshotter(struct server *server)
 {
-    struct snapshotter *s = server->snapshotter;
+    struct snapshotter *s = server->duties->snapshotter;
     if (s == NULL) {
         return;
     }
@@ -463,7 +464,7 @@ static void free_snapshotter(struct server *server)
     machine_document_free(&s->copy);
     raft_payload_unref(&s->document);
     mem_free(s);
-    server->snapshotter = NULL;
+    server->duties->snapshotter = NULL;
 }
 
 const struct duty snapshot_duty = {

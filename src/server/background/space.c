@@ -40,7 +40,7 @@
 static void warn_as_replica(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    mono_ns *warned_at = &server->space->replica_warned_at;
+    mono_ns *warned_at = &server->duties->space->replica_warned_at;
     if (*warned_at == 0 || now - *warned_at >= REPLICA_WARN_NS) {
         *warned_at = now;
         LOG_WARN(
@@ -58,12 +58,12 @@ void server__raise_nospace(struct server *server)
         warn_as_replica(server);
         return;
     }
-    if (server->space->is_alarm_proposed || server->is_stopping) {
+    if (server->duties->space->is_alarm_proposed || server->is_stopping) {
         return;
     }
     struct raft_payload *payload = server__encode_nospace(server);
-    server->space->is_alarm_proposed = true;
-    server->space->alarm_proposed_at = loop_now(server->loop);
+    server->duties->space->is_alarm_proposed = true;
+    server->duties->space->alarm_proposed_at = loop_now(server->loop);
     LOG_WARN(&server->log, "alarm raised", log_str("alarm", "NOSPACE"),
              log_hex("from", server->machine->member_id));
     node_propose(server->node, payload, false);
@@ -118,7 +118,7 @@ static void disarm(struct server *server, uint64_t in_use)
     alarm.memberid = server->machine->member_id;
     alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
     struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &alarm);
-    server->space->disarmed_at = loop_now(server->loop);
+    server->duties->space->disarmed_at = loop_now(server->loop);
     LOG_INFO(&server->log, "space is available again; disarming the NOSPACE alarm",
              log_str("alarm", "NOSPACE"), log_hex("from", server->machine->member_id),
              log_u64("db-size-in-use-bytes", in_use),
@@ -137,9 +137,9 @@ static void mind_mark(struct server *server)
     bool is_waiting = config->nospace_disarm_threshold_percent > 0 && is_raised(server);
     backend_set_shrink(server->machine->backend, (uint64_t)delay, is_waiting);
     mono_ns patience = (mono_ns)config_request_timeout_ns(config);
-    bool is_proposed = server->space->disarmed_at > 0 &&
-                       loop_now(server->loop) - server->space->disarmed_at < patience;
-    if (!is_waiting || is_proposed || is_low(server->space) || server->is_stopping ||
+    bool is_proposed = server->duties->space->disarmed_at > 0 &&
+                       loop_now(server->loop) - server->duties->space->disarmed_at < patience;
+    if (!is_waiting || is_proposed || is_low(server->duties->space) || server->is_stopping ||
         first_raised(server) != server->machine->member_id || !is_below_mark(server, &in_use)) {
         return;
     }
@@ -151,10 +151,10 @@ static void tick(struct server *server)
 {
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
     mind_mark(server);
-    if (server->space->is_alarm_proposed &&
-        loop_now(server->loop) - server->space->alarm_proposed_at >= patience &&
+    if (server->duties->space->is_alarm_proposed &&
+        loop_now(server->loop) - server->duties->space->alarm_proposed_at >= patience &&
         !is_raised(server)) {
-        server->space->is_alarm_proposed = false;
+        server->duties->space->is_alarm_proposed = false;
         server__raise_nospace(server);
     }
 }
@@ -162,10 +162,10 @@ static void tick(struct server *server)
 static bool is_out(const struct server *server)
 {
     struct backend_stats stats;
-    if (server->space->wal == WAL_SPACE_OUT) {
+    if (server->duties->space->wal == WAL_SPACE_OUT) {
         return true;
     }
-    if (server->space->backend != BACKEND_SPACE_OUT) {
+    if (server->duties->space->backend != BACKEND_SPACE_OUT) {
         return false;
     }
     backend_stats(server->machine->backend, &stats);
@@ -174,15 +174,15 @@ static bool is_out(const struct server *server)
 
 static void retry_soon(struct server *server)
 {
-    if (!timer_running(&server->space->retry) && !server->is_stopping) {
-        timer_start(server->loop, &server->space->retry, loop_now(server->loop) + RETRY_NS);
+    if (!timer_running(&server->duties->space->retry) && !server->is_stopping) {
+        timer_start(server->loop, &server->duties->space->retry, loop_now(server->loop) + RETRY_NS);
     }
 }
 
 /* Acts on the change that one of the reports below has told of. */
 static void changed(struct server *server, const char *what, const char *why)
 {
-    struct space *space = server->space;
+    struct space *space = server->duties->space;
     space->is_logged_full = is_low(space);
     if (!is_low(space)) {
         space->alarm_put_off = 0;
@@ -194,7 +194,7 @@ static void changed(struct server *server, const char *what, const char *why)
     LOG_WARN(&server->log, "the disk is full; free disk space", log_str("for", what),
              log_str("path", why));
     if (backend_is_defragmenting(server->machine->backend)) {
-        space->alarm_put_off = server->space->is_alarm_proposed ? 0 : PUT_OFF_RETRIES;
+        space->alarm_put_off = server->duties->space->is_alarm_proposed ? 0 : PUT_OFF_RETRIES;
         backend_defrag_cancel(
             server->machine->backend, ERR_NOSPACE,
             "the disk is full, and the remaining space is reserved for other writes");
@@ -207,13 +207,13 @@ static void changed(struct server *server, const char *what, const char *why)
 void server_space_wal(enum wal_space space, void *ctx)
 {
     struct server *server = ctx;
-    enum wal_space before = server->space->wal;
-    server->space->wal = space;
+    enum wal_space before = server->duties->space->wal;
+    server->duties->space->wal = space;
     if (before >= WAL_SPACE_LOW || space >= WAL_SPACE_LOW) {
         changed(server, "the log", config_wal_dir(server->config));
     }
     if (space == WAL_SPACE_TIGHT) {
-        snapshotter_make_room(server->snapshotter);
+        snapshotter_make_room(server->duties->snapshotter);
         retry_soon(server);
     }
 }
@@ -221,17 +221,17 @@ void server_space_wal(enum wal_space space, void *ctx)
 void server_space_backend(void *ctx, enum backend_space space, const char *why)
 {
     struct server *server = ctx;
-    server->space->backend = space;
+    server->duties->space->backend = space;
     changed(server, "the database", why);
 }
 
 void server_space_snapshot(struct server *server, bool is_short, const char *why)
 {
-    if (server->space->is_snapshot_short != is_short) {
-        bool was_low = is_low(server->space);
-        server->space->is_snapshot_short = is_short;
+    if (server->duties->space->is_snapshot_short != is_short) {
+        bool was_low = is_low(server->duties->space);
+        server->duties->space->is_snapshot_short = is_short;
         /* The shortage may have ended unlogged, when the WAL gave its reserve to the snapshot. */
-        if (was_low || is_low(server->space) || server->space->is_logged_full) {
+        if (was_low || is_low(server->duties->space) || server->duties->space->is_logged_full) {
             changed(server, "a snapshot", why);
         }
     }
@@ -241,9 +241,9 @@ void server_space_snapshot(struct server *server, bool is_short, const char *why
  * snapshot: without them the log cannot be made shorter. */
 void server_space_retry_wal(struct server *server)
 {
-    if (server->space->backend == BACKEND_SPACE_OUT) {
+    if (server->duties->space->backend == BACKEND_SPACE_OUT) {
         wal_give_back(node_wal(server->node), UINT64_MAX);
-    } else if (server->space->is_snapshot_short) {
+    } else if (server->duties->space->is_snapshot_short) {
         wal_give_back(node_wal(server->node), SNAPSHOT_BYTES);
     } else {
         wal_retry(node_wal(server->node));
@@ -253,22 +253,24 @@ void server_space_retry_wal(struct server *server)
 static void on_retry(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct space, retry)->server;
-    if (server->is_stopping || (!is_low(server->space) && server->space->wal == WAL_SPACE_OK)) {
+    if (server->is_stopping ||
+        (!is_low(server->duties->space) && server->duties->space->wal == WAL_SPACE_OK)) {
         return;
     }
     timer_start(server->loop, timer, loop_now(server->loop) + RETRY_NS);
-    if (server->space->alarm_put_off > 0 && !backend_is_defragmenting(server->machine->backend) &&
-        --server->space->alarm_put_off == 0) {
+    if (server->duties->space->alarm_put_off > 0 &&
+        !backend_is_defragmenting(server->machine->backend) &&
+        --server->duties->space->alarm_put_off == 0) {
         server__raise_nospace(server);
     }
     server_space_retry_wal(server);
     backend_retry(server->machine->backend);
-    snapshotter_make_room(server->snapshotter);
+    snapshotter_make_room(server->duties->snapshotter);
 }
 
 bool server_space_is_low(const struct server *server)
 {
-    return is_low(server->space);
+    return is_low(server->duties->space);
 }
 
 bool server_space_fits_quota(const struct server *server, uint64_t cost)
@@ -283,7 +285,8 @@ bool server_space_fits_quota(const struct server *server, uint64_t cost)
 
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost)
 {
-    if (!is_low(server->space) || (server->space->alarm_put_off > 0 && !is_out(server))) {
+    if (!is_low(server->duties->space) ||
+        (server->duties->space->alarm_put_off > 0 && !is_out(server))) {
         return true;
     }
     return cost == 0 && (kind == REQUEST_ALARM || !is_out(server));
@@ -291,24 +294,24 @@ bool server_space_allows(const struct server *server, enum request_kind kind, ui
 
 void server_space_alarm_applied(struct server *server, bool is_raised)
 {
-    server->space->is_alarm_proposed = is_raised;
+    server->duties->space->is_alarm_proposed = is_raised;
 }
 
 static void open(struct server *server)
 {
-    server->space = NEW(struct space);
-    server->space->server = server;
-    timer_init(&server->space->retry, on_retry);
+    server->duties->space = NEW(struct space);
+    server->duties->space->server = server;
+    timer_init(&server->duties->space->retry, on_retry);
 }
 
 /* What waits for the database to grow would hold up the stop for ever; the log has it. */
 static bool is_stopped(struct server *server)
 {
-    timer_stop(server->loop, &server->space->retry);
-    if (server->space->backend == BACKEND_SPACE_OUT) {
+    timer_stop(server->loop, &server->duties->space->retry);
+    if (server->duties->space->backend == BACKEND_SPACE_OUT) {
         backend_forget_waiters(server->machine->backend);
         server__compact_give_up(server);
-        snapshotter_give_up(server->snapshotter);
+        snapshotter_give_up(server->duties->snapshotter);
         server__give_up_pins(server);
     }
     return true;
@@ -316,10 +319,10 @@ static bool is_stopped(struct server *server)
 
 static void free_space(struct server *server)
 {
-    if (server->space != NULL) {
-        timer_stop(server->loop, &server->space->retry);
-        mem_free(server->space);
-        server->space = NULL;
+    if (server->duties->space != NULL) {
+        timer_stop(server->loop, &server->duties->space->retry);
+        mem_free(server->duties->space);
+        server->duties->space = NULL;
     }
 }
 

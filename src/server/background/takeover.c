@@ -149,14 +149,13 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
     uint64_t auth_revision = server_auth_revision(server);
     enum err err = machine_install(server->machine, &takeover->state, &takeover->why);
     if (err == ERR_OK) {
-        metric_add(server->installer->kept_total, takeover->kept_path != NULL);
+        metric_add(server->duties->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
         comparison_on_install(server);
         forks_on_install(server);
-        server->has_new_members = true;
-        server->has_new_urls = true;
-        compact_hashes_forget(server->compact_hashes);
-        checker_healed(server->checker);
+        server__members_changed(server, true);
+        compact_hashes_forget(server->duties->compact_hashes);
+        checker_healed(server->duties->checker);
         server__preload(server);
         server__auth_installed(server, auth_revision);
         server__compact_soon(server); /* one that was under way where the database came from */
@@ -210,7 +209,7 @@ static void save_done(struct job *job)
 void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
-    struct installer *installer = server->installer;
+    struct installer *installer = server->duties->installer;
     LOG_INFO(&server->log, "applying snapshot",
              log_u64("current-snapshot-index", server->machine->applied),
              log_u64("incoming-leader-snapshot-index", snapshot->index),
@@ -230,7 +229,7 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
-    struct installer *installer = server->installer;
+    struct installer *installer = server->duties->installer;
     FAILPOINT(raftAfterSaveSnap);
     ASSERT(installer->takeover.snapshot == snapshot);
     installer->is_recorded = true;
@@ -239,14 +238,14 @@ void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 
 static void installed(struct server *server, raft_index index)
 {
-    struct installer *installer = server->installer;
+    struct installer *installer = server->duties->installer;
     ASSERT(server->machine->applied == index);
     uint64_t took = env_now_mono(server->options.env) - installer->began;
     installer->is_recorded = false;
     FAILPOINT(raftBeforeApplySnap);
     node_snapshot_installed(server->node);
     FAILPOINT(raftAfterApplySnap);
-    snapshotter_installed(server->snapshotter, index);
+    snapshotter_installed(server->duties->snapshotter, index);
     FAILPOINT(raftAfterWALRelease);
     LOG_INFO(&server->log, "applied snapshot", log_u64("snapshot-index", index),
              log_duration("took", (int64_t)took));
@@ -254,7 +253,7 @@ static void installed(struct server *server, raft_index index)
 
 static void turn(struct server *server)
 {
-    struct installer *installer = server->installer;
+    struct installer *installer = server->duties->installer;
     (void)machine_tidy(server->machine);
     if (!installer->is_recorded || server__is_applying(server)) {
         return;
@@ -272,7 +271,7 @@ static void turn(struct server *server)
 
 bool server__is_installing(const struct server *server)
 {
-    return server->installer->takeover.snapshot != NULL;
+    return server->duties->installer->takeover.snapshot != NULL;
 }
 
 bool server__is_replacing(const struct server *server)
@@ -285,9 +284,9 @@ bool server__is_replacing(const struct server *server)
 
 static void open(struct server *server)
 {
-    server->installer = NEW(struct installer);
-    server->installer->server = server;
-    server->installer->kept_total = metrics_counter(
+    server->duties->installer = NEW(struct installer);
+    server->duties->installer->server = server;
+    server->duties->installer->kept_total = metrics_counter(
         server->options.metrics, "etcdc_server_replaced_databases_total",
         "Databases of this member that differed from the leader's, and were replaced and kept.",
         "");
@@ -300,9 +299,9 @@ static bool is_stopped(struct server *server)
 
 static void free_installer(struct server *server)
 {
-    ASSERT(server->installer == NULL || !server__is_installing(server));
-    mem_free(server->installer);
-    server->installer = NULL;
+    ASSERT(server->duties->installer == NULL || !server__is_installing(server));
+    mem_free(server->duties->installer);
+    server->duties->installer = NULL;
 }
 
 const struct duty takeover_duty = {

@@ -308,7 +308,7 @@ static void note_lost(struct timekeeper *keeper)
 
 static void turn(struct server *server)
 {
-    struct timekeeper *keeper = server->timekeeper;
+    struct timekeeper *keeper = server->duties->timekeeper;
     if (keeper == NULL || server->is_stopping) {
         return;
     }
@@ -353,7 +353,7 @@ static int64_t earliest(const struct timekeeper *keeper, int64_t compacted)
 void server__times(struct server *server, struct server_request *request)
 {
     const Etcdcpb__PointsRequest *message = request->message;
-    const struct timekeeper *keeper = server->timekeeper;
+    const struct timekeeper *keeper = server->duties->timekeeper;
     const struct timeline *timeline = &keeper->timeline;
     struct arena *arena = request->arena;
     struct reply_header header = apply_header(server->machine->apply);
@@ -407,12 +407,12 @@ static void start(struct server *server)
     arena_init(&keeper->arena);
     timer_init(&keeper->timer, on_second);
     read_file(keeper);
-    server->timekeeper = keeper;
+    server->duties->timekeeper = keeper;
 }
 
 static void stop(struct server *server)
 {
-    struct timekeeper *keeper = server->timekeeper;
+    struct timekeeper *keeper = server->duties->timekeeper;
     timer_stop(server->loop, &keeper->timer);
     if (keeper->is_current) {
         note(keeper, now_ms(keeper), keeper->seen);
@@ -422,7 +422,7 @@ static void stop(struct server *server)
 
 static void free_timekeeper(struct server *server)
 {
-    struct timekeeper *keeper = server->timekeeper;
+    struct timekeeper *keeper = server->duties->timekeeper;
     if (keeper == NULL) {
         return;
     }
@@ -435,7 +435,7 @@ static void free_timekeeper(struct server *server)
     mem_free(keeper->path);
     mem_free(keeper->temporary);
     mem_free(keeper);
-    server->timekeeper = NULL;
+    server->duties->timekeeper = NULL;
 }
 
 const struct duty timekeeper_duty = {

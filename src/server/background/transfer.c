@@ -46,7 +46,7 @@ static void log_finished(struct server *server, raft_id from, mono_ns began)
 /* Answers whoever has waited for the member that leads now. */
 static void answer_moved(struct server *server)
 {
-    LIST_FOR_EACH (&server->requests[REQUEST_MOVING], link) {
+    LIST_FOR_EACH (requests_in(server, REQUEST_MOVING), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         const Etcdserverpb__MoveLeaderRequest *message = request->message;
         if (message->targetid != server->leader) {
@@ -101,7 +101,7 @@ void server__yield(struct server *server)
  * in which its own has finished nothing. Otherwise another leader would be no better. */
 static bool track_outpaced(struct server *server)
 {
-    struct transfers *transfers = server->transfers;
+    struct transfers *transfers = server->duties->transfers;
     mono_ns now = loop_now(server->loop);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
@@ -121,8 +121,8 @@ static void tick(struct server *server)
 {
     bool is_outpaced = track_outpaced(server);
     uint64_t hangs_ns = server_log_hangs_ns(server);
-    if ((hangs_ns > 0) != server->transfers->was_hanging) {
-        server->transfers->was_hanging = hangs_ns > 0;
+    if ((hangs_ns > 0) != server->duties->transfers->was_hanging) {
+        server->duties->transfers->was_hanging = hangs_ns > 0;
         if (hangs_ns > 0) {
             LOG_WARN(&server->log,
                      "the disk is stalled: a WAL write has taken longer than the election timeout; "
@@ -147,7 +147,7 @@ static void tick(struct server *server)
 
 static bool has_handed_over(struct server *server)
 {
-    struct transfers *transfers = server->transfers;
+    struct transfers *transfers = server->duties->transfers;
     mono_ns now = loop_now(server->loop);
     if (server->is_leader || server->leader == RAFT_NONE) {
         return false;
@@ -193,12 +193,12 @@ static void on_hand_over(struct timer *timer)
 
 bool server__is_handing_over(const struct server *server)
 {
-    return server->transfers->done != NULL;
+    return server->duties->transfers->done != NULL;
 }
 
 void server_hand_over(struct server *server, void (*done)(void *ctx), void *ctx)
 {
-    struct transfers *transfers = server->transfers;
+    struct transfers *transfers = server->duties->transfers;
     ASSERT(transfers->done == NULL);
     ASSERT(!server->is_stopping);
     transfers->has_led = server->is_leader && !machine_is_alone(server->machine);
@@ -212,15 +212,15 @@ void server_hand_over(struct server *server, void (*done)(void *ctx), void *ctx)
 
 static void load(struct server *server)
 {
-    server->transfers = NEW(struct transfers);
-    server->transfers->server = server;
-    timer_init(&server->transfers->timer, on_hand_over);
+    server->duties->transfers = NEW(struct transfers);
+    server->duties->transfers->server = server;
+    timer_init(&server->duties->transfers->timer, on_hand_over);
 }
 
 static void free_transfers(struct server *server)
 {
-    mem_free(server->transfers);
-    server->transfers = NULL;
+    mem_free(server->duties->transfers);
+    server->duties->transfers = NULL;
 }
 
 const struct duty transfer_duty = {

@@ -40,11 +40,12 @@ static void tick(struct server *server)
     mono_ns now = loop_now(server->loop);
     wall_ns cutoff = env_now_wall(server->options.env);
     if (!server->is_leader || v2store_next_expiry(server->machine->v2) > cutoff ||
-        (server->v2_expiry->proposed_at != 0 && now - server->v2_expiry->proposed_at < EXPIRE_NS) ||
+        (server->duties->v2_expiry->proposed_at != 0 &&
+         now - server->duties->v2_expiry->proposed_at < EXPIRE_NS) ||
         !server__may_propose_v2(server)) {
         return;
     }
-    server->v2_expiry->proposed_at = now;
+    server->duties->v2_expiry->proposed_at = now;
     struct raft_payload *payload =
         server__encode_v2(server, sync, SLICE_EMPTY, SLICE_EMPTY, cutoff);
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
@@ -89,7 +90,7 @@ struct v2store *server_v2store(struct server *server)
 
 static void load(struct server *server)
 {
-    server->v2_expiry = NEW(struct v2_expiry);
+    server->duties->v2_expiry = NEW(struct v2_expiry);
 }
 
 static bool is_stopped(struct server *server)
@@ -99,8 +100,8 @@ static bool is_stopped(struct server *server)
 
 static void free_expiry(struct server *server)
 {
-    mem_free(server->v2_expiry);
-    server->v2_expiry = NULL;
+    mem_free(server->duties->v2_expiry);
+    server->duties->v2_expiry = NULL;
 }
 
 const struct duty v2_duty = {

@@ -88,7 +88,7 @@ static struct follower *follower_of(struct server_stats *stats, raft_id id)
 
 void server_stats_sent(struct server *server, const struct raft_message *messages, size_t count)
 {
-    struct server_stats *stats = server->stats;
+    struct server_stats *stats = server->duties->stats;
     mono_ns now = loop_now(server->loop);
     for (size_t i = 0; stats != NULL && i < count; i++) {
         struct follower *follower =
@@ -115,7 +115,7 @@ static void acknowledged(struct follower *follower, mono_ns now)
 
 void server_stats_received(struct server *server, const struct raft_message *message)
 {
-    struct server_stats *stats = server->stats;
+    struct server_stats *stats = server->duties->stats;
     mono_ns now = loop_now(server->loop);
     if (stats == NULL) {
         return;
@@ -132,7 +132,8 @@ void server_stats_received(struct server *server, const struct raft_message *mes
 
 void server_stats_unreachable(struct server *server, raft_id id)
 {
-    struct follower *follower = server->stats == NULL ? NULL : follower_of(server->stats, id);
+    struct follower *follower =
+        server->duties->stats == NULL ? NULL : follower_of(server->duties->stats, id);
     if (follower != NULL) {
         follower->failures++;
         follower->sent_at = 0;
@@ -172,7 +173,7 @@ static void write_rates(struct buf *out, const struct traffic *traffic, mono_ns 
 
 void server_write_self_stats(const struct server *server, struct buf *out)
 {
-    const struct server_stats *stats = server->stats;
+    const struct server_stats *stats = server->duties->stats;
     wall_ns now = env_now_wall(server->options.env);
     buf_append_str(out, "{\"name\":");
     json_append_string(out, slice_str(server->config->name));
@@ -222,7 +223,7 @@ bool server_write_leader_stats(const struct server *server, struct buf *out)
     for (size_t i = 0; i < member_set_count(members); i++) {
         member_id id = member_set_at(members, i)->id;
         const struct follower *follower =
-            id == server->machine->member_id ? NULL : follower_of(server->stats, id);
+            id == server->machine->member_id ? NULL : follower_of(server->duties->stats, id);
         if (follower != NULL) {
             buf_append_str(out, is_first ? "" : ",");
             write_follower(out, follower);
@@ -238,15 +239,15 @@ bool server_write_leader_stats(const struct server *server, struct buf *out)
 static void open(struct server *server)
 {
     if (server->config->enable_v2) {
-        server->stats = NEW(struct server_stats);
-        server->stats->started_at = env_now_wall(server->options.env);
-        server->stats->leader_since = server->stats->started_at;
+        server->duties->stats = NEW(struct server_stats);
+        server->duties->stats->started_at = env_now_wall(server->options.env);
+        server->duties->stats->leader_since = server->duties->stats->started_at;
     }
 }
 
 static void leader_changed(struct server *server)
 {
-    struct server_stats *stats = server->stats;
+    struct server_stats *stats = server->duties->stats;
     if (stats != NULL && server->leader != RAFT_NONE && server->leader != stats->leader) {
         stats->leader = server->leader;
         stats->leader_since = env_now_wall(server->options.env);
@@ -255,8 +256,8 @@ static void leader_changed(struct server *server)
 
 static void free_stats(struct server *server)
 {
-    mem_free(server->stats);
-    server->stats = NULL;
+    mem_free(server->duties->stats);
+    server->duties->stats = NULL;
 }
 
 const struct duty v2_stats_duty = {

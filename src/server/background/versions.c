@@ -178,12 +178,13 @@ static void tell(struct versions *versions)
 
 const char *server_cluster_version(const struct server *server)
 {
-    return server->versions->told;
+    return server->duties->versions->told;
 }
 
 const char *server_storage_version(const struct server *server)
 {
-    return server->versions->is_ready ? server->versions->told : CONFIG_ETCD_VERSION;
+    return server->duties->versions->is_ready ? server->duties->versions->told
+                                              : CONFIG_ETCD_VERSION;
 }
 
 struct version server_downgrade(const struct server *server)
@@ -212,7 +213,7 @@ static void propose(struct server *server, struct version version)
         server__encode_version(server, to, version_cmp(version, VERSION_V3) >= 0);
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
     raft_payload_unref(&payload);
-    server->versions->proposed_at = loop_now(server->loop);
+    server->duties->versions->proposed_at = loop_now(server->loop);
 }
 
 void versions_found(struct versions *versions)
@@ -244,7 +245,7 @@ static struct version decide(const struct versions *versions, struct version rec
 
 static void tick(struct server *server)
 {
-    struct versions *versions = server->versions;
+    struct versions *versions = server->duties->versions;
     raft_term term = raft_current_term(node_raft(server->node));
     mono_ns now = loop_now(server->loop);
     tell(versions);
@@ -267,7 +268,7 @@ static void tick(struct server *server)
 void server__versions_applied(void *ctx, bool is_new)
 {
     struct server *server = ctx;
-    struct versions *versions = server->versions;
+    struct versions *versions = server->duties->versions;
     struct version target = server->machine->downgrade;
     struct version recorded = recorded_of(server);
     /* Also when the log repeats it: then no snapshot is behind it yet. */
@@ -276,7 +277,7 @@ void server__versions_applied(void *ctx, bool is_new)
     if (is_lowered || (is_new && (is_set(target) || is_set(versions->downgrade)))) {
         versions->is_ready = false;
         versions->since = server->machine->applied + 1; /* the entry under way */
-        snapshotter_force(server->snapshotter);
+        snapshotter_force(server->duties->snapshotter);
     }
     versions->downgrade = target;
     versions->recorded = recorded;
@@ -311,7 +312,7 @@ static bool is_target(const struct server *server, struct version current, struc
 /* Not while another is under way. */
 static enum status judge(const struct server *server, struct version target)
 {
-    struct version current = version_of(server->versions->told);
+    struct version current = version_of(server->duties->versions->told);
     struct version files = version_of(SERVER_FILES_VERSION);
     if (member_set_replica_count(server->machine->members) > 0) {
         return STATUS_DOWNGRADE_WITH_REPLICAS;
@@ -340,7 +341,7 @@ static struct slice downgrade_reply(struct server *server, struct arena *arena)
     out->header->member_id = header.member_id;
     out->header->revision = header.revision;
     out->header->raft_term = header.raft_term;
-    minor_text(version_of(server->versions->told), version);
+    minor_text(version_of(server->duties->versions->told), version);
     out->version = version;
     return pb_encode_arena(out, arena);
 }
@@ -408,15 +409,16 @@ static void load(struct server *server)
     versions->recorded = recorded_of(server);
     set_told(versions, told);
     if (is_set(versions->downgrade)) {
-        snapshotter_force(server->snapshotter); /* the last one may be older than the downgrade */
+        snapshotter_force(
+            server->duties->snapshotter); /* the last one may be older than the downgrade */
     }
-    server->versions = versions;
+    server->duties->versions = versions;
 }
 
 static void free_versions(struct server *server)
 {
-    mem_free(server->versions);
-    server->versions = NULL;
+    mem_free(server->duties->versions);
+    server->duties->versions = NULL;
 }
 
 const struct duty versions_duty = {.load = load, .tick = tick, .free = free_versions};

@@ -1,6 +1,6 @@
 /* Users as the server meets them: whose token a request shows, what becomes of tokens when users
  * change, and what can be asked about users and roles. The rights are machine/permit.c's. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "codec/proto/pb.h"
 #include "machine/reply.h"
@@ -10,11 +10,6 @@
 #include "raft_internal.pb-c.h"
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
-
-uint64_t server_auth_revision(const struct server *server)
-{
-    return auth_revision(server->machine->auth);
-}
 
 bool server_auth_is_enabled(const struct server *server)
 {
@@ -28,17 +23,17 @@ enum status server_identify(struct server *server, struct slice token, struct ar
     if (!server_auth_is_enabled(server) || token.len == 0) {
         return STATUS_OK;
     }
-    if (server->signed_tokens != NULL) {
+    if (server->requests->signed_tokens != NULL) {
         struct errbuf why;
         int64_t now = (int64_t)env_now_wall(server->options.env);
-        if (signed_tokens_check(server->signed_tokens, token, now, arena, &out->user,
+        if (signed_tokens_check(server->requests->signed_tokens, token, now, arena, &out->user,
                                 &out->auth_revision, &why) != ERR_OK) {
             LOG_WARN(&server->log, "failed to parse a JWT token", log_error(why.text));
             return STATUS_INVALID_AUTH_TOKEN;
         }
         return STATUS_OK;
     }
-    struct slice user = tokens_user(server->tokens, token, loop_now(server->loop));
+    struct slice user = tokens_user(server->requests->tokens, token, loop_now(server->loop));
     if (user.len == 0) {
         return STATUS_INVALID_AUTH_TOKEN;
     }
@@ -56,7 +51,7 @@ bool server_token_is_early(const struct server *server, struct slice token)
     while (at > 0 && token.data[at - 1] != '.') {
         at--;
     }
-    return server->signed_tokens == NULL && at > 0 &&
+    return server->requests->signed_tokens == NULL && at > 0 &&
            slice_to_u64(slice_skip(token, at), &index) == ERR_OK &&
            index >= server->machine->entry.index;
 }
@@ -85,6 +80,11 @@ bool server_hides_tokens(const struct server *server)
 }
 
 /* The reply of the machine has no token that can be shown. */
+bool server__login_has_token(const struct server *server, const struct server_request *request)
+{
+    return server->requests->signed_tokens != NULL || request->letters != NULL;
+}
+
 enum status server__answer_login(struct server *server, struct server_request *request)
 {
     const Etcdserverpb__InternalAuthenticateRequest *login = request->message;
@@ -92,10 +92,10 @@ enum status server__answer_login(struct server *server, struct server_request *r
     struct buf token = {0};
     struct buf reply = {0};
     enum status status = STATUS_OK;
-    if (server->signed_tokens == NULL) {
+    if (server->requests->signed_tokens == NULL) {
         buf_append_str(
             &token, machine_token(request->arena, request->letters, server->machine->entry.index));
-    } else if (signed_tokens_give(server->signed_tokens, slice_str(login->name),
+    } else if (signed_tokens_give(server->requests->signed_tokens, slice_str(login->name),
                                   server_auth_revision(server),
                                   (int64_t)env_now_wall(server->options.env), &token) != ERR_OK) {
         status = STATUS_TOKEN_NOT_SIGNED;
@@ -112,14 +112,14 @@ enum status server__answer_login(struct server *server, struct server_request *r
 
 void server_on_auth_change(struct server *server, server_auth_change_fn *changed, void *ctx)
 {
-    server->auth_changed = changed;
-    server->auth_changed_ctx = ctx;
+    server->requests->auth_changed = changed;
+    server->requests->auth_changed_ctx = ctx;
 }
 
 static void report_auth_change(const struct server *server, bool has_gap)
 {
-    if (server->auth_changed != NULL) {
-        server->auth_changed(server->auth_changed_ctx, has_gap);
+    if (server->requests->auth_changed != NULL) {
+        server->requests->auth_changed(server->requests->auth_changed_ctx, has_gap);
     }
 }
 
@@ -128,30 +128,30 @@ void server__auth_installed(struct server *server, uint64_t old_revision)
 {
     bool has_gap = server_auth_revision(server) != old_revision;
     if (has_gap) {
-        tokens_drop_all(server->tokens);
+        tokens_drop_all(server->requests->tokens);
     }
     report_auth_change(server, has_gap);
 }
 
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message)
 {
-    if (kind == REQUEST_AUTHENTICATE && server->signed_tokens == NULL) {
+    if (kind == REQUEST_AUTHENTICATE && server->requests->signed_tokens == NULL) {
         const Etcdserverpb__InternalAuthenticateRequest *login = message;
         struct arena arena;
         arena_init(&arena);
         const char *token =
             machine_token(&arena, login->simple_token, server->machine->entry.index);
-        tokens_add(server->tokens, slice_str(token), slice_str(login->name),
+        tokens_add(server->requests->tokens, slice_str(token), slice_str(login->name),
                    loop_now(server->loop));
         arena_fini(&arena);
     } else if (kind == REQUEST_AUTH_DISABLE) {
-        tokens_drop_all(server->tokens);
+        tokens_drop_all(server->requests->tokens);
     } else if (kind == REQUEST_USER_DELETE) {
         const Etcdserverpb__AuthUserDeleteRequest *deletion = message;
-        tokens_drop_user(server->tokens, slice_str(deletion->name));
+        tokens_drop_user(server->requests->tokens, slice_str(deletion->name));
     } else if (kind == REQUEST_USER_PASSWORD) {
         const Etcdserverpb__AuthUserChangePasswordRequest *change = message;
-        tokens_drop_user(server->tokens, slice_str(change->name));
+        tokens_drop_user(server->requests->tokens, slice_str(change->name));
     }
     if (request_type(kind)->right == RIGHT_ADMIN_TWICE) { /* the changes of users and roles */
         report_auth_change(server, false);

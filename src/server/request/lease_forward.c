@@ -8,7 +8,7 @@
  *
  * Meanwhile the request stays WAITING. What fails, or was sent to a member that leads no more, is
  * asked again at a later tick, until the request times out. A renewal done twice is done once. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "base/budget.h"
 #include "base/knob.h"
@@ -29,7 +29,7 @@
 #define SHRINK_NS (30 * NS_PER_SEC)
 
 struct lease_question {
-    struct list link; /* server->lease_questions, until it is asked */
+    struct list link; /* server->requests->lease_questions, until it is asked */
     struct server *server;
     struct server_request *request;
     struct peer_call *call; /* NULL: failed, to be asked again */
@@ -41,7 +41,7 @@ static void ask(struct lease_question *question);
 /* Call it while requests are queued. */
 static void resize_window(struct server *server)
 {
-    struct lease_window *window = &server->lease_window;
+    struct lease_window *window = &server->requests->lease_window;
     mono_ns now = loop_now(server->loop);
     if (window->leader != server->leader || now - window->needed_at >= SHRINK_NS) {
         window->leader = server->leader;
@@ -60,8 +60,8 @@ static void resize_window(struct server *server)
 
 static void ask_next(struct server *server)
 {
-    const struct lease_window *window = &server->lease_window;
-    struct list *queue = &server->lease_questions;
+    const struct lease_window *window = &server->requests->lease_window;
+    struct list *queue = &server->requests->lease_questions;
     if (!list_empty(queue)) {
         resize_window(server);
     }
@@ -115,9 +115,9 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     struct server *server = question->server;
     struct server_request *request = question->request;
     ASSERT(request->state == REQUEST_WAITING);
-    ASSERT(server->lease_window.in_flight > 0);
+    ASSERT(server->requests->lease_window.in_flight > 0);
     question->call = NULL;
-    server->lease_window.in_flight--;
+    server->requests->lease_window.in_flight--;
     if (answer->status == 404) {
         server__reply_no_lease(server, request);
     } else if (answer->status != 200) {
@@ -163,7 +163,7 @@ static void ask(struct lease_question *question)
         .is_frequent = true,
     };
     list_del(&question->link);
-    server->lease_window.in_flight++;
+    server->requests->lease_window.in_flight++;
     question->call = peers_ask(server->peers, question->leader, &what, on_answer, question);
 }
 
@@ -187,10 +187,10 @@ void server__ask_leader(struct server *server, struct server_request *request)
     }
     *question =
         (struct lease_question){.server = server, .request = request, .leader = server->leader};
-    if (list_empty(&server->lease_questions)) {
-        server->lease_window.grown_at = loop_now(server->loop);
+    if (list_empty(&server->requests->lease_questions)) {
+        server->requests->lease_window.grown_at = loop_now(server->loop);
     }
-    list_add_tail(&server->lease_questions, &question->link);
+    list_add_tail(&server->requests->lease_questions, &question->link);
     ask_next(server);
 }
 
@@ -202,8 +202,8 @@ void server__drop_question(struct server_request *request)
     }
     list_del(&question->link);
     if (question->call != NULL) {
-        ASSERT(question->server->lease_window.in_flight > 0);
+        ASSERT(question->server->requests->lease_window.in_flight > 0);
         peer_call_cancel(&question->call);
-        question->server->lease_window.in_flight--;
+        question->server->requests->lease_window.in_flight--;
     }
 }

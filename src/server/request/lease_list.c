@@ -3,7 +3,7 @@
  *
  * A lease that is there all the while is listed once; one that comes or goes meanwhile may be. So
  * with keys. Until it is answered the request counts as worked on and cannot be given up. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 /* Work on the database as a file: defragmenting it, and pinning it while a client reads it all. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "storage/bolt/bolt.h"
 
@@ -62,9 +62,6 @@ static void defragmented(void *ctx, enum err err, const char *why)
 /* Compatibility: the reply has no header. */
 void server__defragment(struct server *server, struct server_request *request)
 {
-    if (server__is_installing(server) || resync_is_placing(server)) {
-        return; /* it stays in its list: the new file of the old state would replace the new one's */
-    }
     struct defragment *defragment = NEW(struct defragment);
     defragment->server = server;
     defragment->request = request;
@@ -81,7 +78,8 @@ void server__defragment(struct server *server, struct server_request *request)
 /* ---- pinning -------------------------------------------------------------------------------- */
 
 struct server_pin {
-    struct list link; /* server->pins, as long as it waits for the database to be committed */
+    struct list
+        link; /* server->requests->pins, as long as it waits for the database to be committed */
     struct server *server;
     struct backend *backend; /* which another member's state may have replaced since */
     struct bolt_tx *tx;
@@ -124,7 +122,7 @@ struct server_pin *server_pin_begin(struct server *server, server_pinned_fn *pin
     pin->ctx = ctx;
     pin->began = env_now_mono(server->options.env);
     server->working++;
-    list_add_tail(&server->pins, &pin->link);
+    list_add_tail(&server->requests->pins, &pin->link);
     backend_force_commit(pin->backend, pin_committed, pin);
     return pin;
 }
@@ -151,7 +149,7 @@ void server_pin_end(struct server_pin **out)
 
 void server__give_up_pins(struct server *server)
 {
-    LIST_FOR_EACH (&server->pins, link) {
+    LIST_FOR_EACH (&server->requests->pins, link) {
         struct server_pin *pin = CONTAINER_OF(link, struct server_pin, link);
         ASSERT(server->working > 0);
         list_del(link);

@@ -4,7 +4,7 @@
  *
  * The removal of a member that a joining host replaces takes the same way (POST /members/replace/<id>), because
  * only the leader knows whether that member still responds. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -34,7 +34,7 @@ static void on_removal_answer(struct server *server, struct server_request *requ
     struct slice reason;
     if (answer->status == 404) { /* Upstream and older releases lack the route. */
         request->has_old_leader = true;
-        server__change_members(server, request);
+        server->requests->hooks.change_members(server, request);
     } else if (answer->status == 410) {
         server__finish(server, request, STATUS_MEMBER_NOT_FOUND);
     } else if (answer->status == 200) {
@@ -111,14 +111,14 @@ static void ask(struct server *server, struct server_request *request)
 
 void server__promote_tick(struct server *server)
 {
-    LIST_FOR_EACH (&server->requests[REQUEST_PROMOTING], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_PROMOTING], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (request->call != NULL) {
             continue;
         }
         if (server->is_leader ||
             (request->kind == REQUEST_MEMBER_REMOVE && !request->is_automatic)) {
-            server__change_members(server, request);
+            server->requests->hooks.change_members(server, request);
         } else if (server->leader != RAFT_NONE) {
             ask(server, request);
         }

@@ -3,10 +3,11 @@
  * Members publish their names and URLs, and the cluster its version, in one of two forms. etcd 3.4 knows the
  * v2 form alone, 3.7 drops it. So the v3 form is for clusters whose recorded version says that all members
  * read it, which all do since 3.5. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
+#include "codec/proto/raftpb.h"
 
 #include "etcdserver.pb-c.h"
 #include "membership.pb-c.h"
@@ -193,4 +194,10 @@ struct raft_payload *server__encode_version(struct server *server, char *version
     struct raft_payload *payload = server__encode_own(server, REQUEST_VERSION_SET, set);
     arena_fini(&arena);
     return payload;
+}
+
+uint64_t server__change_id(struct slice entry)
+{
+    struct raftpb_conf_change change;
+    return raftpb_conf_change_decode(entry, &change) == ERR_OK ? change.id : 0;
 }

@@ -9,7 +9,7 @@
  *
  * done() of what is DONE is called at the end of the persist phase, before the output of this turn
  * leaves, and never from inside another function. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "server/proposal_queue.h"
 
@@ -40,7 +40,7 @@ void server__move(struct server *server, struct server_request *request, enum re
     ASSERT((next[request->state] & BIT(state)) != 0);
     list_del(&request->link);
     request->state = state;
-    list_add_tail(&server->requests[state], &request->link);
+    list_add_tail(&server->requests->in_state[state], &request->link);
 }
 
 /* ---- requests and their entries --------------------------------------------------------------- */
@@ -63,7 +63,7 @@ void server__attach(struct server *server, struct server_request *request,
     payload->attached = request;
     request->attachment = payload;
     if (!machine_is_alone(server->machine)) {
-        map_insert(&server->proposed, &request->by_id, request->id);
+        map_insert(&server->requests->proposed, &request->by_id, request->id);
     }
 }
 
@@ -76,7 +76,7 @@ void server__detach(struct server *server, struct server_request *request)
         request->attachment = NULL;
     }
     if (request->by_id.hash != 0) {
-        map_remove(&server->proposed, &request->by_id);
+        map_remove(&server->requests->proposed, &request->by_id);
         request->by_id.hash = 0;
     }
 }
@@ -86,13 +86,13 @@ struct server_request *server__proposer(struct server *server, const struct raft
     if (entry->payload == NULL) {
         return NULL;
     }
-    if (entry->payload->attached != NULL || server->proposed.count == 0) {
+    if (entry->payload->attached != NULL || server->requests->proposed.count == 0) {
         return entry->payload->attached;
     }
     struct slice bytes = raft_payload_slice(entry->payload);
     uint64_t id =
         entry->type == RAFT_ENTRY_NORMAL ? server__request_id(bytes) : server__change_id(bytes);
-    struct map_node *node = id == 0 ? NULL : map_find(&server->proposed, id, has_id, &id);
+    struct map_node *node = id == 0 ? NULL : map_find(&server->requests->proposed, id, has_id, &id);
     if (node == NULL) {
         return NULL;
     }
@@ -143,7 +143,7 @@ void server__finish(struct server *server, struct server_request *request, enum 
 
 void server__finish_all(struct server *server, enum request_state state, enum status status)
 {
-    LIST_FOR_EACH (&server->requests[state], link) {
+    LIST_FOR_EACH (&server->requests->in_state[state], link) {
         server__finish(server, CONTAINER_OF(link, struct server_request, link), status);
     }
 }
@@ -157,7 +157,7 @@ void server__refuse_waiting(struct server *server, enum status status)
     for (size_t i = 0; i < ARRAY_LEN(states); i++) {
         server__finish_all(server, states[i], status);
     }
-    LIST_FOR_EACH (&server->requests[REQUEST_WORKING], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_WORKING], link) {
         server__abandon_rows(CONTAINER_OF(link, struct server_request, link), status);
     }
     server__stop_sources(server);
@@ -166,7 +166,7 @@ void server__refuse_waiting(struct server *server, enum status status)
 
 void server__call_done(struct server *server)
 {
-    struct list *done = &server->requests[REQUEST_DONE];
+    struct list *done = &server->requests->in_state[REQUEST_DONE];
     for (struct list *link = list_pop(done); link != NULL; link = list_pop(done)) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         ASSERT(request->attachment == NULL);

@@ -3,9 +3,10 @@
  *   run -> small: whole reply, DONE in the same turn
  *     \--> RANGING: a slice a turn until the length is known --> DONE, whole or as a source
  *          (server/request/source.c) */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "base/budget.h"
+#include "machine/prefetch.h"
 #include "net/server/admission.h"
 
 /* One that is not answered yet: a Range that is being measured, or a Txn. */
@@ -16,6 +17,24 @@ struct server_read {
 
 /* Between two looks at the clock. */
 #define READ_STEP_UNITS ((uint64_t)1000)
+
+/* Returns true if the read has to wait for its rows (machine/prefetch.h). */
+static bool prefetch_read(struct server *server, struct server_request *request)
+{
+    struct prefetch prefetch = {.keys_left = SERVER_PREFETCH_KEYS_MAX};
+    if (request->is_prefetched || !mvcc_is_cold(server->machine->mvcc)) {
+        return false;
+    }
+    request->is_prefetched = true;
+    prefetch_request(server->machine, request->kind, request->message, &prefetch);
+    budget_spend(&server->left.reads,
+                 (SERVER_PREFETCH_KEYS_MAX - prefetch.keys_left) * RANGE_DEFER_UNITS);
+    if (read_list_is_empty(&prefetch.cold)) {
+        return false;
+    }
+    server__await_rows(server, request, &prefetch.cold, false);
+    return true;
+}
 
 static bool read_step(struct server_read *read, uint64_t *budget)
 {
@@ -114,7 +133,7 @@ void server__run_range(struct server *server, struct server_request *request)
         server__finish(server, request, STATUS_OK);
         return;
     }
-    if (server__prefetch_read(server, request)) {
+    if (prefetch_read(server, request)) {
         return;
     }
     struct server_read *read = ARENA_NEW(request->arena, struct server_read);
@@ -129,7 +148,7 @@ void server__run_range(struct server *server, struct server_request *request)
 
 void server__run_txn(struct server *server, struct server_request *request)
 {
-    if (server__prefetch_read(server, request)) {
+    if (prefetch_read(server, request)) {
         return;
     }
     struct server_read *read = ARENA_NEW(request->arena, struct server_read);
@@ -147,9 +166,10 @@ void server__run_txn(struct server *server, struct server_request *request)
 void server__continue_ranges(struct server *server)
 {
     bool has_time = true;
-    while (has_time && !list_empty(&server->requests[REQUEST_RANGING]) && server->left.reads > 0) {
-        struct server_request *request =
-            CONTAINER_OF(server->requests[REQUEST_RANGING].next, struct server_request, link);
+    while (has_time && !list_empty(&server->requests->in_state[REQUEST_RANGING]) &&
+           server->left.reads > 0) {
+        struct server_request *request = CONTAINER_OF(
+            server->requests->in_state[REQUEST_RANGING].next, struct server_request, link);
         if (read_steps(server, request->read)) {
             read_answer(server, request);
         } else {
@@ -157,7 +177,7 @@ void server__continue_ranges(struct server *server)
             has_time = server__has_time(server);
         }
     }
-    if (!list_empty(&server->requests[REQUEST_RANGING])) {
+    if (!list_empty(&server->requests->in_state[REQUEST_RANGING])) {
         server__kick(server);
     }
 }

@@ -1,9 +1,8 @@
 /* Reads, from their coming to their turn: linearizable ones share a read index, which raft's leader
  * confirms (server/request/queue.c has the states); what they read is in server/runtime/local.c. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "base/planted.h"
-#include "server/background/divergence.h"
 
 /* 0 if there is none. */
 static uint64_t newest_context(const struct read_attempts *attempts)
@@ -40,8 +39,8 @@ bool read_attempts_match(const struct read_attempts *attempts, struct slice cont
 
 void server__retry_read_index(struct server *server)
 {
-    struct read_attempts *attempts = &server->read_attempts;
-    if (!list_empty(&server->requests[REQUEST_READING]) &&
+    struct read_attempts *attempts = &server->requests->read_attempts;
+    if (!list_empty(&server->requests->in_state[REQUEST_READING]) &&
         loop_now(server->loop) - attempts->sent_at >= SERVER_READ_RETRY_NS) {
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log, "waiting for ReadIndex response took too long, retrying",
@@ -51,41 +50,51 @@ void server__retry_read_index(struct server *server)
     }
 }
 
+/* The former leader does not answer any more. Compatibility: etcd fails these reads with
+ * "leader changed"; any leader's read index is as good. */
+void server__ask_new_leader(struct server *server)
+{
+    if (!list_empty(&server->requests->in_state[REQUEST_READING])) {
+        server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
+        server__ask_read_index(server, &server->requests->read_attempts);
+    }
+}
+
 /* One read index is under way at a time; reads that come meanwhile share the next. */
 void server__begin_reads(struct server *server)
 {
-    if (!list_empty(&server->requests[REQUEST_ASKING]) &&
-        list_empty(&server->requests[REQUEST_READING])) {
-        LIST_FOR_EACH (&server->requests[REQUEST_ASKING], link) {
+    if (!list_empty(&server->requests->in_state[REQUEST_ASKING]) &&
+        list_empty(&server->requests->in_state[REQUEST_READING])) {
+        LIST_FOR_EACH (&server->requests->in_state[REQUEST_ASKING], link) {
             struct server_request *request = CONTAINER_OF(link, struct server_request, link);
             request->handed_at = loop_now(server->loop);
             server__move(server, request, REQUEST_READING);
         }
-        server->read_attempts.count = 0; /* earlier attempts precede these reads */
-        server__ask_read_index(server, &server->read_attempts);
+        server->requests->read_attempts.count = 0; /* earlier attempts precede these reads */
+        server__ask_read_index(server, &server->requests->read_attempts);
     }
 }
 
 void server__on_read_index(void *ctx, raft_index index, struct slice context)
 {
     struct server *server = ctx;
-    if (lease_desk_read_index(server->leases, context)) {
+    if (server->requests->hooks.takes_read_index(server, context)) {
         return;
     }
-    if (!read_attempts_match(&server->read_attempts, context)) {
+    if (!read_attempts_match(&server->requests->read_attempts, context)) {
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log,
                  "ignored out-of-date read index response; local node read indexes queueing up and "
                  "waiting to be in sync with leader",
-                 log_u64("sent-request-id", newest_context(&server->read_attempts)),
+                 log_u64("sent-request-id", newest_context(&server->requests->read_attempts)),
                  log_u64("received-request-id", context.len == 8 ? get_be64(context.data) : 0));
         return;
     }
-    if (divergence_rejects_read_index(server, raft_leader(node_raft(server->node)), index,
-                                      server->read_attempts.commit)) {
+    if (server->requests->hooks.rejects_read_index(server, raft_leader(node_raft(server->node)),
+                                                   index, server->requests->read_attempts.commit)) {
         return;
     }
-    LIST_FOR_EACH (&server->requests[REQUEST_READING], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_READING], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         request->index = index;
         server__move(server, request, REQUEST_CONFIRMED);
@@ -95,9 +104,9 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
 /* What this turn has no work left for waits for the next. */
 void server__run_reads(struct server *server)
 {
-    bool is_held =
-        !list_empty(&server->requests[REQUEST_CONFIRMED]) && comparison_holds_reads(server);
-    LIST_FOR_EACH (&server->requests[REQUEST_CONFIRMED], link) {
+    bool is_held = !list_empty(&server->requests->in_state[REQUEST_CONFIRMED]) &&
+                   server->requests->hooks.holds_reads(server);
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_CONFIRMED], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (is_held || request->index > server->machine->applied) {
             break; /* later ones have later indices */
@@ -106,14 +115,14 @@ void server__run_reads(struct server *server)
             server__kick(server);
             return;
         }
-        server__run_read(server, request);
+        server->requests->hooks.run_read(server, request);
     }
-    LIST_FOR_EACH (&server->requests[REQUEST_LOCAL], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_LOCAL], link) {
         if (server->left.reads == 0) {
             server__kick(server);
             return;
         }
-        server__run_read(server, CONTAINER_OF(link, struct server_request, link));
+        server->requests->hooks.run_read(server, CONTAINER_OF(link, struct server_request, link));
     }
     server__continue_ranges(server);
 }

@@ -1,10 +1,57 @@
-/* The ways of a request through the member: what this folder's files offer each other, and the rest of
+/* The ways of a request through the member: what this folder offers the rest of
  * the member. A request comes in through submit.c, waits in queue.c, and is answered from the log
- * (propose.c, ../server_entry.c) or from this member's own state (local.c).
+ * (propose.c) or from this member's own state.
  *
- * Included by server_priv.h alone. Threads: loop thread only. */
+ * It knows nothing of background tasks: they take part through `struct request_hooks`.
+ *
+ * Threads: loop thread only. */
 #ifndef SERVER_REQUEST_REQUESTS_H
 #define SERVER_REQUEST_REQUESTS_H
+
+#include "server/server_priv.h"
+
+/* The ReadIndex requests sent for one batch of reads. All were sent after those reads began, so the
+ * response to any of them is linearizable. Each has its own context: a leader of upstream etcd
+ * before 3.7 identifies requests by it, and may confirm a repeated one with stale heartbeats. */
+struct read_attempts {
+    uint64_t contexts[32]; /* ring of the newest; responses may take 32 retry intervals */
+    size_t count;          /* sent so far; 0 begins a new batch */
+    mono_ns sent_at;       /* of the last one */
+    raft_index commit;     /* this member's, before the first one */
+};
+
+/* None may be NULL. */
+struct request_hooks {
+    /* Returns true while this member rejects clients. */
+    bool (*is_fenced)(const struct server *server);
+    /* Returns why a write may not be proposed, or STATUS_OK. It may complete the request's message. */
+    enum status (*admit_write)(struct server *server, struct server_request *request);
+    /* Proposes a change of the membership, finishes it, or moves it to REQUEST_PROMOTING. */
+    void (*change_members)(struct server *server, struct server_request *request);
+    /* Returns true if a read index with this context was requested by somebody else. */
+    bool (*takes_read_index)(struct server *server, struct slice context);
+    /* Returns true if no read may use `index`. `commit` was the commit index at the request. */
+    bool (*rejects_read_index)(struct server *server, raft_id leader, raft_index index,
+                               raft_index commit);
+    /* Returns true while linearizable reads must wait. */
+    bool (*holds_reads)(struct server *server);
+    /* Finishes a read, moves it to another state, or leaves it for the next iteration. */
+    void (*run_read)(struct server *server, struct server_request *request);
+};
+
+/* requests.c */
+void requests_open(struct server *server, const struct request_hooks *hooks);
+/* Call it when the state is loaded. Errors are those of signed_tokens_new(). */
+FALLIBLE requests_load(struct server *server, struct errbuf *why);
+/* Reads the key of signed tokens. */
+void requests_reload(struct server *server);
+void requests_turn_begin(struct server *server);
+/* Returns the requests in `state`, oldest first. Only server__move() changes the list. */
+struct list *requests_in(const struct server *server, enum request_state state);
+void requests_stop(struct server *server);
+bool requests_are_idle(const struct server *server);
+/* Call it last: the other parts may still end reads and pins. */
+void requests_free(struct server *server);
 
 /* submit.c */
 /* Ends a request before it is done; counts a write whose outcome stays unknown. */
@@ -19,6 +66,8 @@ void server__run_reads(struct server *server);
 void server__ask_read_index(struct server *server, struct read_attempts *attempts);
 /* Returns true if `context` is that of one of the attempts. */
 bool read_attempts_match(const struct read_attempts *attempts, struct slice context);
+/* Call it when a new leader is known. */
+void server__ask_new_leader(struct server *server);
 /* Asks once more when the answer has not come for a while. */
 void server__retry_read_index(struct server *server);
 void server__on_read_index(void *ctx, raft_index index, struct slice context); /* node_hooks */
@@ -44,6 +93,8 @@ void server__refuse_waiting(struct server *server, enum status status);
 void server__call_done(struct server *server);
 
 /* auth.c */
+/* Returns true if the reply to a successful Authenticate needs server__answer_login(). */
+bool server__login_has_token(const struct server *server, const struct server_request *request);
 /* The reply to a client that has logged in at this member gets the token. STATUS_TOKEN_NOT_SIGNED. */
 enum status server__answer_login(struct server *server, struct server_request *request);
 /* A request of any member has been applied: tokens come and go. */
@@ -52,17 +103,14 @@ void server__auth_applied(struct server *server, enum request_kind kind, const v
 void server__auth_installed(struct server *server, uint64_t old_revision);
 enum status server__run_auth_read(struct server *server, struct server_request *request);
 
-/* membership.c */
+/* reconfig_check.c. The first three return STATUS_OK, or why the change may not be proposed. */
+enum status server__may_add(const struct server *server, bool is_learner);
+enum status server__may_remove(const struct server *server, member_id id);
+enum status server__may_promote(struct server *server, member_id id);
 /* On the leader: may this learner become a voter without a risk for the quorum? */
 bool server__is_ready_to_vote(struct server *server, const struct member *learner);
 /* Is there a quorum without this member, which is away? */
 bool server__spares(const struct server *server, member_id id);
-/* Does the membership have this member with the name and client URLs of the configuration? */
-bool server__is_published(const struct server *server);
-/* REQUEST_MEMBER_*: proposes it, or refuses. */
-void server__change_members(struct server *server, struct server_request *request);
-/* The id in the bytes of a ConfChange; 0: none. */
-uint64_t server__change_id(struct slice entry);
 
 /* promote.c: in each tick, asks the leader for those who wait */
 void server__promote_tick(struct server *server);
@@ -71,6 +119,8 @@ void server__promote_tick(struct server *server);
 struct raft_payload *server__encode(struct server *server, struct server_request *request);
 /* The id in the bytes of an entry that server__encode() has made, here or elsewhere; 0: none. */
 uint64_t server__request_id(struct slice entry);
+/* The id in the bytes of a ConfChange; 0: none. */
+uint64_t server__change_id(struct slice entry);
 struct raft_payload *server__encode_publish(struct server *server, bool is_v3);
 /* A request of the v2 API that the member itself makes. */
 struct raft_payload *server__encode_v2(struct server *server, char *method, struct slice path,
@@ -93,12 +143,16 @@ void server__drop_question(struct server_request *request);
 void server__lease_keys(struct server *server, struct server_request *request);
 void server__lease_list(struct server *server, struct server_request *request);
 
-/* local.c */
+/* lease_reply.c */
+/* Answers to a renewal, and to a question about a lease's time with the fields behind its id. */
+void server__reply_renewed(struct server *server, struct server_request *request, int64_t ttl);
+void server__reply_lease_time(struct server *server, struct server_request *request,
+                              struct slice fields);
+void server__reply_no_lease(struct server *server, struct server_request *request);
+
+/* member_list.c */
 /* The answer to a change of the members, which is applied. */
 struct slice server__members_reply(struct server *server, struct server_request *request);
-void server__run_read(struct server *server, struct server_request *request);
-/* Whether server__run_read() has a function for this kind. */
-bool server__answers(enum request_kind kind);
 
 /* maintenance.c */
 void server__defragment(struct server *server, struct server_request *request);
@@ -113,10 +167,6 @@ void server__run_txn(struct server *server, struct server_request *request);
 void server__continue_ranges(struct server *server);
 /* Drops a Range that is not answered yet. */
 void server__drop_range(struct server_request *request);
-
-/* timing.c: these are node_hooks.written and node_hooks.apply while tracing is enabled. */
-void server__time_written(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);
-raft_index server__time_and_apply(void *ctx, const struct raft_entry *entries, size_t count);
 
 /* source.c */
 /* Makes the request wait until the list has been read. Then it is finished if `is_reply`, and otherwise

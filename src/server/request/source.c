@@ -10,7 +10,7 @@
  * What one turn of the loop may spend on sources goes to those that are asked first: net/server/grpc_send.c
  * asks them in turns, so none starves. It ends by units or by time, whichever comes first; while
  * others ask, the time is short: a put takes three turns, and each would wait. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "base/budget.h"
 #include "base/planted.h"
@@ -34,7 +34,7 @@ struct server_source {
     struct reply_stream *stream; /* once they are measured */
     struct read_ahead ahead;
     uint64_t left;    /* bytes that are not laid out yet */
-    struct list link; /* server->sources */
+    struct list link; /* server->requests->sources */
     bool is_lost;     /* given up: the pieces are closed already */
     /* While compaction waits for it. */
     bool is_waited_for;
@@ -47,14 +47,14 @@ struct server_source {
 static bool has_time(struct server *server)
 {
     mono_ns now = env_now_mono(server->options.env);
-    if (server->sources_until == 0) {
+    if (server->requests->sources_until == 0) {
         uint64_t turn_ns = loop_turn_ns(server->loop);
-        bool is_shared = loop_now(server->loop) - server->asked_at < SERVER_SHARED_NS;
+        bool is_shared = loop_now(server->loop) - server->requests->asked_at < SERVER_SHARED_NS;
         uint64_t slice_ns = is_shared ? SERVER_SOURCE_SHARED_NS : SERVER_SOURCE_NS;
         uint64_t rest_ns = turn_ns < SERVER_TURN_NS ? SERVER_TURN_NS - turn_ns : 0;
-        server->sources_until = now + budget_least(slice_ns, rest_ns);
+        server->requests->sources_until = now + budget_least(slice_ns, rest_ns);
     }
-    return now < server->sources_until;
+    return now < server->requests->sources_until;
 }
 
 /* A step's worth of units; none when the turn's are used up, or its time. */
@@ -180,8 +180,8 @@ static void give_up_slow(struct server_source *job, const char *why)
 void server__give_up_sources(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    read_ahead_pool_tick(server->read_ahead);
-    LIST_FOR_EACH (&server->sources, link) {
+    read_ahead_pool_tick(server->requests->read_ahead);
+    LIST_FOR_EACH (&server->requests->sources, link) {
         struct server_source *job = CONTAINER_OF(link, struct server_source, link);
         if (!reply_stream_are_waited_for(job->stream)) {
             job->is_waited_for = false;
@@ -205,7 +205,7 @@ void server__give_up_sources(struct server *server)
 
 void server__stop_sources(struct server *server)
 {
-    LIST_FOR_EACH (&server->sources, link) {
+    LIST_FOR_EACH (&server->requests->sources, link) {
         give_up(CONTAINER_OF(link, struct server_source, link));
     }
 }
@@ -279,7 +279,7 @@ void server__answer_stream(struct server *server, struct server_request *request
         job->server = server;
         job->stream = stream;
         job->left = len;
-        read_ahead_init(&job->ahead, server->read_ahead);
+        read_ahead_init(&job->ahead, server->requests->read_ahead);
         list_init(&job->link);
         request->source = (struct reply_source){
             .len = len,
@@ -289,7 +289,7 @@ void server__answer_stream(struct server *server, struct server_request *request
             .close = source_close,
             .ctx = job,
         };
-        list_add_tail(&server->sources, &job->link);
+        list_add_tail(&server->requests->sources, &job->link);
         if (!PLANTED(reader_holds_history)) {
             reply_stream_detach(stream);
         }

@@ -1,42 +1,13 @@
 /* Requests come in: a write becomes a proposal, or is refused at once; a read waits for its turn.
  * Where requests wait: server/request/queue.c. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 
-static raft_index raft_commit(const struct server *server)
-{
-    struct raft_status raft;
-    raft_status(node_raft(server->node), &raft);
-    return raft.hard_state.commit;
-}
-
-/* What refuses a write before it costs anything. */
-static enum status refuses(struct server *server, const struct server_request *request)
-{
-    if (request->kind == REQUEST_V2 && !server__may_propose_v2(server)) {
-        return STATUS_NOT_CAPABLE;
-    }
-    if (raft_commit(server) > server->machine->applied + SERVER_APPLY_GAP_MAX) {
-        return STATUS_TOO_MANY_REQUESTS;
-    }
-    const struct request_type *type = request_type(request->kind);
-    uint64_t cost = type->cost == NULL ? 0 : type->cost(request->message);
-    if (!server_space_fits_quota(server, cost) ||
-        !server_space_allows(server, request->kind, cost)) {
-        server__raise_nospace(server);
-        return STATUS_NO_SPACE;
-    }
-    return STATUS_OK;
-}
-
 static void propose(struct server *server, struct server_request *request)
 {
-    enum status status = refuses(server, request);
-    if (request->kind == REQUEST_LEASE_GRANT) {
-        lease_desk_complete_grant(server->leases, request);
-    }
+    enum status status = server->requests->hooks.admit_write(server, request);
     struct raft_payload *payload = status == STATUS_OK ? server__encode(server, request) : NULL;
     if (status == STATUS_OK && payload->len > server->config->max_request_bytes) {
         status = STATUS_REQUEST_TOO_LARGE;
@@ -86,8 +57,9 @@ static enum status refusal(struct server *server, const struct server_request *r
     if (allowed != STATUS_OK && !is_refused_later(request, allowed)) {
         return allowed;
     }
-    return server_is_fenced(server) && !request_type(request->kind)->is_for_fenced ? STATUS_FENCED
-                                                                                   : STATUS_OK;
+    return server->requests->hooks.is_fenced(server) && !request_type(request->kind)->is_for_fenced
+               ? STATUS_FENCED
+               : STATUS_OK;
 }
 
 /* Sends the request on the way that its row names. */
@@ -98,7 +70,7 @@ static void begin(struct server *server, struct server_request *request)
         propose(server, request);
         return;
     case REQUEST_BY_MEMBERSHIP:
-        server__change_members(server, request);
+        server->requests->hooks.change_members(server, request);
         return;
     case REQUEST_BY_READ_INDEX:
     case REQUEST_AT_ONCE:
@@ -106,7 +78,7 @@ static void begin(struct server *server, struct server_request *request)
     }
     if (request->is_forwarded) {
         /* What the other member knows to be committed is to be applied here, too. */
-        request->index = raft_commit(server);
+        request->index = server_commit_index(server);
         server__move(server, request, REQUEST_CONFIRMED);
     } else {
         bool is_local =
@@ -133,7 +105,7 @@ void server_submit(struct server *server, struct server_request *request)
     request->reply = SLICE_EMPTY;
     request->source = (struct reply_source){0};
     request->state = REQUEST_NEW;
-    server->asked_at = loop_now(server->loop);
+    server->requests->asked_at = loop_now(server->loop);
     enum status status = refusal(server, request);
     if (status == STATUS_OK) {
         begin(server, request);

@@ -1,5 +1,5 @@
 /* Requests that time out, and what their clients are told. */
-#include "server/server_priv.h"
+#include "server/request/requests_priv.h"
 
 /* Compatibility: what etcd tells a client whose request has timed out. */
 static enum status timeout_of(const struct server *server, const struct server_request *request)
@@ -24,7 +24,7 @@ static void time_out(struct server *server, enum request_state state)
 {
     mono_ns now = loop_now(server->loop);
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
-    LIST_FOR_EACH (&server->requests[state], link) {
+    LIST_FOR_EACH (&server->requests->in_state[state], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (now - request->started < patience) {
             return; /* in the order of their start */
@@ -42,7 +42,7 @@ static void give_up_lost(struct server *server)
     bool is_settled = server->leader != RAFT_NONE &&
                       server->machine->applied_term == raft_current_term(node_raft(server->node)) &&
                       loop_now(server->loop) - elected >= server__election_ns(server);
-    LIST_FOR_EACH (&server->requests[REQUEST_PROPOSED], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_PROPOSED], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (!is_settled || request->started >= elected) {
             return;
@@ -57,7 +57,7 @@ static void give_up_lost(struct server *server)
  * happen, so the client may ask another member. */
 static void refuse_without_leader(struct server *server, enum request_state state)
 {
-    LIST_FOR_EACH (&server->requests[state], link) {
+    LIST_FOR_EACH (&server->requests->in_state[state], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (request->needs_leader && (request->handed_at == 0 || state != REQUEST_PROPOSED)) {
             server__finish(server, request, STATUS_NO_LEADER);
@@ -68,9 +68,9 @@ static void refuse_without_leader(struct server *server, enum request_state stat
 /* The last of those who share a read index gives it up. */
 static void time_out_read_index(struct server *server)
 {
-    bool is_asked = !list_empty(&server->requests[REQUEST_READING]);
+    bool is_asked = !list_empty(&server->requests->in_state[REQUEST_READING]);
     time_out(server, REQUEST_READING);
-    if (is_asked && list_empty(&server->requests[REQUEST_READING])) {
+    if (is_asked && list_empty(&server->requests->in_state[REQUEST_READING])) {
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log,
                  "timed out waiting for read index response (local node might have slow network)",

@@ -1,5 +1,5 @@
 /* What this member answers from its own state: ranges, hashes, status, members, alarms. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
@@ -59,7 +59,7 @@ static void hash_done(struct job *job)
 static bool answer_compact_hash(struct server *server, struct server_request *request,
                                 int64_t revision)
 {
-    const struct mvcc_hash_result *kept = compact_hashes_find(server->compact_hashes, revision);
+    const struct mvcc_hash_result *kept = compact_hashes_find(server, revision);
     if (kept == NULL) {
         return false;
     }
@@ -80,7 +80,7 @@ static void run_hash(struct server *server, struct server_request *request)
     } else {
         const Etcdserverpb__HashKVRequest *message = request->message;
         if (answer_compact_hash(server, request, message->revision) ||
-            compact_hashes_is_coming(server->compact_hashes, message->revision)) {
+            compact_hashes_is_coming(server, message->revision)) {
             return; /* answered, or left in its list until the hash is there */
         }
         enum err err = mvcc_hash_begin(server->machine->mvcc, message->revision, &hash);
@@ -102,65 +102,6 @@ static void run_hash(struct server *server, struct server_request *request)
 }
 
 /* ---- members, status ------------------------------------------------------------------------- */
-
-static char **urls_dup(struct arena *arena, const struct member_urls *urls)
-{
-    char **copy = arena_alloc(arena, (urls->count + 1) * sizeof(char *));
-    for (size_t i = 0; i < urls->count; i++) {
-        copy[i] = arena_strndup(arena, urls->urls[i], strlen(urls->urls[i]));
-    }
-    return copy;
-}
-
-/* All answers of the Cluster service have these fields but MemberAdd's, which has the new member
- * between them. */
-static struct slice member_list(struct server *server, struct arena *arena, member_id added,
-                                member_id removed)
-{
-    Etcdserverpb__MemberListResponse *out =
-        pb_new(arena, &etcdserverpb__member_list_response__descriptor);
-    Etcdserverpb__MemberAddResponse *of_add =
-        pb_new(arena, &etcdserverpb__member_add_response__descriptor);
-    size_t count = member_set_count(server->machine->members);
-    out->header = pb_new(arena, &etcdserverpb__response_header__descriptor);
-    out->header->cluster_id = server->machine->cluster_id;
-    out->header->member_id = server->machine->member_id;
-    out->header->raft_term = raft_current_term(node_raft(server->node));
-    out->members = arena_alloc(arena, (count + 1) * sizeof(out->members[0]));
-    for (size_t i = 0; i < count; i++) {
-        const struct member *member = member_set_at(server->machine->members, i);
-        if (member->id == removed) {
-            continue;
-        }
-        Etcdserverpb__Member *one = pb_new(arena, &etcdserverpb__member__descriptor);
-        one->id = member->id;
-        one->name = arena_strndup(arena, member->name, strlen(member->name));
-        one->peerurls = urls_dup(arena, &member->peer_urls);
-        one->n_peerurls = member->peer_urls.count;
-        one->clienturls = urls_dup(arena, &member->client_urls);
-        one->n_clienturls = member->client_urls.count;
-        one->islearner = member->is_learner;
-        out->members[out->n_members++] = one;
-        of_add->member = member->id == added ? one : of_add->member;
-    }
-    of_add->header = out->header;
-    of_add->members = out->members;
-    of_add->n_members = out->n_members;
-    return added == 0 ? pb_encode_arena(out, arena) : pb_encode_arena(of_add, arena);
-}
-
-struct slice server_member_list(struct server *server, struct arena *arena)
-{
-    return member_list(server, arena, 0, 0);
-}
-
-struct slice server__members_reply(struct server *server, struct server_request *request)
-{
-    bool adds = request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD;
-    member_id added = adds ? request->index : 0;
-    member_id removed = request->kind == REQUEST_MEMBER_REMOVE ? request->index : 0;
-    return member_list(server, request->arena, added, removed);
-}
 
 /* As Go prints the message: "memberID:1 alarm:NOSPACE ". */
 static char *alarm_text(struct arena *arena, struct alarm alarm)
@@ -246,7 +187,15 @@ static void run_auth_read(struct server *server, struct server_request *request)
 
 static void run_lease(struct server *server, struct server_request *request)
 {
-    lease_desk_run(server->leases, request);
+    lease_desk_run(server, request);
+}
+
+static void run_defragment(struct server *server, struct server_request *request)
+{
+    if (server__is_installing(server) || resync_is_placing(server)) {
+        return; /* it stays in its list: the new file of the old state would replace the new one's */
+    }
+    server__defragment(server, request);
 }
 
 static void run_v2_read(struct server *server, struct server_request *request)

@@ -1,162 +1,11 @@
-/* Changes of the membership: judged here as etcd does, proposed as a raftpb.ConfChange, and answered
- * when they are applied. What every member checks again at the entry: machine/membership.c.
- *
- * --strict-reconfig-check refuses what could leave the cluster without a quorum: a change while too
- * few members have ever started, or are connected. */
-#include "server/server_priv.h"
+/* Changes of the membership: judged (server/request/reconfig_check.c), proposed as a raftpb.ConfChange, and
+ * answered when they are applied. What every member checks again at the entry: machine/membership.c. */
+#include "server/runtime/runtime.h"
 
-#include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/raftpb.h"
 #include "server/background/priority.h"
 #include "server/background/replicas.h"
-
-/* A connection that is younger may be lost again. Source: etcd's HealthInterval. */
-#define CONNECTED_NS (5 * NS_PER_SEC)
-/* A learner may become a voter when it has this part of the leader's log. Source: etcd's
- * readyPercentThreshold. */
-#define READY_PERCENT 90
-
-/* ---- the state of the others ----------------------------------------------------------------- */
-
-static size_t quorum(size_t voters)
-{
-    return voters / 2 + 1;
-}
-
-static bool is_started(const struct member *member)
-{
-    return member->name[0] != '\0';
-}
-
-struct voters {
-    size_t count;
-    size_t started;
-    size_t connected; /* for long enough, this member included */
-};
-
-/* Counts the voters, without member `but`; 0: all. */
-static struct voters voters_of(const struct server *server, member_id but)
-{
-    const struct member_set *members = server->machine->members;
-    mono_ns now = loop_now(server->loop);
-    struct voters voters = {0};
-    for (size_t i = 0; i < member_set_count(members); i++) {
-        const struct member *member = member_set_at(members, i);
-        mono_ns since = 0;
-        if (member->is_learner || member->id == but) {
-            continue;
-        }
-        voters.count++;
-        voters.started += is_started(member);
-        voters.connected +=
-            member->id == server->machine->member_id ||
-            (peers_active_since(server->peers, member->id, &since) && now - since >= CONNECTED_NS);
-    }
-    return voters;
-}
-
-bool server__is_published(const struct server *server)
-{
-    const struct config *config = server->config;
-    const struct url_list *urls = &config->advertise_client_urls;
-    const struct member *self =
-        member_set_find(server->machine->members, server->machine->member_id);
-    bool is_same = self != NULL && strcmp(self->name, config->name) == 0 &&
-                   self->client_urls.count == urls->count;
-    for (size_t i = 0; is_same && i < urls->count; i++) {
-        is_same = strcmp(self->client_urls.urls[i], urls->items[i].text) == 0;
-    }
-    return is_same;
-}
-
-/* ---- may it be proposed? --------------------------------------------------------------------- */
-
-static enum status may_add(const struct server *server, bool is_learner)
-{
-    struct voters voters = voters_of(server, 0);
-    bool is_first = voters.started == 1 && voters.count == 1;
-    if (!server->config->strict_reconfig_check) {
-        return STATUS_OK;
-    }
-    if (is_learner) {
-        /* etcd wants all voters connected here, too. But a learner changes no quorum, and it is what takes the
-         * place of a dead voter. */
-        return voters.connected >= quorum(voters.count) ? STATUS_OK : STATUS_UNHEALTHY;
-    }
-    if (!is_first && voters.started < quorum(voters.count + 1)) {
-        return STATUS_MEMBER_NOT_ENOUGH_STARTED;
-    }
-    return voters.count == 1 || voters.connected >= quorum(voters.count + 1) ? STATUS_OK
-                                                                             : STATUS_UNHEALTHY;
-}
-
-static enum status may_remove(const struct server *server, member_id id)
-{
-    const struct member *member = member_set_find(server->machine->members, id);
-    struct voters all = voters_of(server, 0);
-    struct voters rest = voters_of(server, id);
-    mono_ns since = 0;
-    if (!server->config->strict_reconfig_check || (member != NULL && member->is_learner)) {
-        return STATUS_OK;
-    }
-    if (rest.started < quorum(rest.count)) {
-        return STATUS_MEMBER_NOT_ENOUGH_STARTED;
-    }
-    if (id != server->machine->member_id && !peers_active_since(server->peers, id, &since)) {
-        return STATUS_OK; /* the quorum of today does without it */
-    }
-    return all.connected >= 1 + quorum(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;
-}
-
-/* Only the leader can say yes: it alone knows how far the learner's log is. */
-static enum status may_promote(struct server *server, member_id id)
-{
-    const struct raft *raft = node_raft(server->node);
-    struct raft_peer_status learner = {0};
-    struct raft_peer_status self = {0};
-    struct voters voters = voters_of(server, id);
-    for (size_t i = 0; i < raft_peer_count(raft); i++) {
-        struct raft_peer_status peer;
-        raft_peer(raft, i, &peer);
-        learner = peer.id == id ? peer : learner;
-        self = peer.id == server->machine->member_id ? peer : self;
-    }
-    if (learner.id != 0 && server__is_replica(server, id) && !PLANTED(replica_promoted)) {
-        return STATUS_REPLICA_NOT_PROMOTABLE;
-    }
-    if (!server->is_leader) {
-        return STATUS_NOT_LEADER;
-    }
-    if (learner.id == 0) {
-        return STATUS_MEMBER_NOT_FOUND;
-    }
-    if (learner.match * 100 < self.match * READY_PERCENT) {
-        return STATUS_LEARNER_NOT_READY;
-    }
-    bool is_safe = voters.started + 1 >= quorum(voters.count + 1);
-    return is_safe || !server->config->strict_reconfig_check ? STATUS_OK
-                                                             : STATUS_MEMBER_NOT_ENOUGH_STARTED;
-}
-
-bool server__is_ready_to_vote(struct server *server, const struct member *learner)
-{
-    struct voters voters = voters_of(server, 0);
-    mono_ns since = 0;
-    return is_started(learner) && peers_active_since(server->peers, learner->id, &since) &&
-           loop_now(server->loop) - since >= CONNECTED_NS &&
-           voters.connected >= quorum(voters.count) &&
-           voters.connected + 1 >= quorum(voters.count + 1) &&
-           may_promote(server, learner->id) == STATUS_OK;
-}
-
-bool server__spares(const struct server *server, member_id id)
-{
-    struct voters rest = voters_of(server, id);
-    /* With the quorum of today. Else the change would wait in the log, and remove a member that is back. */
-    return rest.connected >= quorum(voters_of(server, 0).count) &&
-           may_remove(server, id) == STATUS_OK;
-}
 
 /* ---- what is proposed ------------------------------------------------------------------------ */
 
@@ -187,7 +36,7 @@ static enum status change_add(struct server *server, struct server_request *requ
     change->node_id = member.id;
     member_fini(&member);
     enum status status = is_replica ? replicas_may_add(server, request) : STATUS_OK;
-    return status == STATUS_OK ? may_add(server, is_learner) : status;
+    return status == STATUS_OK ? server__may_add(server, is_learner) : status;
 }
 
 static enum status change_update(struct server *server, struct server_request *request,
@@ -222,7 +71,8 @@ static enum status make_change(struct server *server, struct server_request *req
         if (status != STATUS_OK) {
             return status;
         }
-        return gone->id == RAFT_NONE ? STATUS_MEMBER_NOT_FOUND : may_remove(server, gone->id);
+        return gone->id == RAFT_NONE ? STATUS_MEMBER_NOT_FOUND
+                                     : server__may_remove(server, gone->id);
     }
     ASSERT(request->kind == REQUEST_MEMBER_PROMOTE);
     const Etcdserverpb__MemberPromoteRequest *promote = request->message;
@@ -236,7 +86,7 @@ static enum status make_change(struct server *server, struct server_request *req
         request->text = arena_printf(request->arena, "%s", why.text);
         return STATUS_LEARNER_NOT_READY;
     }
-    return may_promote(server, promote->id);
+    return server__may_promote(server, promote->id);
 }
 
 /* A leader that is removed takes writes along that it has not committed, and the others miss it for an
@@ -293,10 +143,4 @@ void server__change_members(struct server *server, struct server_request *reques
         server__finish(server, request, status);
     }
     buf_fini(&context);
-}
-
-uint64_t server__change_id(struct slice entry)
-{
-    struct raftpb_conf_change change;
-    return raftpb_conf_change_decode(entry, &change) == ERR_OK ? change.id : 0;
 }

@@ -1,43 +1,11 @@
 /* The member's life and clockwork: how its parts are put together, started and stopped, and what is
  * due in each turn of the loop. Requests come in through server/request/submit.c. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "server/background/priority.h"
-#include "server/request/read_ahead.h"
 
 #include "bootstrap/bootstrapped.h"
 #include "bootstrap/joining.h"
-#include "server/request/signed_tokens.h"
-#include "server/request/tokens.h"
-#include "server/state_file.h"
-
-/* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
- * wait in between. */
-static void kicked(struct task *task)
-{
-    UNUSED(task);
-}
-
-void server__kick(struct server *server)
-{
-    loop_task_add(server->loop, LOOP_STEP, &server->kick_task);
-}
-
-struct state_file *server__open_state_file(const struct server *server, const char *name,
-                                           struct buf *contents)
-{
-    const struct state_file_options options = {
-        .env = server->options.env,
-        .loop = server->loop,
-        .log = server->log,
-        .metrics = server->options.metrics,
-        .dir = config_member_dir(server->config),
-        .name = name,
-        .cluster_id = server->machine->cluster_id,
-        .member_id = server->machine->member_id,
-    };
-    return state_file_open(&options, contents);
-}
 
 /* ---- turns ---------------------------------------------------------------------------------- */
 
@@ -49,17 +17,17 @@ static uint64_t units_of(const struct server_units *units)
 static void turn_begin(struct server *server)
 {
     uint64_t spent = units_of(&server->per_turn) - units_of(&server->left);
-    if (server->turn > 0 && spent > server->units_max) {
+    if (server->runtime->turn > 0 && spent > server->units_max) {
         server->units_max = spent;
     }
-    server->turn++;
+    server->runtime->turn++;
     server->left = server->per_turn;
-    server->sources_until = 0;
+    requests_turn_begin(server);
 }
 
 static void on_step(struct hook *hook)
 {
-    struct server *server = CONTAINER_OF(hook, struct server, step_hook);
+    struct server *server = CONTAINER_OF(hook, struct runtime, step_hook)->server;
     turn_begin(server);
     duties_turn_begin(server);
     server__begin_reads(server);
@@ -76,7 +44,7 @@ static void on_proposal_taken(void *ctx, void *attached)
 /* Runs after node's own hook of this phase, when committed entries are applied. */
 static void on_persist(struct hook *hook)
 {
-    struct server *server = CONTAINER_OF(hook, struct server, persist_hook);
+    struct server *server = CONTAINER_OF(hook, struct runtime, persist_hook)->server;
     server__continue_entries(server);
     duties_turn(server);
     server__run_reads(server);
@@ -90,7 +58,7 @@ static void on_persist(struct hook *hook)
 
 static void on_tick(struct timer *timer)
 {
-    struct server *server = CONTAINER_OF(timer, struct server, tick);
+    struct server *server = CONTAINER_OF(timer, struct runtime, tick)->server;
     server__time_out(server);
     server__give_up_sources(server);
     server__retry_read_index(server);
@@ -106,7 +74,7 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
         server->leader_since = loop_now(server->loop);
         server_metrics_leader_elected(server->metrics);
     }
-    server->heartbeat_at = 0;
+    server->runtime->heartbeat_at = 0;
     if (state->lead == RAFT_NONE && server->leader != RAFT_NONE) {
         server->leaderless_since = loop_now(server->loop);
     }
@@ -114,11 +82,8 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
     server->is_leader = state->state == RAFT_LEADER;
     machine_set_term(server->machine, raft_current_term(node_raft(server->node)));
     server_metrics_leader_changed(server->metrics, state->lead != RAFT_NONE, server->is_leader);
-    if (state->lead != RAFT_NONE && !list_empty(&server->requests[REQUEST_READING])) {
-        /* The former leader does not answer any more. Compatibility: etcd fails these reads with
-         * "leader changed"; any leader's read index is as good. */
-        server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
-        server__ask_read_index(server, &server->read_attempts);
+    if (state->lead != RAFT_NONE) {
+        server__ask_new_leader(server);
     }
     duties_leader_changed(server);
 }
@@ -129,8 +94,7 @@ static enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
                                struct raft_conf_state *out)
 {
     struct server *server = ctx;
-    server->has_new_members = true;
-    server->has_new_urls |= change->changes[0].type == RAFT_CONF_UPDATE_NODE;
+    server__members_changed(server, change->changes[0].type == RAFT_CONF_UPDATE_NODE);
     if (change->changes[0].type == RAFT_CONF_REMOVE_NODE &&
         change->changes[0].node_id == server->machine->member_id) {
         server__leave(server);
@@ -167,27 +131,10 @@ static struct machine *new_machine(struct server *server)
 FALLIBLE server_open(const struct server_options *options, struct server **out, struct errbuf *why)
 {
     struct server *server = NEW(struct server);
-    server->options = *options;
-    server->config = options->config;
-    server->loop = options->loop;
-    server->log = options->log;
-    task_init(&server->kick_task, kicked);
-    server->per_turn = (struct server_units){
-        .apply = SERVER_APPLY_UNITS,
-        .reads = SERVER_READ_UNITS,
-        .sources = SERVER_SOURCE_UNITS,
-    };
-    server->log_bytes_max = SERVER_LOG_BYTES_MAX;
-    server->compaction_hash_bytes_max = SERVER_COMPACTION_HASH_BYTES_MAX;
-    map_init(&server->proposed);
-    for (size_t i = 0; i < REQUEST_STATE_COUNT; i++) {
-        list_init(&server->requests[i]);
-    }
-    list_init(&server->lease_questions);
-    list_init(&server->sources);
-    server->read_ahead = read_ahead_pool_new();
-    list_init(&server->pins);
-    list_init(&server->deliveries);
+    server__init(server, options);
+    server->runtime = NEW(struct runtime);
+    server->runtime->server = server;
+    requests_open(server, &server__request_hooks);
     duties_open(server);
     server->machine = new_machine(server);
     server->metrics = server_metrics_new(server);
@@ -197,16 +144,13 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
         err = machine_load(server->machine, why);
     }
     if (err == ERR_OK) {
-        err = signed_tokens_new(options->env, options->loop, &server->log,
-                                options->config->auth_token, &server->signed_tokens, why);
+        err = requests_load(server, why);
     }
     if (err != ERR_OK) {
         server_free(&server);
         return err;
     }
     server__peers_open(server);
-    server->tokens = tokens_new(server->config->auth_token_ttl_s * NS_PER_SEC,
-                                env_random_u64(server->options.env));
     duties_load(server);
     id_generator_init(&server->ids, server->machine->member_id, env_now_wall(options->env));
     *out = server;
@@ -255,7 +199,7 @@ static void has_founded_before(void *ctx)
 /* One who founds a cluster with others takes part in nothing before they have been asked. */
 static void ask_founders(struct server *server)
 {
-    if (server->founders != NULL && member_set_count(server->founders) > 1) {
+    if (server->runtime->founders != NULL && member_set_count(server->runtime->founders) > 1) {
         const struct founder_check_options options = {
             .loop = server->loop,
             .disk = server->options.env->disk,
@@ -267,63 +211,63 @@ static void ask_founders(struct server *server)
             .objected = server->config->join.count > 0 ? has_founded_before : NULL,
             .ctx = server,
         };
-        server->founder_check = founder_check_begin(&options, server->founders);
-        server->founders = NULL;
+        server->runtime->founder_check = founder_check_begin(&options, server->runtime->founders);
+        server->runtime->founders = NULL;
     }
-    member_set_free(&server->founders);
+    member_set_free(&server->runtime->founders);
 }
 
 void server_start(struct server *server)
 {
     ASSERT(!server->is_stopping);
-    ASSERT(server->checker == NULL); /* it starts once */
+    ASSERT(!server->runtime->is_started);
+    server->runtime->is_started = true;
     struct startup_log_member self = server__log_identity(server);
     const char *version = member_set_cluster_version(server->machine->members);
     startup_log_limits(server->config);
     startup_log_start(server->config, &self, version[0] == '\0' ? NULL : version);
-    loop_hook_add(server->loop, LOOP_STEP, &server->step_hook, on_step);
-    loop_hook_add(server->loop, LOOP_PERSIST, &server->persist_hook, on_persist);
-    timer_init(&server->tick, on_tick);
-    timer_start(server->loop, &server->tick,
+    loop_hook_add(server->loop, LOOP_STEP, &server->runtime->step_hook, on_step);
+    loop_hook_add(server->loop, LOOP_PERSIST, &server->runtime->persist_hook, on_persist);
+    timer_init(&server->runtime->tick, on_tick);
+    timer_start(server->loop, &server->runtime->tick,
                 loop_now(server->loop) + server->config->heartbeat_ms * NS_PER_MS);
-    server__connect(server,
-                    server->founders != NULL ? server->founders : server__known_members(server));
+    server__connect(server, server->runtime->founders != NULL ? server->runtime->founders
+                                                              : server__known_members(server));
     ask_founders(server);
     duties_start(server);
-    signed_tokens_refresh(server->signed_tokens);
+    requests_reload(server);
     server__kick(server);
 }
 
 /* At the end of every turn while stopping: what is waited for are jobs, whose ends bring turns. */
 static void on_stopping(struct hook *hook)
 {
-    struct server *server = CONTAINER_OF(hook, struct server, stop_hook);
+    struct server *server = CONTAINER_OF(hook, struct runtime, stop_hook)->server;
     bool is_idle = duties_are_stopped(server);
     is_idle = is_idle && node_is_idle(server->node) && server->working == 0 &&
               !server__can_continue_entries(server) && peers_is_idle(server->peers) &&
-              signed_tokens_is_idle(server->signed_tokens) &&
-              list_empty(&server->requests[REQUEST_DONE]);
+              requests_are_idle(server);
     if (!is_idle) {
         return;
     }
-    loop_hook_remove(&server->stop_hook);
-    loop_hook_remove(&server->step_hook);
-    loop_hook_remove(&server->persist_hook);
+    loop_hook_remove(&server->runtime->stop_hook);
+    loop_hook_remove(&server->runtime->step_hook);
+    loop_hook_remove(&server->runtime->persist_hook);
     loop_task_remove(&server->kick_task);
     server__watch_stop(server);
-    server->stopped(server->stopped_ctx);
+    server->runtime->stopped(server->runtime->stopped_ctx);
 }
 
 void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
 {
     ASSERT(!server->is_stopping);
     server->is_stopping = true;
-    server->stopped = done;
-    server->stopped_ctx = ctx;
-    timer_stop(server->loop, &server->tick);
+    server->runtime->stopped = done;
+    server->runtime->stopped_ctx = ctx;
+    timer_stop(server->loop, &server->runtime->tick);
     duties_stop(server);
-    signed_tokens_stop(server->signed_tokens);
-    founder_check_free(&server->founder_check);
+    requests_stop(server);
+    founder_check_free(&server->runtime->founder_check);
     if (server->is_leader && machine_is_alone(server->machine)) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_alone(server->config, &self, server->leader);
@@ -331,13 +275,13 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
     node_stop(server->node);
     backend_defrag_cancel(server->machine->backend, ERR_CLOSED, "stopping the member");
     server__refuse_waiting(server, STATUS_STOPPED);
-    loop_hook_add(server->loop, LOOP_CLOSE, &server->stop_hook, on_stopping);
+    loop_hook_add(server->loop, LOOP_CLOSE, &server->runtime->stop_hook, on_stopping);
     server__kick(server);
 }
 
 void server_reload(struct server *server)
 {
-    signed_tokens_refresh(server->signed_tokens);
+    requests_reload(server);
 }
 
 void server_free(struct server **server)
@@ -346,23 +290,21 @@ void server_free(struct server **server)
     if (s == NULL) {
         return;
     }
-    founder_check_free(&s->founder_check);
+    founder_check_free(&s->runtime->founder_check);
     peers_free(&s->peers);
     server__drop_deliveries(s);
-    member_set_free(&s->founders);
+    member_set_free(&s->runtime->founders);
     node_free(&s->node);
     server__backlog_free(s);
-    tokens_free(&s->tokens);
-    signed_tokens_free(&s->signed_tokens);
     server__watch_close(s);
     if (s->is_stopping) {
         machine_save_index(s->machine);
     }
     machine_free(&s->machine);
-    read_ahead_pool_free(&s->read_ahead);
     server_metrics_free(&s->metrics);
     duties_free(s); /* last: what was closed above may have reported to them */
-    map_fini(&s->proposed);
+    requests_free(s);
+    mem_free(s->runtime);
     mem_free(s);
     *server = NULL;
 }

@@ -1,6 +1,6 @@
 /* What follows when an entry was applied: metrics, a warning when it took long, what the member
  * itself has to do, and the answer to the client. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "machine/request_text.h"
 
@@ -63,7 +63,7 @@ static void answer(struct server *server, struct server_request *request,
         request->reply = server__members_reply(server, request);
     }
     if (request->kind == REQUEST_AUTHENTICATE && done->status == STATUS_OK &&
-        (server->signed_tokens != NULL || request->letters != NULL)) {
+        server__login_has_token(server, request)) {
         server__finish(server, request, server__answer_login(server, request));
         return;
     }

@@ -11,7 +11,7 @@
  * first: its lock is what tells a second server on the same directory.
  *
  * Everything here is synchronous: nobody is served yet. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "base/knob.h"
 #include "base/planted.h"
@@ -639,7 +639,7 @@ static FALLIBLE boot_member(struct boot *boot)
     if (err == ERR_OK && founds) {
         err = boot->founding.members == NULL ? identity_again(boot) : ERR_OK;
         err = err == ERR_OK ? found(boot, raft) : err;
-        boot->server->founders = boot->founding.members;
+        boot->server->runtime->founders = boot->founding.members;
         boot->founding.members = NULL;
     }
     if (err != ERR_OK) {
@@ -660,13 +660,14 @@ static FALLIBLE boot_member(struct boot *boot)
         .unapplied_bytes_max = 2 * SERVER_INFLIGHT_BYTES_MAX,
         .forwarded_ns = (uint64_t)config_request_timeout_ns(boot->config),
         .forward_sequence = (uint64_t)env_now_wall(boot->server->options.env),
-        .is_held = boot->server->founders != NULL && member_set_count(boot->server->founders) > 1,
+        .is_held = boot->server->runtime->founders != NULL &&
+                   member_set_count(boot->server->runtime->founders) > 1,
         .hooks = server__node_hooks(boot->server),
     };
     boot->server->node = node_new(&options);
     boot->wal = NULL;
     boot->server->is_restarted = !is_bare;
-    boot->server->snapshotter = snapshotter_new(boot->server, boot->snap.index);
+    snapshotter_open(boot->server, boot->snap.index);
     struct startup_log_member self_names = server__log_identity(boot->server);
     if (is_bare) {
         startup_log_new_member(boot->config, &self_names);

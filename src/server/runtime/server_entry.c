@@ -6,7 +6,7 @@
  * reads are answered as of the revision before, and nothing is sealed (storage/backend/backend.h), so a
  * crash finds all of it on disk or nothing, and the log has it still. Entries behind it wait in the
  * backlog. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "base/budget.h"
 
@@ -14,20 +14,6 @@
 #define STEP_UNITS ((uint64_t)1000)
 /* What an entry may take of a turn that has no units left, so that a small one is never cut. */
 #define FIRST_UNITS ((uint64_t)256)
-
-/* While the member waits for a database, or copies the document of a snapshot, only the entry under way goes
- * on to its end. */
-static bool may_apply(const struct server *server)
-{
-    return server->machine->entry.is_on ||
-           (!resync_pauses_apply(server) && !machine_is_copying(server->machine));
-}
-
-static bool may_apply_now(const struct server *server)
-{
-    return server->machine->entry.is_on ||
-           (may_apply(server) && !backpressure_pauses_apply(server));
-}
 
 /* What raft may be told to be applied: it does not know yet of what came with another's state. */
 static raft_index applied_of(const struct server *server, raft_index handed)
@@ -44,10 +30,11 @@ static bool continue_entry(struct server *server, bool is_first)
     struct server_request *request = server->machine->entry.request.owner;
     bool is_done = false;
     ASSERT(server->machine->entry.is_on);
-    if (!is_first && server->entry_turn == server->turn && !server__has_time(server)) {
+    if (!is_first && server->runtime->entry_turn == server->runtime->turn &&
+        !server__has_time(server)) {
         return false;
     }
-    server->entry_turn = server->turn;
+    server->runtime->entry_turn = server->runtime->turn;
     do {
         uint64_t units = budget_least(server->left.apply, STEP_UNITS);
         uint64_t first = budget_least(server->per_turn.apply, FIRST_UNITS);
@@ -135,21 +122,11 @@ void server__backlog_free(struct server *server)
     *backlog = (struct server_backlog){0};
 }
 
-bool server__is_applying(const struct server *server)
-{
-    return server->backlog.count > 0 && may_apply(server);
-}
-
-bool server__can_continue_entries(const struct server *server)
-{
-    return server->backlog.count > 0 && may_apply_now(server);
-}
-
 void server__continue_entries(struct server *server)
 {
     struct server_backlog *backlog = &server->backlog;
     raft_index handed = 0;
-    while (backlog->count > 0 && server->left.apply > 0 && may_apply_now(server)) {
+    while (backlog->count > 0 && server->left.apply > 0 && backpressure_allows_entry(server)) {
         struct raft_entry entry = backlog->entries[backlog->first];
         if (!server->machine->entry.is_on &&
             server__prefetch_entries(server, backlog->entries + backlog->first,
@@ -163,11 +140,11 @@ void server__continue_entries(struct server *server)
         }
         handed = entry.index;
         backlog_pop(server);
-        digests_applied(server->digests);
+        digests_applied(server);
     }
     if (handed != 0) {
         node_applied(server->node, applied_of(server, handed));
-        snapshotter_applied(server->snapshotter);
+        snapshotter_applied(server);
         server__kick(server); /* raft may have more now */
     }
     if (server__can_continue_entries(server)) {
@@ -181,12 +158,12 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
     size_t i = 0;
     ASSERT(count > 0);
     while (i < count && server->backlog.count == 0 && server->left.apply > 0 &&
-           may_apply_now(server)) {
+           backpressure_allows_entry(server)) {
         if (server__prefetch_entries(server, entries + i, count - i) ||
             !apply_entry(server, &entries[i])) {
             break;
         }
-        digests_applied(server->digests);
+        digests_applied(server);
         i++;
     }
     for (; i < count; i++) {
@@ -195,6 +172,6 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
     if (server__can_continue_entries(server)) {
         server__kick(server);
     }
-    snapshotter_applied(server->snapshotter);
+    snapshotter_applied(server);
     return applied_of(server, entries[count - 1].index);
 }

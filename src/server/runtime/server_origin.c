@@ -2,7 +2,7 @@
  * is refused before anything is changed. One that does not know this member may be of another
  * cluster; but so does one that `etcdctl snapshot restore` of 3.4 has made, which leaves the old
  * members' rows and which its etcd never mends: that is said, and served. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 #include "config/join.h"
 

@@ -1,8 +1,6 @@
-/* The other members: whom this one is connected to follows from the applied membership, what they
- * send goes to raft, and what raft has for them goes out. */
-#include "server/background/duties.h"
+/* The other members: what they send goes to raft, and what raft has for them goes out. */
+#include "server/runtime/runtime.h"
 
-#include "bootstrap/joining.h"
 #include "server/background/divergence.h"
 #include "server/background/forks.h"
 #include "server/background/guard.h"
@@ -108,13 +106,6 @@ static bool is_removed(void *ctx, raft_id id)
     return member_set_is_removed(server->machine->members, id);
 }
 
-bool server__reaches(void *ctx, raft_id leader)
-{
-    const struct server *server = ctx;
-    mono_ns since = 0;
-    return peers_active_since(server->peers, leader, &since);
-}
-
 bool server__may_forward(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
@@ -127,8 +118,8 @@ static void watch_heartbeats(struct server *server, const struct raft_message *m
 {
     mono_ns now = loop_now(server->loop);
     uint64_t interval = server->config->heartbeat_ms * NS_PER_MS;
-    mono_ns due = server->heartbeat_at + 2 * interval;
-    bool is_late = server->heartbeat_at != 0 && now > due;
+    mono_ns due = server->runtime->heartbeat_at + 2 * interval;
+    bool is_late = server->runtime->heartbeat_at != 0 && now > due;
     for (size_t i = 0; i < count; i++) {
         if (messages[i].type != RAFT_MSG_HEARTBEAT) {
             continue;
@@ -143,7 +134,7 @@ static void watch_heartbeats(struct server *server, const struct raft_message *m
                      log_duration("expected-duration", (int64_t)(2 * interval)),
                      log_duration("exceeded-duration", (int64_t)(now - due)));
         }
-        server->heartbeat_at = now;
+        server->runtime->heartbeat_at = now;
     }
 }
 
@@ -228,83 +219,6 @@ void server__tell_leader(const struct server *server, raft_id leader)
     LOG_INFO(&log, text.text);
 }
 
-/* ---- membership ------------------------------------------------------------------------------ */
-
-void server__connect(struct server *server, const struct member_set *members)
-{
-    struct raft_id_set *connected = &server->connected;
-    wal_gather(node_wal(server->node), member_set_count(members) <= 1);
-    for (size_t i = 0; i < member_set_count(members); i++) {
-        const struct member *member = member_set_at(members, i);
-        const char *const *urls = (const char *const *)(const void *)member->peer_urls.urls;
-        if (member->peer_urls.count == 0) {
-            continue;
-        }
-        if (member->id == server->machine->member_id) {
-            peers_own_urls(server->peers, urls, member->peer_urls.count);
-            continue;
-        }
-        if (!raft_id_set_has(connected, member->id)) {
-            peers_add(server->peers, member->id, urls, member->peer_urls.count);
-            (void)raft_id_set_add(connected, member->id);
-        } else if (server->has_new_urls) {
-            peers_update(server->peers, member->id, urls, member->peer_urls.count);
-        }
-    }
-}
-
-/* A member that joins applies the log from its beginning, or from an old snapshot. Until that has brought its
- * own addition, the list of members that it was given when it joined is newer: the others may have moved
- * since, and those that lead may have come later. */
-static bool is_catching_up(const struct server *server)
-{
-    const struct machine *machine = server->machine;
-    return server->options.joined != NULL &&
-           member_set_find(machine->members, machine->member_id) == NULL;
-}
-
-const struct member_set *server__known_members(const struct server *server)
-{
-    return is_catching_up(server) ? server->options.joined->members : server->machine->members;
-}
-
-/* Connects to who is a member now, and lets go of who is none any more. */
-static void turn(struct server *server)
-{
-    const struct member_set *members = server->machine->members;
-    struct raft_id_set *connected = &server->connected;
-    if (!server->has_new_members) {
-        return;
-    }
-    if (is_catching_up(server)) {
-        server->has_new_members = false;
-        return;
-    }
-    server__connect(server, members);
-    server->has_new_members = false;
-    server->has_new_urls = false;
-    for (size_t i = connected->count; i-- > 0;) {
-        raft_id id = connected->ids[i];
-        if (member_set_find(members, id) == NULL) {
-            peers_remove(server->peers, id);
-            raft_id_set_remove(connected, id);
-        }
-    }
-    peers_drop_removed(server->peers);
-}
-
-bool server__has_company(const struct server *server)
-{
-    mono_ns since = 0;
-    for (size_t i = 0; i < server->connected.count; i++) {
-        raft_id id = server->connected.ids[i];
-        if (!server__is_replica(server, id) && peers_active_since(server->peers, id, &since)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
 void server__peers_open(struct server *server)
@@ -348,5 +262,3 @@ void server__peers_open(struct server *server)
     server->peers = peers_new(&options);
     arena_fini(&arena);
 }
-
-const struct duty peers_duty = {.turn = turn};

@@ -1,15 +1,11 @@
-/* Entries and reads wait for their rows before they run, so that the loop does not wait while they do
+/* Entries wait for their rows before they run, so that the loop does not wait while they do
  * (machine/prefetch.h). All of this is skipped while every row has been found in memory. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
-#include "base/budget.h"
 #include "machine/prefetch.h"
 
 /* One look ahead, about 1 ms of work. */
 #define ENTRIES_MAX 256
-#define KEYS_MAX 4096
-
-/* ---- committed entries ----------------------------------------------------------------------- */
 
 static void on_entries_prefetched(void *ctx)
 {
@@ -21,9 +17,9 @@ static void on_entries_prefetched(void *ctx)
 
 bool server__prefetch_entries(struct server *server, const struct raft_entry *entries, size_t count)
 {
-    struct prefetch prefetch = {.keys_left = KEYS_MAX};
+    struct prefetch prefetch = {.keys_left = SERVER_PREFETCH_KEYS_MAX};
     ASSERT(!server->is_prefetching);
-    if (entries[0].index <= server->prefetched || !mvcc_is_cold(server->machine->mvcc)) {
+    if (entries[0].index <= server->runtime->prefetched || !mvcc_is_cold(server->machine->mvcc)) {
         return false;
     }
     for (size_t i = 0; i < count && i < ENTRIES_MAX && prefetch.keys_left > 0; i++) {
@@ -33,7 +29,7 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
         } else {
             prefetch_entry(server->machine, &entries[i], &prefetch);
         }
-        server->prefetched = entries[i].index;
+        server->runtime->prefetched = entries[i].index;
     }
     if (read_list_is_empty(&prefetch.cold)) {
         return false;
@@ -42,23 +38,5 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
     server->is_prefetching = true;
     server->working++;
     (void)backend_read_start(&prefetch.cold, on_entries_prefetched, server);
-    return true;
-}
-
-/* ---- reads ----------------------------------------------------------------------------------- */
-
-bool server__prefetch_read(struct server *server, struct server_request *request)
-{
-    struct prefetch prefetch = {.keys_left = KEYS_MAX};
-    if (request->is_prefetched || !mvcc_is_cold(server->machine->mvcc)) {
-        return false;
-    }
-    request->is_prefetched = true;
-    prefetch_request(server->machine, request->kind, request->message, &prefetch);
-    budget_spend(&server->left.reads, (KEYS_MAX - prefetch.keys_left) * RANGE_DEFER_UNITS);
-    if (read_list_is_empty(&prefetch.cold)) {
-        return false;
-    }
-    server__await_rows(server, request, &prefetch.cold, false);
     return true;
 }

@@ -1,6 +1,6 @@
 /* Timestamps for tracing: when the entry of a write is on disk, and when it is committed.
  * Recording them costs a look-up of the request for every entry, so it happens only while tracing is enabled. */
-#include "server/server_priv.h"
+#include "server/runtime/runtime.h"
 
 void server__time_written(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began)
 {

@@ -1,0 +1,75 @@
+/* Whom this member is connected to follows from the applied membership. */
+#include "server/background/duties.h"
+
+#include "bootstrap/joining.h"
+
+void server__connect(struct server *server, const struct member_set *members)
+{
+    struct raft_id_set *connected = &server->connected;
+    wal_gather(node_wal(server->node), member_set_count(members) <= 1);
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        const char *const *urls = (const char *const *)(const void *)member->peer_urls.urls;
+        if (member->peer_urls.count == 0) {
+            continue;
+        }
+        if (member->id == server->machine->member_id) {
+            peers_own_urls(server->peers, urls, member->peer_urls.count);
+            continue;
+        }
+        if (!raft_id_set_has(connected, member->id)) {
+            peers_add(server->peers, member->id, urls, member->peer_urls.count);
+            (void)raft_id_set_add(connected, member->id);
+        } else if (server->duties->has_new_urls) {
+            peers_update(server->peers, member->id, urls, member->peer_urls.count);
+        }
+    }
+}
+
+/* A member that joins applies the log from its beginning, or from an old snapshot. Until that has brought its
+ * own addition, the list of members that it was given when it joined is newer: the others may have moved
+ * since, and those that lead may have come later. */
+static bool is_catching_up(const struct server *server)
+{
+    const struct machine *machine = server->machine;
+    return server->options.joined != NULL &&
+           member_set_find(machine->members, machine->member_id) == NULL;
+}
+
+const struct member_set *server__known_members(const struct server *server)
+{
+    return is_catching_up(server) ? server->options.joined->members : server->machine->members;
+}
+
+/* Connects to who is a member now, and lets go of who is none any more. */
+static void turn(struct server *server)
+{
+    const struct member_set *members = server->machine->members;
+    struct raft_id_set *connected = &server->connected;
+    if (!server->duties->has_new_members) {
+        return;
+    }
+    if (is_catching_up(server)) {
+        server->duties->has_new_members = false;
+        return;
+    }
+    server__connect(server, members);
+    server->duties->has_new_members = false;
+    server->duties->has_new_urls = false;
+    for (size_t i = connected->count; i-- > 0;) {
+        raft_id id = connected->ids[i];
+        if (member_set_find(members, id) == NULL) {
+            peers_remove(server->peers, id);
+            raft_id_set_remove(connected, id);
+        }
+    }
+    peers_drop_removed(server->peers);
+}
+
+void server__members_changed(struct server *server, bool has_new_urls)
+{
+    server->duties->has_new_members = true;
+    server->duties->has_new_urls |= has_new_urls;
+}
+
+const struct duty peers_duty = {.turn = turn};

@@ -1,0 +1,47 @@
+/* The responses to lease renewals and TimeToLive, for the leader and for a member that has asked it. */
+#include "server/request/requests_priv.h"
+
+void server__reply_lease_time(struct server *server, struct server_request *request,
+                              struct slice fields)
+{
+    const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
+    struct buf out = {0};
+    struct reply_header header = apply_header(server->machine->apply);
+    reply_put_header(&out, 1, &header);
+    reply_put_uint(&out, 2, (uint64_t)message->id);
+    buf_append_slice(&out, fields);
+    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
+    buf_fini(&out);
+    server__finish(server, request, STATUS_OK);
+}
+
+void server__reply_renewed(struct server *server, struct server_request *request, int64_t ttl)
+{
+    const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
+    uint8_t bytes[96];
+    struct buf out = {.data = bytes, .cap = sizeof(bytes)}; /* six numbers: never grows */
+    struct reply_header header = apply_header(server->machine->apply);
+    header.revision = (int64_t)request->index;
+    reply_put_header(&out, 1, &header);
+    reply_put_uint(&out, 2, (uint64_t)message->id);
+    reply_put_uint(&out, 3, (uint64_t)ttl);
+    ASSERT(out.data == bytes);
+    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
+    server__finish(server, request, STATUS_OK);
+}
+
+/* Answers that the lease is not there. A member that has forwarded the question is told by the
+ * status, a client by the reply. */
+void server__reply_no_lease(struct server *server, struct server_request *request)
+{
+    if (request->is_forwarded) {
+        server__finish(server, request, STATUS_LEASE_NOT_FOUND);
+    } else if (request->kind == REQUEST_LEASE_RENEW) {
+        server__reply_renewed(server, request, 0);
+    } else {
+        struct buf fields = {0};
+        reply_put_uint(&fields, 3, (uint64_t)-1);
+        server__reply_lease_time(server, request, buf_slice(&fields));
+        buf_fini(&fields);
+    }
+}

@@ -1,0 +1,37 @@
+/* The state of the request path; private to this directory. */
+#ifndef SERVER_REQUEST_REQUESTS_PRIV_H
+#define SERVER_REQUEST_REQUESTS_PRIV_H
+
+#include "server/request/requests.h"
+
+/* How many lease requests may be in flight to the leader: server/request/lease_forward.c. */
+struct lease_window {
+    size_t in_flight;
+    size_t extra;      /* allowed beyond the minimum */
+    raft_id leader;    /* for whom it has grown */
+    mono_ns grown_at;  /* waiting up to this time is accounted for in `extra` */
+    mono_ns needed_at; /* when more than half of the window was last in use */
+};
+
+struct requests {
+    struct request_hooks hooks;
+    struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of their coming */
+    struct map proposed;                       /* writes of a member among others, by their id */
+    mono_ns asked_at;                          /* when the last request came */
+    struct read_attempts read_attempts;        /* for the requests that are READING */
+
+    struct list lease_questions; /* for the leader, not asked yet */
+    struct lease_window lease_window;
+
+    struct list sources;                /* struct server_source: replies on their way out */
+    struct read_ahead_pool *read_ahead; /* their memory */
+    mono_ns sources_until;              /* for so long this turn works for sources */
+    struct list pins;                   /* struct server_pin: those that wait for a commit */
+
+    struct tokens *tokens;
+    struct signed_tokens *signed_tokens; /* NULL: `tokens` are given out */
+    server_auth_change_fn *auth_changed; /* server_on_auth_change() */
+    void *auth_changed_ctx;
+};
+
+#endif

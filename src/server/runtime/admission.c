@@ -1,0 +1,58 @@
+/* What the background tasks have to say about requests: the hooks of the request path, and whether clients
+ * may be served at all. */
+#include "server/runtime/runtime.h"
+
+#include "server/background/divergence.h"
+
+/* What refuses a write before it costs anything. */
+static enum status refuses(struct server *server, const struct server_request *request)
+{
+    if (request->kind == REQUEST_V2 && !server__may_propose_v2(server)) {
+        return STATUS_NOT_CAPABLE;
+    }
+    if (server_commit_index(server) > server->machine->applied + SERVER_APPLY_GAP_MAX) {
+        return STATUS_TOO_MANY_REQUESTS;
+    }
+    const struct request_type *type = request_type(request->kind);
+    uint64_t cost = type->cost == NULL ? 0 : type->cost(request->message);
+    if (!server_space_fits_quota(server, cost) ||
+        !server_space_allows(server, request->kind, cost)) {
+        server__raise_nospace(server);
+        return STATUS_NO_SPACE;
+    }
+    return STATUS_OK;
+}
+
+static enum status admit_write(struct server *server, struct server_request *request)
+{
+    enum status status = refuses(server, request);
+    if (request->kind == REQUEST_LEASE_GRANT) {
+        lease_desk_complete_grant(server, request);
+    }
+    return status;
+}
+
+const struct request_hooks server__request_hooks = {
+    .is_fenced = server_is_fenced,
+    .admit_write = admit_write,
+    .change_members = server__change_members,
+    .takes_read_index = lease_desk_read_index,
+    .rejects_read_index = divergence_rejects_read_index,
+    .holds_reads = comparison_holds_reads,
+    .run_read = server__run_read,
+};
+
+bool server_is_current(const struct server *server)
+{
+    if (checker_holds_clients(server)) {
+        return false;
+    }
+    if (server->has_published) {
+        return true; /* through the log, behind all that it held */
+    }
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    const struct machine *machine = server->machine;
+    return server__is_published(server) && !machine_is_alone(machine) &&
+           machine->applied >= raft.hard_state.commit;
+}

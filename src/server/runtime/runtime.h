@@ -1,0 +1,75 @@
+/* The top layer of a member (server/server_priv.h): what its files share. Tests include it to see a whole member.
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_RUNTIME_RUNTIME_H
+#define SERVER_RUNTIME_RUNTIME_H
+
+#include "server/background/duty.h"
+
+struct runtime {
+    bool is_started;
+    struct member_set *founders; /* of a new cluster, until the start */
+    struct founder_check *founder_check;
+    mono_ns heartbeat_at; /* when this leader sent its last; 0: none yet */
+
+    uint64_t turn;         /* counts the turns of the loop */
+    uint64_t entry_turn;   /* in which the large entry under way was worked on last */
+    raft_index prefetched; /* entries up to this one have been searched for cold rows */
+    struct hook step_hook;
+    struct hook persist_hook;
+    struct timer tick;
+
+    void (*stopped)(void *ctx);
+    void *stopped_ctx;
+    struct hook stop_hook;
+    struct server *server;
+};
+
+/* server.c */
+struct node_hooks server__node_hooks(struct server *server);
+
+/* admission.c */
+extern const struct request_hooks server__request_hooks;
+
+/* server_peers.c */
+void server__peers_open(struct server *server);
+bool server__may_forward(void *ctx, raft_id leader);                             /* node_hooks */
+void server__send(void *ctx, const struct raft_message *messages, size_t count); /* node_hooks */
+/* Logs a change from server->leader, with the words that scripts wait for. */
+void server__tell_leader(const struct server *server, raft_id leader);
+
+/* server_boot.c */
+FALLIBLE server__boot(struct server *server, struct errbuf *why);
+
+/* server_origin.c: the database is not of a newer etcd, nor of another cluster than the log.
+ * ERR_UNSUPPORTED, ERR_INVALID. */
+FALLIBLE server__check_origin(struct server *server, struct errbuf *why);
+
+/* server_entry.c */
+raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, size_t count);
+/* Goes on with what the last turn left. */
+void server__continue_entries(struct server *server);
+void server__backlog_free(struct server *server);
+
+/* server_prefetch.c. Returns true if rows are being fetched: the entries have to wait, and a later turn
+ * continues with them. */
+bool server__prefetch_entries(struct server *server, const struct raft_entry *entries,
+                              size_t count);
+
+/* server_applied.c */
+/* machine_hooks.done: metrics, warnings, what the member has to do itself, and the answer. */
+void server__applied(void *ctx, const struct machine_done *done);
+
+/* local.c */
+void server__run_read(struct server *server, struct server_request *request);
+/* Whether server__run_read() has a function for this kind. */
+bool server__answers(enum request_kind kind);
+
+/* membership.c. REQUEST_MEMBER_*: proposes it, or refuses. */
+void server__change_members(struct server *server, struct server_request *request);
+
+/* timing.c: these are node_hooks.written and node_hooks.apply while tracing is enabled. */
+void server__time_written(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);
+raft_index server__time_and_apply(void *ctx, const struct raft_entry *entries, size_t count);
+
+#endif

@@ -1,0 +1,46 @@
+/* What all parts of a member share: the loop, and files for their state. */
+#include "server/server_priv.h"
+
+#include "server/state_file.h"
+
+/* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
+ * wait in between. */
+static void kicked(struct task *task)
+{
+    UNUSED(task);
+}
+
+void server__init(struct server *server, const struct server_options *options)
+{
+    server->options = *options;
+    server->config = options->config;
+    server->loop = options->loop;
+    server->log = options->log;
+    task_init(&server->kick_task, kicked);
+    server->per_turn = (struct server_units){
+        .apply = SERVER_APPLY_UNITS,
+        .reads = SERVER_READ_UNITS,
+        .sources = SERVER_SOURCE_UNITS,
+    };
+}
+
+void server__kick(struct server *server)
+{
+    loop_task_add(server->loop, LOOP_STEP, &server->kick_task);
+}
+
+struct state_file *server__open_state_file(const struct server *server, const char *name,
+                                           struct buf *contents)
+{
+    const struct state_file_options options = {
+        .env = server->options.env,
+        .loop = server->loop,
+        .log = server->log,
+        .metrics = server->options.metrics,
+        .dir = config_member_dir(server->config),
+        .name = name,
+        .cluster_id = server->machine->cluster_id,
+        .member_id = server->machine->member_id,
+    };
+    return state_file_open(&options, contents);
+}
