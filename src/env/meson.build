@@ -32,6 +32,7 @@ env_lib = static_library('env', files(
   'sim/sim_disk_map.c',
   'sim/sim_env.c',
   'sim/sim_image.c',
+  'sim/sim_link.c',
   'sim/sim_net.c',
   'sim/sim_state.c',
 ), include_directories: inc, dependencies: [uv_dep, threads_dep, systemd_dep, resolv_dep])

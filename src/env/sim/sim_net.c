@@ -4,11 +4,10 @@
  *     still arrives, and then its end.
  *  3. Handlers run in sim_net_poll() only, and may close anything: after each call the next thing
  * to look at is found by its id, not by a pointer. */
-#include "env/sim/sim_net.h"
+#include "env/sim/sim_net_priv.h"
 
 #include "base/mem.h"
 #include "base/mem_scope.h"
-#include "env/sim/sim.h"
 
 #include <stdio.h>
 
@@ -29,43 +28,6 @@ struct event {
     unsigned from; /* place */
     size_t len;
     uint8_t bytes[];
-};
-
-struct net_host {
-    struct net net;
-    struct sim_net *world;
-    struct env *env;
-    unsigned place;
-    char address[48];     /* that its connections come from */
-    mono_ns due;          /* sim_net_due()'s, unless has_changed */
-    bool has_changed;     /* something that it depends on */
-    uint64_t close_count; /* of sockets, to notice that a handler has closed some */
-    struct list link;
-    struct list listeners;
-    struct list socks;
-    struct list dials;
-};
-
-struct link_traffic {
-    mono_ns busy_until; /* when the link's queue will be empty */
-    uint64_t sent_bytes;
-};
-
-struct uplink {
-    uint64_t bytes_per_second; /* 0: unlimited */
-    mono_ns busy_until;
-};
-
-struct sim_net {
-    struct list hosts;
-    struct sim_link links[SIM_NET_PLACES][SIM_NET_PLACES]; /* from, to */
-    struct link_traffic traffic[SIM_NET_PLACES][SIM_NET_PLACES];
-    struct uplink uplinks[SIM_NET_PLACES];
-    struct sim_rng rng; /* for jitter */
-    uint64_t last_id;
-    unsigned last_port;
-    sim_names_fn *resolve; /* may be NULL */
-    void *resolve_ctx;
 };
 
 struct sim_listener {
@@ -772,37 +734,6 @@ void sim_net_free(struct sim_net **net)
         mem_free(*net);
         *net = NULL;
     }
-}
-
-void sim_net_delay(struct sim_net *net, uint64_t ns)
-{
-    for (unsigned from = 0; from < SIM_NET_PLACES; from++) {
-        for (unsigned to = 0; to < SIM_NET_PLACES; to++) {
-            net->links[from][to] = (struct sim_link){.delay_ns = ns};
-        }
-        net->uplinks[from].bytes_per_second = 0;
-    }
-}
-
-struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to)
-{
-    ASSERT(from < SIM_NET_PLACES && to < SIM_NET_PLACES);
-    LIST_FOR_EACH (&net->hosts, node) {
-        CONTAINER_OF(node, struct net_host, link)->has_changed = true;
-    }
-    return &net->links[from][to];
-}
-
-void sim_net_uplink(struct sim_net *net, unsigned from, uint64_t bytes_per_second)
-{
-    ASSERT(from < SIM_NET_PLACES);
-    net->uplinks[from].bytes_per_second = bytes_per_second;
-}
-
-uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned to)
-{
-    ASSERT(from < SIM_NET_PLACES && to < SIM_NET_PLACES);
-    return net->traffic[from][to].sent_bytes;
 }
 
 void sim_net_break(struct sim_net *net, unsigned a, unsigned b)

@@ -1,0 +1,143 @@
+/* Single stories of a member whose database is replaced. operator_test.c has the seeded ones. */
+#include "cluster_fixture.h"
+
+#include "server/replaced_database.h"
+#include "state/mvcc/mvcc.h"
+
+#include "unit.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define SNAP_DIR "/data/member/snap"
+
+static void count_kept_file(const char *name, void *ctx)
+{
+    *(unsigned *)ctx += strncmp(name, "db.replaced-", 12) == 0;
+}
+
+static unsigned kept_files(struct cluster *cluster, unsigned at)
+{
+    unsigned count = 0;
+    struct disk *disk = sim_disk_clone(sim_host_disk(cluster->members[at].host));
+    assert_int_equal(disk_list(disk, SNAP_DIR, count_kept_file, &count, NULL), ERR_OK);
+    sim_disk_free(&disk);
+    return count;
+}
+
+static void write_keys(struct cluster *cluster, unsigned count)
+{
+    struct tally writes = {0};
+    for (unsigned i = 0; i < count; i++) {
+        cluster_put(cluster, cluster->leader, "k", 8, 0, &writes);
+        cluster_wait_ok(cluster, &writes);
+    }
+}
+
+/* Gives one member a key that no entry has written. */
+static void make_inconsistent(struct cluster *cluster, unsigned at)
+{
+    struct mvcc *store = cluster_server(cluster, at)->machine->mvcc;
+    sim_enter(cluster->members[at].host);
+    mvcc_begin(store);
+    mvcc_put(store, SLICE("stray"), SLICE("write"), 0);
+    mvcc_end(store);
+    sim_leave(cluster->members[at].host);
+    write_keys(cluster, 1);
+    cluster_run(cluster, 5 * NS_PER_SEC);
+}
+
+static bool serves_reads(struct cluster *cluster, unsigned at)
+{
+    struct tally reads = {0};
+    cluster_get(cluster, at, "k", &reads);
+    cluster_wait(cluster, &reads);
+    return reads.succeeded == 1;
+}
+
+TEST(resync, at_the_limit_of_kept_databases_a_member_stays_fenced_and_keeps_voting)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, NULL);
+    unsigned at = c.followers[0];
+    for (unsigned round = 1; round <= REPLACED_DATABASES_MAX; round++) {
+        make_inconsistent(&c, at);
+        assert_int_equal(kept_files(&c, at), round);
+        assert_true(serves_reads(&c, at));
+    }
+    make_inconsistent(&c, at);
+    assert_int_equal(kept_files(&c, at), REPLACED_DATABASES_MAX);
+    assert_int_equal(c.snapshots, REPLACED_DATABASES_MAX);
+    assert_false(serves_reads(&c, at));
+    sim_kill(c.members[c.followers[1]].host, SIM_DEATH_KILL);
+    write_keys(&c, 1);
+
+    char path[128] = "";
+    struct disk *disk = sim_host_disk(c.members[at].host);
+    for (int64_t time = 1600000000; !disk_exists(disk, path) || path[0] == 0; time++) {
+        snprintf(path, sizeof(path), SNAP_DIR "/db.replaced-%" PRId64, time);
+    }
+    assert_int_equal(disk_unlink(disk, path, NULL), ERR_OK);
+    cluster_run(&c, 20 * NS_PER_SEC);
+    assert_true(serves_reads(&c, at));
+    cluster_close(&c);
+}
+
+TEST(resync, a_member_that_only_reports_keeps_its_data_and_serves)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, (const char *const[]){"--on-inconsistency=report", NULL});
+    make_inconsistent(&c, c.followers[0]);
+    assert_non_null(comparison_error(cluster_server(&c, c.followers[0])));
+    assert_null(comparison_error(cluster_server(&c, c.followers[1])));
+    assert_true(serves_reads(&c, c.followers[0]));
+    assert_int_equal(c.snapshots, 0);
+    cluster_close(&c);
+}
+
+TEST(resync, a_transfer_that_does_not_finish_is_abandoned_and_the_member_applies_again)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, NULL);
+    unsigned at = c.followers[0];
+    struct disk *disk = sim_host_disk(c.members[at].host);
+    sim_disk_fail(disk, SIM_OP_CREATE, "snap/tmp", 1, UINT64_MAX, ERR_NOSPACE);
+    make_inconsistent(&c, at);
+    assert_true(resync_pauses_apply(cluster_server(&c, at)));
+    write_keys(&c, 1);
+    raft_index written = cluster_server(&c, c.leader)->machine->applied;
+    cluster_run(&c, 600 * NS_PER_SEC);
+    assert_int_equal(cluster_server(&c, at)->machine->applied, written);
+    assert_false(serves_reads(&c, at));
+    sim_disk_heal(disk);
+    cluster_run(&c, 120 * NS_PER_SEC);
+    assert_true(serves_reads(&c, at));
+    cluster_close(&c);
+}
+
+TEST(resync, an_ordinary_snapshot_keeps_no_database)
+{
+    static const char *const flags[] = {"--snapshot-count=5", "--snapshot-catchup-entries=1",
+                                        "--snapshot-catchup-bytes=1", NULL};
+    for (unsigned compacts = 0; compacts < 2; compacts++) {
+        struct cluster c;
+        struct tally compaction = {0};
+        cluster_open(&c, 1, 3, flags);
+        unsigned at = c.followers[0];
+        write_keys(&c, 10);
+        cluster_run(&c, NS_PER_SEC);
+        sim_kill(c.members[at].host, SIM_DEATH_KILL);
+        write_keys(&c, 30);
+        if (compacts) {
+            cluster_compact(&c, c.leader, &compaction);
+        }
+        cluster_run(&c, 5 * NS_PER_SEC);
+        c.snapshots = 0;
+        cluster_boot(&c, at);
+        cluster_run(&c, 5 * NS_PER_SEC);
+        assert_int_equal(c.snapshots, 1);
+        assert_true(serves_reads(&c, at));
+        assert_int_equal(kept_files(&c, at), 0);
+        cluster_close(&c);
+    }
+}
