@@ -144,7 +144,7 @@ etcd = executable('etcd', etcd_sources, include_directories: inc,
 etcdctl = executable('etcdctl', files('cmd/etcdctl.c', 'cmd/etcdctl_member.c'), include_directories: inc,
   dependencies: [ctl_dep, ctl2_dep, embed_dep], install: true)
 etcdutl = executable('etcdutl', files('cmd/etcdutl.c'), include_directories: inc,
-  dependencies: ctl_dep, install: true)
+  dependencies: utl_dep, install: true)
 # Meson keeps "benchmark" for a target of its own, so the program gets that name by a link.
 benchmark = executable('benchmark-tool', files('cmd/benchmark.c'), include_directories: inc,
   dependencies: bench_dep)

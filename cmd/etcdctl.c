@@ -3,7 +3,7 @@
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
 #include "env/resolver.h"
-#include "programs/common/ctl.h"
+#include "programs/etcdctl/ctl.h"
 #include "programs/etcdctl_v2/ctl2.h"
 
 #include "etcdctl_member.h"

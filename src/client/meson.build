@@ -5,6 +5,7 @@ client_lib = static_library('client', files(
   'client_rpc.c',
   'client_stream.c',
   'contender.c',
+  'download.c',
   'endpoint.c',
   'error.c',
   'health.c',

@@ -3,7 +3,7 @@
 
 #include "backup/store.h"
 #include "client/client_rpc.h"
-#include "programs/common/download.h"
+#include "client/download.h"
 #include "storage/bolt/bolt.h"
 
 /* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */

@@ -1,6 +1,6 @@
 /* benchmark: etcd's load tool.
  *
- * The whole program behind an env and a terminal, as programs/common/ctl.h has it for etcdctl. It puts as much load
+ * The whole program behind an env and a terminal, as programs/etcdctl/ctl.h has it for etcdctl. It puts as much load
  * on a server as one thread can, so what it measures is the server.
  *
  * Threads: the caller's, which becomes the loop thread of the env.

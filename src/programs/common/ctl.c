@@ -3,7 +3,6 @@
 #include "programs/common/ctl_priv.h"
 
 #include "client/client_rpc.h"
-#include "programs/backup_service/backup_read.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -299,7 +298,7 @@ int ctl__connect_to(struct ctl *ctl, const char *const *endpoints, size_t count,
 int ctl__connect(struct ctl *ctl)
 {
     ASSERT(ctl->client == NULL);
-    int code = ctl->reading == NULL ? CTL_OK : backup_read_begin(ctl);
+    int code = ctl->source == NULL ? CTL_OK : ctl->source->open(ctl);
     if (code != CTL_OK) {
         return code;
     }
@@ -348,7 +347,9 @@ static void ctl_fini(struct ctl *ctl)
 {
     ctl__flush(ctl);
     client_free(&ctl->client);
-    backup_read_end(ctl);
+    if (ctl->source != NULL) {
+        ctl->source->close(ctl);
+    }
     loop_free(&ctl->loop);
     log_core_free(&ctl->log_core);
     buf_fini(&ctl->out);
@@ -357,29 +358,22 @@ static void ctl_fini(struct ctl *ctl)
     arena_fini(&ctl->arena);
 }
 
-int ctl__main(const struct command *root, enum log_format log_format, int argc,
-              const char *const *argv, const char *const *environment, struct env *env,
-              const struct terminal *terminal)
+int ctl__main(const struct ctl_program *definition, int argc, const char *const *argv,
+              const char *const *environment, struct env *env, const struct terminal *terminal)
 {
     struct ctl ctl;
-    ctl_init(&ctl, log_format, environment, env, terminal);
+    ctl_init(&ctl, definition->log_format, environment, env, terminal);
     struct command_program program = {
-        .root = root,
+        .root = definition->root,
         .version = CLI_VERSION,
         .api_version = CLI_API_VERSION,
         .print = print,
         .print_error = print_error,
         .ctx = &ctl,
-        .hint = root == &ctl__root ? ctl__hint : NULL,
+        .hint = definition->hint,
     };
     size_t count = argc > 1 ? (size_t)argc - 1 : 0;
     int code = command_execute(&program, argv + (argc > 0), count);
     ctl_fini(&ctl);
     return code;
-}
-
-int ctl_main(int argc, const char *const *argv, const char *const *environment, struct env *env,
-             const struct terminal *terminal)
-{
-    return ctl__main(&ctl__root, LOG_FORMAT_JSON, argc, argv, environment, env, terminal);
 }

@@ -2,11 +2,20 @@
 #ifndef CTL_CTL_PRIV_H
 #define CTL_CTL_PRIV_H
 
+#include "cli/terminal.h"
 #include "client/client.h"
 #include "codec/proto/methods.h"
-#include "programs/common/ctl.h"
 #include "programs/common/input/kv_op.h"
 #include "programs/common/output/print.h"
+
+struct ctl;
+
+/* Serves a command's reads in place of the cluster. */
+struct ctl_source {
+    /* Points ctl->options at the source. Returns CTL_OK, or the code of a printed error. */
+    int (*open)(struct ctl *ctl);
+    void (*close)(struct ctl *ctl); /* also if open() failed or was not called */
+};
 
 /* One run of the program. A command's run() finds it in call->program->ctx. */
 struct ctl {
@@ -23,8 +32,8 @@ struct ctl {
     struct log log;
     struct printer printer;
     struct client *client;
-    struct backup_reading *reading; /* with --backup; NULL: the cluster is read */
-    const char *scratch;            /* the last directory of scratch_make(), or NULL */
+    struct ctl_source *source; /* with --backup; NULL: the cluster is read */
+    const char *scratch;       /* the last directory of scratch_make(), or NULL */
     bool catches_interrupt;
     bool is_interrupted;
     /* From the flags, by ctl__setup(). */
@@ -139,13 +148,16 @@ bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializab
 
 /* ---- the commands ------------------------------------------------------------------------ */
 
-extern const struct command ctl__root;
-/* For a command or a flag of the v2 API: how to use it, and what v3 has instead. NULL for others. */
-const char *ctl__hint(const char *word);
-/* Runs a command line of a program whose commands are `root`'s. */
-int ctl__main(const struct command *root, enum log_format log_format, int argc,
-              const char *const *argv, const char *const *environment, struct env *env,
-              const struct terminal *terminal);
+/* What distinguishes etcdctl from etcdutl. */
+struct ctl_program {
+    const struct command *root;
+    enum log_format log_format;
+    const char *(*hint)(const char *word); /* as in struct command_program; may be NULL */
+};
+
+/* Runs one command line, and returns the exit code. */
+int ctl__main(const struct ctl_program *definition, int argc, const char *const *argv,
+              const char *const *environment, struct env *env, const struct terminal *terminal);
 
 #define CHILDREN(list) .children = (list), .child_count = ARRAY_LEN(list)
 #define FLAGS(list) .flags = (list), .flag_count = ARRAY_LEN(list)

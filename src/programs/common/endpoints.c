@@ -1,6 +1,18 @@
 /* Calls to one endpoint at a time. Each gets its own client, so that no other member responds for it. */
 #include "programs/common/ctl_priv.h"
 
+bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializable,
+                      struct ctl_rpc *rpc)
+{
+    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    request.linearizable = !is_serializable;
+    *rpc = (struct ctl_rpc){
+        .method = METHOD_MEMBER_LIST, .request = &request, .deadline = ctl__deadline(ctl)};
+    bool is_ok = ctl__call(ctl, client, rpc);
+    rpc->request = NULL;
+    return is_ok;
+}
+
 /* What --endpoints says, or with --cluster what the members advertise. */
 static int list_endpoints(struct ctl *ctl, const struct command_call *call, const char *const **out,
                           size_t *count_out)

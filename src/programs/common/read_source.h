@@ -9,7 +9,13 @@
 #ifndef CTL_READ_SOURCE_H
 #define CTL_READ_SOURCE_H
 
-#include "programs/etcdctl/commands.h"
+#include "programs/common/ctl_priv.h"
+
+#define BACKUP_FLAG                                                                                \
+    {                                                                                              \
+        "backup", 0, PFLAG_NONEMPTY, "",                                                           \
+            "read from this continuous backup directory instead of the cluster", NULL              \
+    }
 
 #define READ_SOURCE_FLAGS                                                                          \
     {"at",                                                                                         \

@@ -54,7 +54,7 @@ static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t
                          "the requested time is before the start of the available history: the "
                          "oldest time available is '%s'%s",
                          print_after(ctl, reply->earliest),
-                         ctl->reading == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
+                         ctl->source == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
     }
     if (result == TIME_POINT_DISCARDED) {
         return ctl__fail(ctl, CTL_ERROR,

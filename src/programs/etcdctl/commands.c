@@ -1,6 +1,8 @@
 /* The root of etcdctl's command tree. */
 #include "programs/etcdctl/commands.h"
 
+#include "programs/etcdctl/ctl.h"
+
 static const char *const groups[] = {GROUP_KEYS,        GROUP_STORED, GROUP_OBSERVE, GROUP_CLUSTER,
                                      GROUP_CONCURRENCY, GROUP_AUTH,   GROUP_TOOLS,   NULL};
 
@@ -41,3 +43,11 @@ const struct command ctl__root = {
     .child_pointers = commands,
     .child_count = ARRAY_LEN(commands),
 };
+
+int ctl_main(int argc, const char *const *argv, const char *const *environment, struct env *env,
+             const struct terminal *terminal)
+{
+    static const struct ctl_program etcdctl = {
+        .root = &ctl__root, .log_format = LOG_FORMAT_JSON, .hint = ctl__hint};
+    return ctl__main(&etcdctl, argc, argv, environment, env, terminal);
+}

@@ -5,12 +5,6 @@
 
 #include "programs/common/ctl_priv.h"
 
-#define BACKUP_FLAG                                                                                \
-    {                                                                                              \
-        "backup", 0, PFLAG_NONEMPTY, "",                                                           \
-            "read from this continuous backup directory instead of the cluster", NULL              \
-    }
-
 /* Titles of etcdctl 3.7. */
 #define GROUP_KEYS "Key-value commands"
 #define GROUP_CLUSTER "Cluster maintenance commands"
@@ -20,6 +14,10 @@
 /* Ours. */
 #define GROUP_STORED "Commands for stored data"
 #define GROUP_OBSERVE "Commands to observe a cluster"
+
+extern const struct command ctl__root;
+/* For a command or a flag of the v2 API: how to use it, and what v3 has instead. NULL for others. */
+const char *ctl__hint(const char *word);
 
 #define COMMAND(name) extern const struct command ctl__##name##_command;
 #include "programs/etcdctl/commands.def"

@@ -5,7 +5,7 @@
 #include "client/paging.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
-#include "programs/backup_service/backup_read.h"
+#include "programs/common/backup_read.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/revision_times.h"
@@ -182,7 +182,7 @@ static int get_run(const struct command_call *call)
                                                  : ctl__request(ctl, &rpc);
         /* Scripts get exactly upstream's error, so only a terminal gets the hint. */
         if (code != CTL_OK && rpc.error != NULL && strcmp(rpc.error, PAGING_COMPACTED) == 0 &&
-            ctl->reading == NULL && progress_is_watched(ctl)) {
+            ctl->source == NULL && progress_is_watched(ctl)) {
             buf_append_str(&ctl->err, "To read that revision, " UNDO_BACKUP_HINT ".\n");
         }
     }

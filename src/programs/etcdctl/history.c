@@ -1,7 +1,7 @@
 /* history: what has become of a key, change by change. */
 #include "codec/proto/pb.h"
-#include "programs/backup_service/backup_read.h"
 #include "programs/common/audit_log.h"
+#include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
 #include "programs/common/input/time_text.h"
 #include "programs/common/output/diff.h"

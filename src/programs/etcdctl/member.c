@@ -25,18 +25,6 @@ static const struct pflag_spec member_update_flags[] = {
     {"peer-urls", 0, PFLAG_STRING, "", "comma-separated peer URLs of the member", NULL},
 };
 
-bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializable,
-                      struct ctl_rpc *rpc)
-{
-    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    request.linearizable = !is_serializable;
-    *rpc = (struct ctl_rpc){
-        .method = METHOD_MEMBER_LIST, .request = &request, .deadline = ctl__deadline(ctl)};
-    bool is_ok = ctl__call(ctl, client, rpc);
-    rpc->request = NULL;
-    return is_ok;
-}
-
 static int member_list_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);

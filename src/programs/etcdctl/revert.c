@@ -1,13 +1,14 @@
 /* The commands `etcdctl revert` and `etcdctl undelete`, which print and apply the plans of
  * programs/undo/undo.h. With --backup, ctl->client reads the backup and a second client writes the cluster. */
 #include "client/namespace_probe.h"
-#include "programs/backup_service/backup_read.h"
+#include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
 #include "programs/common/scratch.h"
+#include "programs/etcdctl/commands.h"
 #include "programs/undo/undo.h"
 
 #include <inttypes.h>

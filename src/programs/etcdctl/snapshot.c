@@ -3,7 +3,8 @@
 
 #include "backup/store.h"
 #include "cli/humanize.h"
-#include "programs/common/download.h"
+#include "client/download.h"
+#include "programs/common/output/progress.h"
 #include "programs/etcdutl/utl_priv.h"
 #include "storage/bolt/bolt.h"
 
@@ -11,8 +12,19 @@
 
 struct save {
     struct download download;
+    struct progress progress;
     bool is_over;
 };
+
+static void on_save_progress(struct download *download, uint64_t done, uint64_t total)
+{
+    progress_show(&CONTAINER_OF(download, struct save, download)->progress, done, total);
+}
+
+static void on_save_progress_end(struct download *download)
+{
+    progress_end(&CONTAINER_OF(download, struct save, download)->progress);
+}
 
 static void on_saved(struct download *download)
 {
@@ -49,8 +61,10 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
                                      .log = &ctl->log,
                                      .deadline = deadline,
                                      .retries = 100, /* as clientv3 */
-                                     .progress = {.ctl = ctl},
-                                     .done = on_saved}};
+                                     .progress = on_save_progress,
+                                     .progress_end = on_save_progress_end,
+                                     .done = on_saved},
+                        .progress = {.ctl = ctl}};
     struct download *download = &save.download;
     const char *part = arena_printf(&ctl->arena, "%s" BACKUP_PART, path);
     const char *endpoint = ctl->options.endpoints[0];

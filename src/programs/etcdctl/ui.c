@@ -4,7 +4,7 @@
 #include "base/text/url.h"
 #include "cli/environment.h"
 #include "codec/proto/pb.h"
-#include "programs/backup_service/backup_read.h"
+#include "programs/common/backup_read.h"
 #include "programs/common/read_source.h"
 #include "programs/ui/ui.h"
 
@@ -109,7 +109,7 @@ static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_
                                                 .revision = fixed->revision,
                                                 .time = fixed->at,
                                                 .with_history = !has_state});
-    if (code != CTL_OK || (!has_state && ctl->reading == NULL)) {
+    if (code != CTL_OK || (!has_state && ctl->source == NULL)) {
         return code;
     }
     if (pflag_bool(flags, "write")) {

@@ -3,9 +3,9 @@
 
 #include "backup/split.h"
 #include "offline/restore.h"
-#include "programs/backup_service/restore_point.h"
 #include "programs/common/input/time_text.h"
 #include "programs/common/output/progress.h"
+#include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 
 #include <inttypes.h>

@@ -119,5 +119,6 @@ static const struct command root = {
 int utl_main(int argc, const char *const *argv, const char *const *environment, struct env *env,
              const struct terminal *terminal)
 {
-    return ctl__main(&root, LOG_FORMAT_CONSOLE, argc, argv, environment, env, terminal);
+    static const struct ctl_program etcdutl = {.root = &root, .log_format = LOG_FORMAT_CONSOLE};
+    return ctl__main(&etcdutl, argc, argv, environment, env, terminal);
 }

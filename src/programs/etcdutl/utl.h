@@ -7,7 +7,7 @@
 #ifndef CTL_UTL_UTL_H
 #define CTL_UTL_UTL_H
 
-#include "programs/common/ctl.h"
+#include "cli/terminal.h"
 
 int utl_main(int argc, const char *const *argv, const char *const *environment, struct env *env,
              const struct terminal *terminal);

@@ -1,4 +1,4 @@
-#include "programs/common/download.h"
+#include "client/download.h"
 
 #include "codec/proto/methods.h"
 #include "codec/proto/pb.h"
@@ -19,8 +19,8 @@ static void fail(struct download *download, const char *why)
 /* Before anything else is written to the terminal. */
 static void end_progress(struct download *download)
 {
-    if (download->progress.ctl != NULL) {
-        progress_end(&download->progress);
+    if (download->progress_end != NULL) {
+        download->progress_end(download);
     }
 }
 
@@ -56,9 +56,9 @@ static void on_message(struct client_stream *stream, struct slice bytes)
         ERR_OK) {
         const Etcdserverpb__SnapshotResponse *part = decoded;
         take_bytes(download, slice_of(part->blob.data, part->blob.len));
-        if (download->progress.ctl != NULL) {
-            progress_show(&download->progress, download->digest.size,
-                          download->digest.size + part->remaining_bytes);
+        if (download->progress != NULL) {
+            download->progress(download, download->digest.size,
+                               download->digest.size + part->remaining_bytes);
         }
         if (download->version[0] == '\0') {
             snprintf(download->version, sizeof(download->version), "%s", part->version);

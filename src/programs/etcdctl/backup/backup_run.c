@@ -3,8 +3,8 @@
 
 #include "backup/store.h"
 #include "client/namespace_probe.h"
-#include "programs/backup_service/backup_commands.h"
 #include "programs/common/input/time_text.h"
+#include "programs/etcdctl/backup/backup_commands.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

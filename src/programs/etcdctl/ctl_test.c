@@ -1,6 +1,6 @@
 /* The program behind a terminal of memory: what needs no server. (What needs one is compared with
  * another etcdctl in test/etcdctl_compare_test.py.) */
-#include "programs/common/ctl.h"
+#include "programs/etcdctl/ctl.h"
 
 #include "env/posix/posix.h"
 

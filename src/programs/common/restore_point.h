@@ -1,8 +1,8 @@
 /* The state of a backup that a command line selects: by timeline, and by revision, by time or the newest.
  *
  * Threads: the loop's. */
-#ifndef CTL_COMMAND_BACKUP_RESTORE_POINT_H
-#define CTL_COMMAND_BACKUP_RESTORE_POINT_H
+#ifndef CTL_RESTORE_POINT_H
+#define CTL_RESTORE_POINT_H
 
 #include "backup/status.h"
 #include "programs/common/ctl_priv.h"

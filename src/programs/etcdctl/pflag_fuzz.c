@@ -1,6 +1,6 @@
 /* Command lines, one word a line. What parses is written out again as --flag=value and arguments
  * behind "--", and parses to the same. */
-#include "programs/common/ctl_priv.h"
+#include "programs/etcdctl/commands.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

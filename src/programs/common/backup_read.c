@@ -1,15 +1,16 @@
-#include "programs/backup_service/backup_read.h"
+#include "programs/common/backup_read.h"
 
 #include "backup/extract.h"
 #include "client/client_rpc.h"
 #include "offline/restore.h"
-#include "programs/backup_service/restore_point.h"
+#include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 
 #include <inttypes.h>
 
 /* While a command reads a backup. */
 struct backup_reading {
+    struct ctl_source source;
     struct backup_read wanted;
     struct client_options options; /* of the cluster */
     const char *scratch;           /* the temporary folder; NULL: there is none */
@@ -17,13 +18,9 @@ struct backup_reading {
     struct timeline times;
 };
 
-void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
+static struct backup_reading *reading_of(const struct ctl *ctl)
 {
-    ASSERT(ctl->reading == NULL);
-    if (pflag_changed(wanted->flags, "backup") || pflag_changed(wanted->flags, "timeline")) {
-        ctl->reading = arena_zalloc(&ctl->arena, sizeof(*ctl->reading));
-        ctl->reading->wanted = *wanted;
-    }
+    return CONTAINER_OF(ctl->source, struct backup_reading, source);
 }
 
 struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix)
@@ -53,9 +50,9 @@ static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
         .chain = chain,
         .revision = revision,
         .database = database,
-        .range = &ctl->reading->wanted.range,
+        .range = &reading_of(ctl)->wanted.range,
         .point = add_point,
-        .ctx = ctl->reading,
+        .ctx = reading_of(ctl),
         .now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS,
     };
     return backup_extract(&replay, disk_exists(folder->disk, database), why);
@@ -64,7 +61,7 @@ static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
 static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *moment, const char *database,
                               struct errbuf *why)
 {
-    struct backup_reading *reading = ctl->reading;
+    struct backup_reading *reading = reading_of(ctl);
     TRY(extract_chain(ctl, &moment->folder, &moment->chain, moment->revision, database, why));
     if (moment->ms != 0) {
         /* The command asks for that time again. */
@@ -105,8 +102,8 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
                        "Warning: the backup lacks revisions %" PRId64 " to %" PRId64
                        ", so changes from that period may be missing.\n",
                        first, last);
-            if (ctl->reading->wanted.origin != NULL) {
-                ctl->reading->wanted.origin->before_gap = span.last;
+            if (reading_of(ctl)->wanted.origin != NULL) {
+                reading_of(ctl)->wanted.origin->before_gap = span.last;
             }
         }
     }
@@ -138,7 +135,7 @@ static uint64_t cluster_id_of(struct restore_point *moment)
 static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_outdated_out,
                               struct errbuf *why)
 {
-    const struct backup_read *wanted = &ctl->reading->wanted;
+    const struct backup_read *wanted = &reading_of(ctl)->wanted;
     const struct restore_point_wish wish = {.directory = pflag_str(wanted->flags, "backup"),
                                             .timeline = pflag_str(wanted->flags, "timeline"),
                                             .revision = wanted->revision,
@@ -156,7 +153,7 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
     }
     do {
         (void)!disk_unlink(ctl->env->disk, database, NULL); /* left by the previous attempt */
-        timeline_fini(&ctl->reading->times);
+        timeline_fini(&reading_of(ctl)->times);
         err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
                                    : extract_state(ctl, &moment, database, why);
     } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, why));
@@ -186,7 +183,7 @@ static FALLIBLE restore(struct ctl *ctl, const char *database, const char *data_
         .initial_cluster_token = "etcd-cluster",
         .skip_hash_check = true,
         .is_temporary = true,
-        .times = &ctl->reading->times,
+        .times = &reading_of(ctl)->times,
     };
     enum log_level level = log_level_get(ctl->log_core);
     log_level_set(ctl->log_core, LOG_LEVEL_ERROR);
@@ -198,7 +195,7 @@ static FALLIBLE restore(struct ctl *ctl, const char *database, const char *data_
 static FALLIBLE serve(struct ctl *ctl, const char *socket, struct errbuf *why)
 {
     const struct terminal *terminal = ctl->terminal;
-    const char *folder = ctl->reading->scratch;
+    const char *folder = reading_of(ctl)->scratch;
     const char *database = arena_printf(&ctl->arena, "%s/db", folder);
     const char *data_dir = arena_printf(&ctl->arena, "%s/data", folder);
     enum err err = ERR_OK;
@@ -223,9 +220,9 @@ static void connect_to(struct ctl *ctl, const char *socket)
     };
 }
 
-int backup_read_begin(struct ctl *ctl)
+static int backup_read_begin(struct ctl *ctl)
 {
-    struct backup_reading *reading = ctl->reading;
+    struct backup_reading *reading = reading_of(ctl);
     struct errbuf why = {{0}};
     if (!pflag_changed(reading->wanted.flags, "backup")) {
         return ctl__fail(
@@ -248,13 +245,24 @@ int backup_read_begin(struct ctl *ctl)
     return CTL_OK;
 }
 
+void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
+{
+    ASSERT(ctl->source == NULL);
+    if (pflag_changed(wanted->flags, "backup") || pflag_changed(wanted->flags, "timeline")) {
+        struct backup_reading *reading = arena_zalloc(&ctl->arena, sizeof(*reading));
+        reading->source = (struct ctl_source){.open = backup_read_begin, .close = backup_read_end};
+        reading->wanted = *wanted;
+        ctl->source = &reading->source;
+    }
+}
+
 void backup_read_end(struct ctl *ctl)
 {
-    struct backup_reading *reading = ctl->reading;
-    if (reading == NULL) {
+    if (ctl->source == NULL) {
         return;
     }
-    ctl->reading = NULL;
+    struct backup_reading *reading = reading_of(ctl);
+    ctl->source = NULL;
     if (reading->is_served) {
         ctl->terminal->end_serving(ctl->terminal->ctx);
         ctl->options = reading->options;

@@ -2,12 +2,11 @@
  *
  * Ownership: embedded in whatever waits for it; `file` stays the caller's.
  * Threads:   the loop's. */
-#ifndef CTL_DOWNLOAD_H
-#define CTL_DOWNLOAD_H
+#ifndef CLIENT_DOWNLOAD_H
+#define CLIENT_DOWNLOAD_H
 
 #include "client/client_stream.h"
 #include "client/snapshot_digest.h"
-#include "programs/common/output/progress.h"
 
 struct download {
     struct loop *loop;
@@ -16,7 +15,9 @@ struct download {
     struct file *file; /* empty, open for reading and writing */
     mono_ns deadline;
     unsigned retries; /* of an Unavailable before the first byte, such as a load balancer's */
-    struct progress progress;                /* shown unless its ctl is NULL */
+    /* Both may be NULL. progress_end() is called before the end is logged, and may be repeated. */
+    void (*progress)(struct download *download, uint64_t done, uint64_t total);
+    void (*progress_end)(struct download *download);
     void (*done)(struct download *download); /* once, from the loop */
     /* Set when done() is called. */
     struct snapshot_digest digest; /* has the size, too */

@@ -18,9 +18,9 @@
 #include "backup/splice.h"
 #include "backup/status.h"
 #include "codec/proto/pb.h"
-#include "programs/backup_service/backup_commands.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/scratch.h"
+#include "programs/etcdctl/backup/backup_commands.h"
 #include "programs/etcdutl/utl_priv.h"
 #include "state/mvcc/mvcc.h"
 

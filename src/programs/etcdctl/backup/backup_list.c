@@ -5,7 +5,7 @@
 #include "programs/common/ctl_priv.h"
 #include "programs/common/input/time_text.h"
 
-#include "programs/backup_service/backup_commands.h"
+#include "programs/etcdctl/backup/backup_commands.h"
 
 #include <inttypes.h>
 

@@ -1,4 +1,4 @@
-#include "programs/backup_service/restore_point.h"
+#include "programs/common/restore_point.h"
 
 #include "backup/latest.h"
 #include "backup/lookup.h"

@@ -1,5 +1,5 @@
 /* Hints for users who type a command or a flag of the v2 API. */
-#include "programs/common/ctl_priv.h"
+#include "programs/etcdctl/commands.h"
 
 #define HINT(here)                                                                                 \
     "This belongs to the v2 API: set ETCDCTL_API=2 to use it. The v3 equivalent is: " here

@@ -5,8 +5,8 @@
  * difference: ctl__connect() connects to that member.
  *
  * Threads: the loop's. */
-#ifndef CTL_COMMAND_BACKUP_BACKUP_READ_H
-#define CTL_COMMAND_BACKUP_BACKUP_READ_H
+#ifndef CTL_BACKUP_READ_H
+#define CTL_BACKUP_READ_H
 
 #include "backup/replay.h"
 #include "programs/common/ctl_priv.h"
@@ -36,8 +36,6 @@ void backup_read_want(struct ctl *ctl, const struct backup_read *wanted);
 /* The range of a key, or of all keys that begin with it. */
 struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix);
 
-/* For ctl__connect(): CTL_OK, or an exit code after the error has been printed. */
-int backup_read_begin(struct ctl *ctl);
 /* Goes back to the cluster's endpoints: no client may be connected. Deletes the temporary folder. */
 void backup_read_end(struct ctl *ctl);
 

@@ -1,7 +1,7 @@
 /* The commands below `etcdctl backup`. */
 #include "programs/etcdctl/commands.h"
 
-#include "programs/backup_service/backup_commands.h"
+#include "programs/etcdctl/backup/backup_commands.h"
 
 static const struct pflag_spec backup_run_flags[] = {
     {"delete-sent", 0, PFLAG_BOOL, "false",

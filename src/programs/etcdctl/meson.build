@@ -1,0 +1,26 @@
+ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
+  'auth_shared.c',
+  'backup/backup.c',
+  'backup/backup_list.c',
+  'backup/backup_run.c',
+  'backup/backup_verify.c',
+  'commands.c',
+  'hint.c',
+  'import/import.c',
+  'import/import_apply.c',
+  'import/import_batch.c',
+  'import/import_plan.c',
+  'make_mirror/make_mirror.c',
+  'make_mirror/mirror_lease.c',
+  'make_mirror/mirror_target.c',
+  'member_status.c',
+  'top/clients.c',
+  'top/top.c',
+), include_directories: inc, dependencies: [proto_dep])
+
+ctl_dep = declare_dependency(link_with: ctl_lib,
+  dependencies: [backup_service_dep, bench_dep, ctl_common_dep, ui_dep, utl_dep])
+
+units += [['ctl', files('ctl_test.c'), ctl_dep]]
+
+fuzzers += [['pflag', files('pflag_fuzz.c'), ctl_dep]]

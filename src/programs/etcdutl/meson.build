@@ -1,0 +1,7 @@
+utl_lib = static_library('utl', command_sources['etcdutl'], files(
+  'dbstatus.c',
+  'restore.c',
+  'utl.c',
+), include_directories: inc, dependencies: [proto_dep])
+
+utl_dep = declare_dependency(link_with: utl_lib, dependencies: [ctl_common_dep])
