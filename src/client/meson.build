@@ -12,8 +12,8 @@ client_lib = static_library('client', files(
   'keeper.c',
   'namespace_probe.c',
   'observer.c',
-  'paging.c',
   'poller.c',
+  'range_pager.c',
   'session.c',
   'snapshot_digest.c',
   'survey.c',
@@ -28,6 +28,7 @@ units += [
   ['health', files('health_test.c'), client_dep],
   ['keeper', files('keeper_test.c'), client_dep],
   ['outage', files('outage_test.c', '../net/link_fixture.c'), client_dep],
+  ['range_pager', files('range_pager_test.c'), client_dep],
   ['snapshot_digest', files('snapshot_digest_test.c'), client_dep],
   ['watcher', files('watcher_test.c'), client_dep],
 ]

@@ -15,6 +15,7 @@
 #include "backup/rows.h"
 #include "base/digest.h"
 #include "client/client_rpc.h"
+#include "client/range_pager.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 
@@ -23,7 +24,7 @@
 /* HashKV reads the whole database. */
 #define HASH_NS (600 * NS_PER_SEC)
 #define WAIT_NS (20 * NS_PER_MS)
-#define SCAN_PAGE_KEYS 500
+#define SCAN_PAGE_KEYS_MAX 500
 
 enum task_kind { TASK_NONE, TASK_PROVE, TASK_EXPLAIN };
 
@@ -33,7 +34,8 @@ struct prover {
     struct timer step;
     struct client_rpc *call;
     int64_t revision;
-    mono_ns began; /* The current attempt started at this time. */
+    struct range_pager pager; /* of the scan */
+    mono_ns began;            /* The current attempt started at this time. */
     /* The job owns the following while is_hashing. */
     struct job job;
     bool is_hashing;
@@ -187,7 +189,7 @@ static void compare_with_files(struct prover *prover)
 
 /* ---- the keys of the cluster ----------------------------------------------------------------- */
 
-static void read_page(struct prover *prover, struct slice first_key);
+static void read_page(struct prover *prover);
 
 static void on_page(void *ctx, const struct client_result *result, void *reply)
 {
@@ -195,6 +197,10 @@ static void on_page(void *ctx, const struct client_result *result, void *reply)
     const Etcdserverpb__RangeResponse *range = reply;
     struct buf bytes = {0};
     prover->call = NULL;
+    if (range_pager_shrink(&prover->pager, result->status)) {
+        read_page(prover);
+        return;
+    }
     /* If the revision was compacted in the meantime, the retry detects that. */
     if (!is_usable(prover, result, range == NULL ? NULL : range->header)) {
         return;
@@ -211,25 +217,19 @@ static void on_page(void *ctx, const struct client_result *result, void *reply)
         kv_row_encode(&row, &bytes);
         prover->want_sum += hash64(prover->seed, buf_slice(&bytes));
     }
-    if (range->more && range->n_kvs > 0) {
-        buf_reset(&bytes);
-        buf_append_slice(&bytes, pb_bytes(range->kvs[range->n_kvs - 1]->key));
-        buf_append_byte(&bytes, 0);
-        read_page(prover, buf_slice(&bytes));
+    buf_fini(&bytes);
+    range_pager_advance(&prover->pager, range);
+    if (prover->pager.has_more) {
+        read_page(prover);
     } else {
         compare_with_files(prover);
     }
-    buf_fini(&bytes);
 }
 
-static void read_page(struct prover *prover, struct slice first_key)
+static void read_page(struct prover *prover)
 {
     struct ctl *ctl = prover->backup->ctl;
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = pb_binary(first_key);
-    request.range_end = pb_binary(SLICE("\0"));
-    request.revision = prover->revision;
-    request.limit = SCAN_PAGE_KEYS;
+    Etcdserverpb__RangeRequest request = range_pager_request(&prover->pager);
     prover->call = client_rpc_start(ctl->client, METHOD_RANGE, &request,
                                     loop_now(ctl->loop) + HASH_NS, on_page, prover);
 }
@@ -238,7 +238,10 @@ static void scan(struct prover *prover)
 {
     prover->is_scanned = true;
     prover->want_sum = 0;
-    read_page(prover, SLICE("\0"));
+    range_pager_fini(&prover->pager);
+    range_pager_init(&prover->pager, SLICE_EMPTY, SLICE("\0"), prover->revision);
+    prover->pager.limit_max = SCAN_PAGE_KEYS_MAX;
+    read_page(prover);
 }
 
 /* ---- the hash of the cluster ----------------------------------------------------------------- */
@@ -404,6 +407,7 @@ void prover_free(struct prover **prover)
     if (*prover != NULL) {
         ASSERT(!(*prover)->is_hashing);
         prover_cancel(*prover);
+        range_pager_fini(&(*prover)->pager);
         mem_free(*prover);
         *prover = NULL;
     }

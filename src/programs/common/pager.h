@@ -1,5 +1,4 @@
-/* Reads the keys of a prefix at one revision, page by page, so that a store of any size takes
- * little memory here and no server has to answer with all of it at once.
+/* Blocking calls of a command around client/range_pager.h: reads the keys of a prefix at one revision.
  *
  *   struct pager pager;
  *   pager_init(&pager, ctl, prefix, 0);
@@ -12,23 +11,16 @@
 #ifndef CTL_PAGER_H
 #define CTL_PAGER_H
 
+#include "client/range_pager.h"
 #include "programs/common/ctl_priv.h"
 
 struct pager {
-    int64_t revision;  /* of all pages; 0: the newest one, known after the first page */
-    uint64_t left;     /* keys behind the page */
+    struct range_pager range;
     const char *error; /* This is the cause after pager_next() has failed. */
-    /* To be set before the first page. */
-    bool keys_only;
-    bool is_silent; /* The caller prints the error. */
-    bool is_single; /* the key alone, not those that begin with it */
-    int64_t limit;  /* keys of the first page */
+    bool is_silent;    /* The caller prints the error. */
     /* Private. */
     struct ctl *ctl;
     struct arena arena; /* of the page */
-    struct buf from;
-    struct buf end;
-    bool is_over;
 };
 
 /* ctl__open() for commands that read with a pager: an answer has a bound unless --max-recv-bytes

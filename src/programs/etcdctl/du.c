@@ -123,10 +123,10 @@ static int count_all(struct du *du, int64_t *revision)
         for (size_t i = 0; i < page->n_kvs; i++) {
             count_key(du, page->kvs[i]);
         }
-        progress_show(&progress, du->total.keys, du->total.keys + pager.left);
+        progress_show(&progress, du->total.keys, du->total.keys + pager.range.left);
     }
     progress_end(&progress);
-    *revision = pager.revision;
+    *revision = pager.range.revision;
     pager_fini(&pager);
     return code;
 }

@@ -181,7 +181,7 @@ static int write_all(struct export *export, struct slice prefix, int64_t revisio
             export->count++;
         }
         code = flush_output(ctl);
-        progress_show(&progress, export->count, export->count + pager.left);
+        progress_show(&progress, export->count, export->count + pager.range.left);
     }
     progress_end(&progress);
     pager_fini(&pager);

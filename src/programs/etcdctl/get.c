@@ -2,7 +2,7 @@
 #include "programs/etcdctl/commands.h"
 
 #include "client/client_stream.h"
-#include "client/paging.h"
+#include "client/range_pager.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 #include "programs/common/backup_read.h"
@@ -181,7 +181,7 @@ static int get_run(const struct command_call *call)
         code = pflag_bool(call->flags, "stream") ? call_stream(ctl, &rpc, &parts)
                                                  : ctl__request(ctl, &rpc);
         /* Scripts get exactly upstream's error, so only a terminal gets the hint. */
-        if (code != CTL_OK && rpc.error != NULL && strcmp(rpc.error, PAGING_COMPACTED) == 0 &&
+        if (code != CTL_OK && rpc.error != NULL && strcmp(rpc.error, RANGE_PAGER_COMPACTED) == 0 &&
             ctl->source == NULL && progress_is_watched(ctl)) {
             buf_append_str(&ctl->err, "To read that revision, " UNDO_BACKUP_HINT ".\n");
         }

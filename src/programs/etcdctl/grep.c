@@ -211,7 +211,8 @@ static void explain_failure(struct grep *grep, const struct pager *pager)
         buf_printf(begin_error(grep),
                    "the results are incomplete: %llu of %llu keys were searched at revision %lld\n",
                    (unsigned long long)grep->scanned,
-                   (unsigned long long)grep->scanned + pager->left, (long long)pager->revision);
+                   (unsigned long long)grep->scanned + pager->range.left,
+                   (long long)pager->range.revision);
     }
 }
 
@@ -290,10 +291,10 @@ static int search_all(struct grep *grep, int64_t revision)
     struct pager pager;
     int code = CTL_OK;
     pager_init(&pager, grep->ctl, grep->prefix, revision);
-    pager.keys_only = !grep->search.options.in_values;
+    pager.range.keys_only = !grep->search.options.in_values;
     pager.is_silent = true;
     while (!is_finished(grep) && (code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
-        search_page(grep, page, grep->scanned + page->n_kvs + pager.left);
+        search_page(grep, page, grep->scanned + page->n_kvs + pager.range.left);
     }
     if (code != CTL_OK) {
         explain_failure(grep, &pager);

@@ -4,7 +4,7 @@
 
 #include "base/digest.h"
 #include "client/client_rpc.h"
-#include "client/paging.h"
+#include "client/range_pager.h"
 #include "codec/json/json.h"
 #include "programs/search/search.h"
 
@@ -29,14 +29,6 @@ struct ui_search {
     bool is_stopping;
 };
 
-/* A cursor is base64 of the first three fields, as 64-bit numbers, and of the key. */
-struct position {
-    int64_t revision;
-    uint64_t scanned;
-    int64_t limit;
-    struct slice key;
-};
-
 /* A step lives in the arena of its request, which it alone responds to. */
 struct step {
     struct list link;
@@ -48,8 +40,8 @@ struct step {
     struct job job;
     /* The following fields belong to the job while it runs. */
     struct search search;
-    struct position at;
-    struct slice end;
+    struct range_pager pager;
+    uint64_t scanned; /* keys that earlier steps have searched */
     struct buf page;
     struct buf matches;
     struct buf skipped;
@@ -133,16 +125,14 @@ static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
     buf_append_byte(out, '}');
 }
 
-static void append_cursor(const struct step *step, const Etcdserverpb__RangeResponse *page,
-                          size_t done, struct buf *out)
+/* A cursor is base64 of the revision, the number of searched keys and the limit, as 64-bit numbers, and of the next key. */
+static void append_cursor(const struct step *step, size_t done, struct buf *out)
 {
     struct buf cursor = {0};
-    int64_t limit = done == page->n_kvs ? paging_next_limit(page) : 2 * (int64_t)done;
-    put_le64(buf_extend(&cursor, 8), (uint64_t)step->at.revision);
-    put_le64(buf_extend(&cursor, 8), step->at.scanned + done);
-    put_le64(buf_extend(&cursor, 8), (uint64_t)(limit < PAGING_KEYS_MAX ? limit : PAGING_KEYS_MAX));
-    buf_append_slice(&cursor, pb_bytes(page->kvs[done - 1]->key));
-    buf_append_byte(&cursor, 0);
+    put_le64(buf_extend(&cursor, 8), (uint64_t)step->pager.revision);
+    put_le64(buf_extend(&cursor, 8), step->scanned + done);
+    put_le64(buf_extend(&cursor, 8), (uint64_t)step->pager.limit);
+    buf_append_slice(&cursor, buf_slice(&step->pager.from));
     buf_append_str(out, ",\"cursor\":");
     append_base64(buf_slice(&cursor), out);
     buf_fini(&cursor);
@@ -152,22 +142,20 @@ static void search_page(struct step *step, const Etcdserverpb__RangeResponse *pa
 {
     struct buf *out = &step->response;
     size_t done = 0;
-    if (step->at.revision == 0 && page->header != NULL) {
-        step->at.revision = page->header->revision;
-    }
     while (done < page->n_kvs && step->match_count < UI_SEARCH_MATCHES_MAX &&
            step->search.work < STEP_WORK_MAX &&
            step->matches.len + step->skipped.len < STEP_OUTPUT_MAX) {
         search_key(step, page->kvs[done++]);
     }
+    range_pager_advance_by(&step->pager, page, done);
     buf_printf(out, "{\"matches\":[%s],\"skipped\":[%s]", buf_cstr(&step->matches),
                buf_cstr(&step->skipped));
     buf_printf(out, ",\"scanned\":%llu,\"total\":%llu,\"revision\":\"%lld\"",
-               (unsigned long long)step->at.scanned + done,
-               (unsigned long long)step->at.scanned + (unsigned long long)page->count,
-               (long long)step->at.revision);
-    if (done > 0 && (done < page->n_kvs || page->more)) {
-        append_cursor(step, page, done, out);
+               (unsigned long long)step->scanned + done,
+               (unsigned long long)step->scanned + (unsigned long long)page->count,
+               (long long)step->pager.revision);
+    if (step->pager.has_more) {
+        append_cursor(step, done, out);
     }
     buf_append_byte(out, '}');
 }
@@ -195,6 +183,7 @@ static void step_finish(struct step *step, enum grpc_status status, const char *
     list_del(&step->link);
     step->owner->step_count--;
     search_fini(&step->search);
+    range_pager_fini(&step->pager);
     buf_fini(&step->page);
     buf_fini(&step->matches);
     buf_fini(&step->skipped);
@@ -215,11 +204,11 @@ static void step_done(struct job *job)
 static const char *explain(struct step *step, const struct client_result *result)
 {
     struct arena *arena = http_arena(step->request);
-    if (strcmp(result->message, PAGING_COMPACTED) == 0) {
+    if (strcmp(result->message, RANGE_PAGER_COMPACTED) == 0) {
         return arena_printf(arena,
                             "revision %lld has been compacted, so the search is incomplete; "
                             "search again at the current revision",
-                            (long long)step->at.revision);
+                            (long long)step->pager.revision);
     }
     if (result->status == GRPC_PERMISSION_DENIED) {
         return "permission denied: search under a prefix that your user may read completely";
@@ -236,13 +225,12 @@ static void on_search_page(struct client_call *call, const struct client_result 
     step->is_reading = false;
     if (step->is_canceled) {
         step_finish(step, GRPC_UNAVAILABLE, "the search was canceled");
-    } else if (result->status == GRPC_RESOURCE_EXHAUSTED && step->at.limit > 1) {
-        step->at.limit = paging_smaller_limit(step->at.limit);
+    } else if (range_pager_shrink(&step->pager, result->status)) {
         read_page(step);
     } else if (result->status != GRPC_OK) {
         /* Upstream's gRPC proxy replaces the status code of etcd's errors with Unknown. */
-        uint32_t status =
-            strcmp(result->message, PAGING_COMPACTED) == 0 ? GRPC_OUT_OF_RANGE : result->status;
+        uint32_t status = strcmp(result->message, RANGE_PAGER_COMPACTED) == 0 ? GRPC_OUT_OF_RANGE
+                                                                              : result->status;
         step_finish(step, status < GRPC_STATUS_COUNT ? (enum grpc_status)status : GRPC_UNKNOWN,
                     explain(step, result));
     } else {
@@ -255,12 +243,8 @@ static void on_search_page(struct client_call *call, const struct client_result 
 static void read_page(struct step *step)
 {
     struct ui *ui = step->owner->ui;
-    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    range.key = pb_binary(step->at.key);
-    range.range_end = pb_binary(step->end);
-    range.revision = step->at.revision;
-    range.limit = step->at.limit;
-    range.keys_only = !step->search.options.in_values;
+    step->pager.keys_only = !step->search.options.in_values;
+    Etcdserverpb__RangeRequest range = range_pager_request(&step->pager);
     step->call = (struct client_call){
         CLIENT_CALL_OF(METHOD_RANGE),
         .request = pb_encode_arena(&range, http_arena(step->request)),
@@ -336,30 +320,31 @@ static FALLIBLE read_revision(const struct json *json, int64_t *out, struct errb
 static FALLIBLE read_position(struct step *step, const struct json *json, struct errbuf *why)
 {
     struct arena *arena = http_arena(step->request);
-    struct position *at = &step->at;
     struct slice prefix;
     struct slice cursor;
+    int64_t revision = 0;
     TRY(read_base64(arena, json, "prefix", &prefix, why));
     TRY(read_base64(arena, json, "cursor", &cursor, why));
-    step->end = client_prefix_end(arena, prefix);
+    struct slice end = client_prefix_end(arena, prefix);
     if (cursor.len == 0) {
-        at->key = prefix.len == 0 ? SLICE("\0") : prefix;
-        at->limit = PAGING_KEYS_FIRST;
-        TRY(read_revision(json_get(json, "revision"), &at->revision, why));
-        at->revision = at->revision > 0 ? at->revision : step->owner->ui->options.fixed.revision;
+        TRY(read_revision(json_get(json, "revision"), &revision, why));
+        range_pager_init(&step->pager, prefix, end,
+                         revision > 0 ? revision : step->owner->ui->options.fixed.revision);
         return ERR_OK;
     }
     struct reader reader = reader_init(cursor);
-    at->revision = (int64_t)reader_le64(&reader);
-    at->scanned = reader_le64(&reader);
-    at->limit = (int64_t)reader_le64(&reader);
-    at->key = reader_rest(&reader);
-    if (reader_finish(&reader) != ERR_OK || at->revision < 1 || at->limit < 1 ||
-        at->limit > PAGING_KEYS_MAX || at->key.len == 0 || !slice_starts(at->key, prefix)) {
+    revision = (int64_t)reader_le64(&reader);
+    step->scanned = reader_le64(&reader);
+    int64_t limit = (int64_t)reader_le64(&reader);
+    struct slice key = reader_rest(&reader);
+    if (reader_finish(&reader) != ERR_OK || revision < 1 || limit < 1 ||
+        limit > RANGE_PAGER_KEYS_MAX || key.len == 0 || !slice_starts(key, prefix)) {
         return errf(
             why, ERR_INVALID,
             "the pagination \"cursor\" does not belong to this search; start the search again");
     }
+    range_pager_init(&step->pager, key, end, revision);
+    step->pager.limit = limit;
     return ERR_OK;
 }
 

@@ -420,7 +420,7 @@ static void handle_first_read(struct change_feed *feed, const struct kv_row *row
 {
     const struct undo_store *store = feed->options.store;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    feed->newest = feed->cursor.revision;
+    feed->newest = feed->cursor.pager.revision;
     feed->known = row == NULL ? 0 : row->mod_revision;
     feed->status = client_rpc_start(store->client, METHOD_STATUS, &request,
                                     undo_store_deadline(store), feed_on_status, feed);

@@ -8,6 +8,7 @@
 #define UNDO_CURSOR_H
 
 #include "client/client_rpc.h"
+#include "client/range_pager.h"
 #include "codec/proto/pbwire.h"
 
 #include "rpc.pb-c.h"
@@ -34,7 +35,7 @@ struct cursor_range {
 enum cursor_state { CURSOR_ROW, CURSOR_END, CURSOR_WAIT, CURSOR_FAILED };
 
 struct cursor {
-    int64_t revision;    /* of all pages; known after the first one */
+    struct range_pager pager;
     uint64_t cluster_id; /* known after the first page */
     struct errbuf error; /* after CURSOR_FAILED */
     /* Private. */
@@ -46,11 +47,6 @@ struct cursor {
     struct kv_row *rows;
     size_t count;
     size_t at;
-    struct buf from;
-    struct buf end;
-    int64_t limit;
-    bool keys_only;
-    bool has_more;
     bool has_failed;
 };
 

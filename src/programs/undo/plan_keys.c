@@ -126,11 +126,11 @@ static bool search_step(struct undo *undo)
         return undo__fail(undo, "%s", keys->probe.error.text);
     }
     if (row != NULL && kube_object_is_terminating(row->value)) {
-        keys->high =
-            row->mod_revision < keys->probe.revision ? row->mod_revision : keys->probe.revision;
+        keys->high = row->mod_revision < keys->probe.pager.revision ? row->mod_revision
+                                                                    : keys->probe.pager.revision;
         return start_probe(undo);
     }
-    keys->low = keys->probe.revision + 1;
+    keys->low = keys->probe.pager.revision + 1;
     if (row != NULL) {
         set_old(keys, row);
         keys->has_intact_version = true;

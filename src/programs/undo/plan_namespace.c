@@ -569,7 +569,7 @@ static bool current_namespace_step(struct undo *undo)
     if (!undo__peek(undo, &undo->current, &row)) {
         return false;
     }
-    planner->target_revision = undo->current.revision;
+    planner->target_revision = undo->current.pager.revision;
     planner->exists = row != NULL;
     if (row != NULL) {
         planner->now = *row;

@@ -169,7 +169,7 @@ bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **
 {
     enum cursor_state state = cursor_peek(cursor, out);
     if (cursor == &undo->current && undo->summary.target_revision == 0) {
-        undo->summary.target_revision = cursor->revision;
+        undo->summary.target_revision = cursor->pager.revision;
         undo->summary.target_cluster_id = cursor->cluster_id;
     }
     if (state != CURSOR_FAILED) {

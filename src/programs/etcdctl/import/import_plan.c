@@ -180,7 +180,7 @@ int import__plan(struct import *import)
     struct planner planner = {.import = import};
     arena_init(&planner.batch.arena);
     pager_init(&planner.pager, import->ctl, import->prefix, 0);
-    planner.pager.keys_only = true;
+    planner.pager.range.keys_only = true;
     int code = plan_all(&planner);
     import->planned.deleted = import->deletes.count;
     pager_fini(&planner.pager);

@@ -7,6 +7,7 @@
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "client/client_rpc.h"
+#include "client/range_pager.h"
 #include "client/watcher.h"
 #include "codec/proto/pb.h"
 #include "programs/common/output/progress.h"
@@ -50,9 +51,7 @@ static const struct pflag_spec mirror_flags[] = {
 
 #define REPORT_NS (30 * NS_PER_SEC)
 #define AGAIN_NS NS_PER_SEC
-/* Keys asked for at once: as many as make about this many bytes. */
-#define PAGE_BYTES ((size_t)4 * 1024 * 1024)
-#define PAGE_KEYS_FIRST 100
+/* A smaller maximum than the default, because the size of a response has no limit here. */
 #define PAGE_KEYS_MAX 1000
 /* How often the checkpoint moves on while none of our keys changes, so that compaction does not take
  * what is behind it. */
@@ -73,13 +72,14 @@ static void prefix_range(struct arena *arena, struct slice prefix, struct slice 
     *end_out = client_prefix_end(arena, prefix);
 }
 
-/* The key that follows directly. */
-static struct slice next_key(struct arena *arena, struct slice key)
+static int range_failed(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
-    uint8_t *next = arena_alloc(arena, key.len + 1);
-    memcpy(next, key.data, key.len);
-    next[key.len] = 0;
-    return slice_of(next, key.len + 1);
+    /* Compacted under a copy: the next one begins at a later revision. */
+    if (mirror->checkpoint_key.len > 0 && rpc->status == GRPC_OUT_OF_RANGE) {
+        mirror->must_copy = true;
+        return MIRROR_AGAIN;
+    }
+    return mirror__failed(mirror, rpc);
 }
 
 static int range(struct mirror *mirror, struct client *client, struct arena *arena,
@@ -87,15 +87,27 @@ static int range(struct mirror *mirror, struct client *client, struct arena *are
 {
     struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = request};
     if (!mirror__call(mirror, client, arena, &rpc)) {
-        /* Compacted under a copy: the next one begins at a later revision. */
-        if (mirror->checkpoint_key.len > 0 && rpc.status == GRPC_OUT_OF_RANGE) {
-            mirror->must_copy = true;
-            return MIRROR_AGAIN;
-        }
-        return mirror__failed(mirror, &rpc);
+        return range_failed(mirror, &rpc);
     }
     *out = rpc.reply;
     return CTL_OK;
+}
+
+static int next_page(struct mirror *mirror, struct client *client, struct arena *arena,
+                     struct range_pager *pager, const Etcdserverpb__RangeResponse **out)
+{
+    for (;;) {
+        Etcdserverpb__RangeRequest request = range_pager_request(pager);
+        struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &request};
+        if (mirror__call(mirror, client, arena, &rpc)) {
+            range_pager_advance(pager, rpc.reply);
+            *out = rpc.reply;
+            return CTL_OK;
+        }
+        if (!range_pager_shrink(pager, rpc.status)) {
+            return range_failed(mirror, &rpc);
+        }
+    }
 }
 
 /* The client reconnects silently, so any response can come from a cluster that has replaced the source. */
@@ -124,11 +136,9 @@ static int refuse_source(const struct mirror *mirror, const Etcdserverpb__Respon
 struct copy {
     struct mirror *mirror;
     struct arena arena; /* of one page */
-    struct buf from;    /* the next key of the source */
-    struct slice end;
+    struct range_pager source;
     struct buf target_from; /* up to here the destination is pruned */
     struct slice target_end;
-    int64_t limit;
     struct progress progress;
     uint64_t count; /* keys of the source so far */
 };
@@ -140,16 +150,15 @@ static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, str
     struct arena arena;
     size_t at = 0;
     int code = CTL_OK;
-    bool has_more = true;
+    struct range_pager target;
     arena_init(&arena);
-    while (has_more && code == CTL_OK) {
-        Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range_pager_init(&target, buf_slice(&copy->target_from), end, 0);
+    target.keys_only = true;
+    target.is_unpinned = true; /* A compaction of the destination must not interrupt the copy. */
+    target.limit = target.limit_max = PAGE_KEYS_MAX;
+    while (target.has_more && code == CTL_OK) {
         const Etcdserverpb__RangeResponse *there = NULL;
-        request.key = binary(buf_slice(&copy->target_from));
-        request.range_end = binary(end);
-        request.limit = PAGE_KEYS_MAX;
-        request.keys_only = true;
-        code = range(mirror, mirror->target, &arena, &request, &there);
+        code = next_page(mirror, mirror->target, &arena, &target, &there);
         for (size_t i = 0; code == CTL_OK && i < there->n_kvs; i++) {
             struct slice key = pb_bytes(there->kvs[i]->key);
             int order = 1;
@@ -161,16 +170,11 @@ static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, str
                 code = mirror__delete(mirror, key);
             }
         }
-        has_more = code == CTL_OK && there->more && there->n_kvs > 0;
-        if (has_more) {
-            struct slice next = next_key(&arena, pb_bytes(there->kvs[there->n_kvs - 1]->key));
-            buf_reset(&copy->target_from);
-            buf_append_slice(&copy->target_from, next);
-        }
         arena_reset(&arena);
     }
     buf_reset(&copy->target_from);
     buf_append_slice(&copy->target_from, end);
+    range_pager_fini(&target);
     arena_fini(&arena);
     return code;
 }
@@ -191,59 +195,28 @@ static int copy_keys(struct copy *copy, const Etcdserverpb__RangeResponse *page)
     return code;
 }
 
-/* As many keys as make a page of the wanted size, going by the last one. */
-static int64_t next_limit(const Etcdserverpb__RangeResponse *page)
-{
-    size_t bytes = 1;
-    for (size_t i = 0; i < page->n_kvs; i++) {
-        bytes += page->kvs[i]->key.len + page->kvs[i]->value.len;
-    }
-    uint64_t limit = page->n_kvs * (uint64_t)PAGE_BYTES / bytes;
-    return limit < 1 ? 1 : limit > PAGE_KEYS_MAX ? PAGE_KEYS_MAX : (int64_t)limit;
-}
-
-/* A page's count is that of all keys from its first one on. */
-static uint64_t left(const Etcdserverpb__RangeResponse *page)
-{
-    return page->count > (int64_t)page->n_kvs ? (uint64_t)page->count - page->n_kvs : 0;
-}
-
-/* One page; *has_more_out: another follows. */
-static int copy_page(struct copy *copy, bool *has_more_out)
+static int copy_page(struct copy *copy)
 {
     struct mirror *mirror = copy->mirror;
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct range_pager *source = &copy->source;
     const Etcdserverpb__RangeResponse *page = NULL;
-    request.key = binary(buf_slice(&copy->from));
-    request.range_end = binary(copy->end);
-    request.revision = mirror->done.revision;
-    request.limit = copy->limit;
-    int code = range(mirror, mirror->source, &copy->arena, &request, &page);
+    int code = next_page(mirror, mirror->source, &copy->arena, source, &page);
     if (code != CTL_OK) {
         return code;
     }
     if (is_from_other_cluster(mirror, page->header)) {
         return refuse_source(mirror, page->header);
     }
-    *has_more_out = page->more && page->n_kvs > 0;
-    struct slice next = SLICE_EMPTY;
-    if (*has_more_out) {
-        next = next_key(&copy->arena, pb_bytes(page->kvs[page->n_kvs - 1]->key));
-    }
     if (mirror->prunes) {
         code = prune(copy, page,
-                     *has_more_out ? mirror__map(mirror, &copy->arena, next) : copy->target_end);
+                     source->has_more ? mirror__map(mirror, &copy->arena, buf_slice(&source->from))
+                                      : copy->target_end);
     }
     if (code == CTL_OK) {
         code = copy_keys(copy, page);
     }
     copy->count += page->n_kvs;
-    progress_show(&copy->progress, copy->count, copy->count + left(page));
-    if (*has_more_out) {
-        buf_reset(&copy->from);
-        buf_append_slice(&copy->from, next);
-        copy->limit = next_limit(page);
-    }
+    progress_show(&copy->progress, copy->count, copy->count + source->left);
     arena_reset(&copy->arena);
     return code;
 }
@@ -251,26 +224,23 @@ static int copy_page(struct copy *copy, bool *has_more_out)
 /* The source as of mirror->done.revision, from behind mirror->done.after on. */
 static int copy_all(struct mirror *mirror)
 {
-    struct copy copy = {.mirror = mirror,
-                        .limit = PAGE_KEYS_FIRST,
-                        .progress = {.ctl = mirror->ctl, .unit = "keys"}};
+    struct copy copy = {.mirror = mirror, .progress = {.ctl = mirror->ctl, .unit = "keys"}};
     struct arena ends;
-    struct slice from;
     struct slice target_from;
-    bool has_more = true;
     int code = CTL_OK;
     arena_init(&copy.arena);
     arena_init(&ends);
-    prefix_range(&ends, mirror->prefix, &from, &copy.end);
+    range_pager_init(&copy.source, mirror->prefix, client_prefix_end(&ends, mirror->prefix),
+                     mirror->done.revision);
+    copy.source.limit_max = PAGE_KEYS_MAX;
     prefix_range(&ends, mirror->target_prefix, &target_from, &copy.target_end);
     if (mirror->done.after.len > 0) {
-        from = next_key(&ends, mirror->done.after);
-        target_from = mirror__map(mirror, &ends, from);
+        range_pager_start_after(&copy.source, mirror->done.after);
+        target_from = mirror__map(mirror, &ends, buf_slice(&copy.source.from));
     }
-    buf_append_slice(&copy.from, from);
     buf_append_slice(&copy.target_from, target_from);
-    while (has_more && code == CTL_OK) {
-        code = copy_page(&copy, &has_more);
+    while (copy.source.has_more && code == CTL_OK) {
+        code = copy_page(&copy);
     }
     progress_end(&copy.progress);
     if (code == CTL_OK) {
@@ -280,7 +250,7 @@ static int copy_all(struct mirror *mirror)
         mirror->done.after = SLICE_EMPTY;
         code = mirror__note(mirror);
     }
-    buf_fini(&copy.from);
+    range_pager_fini(&copy.source);
     buf_fini(&copy.target_from);
     arena_fini(&ends);
     arena_fini(&copy.arena);
