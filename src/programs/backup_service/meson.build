@@ -1,14 +1,17 @@
 backup_service_lib = static_library('backup-service', files(
-  'backup_follow.c',
-  'backup_hook.c',
-  'backup_lease.c',
-  'backup_probe.c',
-  'backup_prove.c',
-  'backup_record.c',
-  'backup_report.c',
-  'backup_resume.c',
-  'backup_snapshot.c',
-  'backup_upkeep.c',
+  'context.c',
+  'control.c',
+  'follower.c',
+  'hook.c',
+  'leases.c',
+  'probes.c',
+  'prover.c',
+  'recorder.c',
+  'reporter.c',
+  'resume.c',
+  'service.c',
+  'snapshots.c',
+  'upkeep.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 backup_service_dep = declare_dependency(link_with: backup_service_lib, dependencies: [backup_dep, client_dep])

@@ -1,5 +1,4 @@
-/* What the service tells of itself: status.json, log lines when trouble begins and ends, metrics. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/reporter.h"
 
 #include "backup/store.h"
 #include "base/metrics.h"
@@ -28,41 +27,15 @@ struct reporter {
     struct http_server *server; /* for --listen-metrics; else NULL */
 };
 
-/* ---- trouble --------------------------------------------------------------------------------- */
-
-void backup__trouble(struct backup *backup, enum backup_trouble kind, const char *why)
-{
-    static const char *const over[] = {
-        [TROUBLE_CLUSTER] = "the cluster is responding again",
-        [TROUBLE_WATCH] = "receiving changes again",
-        [TROUBLE_PROOF] = "recording has resumed",
-        [TROUBLE_AUTH] = "checks for changes of users and roles have resumed",
-        [TROUBLE_STATUS] = "writing the status file has resumed",
-        [TROUBLE_CHANGES] = "writing changes has resumed",
-        [TROUBLE_SNAPSHOT] = "taking snapshots has resumed",
-        [TROUBLE_FOLDER] = "maintenance of the backup directory has resumed",
-        [TROUBLE_HOOK] = "the --exec command is succeeding again",
-    };
-    char **said = &backup->troubles[kind];
-    if (why == NULL && *said != NULL) {
-        LOG_INFO(&backup->ctl->log, over[kind]);
-    } else if (why != NULL && (*said == NULL || strcmp(*said, why) != 0)) {
-        LOG_ERROR(&backup->ctl->log, "a backup operation failed; retrying", log_error(why));
-    }
-    char *next = why == NULL ? NULL : mem_strdup(why);
-    mem_free(*said);
-    *said = next;
-}
-
 /* ---- status.json ----------------------------------------------------------------------------- */
 
 static void run_write(struct job *job)
 {
     struct reporter *reporter = CONTAINER_OF(job, struct reporter, job);
     struct buf path = {0};
-    buf_printf(&path, "%s/" BACKUP_STATUS_NAME, reporter->backup->path);
+    buf_printf(&path, "%s/" BACKUP_STATUS_NAME, reporter->backup->options.path);
     reporter->why.text[0] = '\0';
-    if (backup_store(reporter->backup->ctl->env->disk, buf_cstr(&path), buf_slice(&reporter->text),
+    if (backup_store(reporter->backup->env->disk, buf_cstr(&path), buf_slice(&reporter->text),
                      &reporter->why) != ERR_OK) {
         buf_reset(&reporter->text);
     }
@@ -138,7 +111,7 @@ bool reporter_is_idle(const struct reporter *reporter)
 static void on_write(struct timer *timer)
 {
     struct reporter *reporter = CONTAINER_OF(timer, struct reporter, write);
-    struct loop *loop = reporter->backup->ctl->loop;
+    struct loop *loop = reporter->backup->loop;
     reporter_write(reporter);
     timer_start(loop, timer, loop_now(loop) + BACKUP_SLOW_POLLS * reporter->backup->poll_ns);
 }
@@ -219,16 +192,16 @@ static void on_request(struct http_request *request, void *ctx)
 
 FALLIBLE reporter_listen(struct reporter *reporter, const char *address, struct errbuf *why)
 {
-    struct ctl *ctl = reporter->backup->ctl;
+    struct backup *backup = reporter->backup;
     const struct http_options options = {
         .grpc_off = true, .on_request = on_request, .ctx = reporter};
     struct slice host;
     struct slice port;
     TRY(host_port_split(slice_str(address), &host, &port, why));
-    reporter->server = http_server_new(ctl->env, ctl->loop, &options);
+    reporter->server = http_server_new(backup->env, backup->loop, &options);
     return http_server_listen(
-        reporter->server, arena_strndup(&ctl->arena, (const char *)host.data, host.len),
-        arena_strndup(&ctl->arena, (const char *)port.data, port.len), NULL, why);
+        reporter->server, arena_strndup(&backup->arena, (const char *)host.data, host.len),
+        arena_strndup(&backup->arena, (const char *)port.data, port.len), NULL, why);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -240,7 +213,7 @@ struct reporter *reporter_new(struct backup *backup)
     reporter->job = (struct job){.run = run_write, .done = on_written};
     make_metrics(reporter);
     timer_init(&reporter->write, on_write);
-    timer_start(backup->ctl->loop, &reporter->write, loop_now(backup->ctl->loop));
+    timer_start(backup->loop, &reporter->write, loop_now(backup->loop));
     return reporter;
 }
 
@@ -253,7 +226,7 @@ void reporter_free(struct reporter **out)
     ASSERT(!reporter->is_writing);
     http_server_free(&reporter->server);
     metrics_free(&reporter->metrics);
-    timer_stop(reporter->backup->ctl->loop, &reporter->write);
+    timer_stop(reporter->backup->loop, &reporter->write);
     buf_fini(&reporter->text);
     buf_fini(&reporter->written);
     mem_free(reporter);

@@ -1,6 +1,4 @@
-/* Proves that the cluster continues the recorded history.
- *
- * The cluster returns HashKV of the newest recorded revision, and the same hash is computed from the newest snapshot
+/* The cluster returns HashKV of the newest recorded revision, and the same hash is computed from the newest snapshot
  * and the change files after it. The hash covers every live key, so equal hashes mean equal states, however the
  * cluster got there. Revision numbers, the cluster ID and the Raft term all survive some restores and prove nothing.
  *
@@ -10,7 +8,7 @@
  *
  * The proof starts after the watch was created and while it is paused, so it applies to that watch's cluster.
  * It includes the change files that the recorder holds in memory. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/prover.h"
 
 #include "backup/rows.h"
 #include "base/digest.h"
@@ -19,6 +17,8 @@
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 
+#include "rpc.pb-c.h"
+
 #include <inttypes.h>
 
 /* HashKV reads the whole database. */
@@ -26,11 +26,8 @@
 #define WAIT_NS (20 * NS_PER_MS)
 #define SCAN_PAGE_KEYS_MAX 500
 
-enum task_kind { TASK_NONE, TASK_PROVE, TASK_EXPLAIN };
-
 struct prover {
     struct backup *backup;
-    enum task_kind task;
     struct timer step;
     struct client_rpc *call;
     int64_t revision;
@@ -54,7 +51,7 @@ struct prover {
 
 static void step_after(struct prover *prover, uint64_t ns)
 {
-    struct loop *loop = prover->backup->ctl->loop;
+    struct loop *loop = prover->backup->loop;
     timer_start(loop, &prover->step, loop_now(loop) + ns);
 }
 
@@ -79,7 +76,8 @@ static bool is_usable(struct prover *prover, const struct client_result *result,
         return false;
     }
     if (header->cluster_id != prover->backup->status.cluster_id) {
-        backup__other_cluster(prover->backup, header->cluster_id);
+        backup__report(prover->backup, (struct backup_event){.kind = EVENT_OTHER_CLUSTER,
+                                                             .cluster_id = header->cluster_id});
         return false;
     }
     return true;
@@ -92,8 +90,13 @@ static bool has_error(const struct client_result *result, const char *text)
 
 static void confirm(struct prover *prover)
 {
-    prover->task = TASK_NONE;
-    recorder_confirm(prover->backup->recorder, loop_now(prover->backup->ctl->loop) - prover->began);
+    uint64_t ns = loop_now(prover->backup->loop) - prover->began;
+    backup__report(prover->backup, (struct backup_event){.kind = EVENT_PROVEN, .ns = ns});
+}
+
+static void reject(struct prover *prover, const char *why)
+{
+    backup__report(prover->backup, (struct backup_event){.kind = EVENT_DIVERGED, .why = why});
 }
 
 static void scan(struct prover *prover);
@@ -134,8 +137,8 @@ static void run_hash(struct job *job)
 {
     struct prover *prover = CONTAINER_OF(job, struct prover, job);
     struct backup_folder folder;
-    prover->err = backup_folder_open_with_sent(prover->backup->ctl->env->disk, prover->backup->path,
-                                               &folder, &prover->why);
+    prover->err = backup_folder_open_with_sent(prover->backup->env->disk,
+                                               prover->backup->options.path, &folder, &prover->why);
     if (prover->err == ERR_OK) {
         prover->err = hash_files(prover, &folder);
         backup_folder_fini(&folder);
@@ -158,16 +161,16 @@ static void on_hashed(struct job *job)
         errf(&why, ERR_IO,
              "cannot check that the cluster's revisions match those in the backup: %s",
              prover->why.text);
-        backup__diverged(backup, why.text);
+        reject(prover, why.text);
     } else if (!prover->is_equal) {
         errf(&why, ERR_INVALID,
              "the cluster was restored or rebuilt: the content of its revision %" PRId64
              " differs from the backup",
              prover->revision);
-        backup__diverged(backup, why.text);
+        reject(prover, why.text);
     } else {
         if (!backup->is_proxied) { /* Through a proxy, every file has a proof. */
-            LOG_INFO(&backup->ctl->log,
+            LOG_INFO(backup->log,
                      "verified that the cluster's history matches the backup; continuing",
                      log_i64("revision", prover->revision));
         }
@@ -175,11 +178,12 @@ static void on_hashed(struct job *job)
     }
 }
 
-static void compare_with_files(struct prover *prover)
+void prover_hash_files(struct prover *prover, int64_t on_disk, struct buf *held)
 {
-    int64_t released = recorder_copy_held(prover->backup->recorder, &prover->held);
-    int64_t snapshot = prover->backup->status.snapshot.revision;
-    prover->on_disk = released > snapshot ? released : snapshot;
+    ASSERT(!prover->is_hashing);
+    prover->held = *held;
+    *held = (struct buf){0};
+    prover->on_disk = on_disk;
     prover->want.revision = prover->revision;
     prover->timeline = prover->backup->status.timeline;
     prover->is_hashing = true;
@@ -222,16 +226,16 @@ static void on_page(void *ctx, const struct client_result *result, void *reply)
     if (prover->pager.has_more) {
         read_page(prover);
     } else {
-        compare_with_files(prover);
+        backup__signal(prover->backup, EVENT_CLUSTER_HASHED);
     }
 }
 
 static void read_page(struct prover *prover)
 {
-    struct ctl *ctl = prover->backup->ctl;
+    struct backup *backup = prover->backup;
     Etcdserverpb__RangeRequest request = range_pager_request(&prover->pager);
-    prover->call = client_rpc_start(ctl->client, METHOD_RANGE, &request,
-                                    loop_now(ctl->loop) + HASH_NS, on_page, prover);
+    prover->call = client_rpc_start(backup->client, METHOD_RANGE, &request,
+                                    loop_now(backup->loop) + HASH_NS, on_page, prover);
 }
 
 static void scan(struct prover *prover)
@@ -260,19 +264,19 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     } else {
         prover->want.compact_revision = response->compact_revision;
         prover->want.hash = response->hash;
-        compare_with_files(prover);
+        backup__signal(prover->backup, EVENT_CLUSTER_HASHED);
     }
 }
 
 static void on_revision(void *ctx, const struct client_result *result, void *reply)
 {
     struct prover *prover = ctx;
-    struct ctl *ctl = prover->backup->ctl;
+    struct backup *backup = prover->backup;
     const Etcdserverpb__RangeResponse *range = reply;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     prover->call = NULL;
     if (has_error(result, "has been compacted")) {
-        backup__lost(prover->backup);
+        backup__signal(backup, EVENT_CHANGES_LOST);
         return;
     }
     bool is_future = has_error(result, "future revision");
@@ -280,31 +284,29 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         return;
     }
     if (is_future || range->header->revision < prover->revision) {
-        backup__diverged(prover->backup, "the cluster was restored: its revision went back");
+        reject(prover, "the cluster was restored: its revision went back");
         return;
     }
     /* An idle cluster is often compacted at its current revision, which etcd 3.5 hashes only as revision 0. */
     request.revision = range->header->revision == prover->revision ? 0 : prover->revision;
     prover->want.revision = request.revision;
-    prover->call = client_rpc_start(ctl->client, METHOD_HASH_KV, &request,
-                                    loop_now(ctl->loop) + HASH_NS, on_hash, prover);
+    prover->call = client_rpc_start(backup->client, METHOD_HASH_KV, &request,
+                                    loop_now(backup->loop) + HASH_NS, on_hash, prover);
 }
 
-static void prove(struct prover *prover)
+void prover_postpone(struct prover *prover)
+{
+    step_after(prover, WAIT_NS);
+}
+
+void prover_attempt(struct prover *prover, int64_t last, int64_t revision)
 {
     struct backup *backup = prover->backup;
-    struct ctl *ctl = backup->ctl;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    if (prover->is_hashing || !recorder_is_idle(backup->recorder) ||
-        snapshots_is_storing(backup->snapshots)) {
-        step_after(prover, WAIT_NS);
-        return;
-    }
-    int64_t last = recorder_last(backup->recorder);
-    int64_t snapshot = backup->status.snapshot.revision;
-    prover->revision = last > snapshot ? last : snapshot;
-    snapshots_limit(backup->snapshots, prover->revision);
-    prover->began = loop_now(ctl->loop);
+    ASSERT(!prover->is_hashing);
+    ASSERT(last <= revision);
+    prover->revision = revision;
+    prover->began = loop_now(backup->loop);
     if (prover->revision == 1) {
         confirm(prover); /* Every history begins with the empty store. */
         return;
@@ -314,10 +316,11 @@ static void prove(struct prover *prover)
     /* If the last recorded change is compacted, a snapshot after it may be from the other side of a gap. Filling that
      * gap from the watch could join two histories. */
     request.revision = last;
-    prover->seed = env_random_u64(ctl->env);
+    prover->seed = env_random_u64(backup->env);
     prover->is_scanned = false;
-    prover->call = client_rpc_start(ctl->client, METHOD_RANGE, &request,
-                                    loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_revision, prover);
+    prover->call =
+        client_rpc_start(backup->client, METHOD_RANGE, &request,
+                         loop_now(backup->loop) + BACKUP_RESPONSE_NS, on_revision, prover);
 }
 
 /* ---- lost changes ---------------------------------------------------------------------------- */
@@ -340,26 +343,27 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
         !is_usable(prover, result, status == NULL ? NULL : status->header)) {
         return;
     }
-    prover->task = TASK_NONE;
     if (status != NULL && was_restored(prover->backup, status)) {
-        backup__diverged(prover->backup,
-                         "the cluster was restored: its Raft log is shorter than its history");
+        reject(prover, "the cluster was restored: its Raft log is shorter than its history");
     } else {
-        backup__gap(prover->backup, prover->revision);
+        backup__report(prover->backup,
+                       (struct backup_event){.kind = EVENT_GAP, .revision = prover->revision});
     }
 }
 
 static void on_step(struct timer *timer)
 {
     struct prover *prover = CONTAINER_OF(timer, struct prover, step);
-    struct ctl *ctl = prover->backup->ctl;
+    struct backup *backup = prover->backup;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    if (prover->task == TASK_PROVE) {
-        prove(prover);
+    if (backup->state == BACKUP_PROVING && prover->is_hashing) {
+        prover_postpone(prover); /* The job of a canceled proof still owns the fields. */
+    } else if (backup->state == BACKUP_PROVING) {
+        backup__signal(backup, EVENT_PROOF_DUE);
     } else {
         prover->call =
-            client_rpc_start(ctl->client, METHOD_STATUS, &request,
-                             loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, prover);
+            client_rpc_start(backup->client, METHOD_STATUS, &request,
+                             loop_now(backup->loop) + BACKUP_RESPONSE_NS, on_status, prover);
     }
 }
 
@@ -367,30 +371,22 @@ static void on_step(struct timer *timer)
 
 void prover_cancel(struct prover *prover)
 {
-    timer_stop(prover->backup->ctl->loop, &prover->step);
+    timer_stop(prover->backup->loop, &prover->step);
     client_rpc_abort(&prover->call);
-    prover->task = TASK_NONE;
     prover->is_obsolete = true;
 }
 
 void prover_begin(struct prover *prover)
 {
-    prover_cancel(prover);
-    prover->task = TASK_PROVE;
+    ASSERT(prover->backup->state == BACKUP_PROVING);
     step_after(prover, 0);
 }
 
 void prover_explain(struct prover *prover, int64_t revision)
 {
-    prover_cancel(prover);
-    prover->task = TASK_EXPLAIN;
+    ASSERT(prover->backup->state == BACKUP_EXPLAINING);
     prover->revision = revision;
     step_after(prover, 0);
-}
-
-bool prover_is_busy(const struct prover *prover)
-{
-    return prover->task != TASK_NONE;
 }
 
 struct prover *prover_new(struct backup *backup)

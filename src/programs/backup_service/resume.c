@@ -1,5 +1,4 @@
-/* Reads a backup directory when the service starts, and decides where recording continues. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/resume.h"
 
 #include "base/digest.h"
 
@@ -27,8 +26,8 @@ static void convert_sent(struct backup_status *status, struct backup_folder *fol
 static void adopt_hook(struct backup *backup, struct backup_folder *folder)
 {
     struct backup_status *status = &backup->status;
-    uint64_t checksum = 1 + (uint64_t)crc32c(0, backup->hook, strlen(backup->hook));
-    status->has_hook = backup->hook[0] != '\0';
+    uint64_t checksum = 1 + (uint64_t)crc32c(0, backup->options.hook, strlen(backup->options.hook));
+    status->has_hook = backup->options.hook[0] != '\0';
     if (!status->has_hook) {
         status->unsent = 0;
         return;
@@ -36,7 +35,7 @@ static void adopt_hook(struct backup *backup, struct backup_folder *folder)
     if (status->hook_checksum == 0) {
         convert_sent(status, folder);
     } else if (status->hook_checksum != checksum) {
-        LOG_INFO(&backup->ctl->log,
+        LOG_INFO(backup->log,
                  "the upload command (--exec) has changed; uploading all backup files again");
         uploads_fini(&status->uploads);
         status->uploaded = (struct changefile_point){0};
@@ -103,7 +102,7 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     }
     int64_t age_ms = backup__now(backup) - snapshot->ms;
     uint64_t age_ns = age_ms < 0 ? 0 : (uint64_t)age_ms * NS_PER_MS;
-    out->wait_ns = age_ns < backup->snapshot_ns ? backup->snapshot_ns - age_ns : 0;
+    out->wait_ns = age_ns < backup->options.snapshot_ns ? backup->options.snapshot_ns - age_ns : 0;
     return ERR_OK;
 }
 
@@ -119,10 +118,10 @@ static void plan(struct backup *backup, struct backup_folder *folder, struct bac
         status->covered = status->snapshot = status->uploaded = (struct changefile_point){0};
     }
     if (out->why_branch == NULL && read_newest(backup, folder, out, &why) != ERR_OK) {
-        out->why_branch = arena_printf(&backup->ctl->arena, "%s", why.text);
+        out->why_branch = arena_printf(&backup->arena, "%s", why.text);
     }
     if (out->why_branch == NULL && status->covered.revision > backup_folder_last(folder)) {
-        LOG_ERROR(&backup->ctl->log,
+        LOG_ERROR(backup->log,
                   "the newest incremental backup files are missing from the backup directory; "
                   "fetching their "
                   "revisions from the cluster again",
@@ -132,22 +131,21 @@ static void plan(struct backup *backup, struct backup_folder *folder, struct bac
 
 FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, struct errbuf *why)
 {
-    struct ctl *ctl = backup->ctl;
     struct backup_folder folder;
     struct file_info info;
-    enum err err =
-        backup_status_read(ctl->env->disk, backup->path, &ctl->arena, &backup->status, why);
+    enum err err = backup_status_read(backup->env->disk, backup->options.path, &backup->arena,
+                                      &backup->status, why);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         LOG_WARN(
-            &ctl->log,
+            backup->log,
             "cannot read the backup status file; treating all backup files as not yet uploaded",
             log_error(why->text));
     }
-    TRY(disk_stat(ctl->env->disk, backup->path, &info, why));
-    TRY(backup_folder_open_with_sent(ctl->env->disk, backup->path, &folder, why));
+    TRY(disk_stat(backup->env->disk, backup->options.path, &info, why));
+    TRY(backup_folder_open_with_sent(backup->env->disk, backup->options.path, &folder, why));
     plan(backup, &folder, out);
     /* The original may have uploaded later revisions, of a history that the cluster has since left. */
-    if (out->why_branch == NULL && backup->hook[0] != '\0' && folder.timeline != 0 &&
+    if (out->why_branch == NULL && backup->options.hook[0] != '\0' && folder.timeline != 0 &&
         backup->status.inode != info.inode) {
         out->why_branch = "the backup directory is a copy, or has lost its status file";
     } else {

@@ -1,5 +1,4 @@
-/* --exec: a command of the user's that gets each finished file, one at a time. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/hook.h"
 
 /* The pause after a failure starts at one poll interval and doubles up to this many. */
 #define PAUSE_MAX_POLLS 60
@@ -53,40 +52,40 @@ static void make_command(const char *pattern, const char *path, const char *name
 
 static void on_again(struct timer *timer)
 {
-    upkeep_begin(CONTAINER_OF(timer, struct hook_runner, again)->backup->upkeep);
+    backup__signal(CONTAINER_OF(timer, struct hook_runner, again)->backup, EVENT_UPKEEP_DUE);
 }
 
 static void failed(struct hook_runner *runner, const char *why)
 {
-    struct loop *loop = runner->backup->ctl->loop;
+    struct loop *loop = runner->backup->loop;
     backup__trouble(runner->backup, TROUBLE_HOOK, why);
     runner->backup->hook_failures++;
     timer_start(loop, &runner->again, loop_now(loop) + runner->pause_ns);
     uint64_t max = PAUSE_MAX_POLLS * runner->backup->poll_ns;
     runner->pause_ns = 2 * runner->pause_ns > max ? max : 2 * runner->pause_ns;
-    reporter_write(runner->backup->reporter);
+    backup__signal(runner->backup, EVENT_UPLOAD_FAILED);
 }
 
 static void on_deadline(struct timer *timer)
 {
     struct hook_runner *runner = CONTAINER_OF(timer, struct hook_runner, deadline);
-    struct ctl *ctl = runner->backup->ctl;
-    ctl->terminal->stop_group(runner->group, runner->is_terminated);
+    struct backup *backup = runner->backup;
+    backup->options.terminal->stop_group(runner->group, runner->is_terminated);
     if (!runner->is_terminated) {
         runner->is_terminated = true;
-        timer_start(ctl->loop, timer, loop_now(ctl->loop) + KILL_AFTER_NS);
+        timer_start(backup->loop, timer, loop_now(backup->loop) + KILL_AFTER_NS);
     }
 }
 
-static void on_exit(void *arg, int status, int signum)
+static void on_command_exit(void *arg, int status, int signum)
 {
     struct hook_runner *runner = arg;
     struct backup *backup = runner->backup;
     runner->is_running = false;
-    timer_stop(backup->ctl->loop, &runner->deadline);
+    timer_stop(backup->loop, &runner->deadline);
     if (runner->is_terminated) {
-        backup->ctl->terminal->stop_group(runner->group,
-                                          true); /* the shell's children may remain */
+        backup->options.terminal->stop_group(runner->group,
+                                             true); /* the shell's children may remain */
     }
     if (runner->is_terminated && runner->is_aborted) {
         return;
@@ -96,7 +95,7 @@ static void on_exit(void *arg, int status, int signum)
         char how[64] = "the command exceeded --exec-timeout";
         struct errbuf why;
         if (!runner->is_terminated) {
-            backup->ctl->terminal->exit_text(status, signum, how, sizeof(how));
+            backup->options.terminal->exit_text(status, signum, how, sizeof(how));
         }
         errf(&why, ERR_IO, "the command of --exec failed for revision %lld: %s",
              (long long)runner->file.last, how);
@@ -112,8 +111,7 @@ static void on_exit(void *arg, int status, int signum)
     } else {
         backup->status.sent.revision = runner->file.last;
     }
-    reporter_write(backup->reporter);
-    upkeep_begin(backup->upkeep);
+    backup__signal(backup, EVENT_UPLOADED);
 }
 
 bool hook_is_ready(const struct hook_runner *runner)
@@ -124,46 +122,50 @@ bool hook_is_ready(const struct hook_runner *runner)
 void hook_offer(struct hook_runner *runner, const struct backup_file *file)
 {
     struct backup *backup = runner->backup;
-    struct ctl *ctl = backup->ctl;
     if (!hook_is_ready(runner)) {
         return;
     }
     struct buf path = {0};
     struct buf command = {0};
     struct errbuf why = {{0}};
-    buf_printf(&path, "%s/%s", backup->path, file->name);
-    make_command(backup->hook, buf_cstr(&path), file->name, &command);
+    buf_printf(&path, "%s/%s", backup->options.path, file->name);
+    make_command(backup->options.hook, buf_cstr(&path), file->name, &command);
     const char *const argv[] = {"sh", "-c", buf_cstr(&command), NULL};
     const struct terminal_process process = {.argv = argv,
-                                             .environment = ctl->environment,
-                                             .done = on_exit,
+                                             .environment = backup->options.environment,
+                                             .done = on_command_exit,
                                              .arg = runner,
                                              .group_out = &runner->group};
     runner->file = *file;
     runner->file.name = NULL; /* the listing owns it */
     runner->is_running = true;
     runner->is_terminated = false;
-    if (ctl->terminal->run(ctl->terminal->ctx, ctl->env, &process, &why) != ERR_OK) {
+    if (backup->options.terminal->run(backup->options.terminal->ctx, backup->env, &process, &why) !=
+        ERR_OK) {
         runner->is_running = false;
         failed(runner, why.text);
     } else {
-        timer_start(ctl->loop, &runner->deadline,
-                    loop_now(ctl->loop) + backup->hook_timeout_ns +
+        timer_start(backup->loop, &runner->deadline,
+                    loop_now(backup->loop) + backup->options.hook_timeout_ns +
                         file->size / BYTES_PER_SEC_MIN * NS_PER_SEC);
     }
     buf_fini(&path);
     buf_fini(&command);
 }
 
-bool hook_is_running(const struct hook_runner *runner, struct backup_file *file_out)
+bool hook_is_running(const struct hook_runner *runner)
 {
-    *file_out = runner->file;
     return runner->is_running;
+}
+
+const struct backup_file *hook_last_file(const struct hook_runner *runner)
+{
+    return &runner->file;
 }
 
 void hook_hurry(struct hook_runner *runner)
 {
-    timer_stop(runner->backup->ctl->loop, &runner->again);
+    timer_stop(runner->backup->loop, &runner->again);
 }
 
 void hook_abort(struct hook_runner *runner)
@@ -188,7 +190,7 @@ void hook_runner_free(struct hook_runner **runner)
 {
     if (*runner != NULL) {
         ASSERT(!(*runner)->is_running);
-        timer_stop((*runner)->backup->ctl->loop, &(*runner)->again);
+        timer_stop((*runner)->backup->loop, &(*runner)->again);
         mem_free(*runner);
         *runner = NULL;
     }

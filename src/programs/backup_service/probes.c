@@ -1,9 +1,10 @@
-/* Polls the state that a watch does not report: the compact revision, users and roles, and keys of the v2 API. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/probes.h"
 
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
 #include "net/client/http_fetch.h"
+
+#include "rpc.pb-c.h"
 
 #define V2_INTERVAL_NS (600 * NS_PER_SEC)
 #define V2_RESPONSE_MAX ((size_t)64 << 10)
@@ -50,7 +51,7 @@ static void on_read(void *ctx, const struct client_result *result, void *reply)
     probes->read = NULL;
     /* The poll of the revision reports a cluster that fails, and the next poll searches again. */
     if ((result->status != GRPC_OK && !is_compacted) || backup->is_stopping ||
-        !recorder_is_proven(backup->recorder) || probes->read_connects != backup->connects) {
+        !backup->is_proven(backup) || probes->read_connects != backup->connects) {
         return;
     }
     if (is_compacted) {
@@ -66,14 +67,14 @@ static void on_read(void *ctx, const struct client_result *result, void *reply)
 
 static void try_read(struct probes *probes, int64_t revision)
 {
-    struct ctl *ctl = probes->backup->ctl;
+    struct backup *backup = probes->backup;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = pb_binary(SLICE("\0"));
     request.count_only = true;
     request.revision = revision;
     probes->tried = revision;
-    probes->read = client_rpc_start(ctl->client, METHOD_RANGE, &request,
-                                    loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_read, probes);
+    probes->read = client_rpc_start(backup->client, METHOD_RANGE, &request,
+                                    loop_now(backup->loop) + BACKUP_RESPONSE_NS, on_read, probes);
 }
 
 static void probe_compaction(struct probes *probes, int64_t revision)
@@ -100,26 +101,22 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     if (result->status == GRPC_OK && status->dbsizeinuse > 0 && !backup->is_stopping &&
         backup->compact_revision > backup->filed_compaction &&
         backup->restore_bytes > 2 * (uint64_t)status->dbsizeinuse + OVERSIZE_SLACK_BYTES) {
-        LOG_INFO(&backup->ctl->log, "taking a new backup snapshot after a compaction, so that a "
-                                    "restore does not bring back the compacted history");
-        backup->is_oversized = true;
-        snapshots_plan(backup->snapshots, 0);
+        LOG_INFO(backup->log, "taking a new backup snapshot after a compaction, so that a "
+                              "restore does not bring back the compacted history");
+        backup__signal(backup, EVENT_OVERSIZED);
     }
 }
 
 /* A compaction after the last write is only in status.json, which is not uploaded. */
-static void probe_size(struct probes *probes, int64_t revision)
+static void probe_size(struct probes *probes)
 {
     struct backup *backup = probes->backup;
-    struct ctl *ctl = backup->ctl;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    bool is_idle = revision == probes->idle_revision && recorder_is_idle(backup->recorder);
-    probes->idle_revision = revision;
-    if (is_idle && backup->status.has_hook && backup->compact_revision > backup->filed_compaction &&
-        probes->status == NULL && !backup->is_oversized && !snapshots_is_busy(backup->snapshots)) {
+    if (backup->status.has_hook && backup->compact_revision > backup->filed_compaction &&
+        probes->status == NULL && !backup->is_oversized) {
         probes->status =
-            client_rpc_start(ctl->client, METHOD_STATUS, &request,
-                             loop_now(ctl->loop) + BACKUP_RESPONSE_NS, on_status, probes);
+            client_rpc_start(backup->client, METHOD_STATUS, &request,
+                             loop_now(backup->loop) + BACKUP_RESPONSE_NS, on_status, probes);
     }
 }
 
@@ -145,8 +142,8 @@ static void on_auth(struct client_call *call, const struct client_result *result
     probes->is_auth_in_flight = false;
     arena_init(&arena);
     if (result->status == GRPC_UNIMPLEMENTED) {
-        LOG_WARN(&backup->ctl->log, "the server is too old (etcd 3.4) to report changes of users "
-                                    "and roles, so only scheduled snapshots back them up");
+        LOG_WARN(backup->log, "the server is too old (etcd 3.4) to report changes of users "
+                              "and roles, so only scheduled snapshots back them up");
         probes->has_no_auth_status = true;
     } else if (result->status != GRPC_OK ||
                pb_decode(&arena, &etcdserverpb__auth_status_response__descriptor, reply, &status,
@@ -158,10 +155,8 @@ static void on_auth(struct client_call *call, const struct client_result *result
     } else {
         backup__trouble(backup, TROUBLE_AUTH, NULL);
         if (!is_same_auth(&backup->auth, status) && !backup->is_stopping && backup->needed == 0) {
-            LOG_INFO(&backup->ctl->log,
-                     "taking a new backup snapshot to capture changed users or roles");
-            backup->is_auth_stale = true;
-            snapshots_plan(backup->snapshots, 0);
+            LOG_INFO(backup->log, "taking a new backup snapshot to capture changed users or roles");
+            backup__signal(backup, EVENT_AUTH_CHANGED);
         }
     }
     arena_fini(&arena);
@@ -170,16 +165,15 @@ static void on_auth(struct client_call *call, const struct client_result *result
 static void probe_auth(struct probes *probes)
 {
     struct backup *backup = probes->backup;
-    struct ctl *ctl = backup->ctl;
     if (probes->is_auth_in_flight || probes->has_no_auth_status || backup->is_auth_stale ||
-        backup->needed != 0 || snapshots_is_busy(backup->snapshots)) {
+        backup->needed != 0) {
         return;
     }
-    probes->auth =
-        (struct client_call){CLIENT_CALL_OF(METHOD_AUTH_STATUS),
-                             .deadline = loop_now(ctl->loop) + BACKUP_RESPONSE_NS, .done = on_auth};
+    probes->auth = (struct client_call){CLIENT_CALL_OF(METHOD_AUTH_STATUS),
+                                        .deadline = loop_now(backup->loop) + BACKUP_RESPONSE_NS,
+                                        .done = on_auth};
     probes->is_auth_in_flight = true;
-    client_call_start(ctl->client, &probes->auth);
+    client_call_start(backup->client, &probes->auth);
 }
 
 /* ---- the v2 API ------------------------------------------------------------------------------ */
@@ -194,7 +188,7 @@ static void on_v2(struct http_fetch *fetch, const struct http_fetch_answer *answ
     probes->fetch = NULL;
     if (answer->err != ERR_OK && answer->err != ERR_TOO_LARGE) {
         LOG_INFO(
-            &backup->ctl->log,
+            backup->log,
             "cannot check whether the cluster has v2 API keys, which the backup would not include",
             log_error(answer->why));
         return;
@@ -203,20 +197,20 @@ static void on_v2(struct http_fetch *fetch, const struct http_fetch_answer *answ
                     (answer->status == 200 && answer->body.len > 0 &&
                      memmem(answer->body.data, answer->body.len, nodes, strlen(nodes)) != NULL);
     if (has_keys && !backup->status.has_v2_keys) {
-        LOG_WARN(&backup->ctl->log, BACKUP_V2_WARNING);
+        LOG_WARN(backup->log, BACKUP_V2_WARNING);
     }
     backup->status.has_v2_keys = has_keys;
 }
 
 static void probe_v2(struct probes *probes)
 {
-    struct ctl *ctl = probes->backup->ctl;
-    const char *endpoint = client_endpoint_text(ctl->client, probes->v2_endpoint);
-    if (probes->fetch != NULL || loop_now(ctl->loop) < probes->v2_due) {
+    struct backup *backup = probes->backup;
+    const char *endpoint = client_endpoint_text(backup->client, probes->v2_endpoint);
+    if (probes->fetch != NULL || loop_now(backup->loop) < probes->v2_due) {
         return;
     }
     const char *scheme = strstr(endpoint, "://") != NULL ? ""
-                         : ctl->options.wants_tls        ? "https://"
+                         : backup->options.wants_tls     ? "https://"
                                                          : "http://";
     char *url = mem_printf("%s%s", scheme, endpoint);
     const struct http_fetch_options options = {.url = url,
@@ -227,38 +221,42 @@ static void probe_v2(struct probes *probes)
                                                .done = on_v2,
                                                .ctx = probes};
     probes->v2_endpoint++;
-    probes->v2_due = loop_now(ctl->loop) + V2_INTERVAL_NS;
+    probes->v2_due = loop_now(backup->loop) + V2_INTERVAL_NS;
     probes->fetch = http_fetch_start(probes->http, &options);
     mem_free(url);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-void probes_poll(struct probes *probes, int64_t revision)
+void probes_poll(struct probes *probes, int64_t revision, bool is_recorder_idle,
+                 bool is_snapshot_busy)
 {
     probe_compaction(probes, revision);
     /* AuthStatus goes through the Raft log, so it is sent less often. */
     if (probes->polls++ % BACKUP_SLOW_POLLS == 0) {
-        probe_auth(probes);
+        if (!is_snapshot_busy) {
+            probe_auth(probes);
+        }
         probe_v2(probes);
-        probe_size(probes, revision);
+        if (!is_snapshot_busy && is_recorder_idle && revision == probes->idle_revision) {
+            probe_size(probes);
+        }
+        probes->idle_revision = revision;
     }
 }
 
 struct probes *probes_new(struct backup *backup)
 {
-    struct ctl *ctl = backup->ctl;
     struct probes *probes = NEW(struct probes);
     probes->backup = backup;
-    probes->http = http_client_new(ctl->env, ctl->loop);
+    probes->http = http_client_new(backup->env, backup->loop);
     /* The client has loaded the same files. Without TLS, only the check for v2 keys fails, and logs that. */
-    if (tls_new(ctl->env, ctl->loop, &ctl->options.tls, &probes->tls, NULL) == ERR_OK) {
+    if (tls_new(backup->env, backup->loop, &backup->options.tls, &probes->tls, NULL) == ERR_OK) {
         http_client_use_tls(probes->http, probes->tls);
     }
     return probes;
 }
 
-/* The client must have been freed: it holds the calls. */
 void probes_free(struct probes **probes)
 {
     if (*probes != NULL) {

@@ -1,6 +1,4 @@
-/* Maintains the directory after each new file, and periodically: deletes expired files, merges small ones, finds the
- * next file to upload, and notices lost files. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/upkeep.h"
 
 #include "backup/joining.h"
 #include "backup/sent.h"
@@ -74,8 +72,8 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
         upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
     enum err result = ERR_OK;
     if (upkeep->may_expire) {
-        retention_choose(&upkeep->backup->retention, folder->all, folder->all_count, protected,
-                         upkeep->clock, drops);
+        retention_choose(&upkeep->backup->options.retention, folder->all, folder->all_count,
+                         protected, upkeep->clock, drops);
     }
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
@@ -127,7 +125,7 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
     const char *path = backup_folder_path(folder, folder->unreadable);
-    LOG_ERROR(&upkeep->backup->ctl->log,
+    LOG_ERROR(upkeep->backup->log,
               "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_END,
               log_error(why->text));
     return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
@@ -188,8 +186,8 @@ static void run_job(struct job *job)
     const struct backup *backup = upkeep->backup;
     do {
         backup_folder_fini(&upkeep->folder);
-        upkeep->err =
-            backup_folder_open(backup->ctl->env->disk, backup->path, &upkeep->folder, &upkeep->why);
+        upkeep->err = backup_folder_open(backup->env->disk, backup->options.path, &upkeep->folder,
+                                         &upkeep->why);
         upkeep->is_listed = upkeep->err == ERR_OK;
         upkeep->err =
             upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
@@ -203,8 +201,9 @@ static void run_job(struct job *job)
         }
     } while (upkeep->err == ERR_AGAIN);
     if (upkeep->is_listed && (upkeep->deletes_sent || upkeep->may_have_sent)) {
-        enum err err = backup_sent_prune(upkeep->folder.disk, backup->path, &upkeep->may_have_sent,
-                                         upkeep->err == ERR_OK ? &upkeep->why : NULL);
+        enum err err =
+            backup_sent_prune(upkeep->folder.disk, backup->options.path, &upkeep->may_have_sent,
+                              upkeep->err == ERR_OK ? &upkeep->why : NULL);
         upkeep->err = upkeep->err == ERR_OK ? err : upkeep->err;
     }
 }
@@ -224,14 +223,10 @@ static void check_chain(struct upkeep *upkeep)
     if (backup_check_newest(&upkeep->folder, upkeep->stored, upkeep->snapshot,
                             status->deletes_sent ? &status->uploads : NULL, &why) != ERR_OK) {
         int64_t last = backup_folder_last(&upkeep->folder);
-        if (backup->is_proxied) {
-            backup__diverged(backup, why.text); /* The held changes can no longer be proven. */
-            return;
-        }
-        LOG_ERROR(&backup->ctl->log, "the backup is incomplete; taking a snapshot to repair it",
-                  log_error(why.text));
-        backup->needed = last > upkeep->stored ? last : upkeep->stored;
-        snapshots_plan(backup->snapshots, 0);
+        backup__report(backup, (struct backup_event){
+                                   .kind = EVENT_FILES_LOST,
+                                   .why = why.text,
+                                   .revision = last > upkeep->stored ? last : upkeep->stored});
     }
 }
 
@@ -249,7 +244,8 @@ static void offer_next(struct upkeep *upkeep)
     if (first == folder->all_count) {
         backup__trouble(backup, TROUBLE_HOOK, NULL);
     } else if (upkeep->may_upload) {
-        hook_offer(backup->hook_runner, &folder->all[first]);
+        backup__report(
+            backup, (struct backup_event){.kind = EVENT_UPLOAD_DUE, .file = &folder->all[first]});
     }
 }
 
@@ -257,7 +253,7 @@ static void on_done(struct job *job)
 {
     struct upkeep *upkeep = CONTAINER_OF(job, struct upkeep, job);
     struct backup *backup = upkeep->backup;
-    struct loop *loop = backup->ctl->loop;
+    struct loop *loop = backup->loop;
     upkeep->is_running = false;
     backup->files_deleted += upkeep->deleted;
     upkeep->deleted = 0;
@@ -276,7 +272,7 @@ static void on_done(struct job *job)
     }
     backup_folder_fini(&upkeep->folder);
     if (upkeep->is_wanted) {
-        upkeep_begin(upkeep);
+        backup__signal(backup, EVENT_UPKEEP_DUE);
     }
 }
 
@@ -284,12 +280,13 @@ static void on_done(struct job *job)
 
 static bool is_clock_settled(const struct backup *backup, mono_ns now)
 {
-    int64_t keep_ms = backup->retention.all_ms;
+    int64_t keep_ms = backup->options.retention.all_ms;
     int64_t pause_ms = keep_ms < STEP_PAUSE_MS ? keep_ms : STEP_PAUSE_MS;
     return backup->clock_steps == 0 || now >= backup->stepped + (uint64_t)pause_ms * NS_PER_MS;
 }
 
-void upkeep_begin(struct upkeep *upkeep)
+void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
+                  const struct backup_file *attempted)
 {
     struct backup *backup = upkeep->backup;
     const struct backup_status *status = &backup->status;
@@ -298,22 +295,20 @@ void upkeep_begin(struct upkeep *upkeep)
         return;
     }
     upkeep->clock.now_ms = backup__now(backup);
-    mono_ns now = env_now_mono(backup->ctl->env);
+    mono_ns now = env_now_mono(backup->env);
     upkeep->clock.uptime_ms = (int64_t)((now - backup->started) / NS_PER_MS);
     upkeep->may_expire = is_clock_settled(backup, now);
     upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
     upkeep->has_merge_failed = false;
     upkeep->has_hook = status->has_hook;
     upkeep->deletes_sent = status->deletes_sent;
-    upkeep->may_upload = status->has_hook && hook_is_ready(backup->hook_runner);
-    hook_is_running(backup->hook_runner, &upkeep->attempted);
+    upkeep->may_upload = status->has_hook && may_upload;
+    upkeep->attempted = *attempted;
     uploads_copy(&status->uploads, &upkeep->uploads);
     upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;
     upkeep->timeline = status->timeline;
     upkeep->snapshot = status->snapshot;
-    upkeep->stored = recorder_is_proven(backup->recorder) && backup->needed == 0
-                         ? recorder_stored(backup->recorder)
-                         : 0;
+    upkeep->stored = stored;
     upkeep->is_running = true;
     executor_submit(backup->keeper, &upkeep->job);
 }
@@ -327,9 +322,9 @@ bool upkeep_is_idle(const struct upkeep *upkeep)
 static void on_timer(struct timer *timer)
 {
     struct upkeep *upkeep = CONTAINER_OF(timer, struct upkeep, timer);
-    struct loop *loop = upkeep->backup->ctl->loop;
+    struct loop *loop = upkeep->backup->loop;
     if (!upkeep->backup->is_stopping) {
-        upkeep_begin(upkeep);
+        backup__signal(upkeep->backup, EVENT_UPKEEP_DUE);
         timer_start(loop, timer, loop_now(loop) + BACKUP_SLOW_POLLS * upkeep->backup->poll_ns);
     }
 }
@@ -341,7 +336,7 @@ struct upkeep *upkeep_new(struct backup *backup)
     upkeep->may_have_sent = true;
     upkeep->job = (struct job){.run = run_job, .done = on_done};
     timer_init(&upkeep->timer, on_timer);
-    timer_start(backup->ctl->loop, &upkeep->timer, loop_now(backup->ctl->loop));
+    timer_start(backup->loop, &upkeep->timer, loop_now(backup->loop));
     return upkeep;
 }
 
@@ -349,7 +344,7 @@ void upkeep_free(struct upkeep **upkeep)
 {
     if (*upkeep != NULL) {
         ASSERT(!(*upkeep)->is_running);
-        timer_stop((*upkeep)->backup->ctl->loop, &(*upkeep)->timer);
+        timer_stop((*upkeep)->backup->loop, &(*upkeep)->timer);
         uploads_fini(&(*upkeep)->uploads);
         mem_free(*upkeep);
         *upkeep = NULL;

@@ -1,9 +1,7 @@
-/* One watch over all keys, and the change files that are made of it.
- *
- * What has come and is not in a file yet is in one of three places: a revision that is not whole, the writer of the next
+/* What has come and is not in a file yet is in one of three places: a revision that is not whole, the writer of the next
  * file, and files that wait for the disk. When these are too many, the watch is paused, and the server keeps the history.
  *
- * Whenever a server creates the watch, it is paused until backup_prove.c has shown that the cluster continues the timeline.
+ * Whenever a server creates the watch, it is paused until prover.c has shown that the cluster continues the timeline.
  *
  * A gRPC proxy resumes the watch on a restored cluster without any sign: the cluster ID and the Raft term can be the same.
  * Through a proxy, finished files are therefore held in memory. An audit restarts the watch, and its proof releases them.
@@ -11,23 +9,18 @@
  * A write that changes something makes one revision, so a watch over all keys is told of each revision.
  * Servers before 3.4.31 and 3.5.13 can leave some out when a watch is resumed (etcd's pull request 15237): then
  * it is begun again behind the last revision that has come. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/recorder.h"
 
 #include "backup/store.h"
 #include "client/watcher.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
+#include "programs/backup_service/leases.h"
 
 #define FILE_BYTES_MAX ((uint64_t)16 << 20)  /* of changes, not compressed */
 #define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */
 #define AGAIN_NS NS_PER_SEC
 #define LEASES_NS (500 * NS_PER_MS)
-/* A proof reads the whole database. The pause after one is this many times its duration, up to the maximum, so that
- * audits take about a tenth of the time. */
-#define AUDIT_PAUSE_FACTOR 9
-#define AUDIT_PAUSE_MAX_NS (60 * NS_PER_SEC)
-/* An idle cluster is audited too, because a restore can end at the recorded revision. */
-#define AUDIT_IDLE_POLLS 60
 
 /* A finished change file that has to be written. */
 struct waiting_file {
@@ -37,14 +30,9 @@ struct waiting_file {
     bool is_held; /* The file waits for a proof, and so do all later ones. */
 };
 
-enum proof {
-    PROOF_AWAITED, /* no server has created the watch yet */
-    PROOF_RUNNING,
-    PROOF_DONE,
-};
-
 struct recorder {
     struct backup *backup;
+    struct leases *leases;
     struct client_watcher *watcher;
     struct client_watch *watch;
     struct timer flush;
@@ -52,15 +40,7 @@ struct recorder {
     int64_t last;       /* has come, whole */
     int64_t stored;     /* is in a file */
     int64_t skipped_at; /* the watch was begun again behind this one: revisions were left out */
-    enum proof proof;
-    uint64_t term;        /* of the last response; 0: not known */
-    uint64_t proven_term; /* at the last proof; 0: there was none */
-    bool may_be_restored; /* the term has not risen since then */
-    bool needs_proof;     /* false for the first watch after a gap or in a new timeline */
-    bool is_audit;        /* An audit has restarted the watch. */
-    int64_t released;     /* The changes up to this revision need no further proof. */
-    mono_ns proof_ended;
-    mono_ns audit_due;               /* No audit starts before this time. */
+    int64_t released;   /* The changes up to this revision need no further proof. */
     struct changefile_origin origin; /* of the next file */
     struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
     struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
@@ -105,21 +85,23 @@ static bool has_storable(const struct recorder *recorder)
     return !list_empty(&recorder->waiting) && !first_waiting(recorder)->is_held;
 }
 
+/* Resuming delivers the buffered responses immediately, so the recorder must be consistent. */
 static void update_pause(struct recorder *recorder)
 {
+    enum backup_state state = recorder->backup->state;
     /* Only a proof frees held files, and it cannot start before the server's response to a new watch is read. */
     bool is_full = recorder->waiting_bytes > WAITING_BYTES_MAX &&
-                   (recorder->proof == PROOF_DONE || has_storable(recorder));
-    client_watcher_pause(recorder->watcher, recorder->proof == PROOF_RUNNING || is_full);
+                   (state == BACKUP_RECORDING || has_storable(recorder));
+    client_watcher_pause(recorder->watcher, state == BACKUP_PROVING || is_full);
 }
 
 static void run_store(struct job *job)
 {
     struct recorder *recorder = CONTAINER_OF(job, struct recorder, store);
     struct buf path = {0};
-    buf_printf(&path, "%s/", recorder->backup->path);
+    buf_printf(&path, "%s/", recorder->backup->options.path);
     backup_file_name(&recorder->storing->file, &path);
-    recorder->store_err = backup_store(recorder->backup->ctl->env->disk, buf_cstr(&path),
+    recorder->store_err = backup_store(recorder->backup->env->disk, buf_cstr(&path),
                                        buf_slice(&recorder->storing->bytes), &recorder->store_why);
     buf_fini(&path);
 }
@@ -146,7 +128,7 @@ static void on_stored(struct job *job)
     recorder->storing = NULL;
     if (recorder->store_err != ERR_OK) {
         backup__trouble(backup, TROUBLE_CHANGES, recorder->store_why.text);
-        timer_start(backup->ctl->loop, &recorder->retry, loop_now(backup->ctl->loop) + AGAIN_NS);
+        timer_start(backup->loop, &recorder->retry, loop_now(backup->loop) + AGAIN_NS);
         return;
     }
     backup__trouble(backup, TROUBLE_CHANGES, NULL);
@@ -159,7 +141,7 @@ static void on_stored(struct job *job)
     waiting_free(waiting);
     update_pause(recorder);
     store_next(recorder);
-    backup__stored(backup, &file);
+    backup__report(backup, (struct backup_event){.kind = EVENT_CHANGES_STORED, .file = &file});
 }
 
 /* ---- making files ---------------------------------------------------------------------------- */
@@ -201,15 +183,14 @@ static void begin_file(struct recorder *recorder)
     recorder->arrived.revision = 0;
     recorder->begin = recorder->last;
     recorder->is_late = false;
-    timer_start(backup->ctl->loop, &recorder->flush,
-                loop_now(backup->ctl->loop) + backup->flush_ns);
+    timer_start(backup->loop, &recorder->flush, loop_now(backup->loop) + backup->options.flush_ns);
 }
 
 /* Behind a whole revision. */
 static void end_file(struct recorder *recorder)
 {
     struct waiting_file *waiting = NEW(struct waiting_file);
-    timer_stop(recorder->backup->ctl->loop, &recorder->flush);
+    timer_stop(recorder->backup->loop, &recorder->flush);
     struct changefile_point end = stamp(recorder, at_last(recorder));
     /* While the watch catches up, its changes were made by the time that it is catching up to. */
     int64_t ms = end.ms != 0                     ? end.ms
@@ -226,7 +207,7 @@ static void end_file(struct recorder *recorder)
     if (end.compact_revision > recorder->backup->filed_compaction) {
         recorder->backup->filed_compaction = end.compact_revision;
     }
-    leases_write(recorder->backup->leases, recorder->writer);
+    leases_write(recorder->leases, recorder->writer);
     if (recorder->hash.revision != 0) {
         changefile_writer_hash(recorder->writer, &recorder->hash);
         recorder->hash.revision = 0;
@@ -246,8 +227,8 @@ static void end_file(struct recorder *recorder)
 static void on_flush(struct timer *timer)
 {
     struct recorder *recorder = CONTAINER_OF(timer, struct recorder, flush);
-    struct loop *loop = recorder->backup->ctl->loop;
-    if (!recorder->is_late && !leases_are_answered(recorder->backup->leases)) {
+    struct loop *loop = recorder->backup->loop;
+    if (!recorder->is_late && !leases_are_answered(recorder->leases)) {
         recorder->is_late = true;
         timer_start(loop, timer, loop_now(loop) + LEASES_NS);
     } else {
@@ -284,7 +265,7 @@ static void reach(struct recorder *recorder, struct changefile_point point, int6
     recorder->known = point;
     point.ms -= latency_ms;
     point.compact_revision = compacted_by(recorder, point.revision);
-    backup__reached(recorder->backup, point);
+    backup__report(recorder->backup, (struct backup_event){.kind = EVENT_REACHED, .point = &point});
 }
 
 void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms)
@@ -319,7 +300,7 @@ static void take_change(struct recorder *recorder, const Mvccpb__Event *event)
         row.version = kv->version;
         row.value = pb_bytes(kv->value);
         row.lease = kv->lease;
-        leases_see(recorder->backup->leases, kv->lease);
+        leases_see(recorder->leases, kv->lease);
     }
     head.len = kv_row_size(&row);
     buf_append(&recorder->incoming, &head, sizeof(head));
@@ -366,11 +347,7 @@ static void end_revision(struct recorder *recorder)
 static void end_watch(struct recorder *recorder)
 {
     client_watch_free(&recorder->watch);
-    timer_stop(recorder->backup->ctl->loop, &recorder->again);
-    if (recorder->proof == PROOF_RUNNING) {
-        prover_cancel(recorder->backup->prover);
-    }
-    recorder->proof = PROOF_AWAITED;
+    timer_stop(recorder->backup->loop, &recorder->again);
     update_pause(recorder);
 }
 
@@ -378,8 +355,9 @@ static void retry_watch(struct recorder *recorder, const char *why)
 {
     struct backup *backup = recorder->backup;
     backup__trouble(backup, TROUBLE_WATCH, why);
+    backup__signal(backup, EVENT_WATCH_ENDED);
     end_watch(recorder);
-    timer_start(backup->ctl->loop, &recorder->again, loop_now(backup->ctl->loop) + backup->poll_ns);
+    timer_start(backup->loop, &recorder->again, loop_now(backup->loop) + backup->poll_ns);
 }
 
 static void on_update(struct client_watch *watch, const struct client_watch_update *update,
@@ -405,7 +383,7 @@ static void on_ended(struct recorder *recorder, const struct client_watch_update
 {
     struct errbuf why;
     if (update->response->compact_revision != 0) {
-        backup__lost(recorder->backup);
+        backup__signal(recorder->backup, EVENT_CHANGES_LOST);
         return;
     }
     errf(&why, ERR_IO, "the cluster canceled the watch: %s", update->error);
@@ -417,30 +395,20 @@ static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHe
     struct backup *backup = recorder->backup;
     if (header != NULL && header->cluster_id != 0 &&
         header->cluster_id != recorder->origin.cluster_id) {
-        backup__other_cluster(backup, header->cluster_id);
+        backup__report(backup, (struct backup_event){.kind = EVENT_OTHER_CLUSTER,
+                                                     .cluster_id = header->cluster_id});
         return;
     }
     backup__trouble(backup, TROUBLE_WATCH, NULL);
-    backup->connects++;
-    recorder->term = header != NULL && header->raft_term != 0 ? header->raft_term : recorder->term;
     discard_revision(recorder); /* it comes again */
     if (recorder->writer != NULL) {
         end_file(recorder);
     }
     recorder->ahead.revision = 0;
     recorder->has_compared = false;
-    recorder->may_be_restored =
-        recorder->needs_proof && !recorder->is_audit &&
-        (recorder->proven_term == 0 || recorder->term <= recorder->proven_term);
-    recorder->is_audit = false;
-    if (recorder->needs_proof) {
-        recorder->proof = PROOF_RUNNING;
-        update_pause(recorder);
-        prover_begin(backup->prover);
-    } else {
-        recorder->needs_proof = true;
-        recorder_confirm(recorder, 0);
-    }
+    backup__report(backup, (struct backup_event){.kind = EVENT_WATCH_CREATED,
+                                                 .term = header == NULL ? 0 : header->raft_term});
+    update_pause(recorder);
 }
 
 /* If the watch does not lag, a revision was current when it arrived. That is more precise than the next poll. */
@@ -456,24 +424,25 @@ static void note_arrival(struct recorder *recorder, const Etcdserverpb__Response
 /* Revisions between the last one and this one were not told of. */
 static void on_skipped(struct recorder *recorder, int64_t revision)
 {
-    struct ctl *ctl = recorder->backup->ctl;
+    struct backup *backup = recorder->backup;
     LOG_WARN(
-        &ctl->log,
+        backup->log,
         "the backup's watch on the cluster skipped revisions, so their changes were not received",
         log_i64("after", recorder->last), log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
-        backup__lost(recorder->backup); /* it does not have them */
+        backup__signal(backup, EVENT_CHANGES_LOST); /* it does not have them */
         return;
     }
     recorder->skipped_at = recorder->last;
-    end_watch(recorder);
-    start_watch(recorder);
+    backup__signal(backup, EVENT_WATCH_ENDED);
+    recorder_restart_watch(recorder);
 }
 
 static void on_update(struct client_watch *watch, const struct client_watch_update *update,
                       void *ctx)
 {
     struct recorder *recorder = ctx;
+    struct backup *backup = recorder->backup;
     const Etcdserverpb__WatchResponse *response = update->response;
     UNUSED(watch);
     if (update->is_end) {
@@ -484,11 +453,12 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
         on_created(recorder, response->header);
         return;
     }
-    if (recorder->proof != PROOF_DONE) {
-        return; /* the server sends changes before it has created the watch */
+    if (backup->state == BACKUP_RECORDING && response->header != NULL) {
+        backup__report(backup, (struct backup_event){.kind = EVENT_TERM_SEEN,
+                                                     .term = response->header->raft_term});
     }
-    if (response->header != NULL && recorder_check_term(recorder, response->header->raft_term)) {
-        return;
+    if (backup->state != BACKUP_RECORDING) {
+        return; /* The term has changed, or the server sends changes before it has created the watch. */
     }
     int64_t now_ms = read_clock(recorder);
     for (size_t i = 0; i < response->n_events; i++) {
@@ -518,7 +488,8 @@ struct recorder *recorder_new(struct backup *backup)
 {
     struct recorder *recorder = NEW(struct recorder);
     recorder->backup = backup;
-    recorder->watcher = client_watcher_new(backup->ctl->client, true);
+    recorder->leases = leases_new(backup);
+    recorder->watcher = client_watcher_new(backup->client, true);
     recorder->store = (struct job){.run = run_store, .done = on_stored};
     list_init(&recorder->waiting);
     timer_init(&recorder->flush, on_flush);
@@ -527,84 +498,56 @@ struct recorder *recorder_new(struct backup *backup)
     return recorder;
 }
 
-void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checksum,
-                    bool needs_proof)
+void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checksum)
 {
     const struct backup_status *status = &recorder->backup->status;
-    ASSERT(!recorder_is_running(recorder));
+    ASSERT(recorder->watch == NULL);
+    ASSERT(!timer_running(&recorder->again));
     ASSERT(recorder->writer == NULL);
     recorder->origin = (struct changefile_origin){
         .cluster_id = status->cluster_id,
         .timeline = status->timeline,
         .checksum = checksum != 0 ? checksum : changefile_checksum_start(revision)};
-    recorder->needs_proof = needs_proof;
     recorder->is_after_step = true;
     recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
     recorder->hash.revision = 0;
     recorder->last = revision;
     recorder->stored = revision;
     recorder->released = revision;
-    recorder->is_audit = false;
     recorder->skipped_at = 0;
     start_watch(recorder);
 }
 
-bool recorder_is_running(const struct recorder *recorder)
+void recorder_restart_watch(struct recorder *recorder)
 {
-    return recorder->watch != NULL || timer_running(&recorder->again);
+    end_watch(recorder);
+    start_watch(recorder);
 }
 
-bool recorder_is_proven(const struct recorder *recorder)
+bool recorder_is_connected(const struct recorder *recorder)
 {
-    return recorder->proof == PROOF_DONE && client_watch_is_active(recorder->watch);
+    return recorder->watch != NULL && client_watch_is_active(recorder->watch);
 }
 
-void recorder_confirm(struct recorder *recorder, uint64_t cost_ns)
+void recorder_release(struct recorder *recorder)
 {
-    uint64_t pause_ns = AUDIT_PAUSE_FACTOR * cost_ns;
-    recorder->proof = PROOF_DONE;
-    recorder->proof_ended = loop_now(recorder->backup->ctl->loop);
-    recorder->audit_due =
-        recorder->proof_ended + (pause_ns < AUDIT_PAUSE_MAX_NS ? pause_ns : AUDIT_PAUSE_MAX_NS);
+    ASSERT(recorder->backup->state == BACKUP_RECORDING);
     recorder->released = recorder->last;
     LIST_FOR_EACH (&recorder->waiting, node) {
         CONTAINER_OF(node, struct waiting_file, link)->is_held = false;
     }
     store_next(recorder);
     update_pause(recorder);
-    backup__proven(recorder->backup, recorder->may_be_restored);
-    recorder->proven_term = recorder->term;
 }
 
-void recorder_doubt(struct recorder *recorder)
+bool recorder_has_open_file(const struct recorder *recorder)
 {
-    recorder->is_audit = false;
-    if (recorder_is_proven(recorder)) {
-        end_watch(recorder);
-        start_watch(recorder);
-    }
+    return recorder->writer != NULL;
 }
 
-void recorder_audit(struct recorder *recorder)
+bool recorder_has_waiting_files(const struct recorder *recorder)
 {
-    const struct backup *backup = recorder->backup;
-    mono_ns now = loop_now(backup->ctl->loop);
-    bool is_wanted = (recorder_is_holding(recorder) && !list_empty(&recorder->waiting)) ||
-                     snapshots_is_held(backup->snapshots) ||
-                     (recorder->writer == NULL &&
-                      now >= recorder->proof_ended + AUDIT_IDLE_POLLS * backup->poll_ns);
-    if (is_wanted && now >= recorder->audit_due) {
-        recorder_audit_now(recorder);
-    }
-}
-
-void recorder_audit_now(struct recorder *recorder)
-{
-    /* A proof needs a snapshot. */
-    if (recorder_is_proven(recorder) && recorder->backup->needed == 0) {
-        recorder_doubt(recorder);
-        recorder->is_audit = true;
-    }
+    return !list_empty(&recorder->waiting);
 }
 
 bool recorder_is_holding(const struct recorder *recorder)
@@ -624,18 +567,6 @@ int64_t recorder_copy_held(const struct recorder *recorder, struct buf *out)
     return recorder->released;
 }
 
-bool recorder_check_term(struct recorder *recorder, uint64_t term)
-{
-    bool has_changed = term != 0 && recorder->term != 0 && term != recorder->term;
-    recorder->term = term != 0 ? term : recorder->term;
-    if (!has_changed || recorder->proof == PROOF_AWAITED) {
-        return false;
-    }
-    end_watch(recorder);
-    start_watch(recorder);
-    return true;
-}
-
 void recorder_stop(struct recorder *recorder)
 {
     end_watch(recorder);
@@ -643,7 +574,7 @@ void recorder_stop(struct recorder *recorder)
         end_file(recorder);
     }
     if (recorder_is_holding(recorder)) {
-        LOG_WARN(&recorder->backup->ctl->log,
+        LOG_WARN(recorder->backup->log,
                  "not adding the newest changes to the backup: they came through a gRPC proxy and "
                  "could not be verified against the cluster",
                  log_i64("after-revision", recorder->released));
@@ -679,14 +610,18 @@ void recorder_add_hash(struct recorder *recorder, const struct changefile_hash *
     recorder->hash = *hash;
 }
 
-/* No job of it may be running. */
+void recorder_forget_leases(struct recorder *recorder)
+{
+    leases_forget(recorder->leases);
+}
+
 void recorder_free(struct recorder **out)
 {
     struct recorder *recorder = *out;
     if (recorder == NULL) {
         return;
     }
-    struct loop *loop = recorder->backup->ctl->loop;
+    struct loop *loop = recorder->backup->loop;
     ASSERT(recorder->storing == NULL);
     client_watch_free(&recorder->watch);
     client_watcher_free(&recorder->watcher);
@@ -698,6 +633,7 @@ void recorder_free(struct recorder **out)
     }
     changefile_writer_free(&recorder->writer);
     buf_fini(&recorder->incoming);
+    leases_free(&recorder->leases);
     mem_free(recorder);
     *out = NULL;
 }

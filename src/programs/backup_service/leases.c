@@ -1,9 +1,9 @@
-/* How long the leases last that recorded keys belong to. A snapshot has the leases that there were; a later one is
- * only named by its keys, so the cluster is asked for its TTL when it is first seen. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/leases.h"
 
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
+
+#include "rpc.pb-c.h"
 
 #define ASKED_MAX 256 /* requests in flight */
 #define ANSWER_NS (5 * NS_PER_SEC)
@@ -88,7 +88,7 @@ static void on_answer(void *ctx, const struct client_result *result, void *reply
 
 static void ask_next(struct leases *leases)
 {
-    const struct ctl *ctl = leases->backup->ctl;
+    struct backup *backup = leases->backup;
     while (leases->asked_count < ASKED_MAX && !list_empty(&leases->unasked)) {
         struct seen_lease *lease = CONTAINER_OF(leases->unasked.next, struct seen_lease, link);
         Etcdserverpb__LeaseTimeToLiveRequest request =
@@ -96,8 +96,8 @@ static void ask_next(struct leases *leases)
         request.id = lease->id;
         move(lease, &leases->asked);
         leases->asked_count++;
-        lease->call = client_rpc_start(ctl->client, METHOD_LEASE_TIME_TO_LIVE, &request,
-                                       loop_now(ctl->loop) + ANSWER_NS, on_answer, lease);
+        lease->call = client_rpc_start(backup->client, METHOD_LEASE_TIME_TO_LIVE, &request,
+                                       loop_now(backup->loop) + ANSWER_NS, on_answer, lease);
     }
 }
 

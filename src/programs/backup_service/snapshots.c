@@ -1,10 +1,11 @@
-/* Snapshots for a backup, one from time to time. The watch goes on meanwhile. */
-#include "programs/backup_service/backup_priv.h"
+#include "programs/backup_service/snapshots.h"
 
 #include "backup/store.h"
 #include "client/client_rpc.h"
 #include "client/download.h"
 #include "storage/bolt/bolt.h"
+
+#include "rpc.pb-c.h"
 
 /* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
 #define AGAIN_MIN_POLLS 2
@@ -49,44 +50,43 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     struct backup *backup = snapshots->backup;
     const Etcdserverpb__HashKVResponse *hash = reply;
     if (result->status != GRPC_OK) {
-        LOG_WARN(&backup->ctl->log,
+        LOG_WARN(backup->log,
                  "the HashKV request failed; the backup snapshot is usable, but has no hash to "
                  "verify it against",
                  log_error(result->error));
         return;
     }
-    if (snapshots->hash_connects != backup->connects || !recorder_is_proven(backup->recorder)) {
+    if (snapshots->hash_connects != backup->connects || !backup->is_proven(backup)) {
         return; /* the hash may be of another history */
     }
-    recorder_add_hash(backup->recorder,
-                      &(struct changefile_hash){.revision = snapshots->hashed,
-                                                .compact_revision = hash->compact_revision,
-                                                .hash = hash->hash});
+    const struct changefile_hash record = {.revision = snapshots->hashed,
+                                           .compact_revision = hash->compact_revision,
+                                           .hash = hash->hash};
+    backup__report(backup, (struct backup_event){.kind = EVENT_HASH_RECEIVED, .hash = &record});
 }
 
-/* To compare a restored database with. */
-static void ask_hash(struct snapshots *snapshots)
+void snapshots_request_hash(struct snapshots *snapshots, int64_t revision)
 {
     struct backup *backup = snapshots->backup;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
-    snapshots->hashed = recorder_last(backup->recorder);
+    snapshots->hashed = revision;
     snapshots->hash_connects = backup->connects;
     request.revision = snapshots->hashed;
-    client_rpc_start(backup->ctl->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
+    client_rpc_start(backup->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
 }
 
 /* ---- one snapshot ---------------------------------------------------------------------------- */
 
 static void plan(struct snapshots *snapshots, uint64_t wait_ns)
 {
-    struct loop *loop = snapshots->backup->ctl->loop;
+    struct loop *loop = snapshots->backup->loop;
     snapshots->is_overdue = false;
     timer_start(loop, &snapshots->due, loop_now(loop) + wait_ns);
 }
 
 static void discard(struct snapshots *snapshots)
 {
-    (void)!disk_unlink(snapshots->backup->ctl->env->disk, snapshots->part, NULL);
+    (void)!disk_unlink(snapshots->backup->env->disk, snapshots->part, NULL);
     snapshots->state = SNAPSHOT_IDLE;
 }
 
@@ -107,7 +107,7 @@ static bool is_same_auth(const struct backup_auth *a, const struct backup_auth *
 /* Returns ERR_AGAIN if the snapshot's revision is not acceptable. */
 static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
 {
-    struct disk *disk = snapshots->backup->ctl->env->disk;
+    struct disk *disk = snapshots->backup->env->disk;
     struct backup_file *file = &snapshots->file;
     struct buf path = {0};
     TRY(backup_snapshot_read_info(disk, snapshots->part, &snapshots->info, why));
@@ -123,7 +123,7 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
     }
     TRY(bolt_check_file(disk, snapshots->part, why));
     TRY(backup_snapshot_label(disk, snapshots->part, file, why));
-    buf_printf(&path, "%s/", snapshots->backup->path);
+    buf_printf(&path, "%s/", snapshots->backup->options.path);
     backup_file_name(file, &path);
     enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
     buf_fini(&path);
@@ -136,28 +136,12 @@ static void run_store(struct job *job)
     snapshots->err = store(snapshots, &snapshots->why);
 }
 
-static void adopt(struct snapshots *snapshots)
-{
-    struct backup *backup = snapshots->backup;
-    const struct backup_file *file = &snapshots->file;
-    struct changefile_point *newest = &backup->status.snapshot;
-    if (file->last > newest->revision || file->ms > newest->ms) {
-        *newest = (struct changefile_point){.revision = file->last, .ms = file->ms};
-    }
-    backup->auth = snapshots->info.auth;
-    backup->snapshot_index = snapshots->info.index;
-    backup->is_auth_stale = backup->is_oversized = false;
-    backup->filed_compaction = snapshots->info.compact_revision;
-    backup->restore_bytes = file->size;
-    backup->needed = file->last >= backup->needed ? 0 : backup->needed;
-}
-
 static void on_stored(struct job *job)
 {
     struct snapshots *snapshots = CONTAINER_OF(job, struct snapshots, store);
     struct backup *backup = snapshots->backup;
     if (snapshots->err == ERR_AGAIN) {
-        LOG_INFO(&backup->ctl->log,
+        LOG_INFO(backup->log,
                  "downloading the backup snapshot again, because it may be outdated: the member "
                  "that sent it is lagging, or the client reconnected during the download",
                  log_i64("revision", snapshots->file.last));
@@ -172,16 +156,11 @@ static void on_stored(struct job *job)
     snapshots->state = SNAPSHOT_IDLE;
     snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
     backup__trouble(backup, TROUBLE_SNAPSHOT, NULL);
-    LOG_INFO(&backup->ctl->log, "took a snapshot", log_i64("revision", snapshots->file.last),
+    LOG_INFO(backup->log, "took a snapshot", log_i64("revision", snapshots->file.last),
              log_u64("size", snapshots->file.size));
-    if (snapshots->file.timeline == backup->status.timeline) {
-        adopt(snapshots);
-    }
-    backup__stored(backup, &snapshots->file);
-    plan(snapshots, backup->needed != 0 ? 0 : backup->snapshot_ns);
-    if (backup->needed == 0 && !backup->is_stopping) {
-        ask_hash(snapshots);
-    }
+    backup__report(backup, (struct backup_event){.kind = EVENT_SNAPSHOT_STORED,
+                                                 .file = &snapshots->file,
+                                                 .info = &snapshots->info});
 }
 
 void snapshots_resume(struct snapshots *snapshots)
@@ -191,10 +170,10 @@ void snapshots_resume(struct snapshots *snapshots)
     if (snapshots->is_overdue) {
         plan(snapshots, 0);
     }
-    if (snapshots->state != SNAPSHOT_HELD || !recorder_is_proven(backup->recorder)) {
+    if (snapshots->state != SNAPSHOT_HELD || !backup->is_proven(backup)) {
         return;
     }
-    uint64_t age_ns = env_now_mono(backup->ctl->env) - snapshots->download.first_byte;
+    uint64_t age_ns = env_now_mono(backup->env) - snapshots->download.first_byte;
     snapshots->file =
         (struct backup_file){.timeline = status->timeline,
                              .is_snapshot = true,
@@ -228,29 +207,29 @@ static void on_downloaded(struct download *download)
 static void on_due(struct timer *timer)
 {
     struct snapshots *snapshots = CONTAINER_OF(timer, struct snapshots, due);
-    struct ctl *ctl = snapshots->backup->ctl;
+    struct backup *backup = snapshots->backup;
     struct errbuf why = {{0}};
-    if (snapshots->backup->is_stopping) {
+    if (backup->is_stopping) {
         return;
     }
-    if (!recorder_is_proven(snapshots->backup->recorder)) {
+    if (!backup->is_proven(backup)) {
         snapshots->is_overdue = true;
         return;
     }
     snapshots->state = SNAPSHOT_DOWNLOADING;
     snapshots->limit = INT64_MAX;
-    snapshots->download = (struct download){.loop = ctl->loop,
-                                            .client = ctl->client,
-                                            .log = &ctl->log,
+    snapshots->download = (struct download){.loop = backup->loop,
+                                            .client = backup->client,
+                                            .log = backup->log,
                                             .deadline = UINT64_MAX,
                                             .done = on_downloaded};
-    if (disk_open(ctl->env->disk, snapshots->part,
+    if (disk_open(backup->env->disk, snapshots->part,
                   FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &snapshots->download.file,
                   &why) != ERR_OK) {
         failed(snapshots, why.text);
         return;
     }
-    leases_forget(snapshots->backup->leases);
+    backup__signal(backup, EVENT_SNAPSHOT_BEGUN);
     download_start(&snapshots->download);
 }
 
@@ -261,7 +240,8 @@ struct snapshots *snapshots_new(struct backup *backup)
     struct snapshots *snapshots = NEW(struct snapshots);
     snapshots->backup = backup;
     snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
-    snapshots->part = arena_printf(&backup->ctl->arena, "%s/" BACKUP_SNAPSHOT_PART, backup->path);
+    snapshots->part =
+        arena_printf(&backup->arena, "%s/" BACKUP_SNAPSHOT_PART, backup->options.path);
     snapshots->store = (struct job){.run = run_store, .done = on_stored};
     timer_init(&snapshots->due, on_due);
     return snapshots;
@@ -281,7 +261,7 @@ void snapshots_limit(struct snapshots *snapshots, int64_t revision)
 
 void snapshots_cancel(struct snapshots *snapshots)
 {
-    timer_stop(snapshots->backup->ctl->loop, &snapshots->due);
+    timer_stop(snapshots->backup->loop, &snapshots->due);
     snapshots->is_overdue = false;
     if (snapshots->state == SNAPSHOT_DOWNLOADING || snapshots->state == SNAPSHOT_HELD) {
         download_cancel(&snapshots->download);
@@ -305,7 +285,6 @@ bool snapshots_is_storing(const struct snapshots *snapshots)
     return snapshots->state == SNAPSHOT_STORING;
 }
 
-/* No job of it may be running. */
 void snapshots_free(struct snapshots **snapshots)
 {
     if (*snapshots != NULL) {

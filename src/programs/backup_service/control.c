@@ -1,0 +1,686 @@
+/* The state machine of the backup service. The other files are its parts: they do the work, and report events here.
+ *
+ *   follower.c   polls the cluster's revision, and checks that all endpoints belong to one cluster
+ *   recorder.c   one watch over all keys, and the change files that are made of it; leases.c adds the TTLs
+ *   prover.c     proves that the cluster continues the recorded history
+ *   snapshots.c  downloads and stores snapshots
+ *   probes.c     polls what a watch does not report: compactions, users and roles, v2 keys
+ *   upkeep.c     deletes old files, merges small ones, and notices lost ones
+ *   hook.c       runs --exec
+ *   reporter.c   status.json and metrics
+ *
+ * The states are those of enum backup_state. "Watching" is STARTING, RECONNECTING, AUDITING, PROVING or RECORDING.
+ *
+ *   from                 when                                                to
+ *   -------------------  --------------------------------------------------  ------------
+ *   IDLE                 a poll succeeds; no recorded revision is continued  STARTING
+ *   IDLE                 a poll succeeds; a recorded revision is continued   RECONNECTING
+ *   STARTING             the watch is created                                RECORDING
+ *   other watching ones  the watch is created, or created again              PROVING
+ *   PROVING              the proof succeeds                                  RECORDING
+ *   PROVING, RECORDING   the watch ends, or the Raft term changes            RECONNECTING
+ *   AUDITING, RECORDING  a poll fails                                        RECONNECTING
+ *   RECORDING            through a proxy: an audit is due                    AUDITING
+ *   watching             changes are lost                                    IDLE
+ *   IDLE                 immediately after that, unless a snapshot is newer  EXPLAINING
+ *   EXPLAINING           the cause was a compaction                          IDLE
+ *   any                  the history or the cluster differs; shutdown        IDLE
+ *
+ * RECORDING is the only state in which changes are accepted and snapshots are started or accepted. It is entered only
+ * by a proof, or from STARTING, which requires a new snapshot: no file can join two histories.
+ *
+ * The shutdown is a second, linear machine: enum backup_phase. It is separate because the last proof passes through
+ * the states above. */
+#include "programs/backup_service/control.h"
+
+#include "programs/backup_service/follower.h"
+#include "programs/backup_service/hook.h"
+#include "programs/backup_service/probes.h"
+#include "programs/backup_service/prover.h"
+#include "programs/backup_service/recorder.h"
+#include "programs/backup_service/reporter.h"
+#include "programs/backup_service/snapshots.h"
+#include "programs/backup_service/upkeep.h"
+
+#include <inttypes.h>
+
+/* At shutdown, proving, writing and uploading the last files may take this long. */
+#define STOP_NS (10 * NS_PER_SEC)
+/* A proof reads the whole database. The pause after one is this many times its duration, up to the maximum, so that
+ * audits take about a tenth of the time. */
+#define AUDIT_PAUSE_FACTOR 9
+#define AUDIT_PAUSE_MAX_NS (60 * NS_PER_SEC)
+/* An idle cluster is audited too, because a restore can end at the recorded revision. */
+#define AUDIT_IDLE_POLLS 60
+
+/* ---- states ---------------------------------------------------------------------------------- */
+
+#define IN(name) (1u << BACKUP_##name)
+#define WATCHING (IN(STARTING) | IN(RECONNECTING) | IN(AUDITING) | IN(PROVING) | IN(RECORDING))
+#define ANY_STATE ((1u << BACKUP_STATE_COUNT) - 1)
+
+static const unsigned next_states[BACKUP_STATE_COUNT] = {
+    [BACKUP_IDLE] = IN(IDLE) | IN(STARTING) | IN(RECONNECTING) | IN(EXPLAINING),
+    [BACKUP_STARTING] = IN(IDLE) | IN(RECORDING),
+    [BACKUP_RECONNECTING] = IN(IDLE) | IN(PROVING),
+    [BACKUP_AUDITING] = IN(IDLE) | IN(PROVING) | IN(RECONNECTING),
+    [BACKUP_PROVING] = IN(IDLE) | IN(PROVING) | IN(RECONNECTING) | IN(RECORDING),
+    [BACKUP_RECORDING] = IN(IDLE) | IN(PROVING) | IN(RECONNECTING) | IN(AUDITING),
+    [BACKUP_EXPLAINING] = IN(IDLE),
+};
+
+static bool is_in(const struct backup_service *service, unsigned states)
+{
+    return (states & (1u << service->backup.state)) != 0;
+}
+
+/* The prover's work belongs to the state that started it. */
+static void move(struct backup_service *service, enum backup_state state)
+{
+    ASSERT((next_states[service->backup.state] & (1u << state)) != 0);
+    ASSERT(state == BACKUP_IDLE || service->phase <= PHASE_VERIFYING);
+    prover_cancel(service->prover);
+    service->backup.state = state;
+}
+
+static bool is_proven(const struct backup *backup)
+{
+    return backup->state == BACKUP_RECORDING &&
+           recorder_is_connected(
+               CONTAINER_OF_CONST(backup, struct backup_service, backup)->recorder);
+}
+
+static int64_t max_revision(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+/* ---- the directory --------------------------------------------------------------------------- */
+
+static void begin_upkeep(struct backup_service *service)
+{
+    const struct backup *backup = &service->backup;
+    bool has_chain = is_proven(backup) && backup->needed == 0;
+    upkeep_begin(service->upkeep, has_chain ? recorder_stored(service->recorder) : 0,
+                 hook_is_ready(service->hook_runner), hook_last_file(service->hook_runner));
+}
+
+/* The backup covers a point when a snapshot and change files lead there. */
+static void update_coverage(struct backup_service *service)
+{
+    struct backup *backup = &service->backup;
+    if (service->reached.revision != 0 && backup->needed == 0 && !backup->is_auth_stale &&
+        recorder_stored(service->recorder) >= service->reached.revision) {
+        backup->status.covered = service->reached;
+        service->reached.revision = 0;
+        if (!service->has_covered) {
+            service->has_covered = true;
+            reporter_write(service->reporter);
+        }
+    }
+}
+
+/* While a point is not covered, later ones are ignored: they move on as fast as files are written. */
+static void on_reached(struct backup_service *service, const struct backup_event *event)
+{
+    if (service->reached.revision == 0) {
+        service->reached = *event->point;
+    }
+    update_coverage(service);
+}
+
+static void on_file_stored(struct backup_service *service, const struct backup_event *event)
+{
+    if (event->file->timeline == service->backup.status.timeline) {
+        update_coverage(service);
+    }
+    begin_upkeep(service);
+}
+
+static void on_upkeep_due(struct backup_service *service, const struct backup_event *event)
+{
+    begin_upkeep(service);
+}
+
+static void on_upload_due(struct backup_service *service, const struct backup_event *event)
+{
+    hook_offer(service->hook_runner, event->file);
+}
+
+static void on_uploaded(struct backup_service *service, const struct backup_event *event)
+{
+    reporter_write(service->reporter);
+    begin_upkeep(service);
+}
+
+static void on_upload_failed(struct backup_service *service, const struct backup_event *event)
+{
+    reporter_write(service->reporter);
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+/* The snapshot has all leases that are in files. */
+static void on_snapshot_begun(struct backup_service *service, const struct backup_event *event)
+{
+    recorder_forget_leases(service->recorder);
+}
+
+static void adopt_snapshot(struct backup *backup, const struct backup_file *file,
+                           const struct backup_snapshot_info *info)
+{
+    struct changefile_point *newest = &backup->status.snapshot;
+    if (file->last > newest->revision || file->ms > newest->ms) {
+        *newest = (struct changefile_point){.revision = file->last, .ms = file->ms};
+    }
+    backup->auth = info->auth;
+    backup->snapshot_index = info->index;
+    backup->is_auth_stale = backup->is_oversized = false;
+    backup->filed_compaction = info->compact_revision;
+    backup->restore_bytes = file->size;
+    backup->needed = file->last >= backup->needed ? 0 : backup->needed;
+}
+
+static void on_snapshot_stored(struct backup_service *service, const struct backup_event *event)
+{
+    struct backup *backup = &service->backup;
+    if (event->file->timeline == backup->status.timeline) {
+        adopt_snapshot(backup, event->file, event->info);
+    }
+    on_file_stored(service, event);
+    snapshots_plan(service->snapshots, backup->needed != 0 ? 0 : backup->options.snapshot_ns);
+    if (backup->needed == 0 && !backup->is_stopping) {
+        snapshots_request_hash(service->snapshots, recorder_last(service->recorder));
+    }
+}
+
+static void on_hash_received(struct backup_service *service, const struct backup_event *event)
+{
+    recorder_add_hash(service->recorder, event->hash);
+}
+
+static void on_auth_changed(struct backup_service *service, const struct backup_event *event)
+{
+    service->backup.is_auth_stale = true;
+    snapshots_plan(service->snapshots, 0);
+}
+
+static void on_oversized(struct backup_service *service, const struct backup_event *event)
+{
+    service->backup.is_oversized = true;
+    snapshots_plan(service->snapshots, 0);
+}
+
+/* ---- breaks in the history ------------------------------------------------------------------- */
+
+static void halt(struct backup_service *service)
+{
+    bool was_watching = is_in(service, WATCHING);
+    move(service, BACKUP_IDLE);
+    recorder_stop(service->recorder);
+    if (was_watching) {
+        service->resume.from = recorder_last(service->recorder);
+        service->resume.checksum = 0;
+    }
+    service->reached.revision = 0;
+}
+
+/* The timeline continues with a newer snapshot. */
+static void skip_gap(struct backup_service *service, int64_t revision)
+{
+    const struct backup *backup = &service->backup;
+    int64_t snapshot = backup->status.snapshot.revision;
+    move(service, BACKUP_IDLE);
+    LOG_ERROR(backup->log,
+              "the backup has a gap: the cluster compacted revisions before they were backed up; "
+              "resuming from a newer snapshot",
+              log_i64("first-missing-revision", revision + 1));
+    service->resume.from = backup->needed == 0 && snapshot > revision ? snapshot : 0;
+    if (service->resume.from == 0) {
+        snapshots_cancel(service->snapshots);
+    }
+    follower_poll_now(service->follower);
+}
+
+/* The next poll starts a new timeline. */
+static void diverge(struct backup_service *service, const char *why)
+{
+    halt(service);
+    snapshots_cancel(service->snapshots);
+    errf(&service->why_branch, ERR_INVALID, "%s", why);
+    service->resume.why_branch = service->why_branch.text;
+    follower_poll_now(service->follower);
+}
+
+static void on_changes_lost(struct backup_service *service, const struct backup_event *event)
+{
+    const struct backup *backup = &service->backup;
+    halt(service);
+    int64_t revision = recorder_last(service->recorder);
+    if (backup->needed == 0 && backup->status.snapshot.revision > revision) {
+        skip_gap(service, revision);
+    } else {
+        move(service, BACKUP_EXPLAINING);
+        prover_explain(service->prover, revision);
+    }
+}
+
+static void on_gap(struct backup_service *service, const struct backup_event *event)
+{
+    skip_gap(service, event->revision);
+}
+
+static void on_diverged(struct backup_service *service, const struct backup_event *event)
+{
+    diverge(service, event->why);
+}
+
+static void on_files_lost(struct backup_service *service, const struct backup_event *event)
+{
+    struct backup *backup = &service->backup;
+    if (backup->is_proxied) {
+        diverge(service, event->why); /* The held changes can no longer be proven. */
+        return;
+    }
+    LOG_ERROR(backup->log, "the backup is incomplete; taking a snapshot to repair it",
+              log_error(event->why));
+    backup->needed = event->revision;
+    snapshots_plan(service->snapshots, 0);
+}
+
+static void on_cluster_changed(struct backup_service *service, const struct backup_event *event)
+{
+    halt(service);
+    snapshots_cancel(service->snapshots);
+}
+
+/* The follower reports no poll until all endpoints agree. */
+static void on_other_cluster(struct backup_service *service, const struct backup_event *event)
+{
+    halt(service);
+    follower_note_cluster(service->follower, event->cluster_id);
+}
+
+/* ---- the watch and its proof ----------------------------------------------------------------- */
+
+/* A new watch causes a proof. */
+static void restart_watch(struct backup_service *service, enum backup_state state)
+{
+    move(service, state);
+    recorder_restart_watch(service->recorder);
+}
+
+/* A restore starts with a new Raft term. */
+static void on_term_seen(struct backup_service *service, const struct backup_event *event)
+{
+    bool has_changed = event->term != 0 && service->term != 0 && event->term != service->term;
+    service->term = event->term != 0 ? event->term : service->term;
+    if (has_changed && is_in(service, IN(PROVING) | IN(RECORDING))) {
+        restart_watch(service, BACKUP_RECONNECTING);
+    }
+}
+
+static void on_watch_ended(struct backup_service *service, const struct backup_event *event)
+{
+    if (is_in(service, IN(PROVING) | IN(RECORDING))) {
+        move(service, BACKUP_RECONNECTING);
+    }
+}
+
+static void accept_cluster(struct backup_service *service, uint64_t proof_ns)
+{
+    struct backup *backup = &service->backup;
+    uint64_t pause_ns = AUDIT_PAUSE_FACTOR * proof_ns;
+    move(service, BACKUP_RECORDING);
+    service->proof_ended = loop_now(backup->loop);
+    service->audit_due =
+        service->proof_ended + (pause_ns < AUDIT_PAUSE_MAX_NS ? pause_ns : AUDIT_PAUSE_MAX_NS);
+    recorder_release(service->recorder); /* This can change the state again. */
+    /* The proof covers only keys. After a restore, the same auth revision may stand for other users. */
+    if (service->may_be_restored && backup->auth.revision > 1) {
+        backup->is_auth_stale = true;
+        snapshots_plan(service->snapshots, 0);
+    }
+    backup__trouble(backup, TROUBLE_PROOF, NULL);
+    snapshots_resume(service->snapshots);
+    follower_poll_now(service->follower);
+    service->proven_term = service->term;
+}
+
+static void on_watch_created(struct backup_service *service, const struct backup_event *event)
+{
+    service->backup.connects++;
+    service->term = event->term != 0 ? event->term : service->term;
+    service->may_be_restored = !is_in(service, IN(STARTING) | IN(AUDITING)) &&
+                               (service->proven_term == 0 || service->term <= service->proven_term);
+    if (is_in(service, IN(STARTING))) {
+        accept_cluster(service, 0);
+    } else {
+        move(service, BACKUP_PROVING);
+        prover_begin(service->prover);
+    }
+}
+
+/* The proof reads the directory, so it waits for the files that are being written. */
+static void on_proof_due(struct backup_service *service, const struct backup_event *event)
+{
+    if (!recorder_is_idle(service->recorder) || snapshots_is_storing(service->snapshots)) {
+        prover_postpone(service->prover);
+        return;
+    }
+    int64_t last = recorder_last(service->recorder);
+    int64_t revision = max_revision(last, service->backup.status.snapshot.revision);
+    snapshots_limit(service->snapshots, revision);
+    prover_attempt(service->prover, last, revision);
+}
+
+static void on_cluster_hashed(struct backup_service *service, const struct backup_event *event)
+{
+    struct buf held = {0};
+    int64_t released = recorder_copy_held(service->recorder, &held);
+    prover_hash_files(service->prover,
+                      max_revision(released, service->backup.status.snapshot.revision), &held);
+}
+
+static void on_proven(struct backup_service *service, const struct backup_event *event)
+{
+    accept_cluster(service, event->ns);
+}
+
+static void audit(struct backup_service *service)
+{
+    /* A proof needs a snapshot. */
+    if (is_proven(&service->backup) && service->backup.needed == 0) {
+        restart_watch(service, BACKUP_AUDITING);
+    }
+}
+
+static bool is_audit_due(const struct backup_service *service)
+{
+    const struct backup *backup = &service->backup;
+    mono_ns now = loop_now(backup->loop);
+    bool is_wanted =
+        (recorder_is_holding(service->recorder) && recorder_has_waiting_files(service->recorder)) ||
+        snapshots_is_held(service->snapshots) ||
+        (!recorder_has_open_file(service->recorder) &&
+         now >= service->proof_ended + AUDIT_IDLE_POLLS * backup->poll_ns);
+    return backup->is_proxied && is_wanted && now >= service->audit_due;
+}
+
+/* ---- polls ----------------------------------------------------------------------------------- */
+
+static void start_timeline(struct backup_service *service, uint64_t cluster_id)
+{
+    struct backup *backup = &service->backup;
+    struct backup_status *status = &backup->status;
+    char id[BACKUP_TIMELINE_LEN + 1];
+    bool is_first = status->timeline == 0 && status->cluster_id == 0;
+    ASSERT(backup->state == BACKUP_IDLE);
+    status->timeline =
+        backup_timeline_new(backup__now(backup), env_random_u64(backup->env), status->timeline);
+    backup_timeline_text(status->timeline, id);
+    if (is_first) {
+        LOG_INFO(backup->log, "starting a timeline", log_str("timeline", id),
+                 log_hex("cluster-id", cluster_id));
+    } else {
+        LOG_WARN(backup->log,
+                 "starting a new backup timeline from a new snapshot; older timelines can still be "
+                 "restored with --timeline",
+                 log_str("timeline", id), log_hex("cluster-id", cluster_id),
+                 log_str("reason", service->resume.why_branch));
+        backup->timelines_started++;
+    }
+    status->cluster_id = cluster_id;
+    status->covered = status->snapshot = status->uploaded = (struct changefile_point){0};
+    backup->compact_revision = 0;
+    status->inode = service->inode;
+    backup->snapshot_index = 0;
+    service->resume = (struct backup_resume){0};
+    reporter_write(service->reporter);
+}
+
+static void start_recording(struct backup_service *service, int64_t revision)
+{
+    struct backup *backup = &service->backup;
+    struct backup_resume *resume = &service->resume;
+    bool is_continued = resume->from != 0;
+    if (!is_continued) {
+        *resume = (struct backup_resume){.from = revision};
+        backup->needed = revision;
+    }
+    service->has_covered = false;
+    LOG_INFO(backup->log, "recording changes", log_i64("after-revision", resume->from));
+    move(service, is_continued ? BACKUP_RECONNECTING : BACKUP_STARTING);
+    recorder_start(service->recorder, resume->from, resume->checksum);
+    bool is_urgent = backup->needed != 0 || backup->is_auth_stale;
+    snapshots_plan(service->snapshots, is_urgent ? 0 : resume->wait_ns);
+}
+
+/* Notices the restores that need no proof to be seen. */
+static void check_poll(struct backup_service *service, const struct backup_event *poll)
+{
+    uint64_t known = service->backup.status.cluster_id;
+    struct errbuf why;
+    bool is_after_gap = service->resume.from == 0;
+    if (known != 0 && known != poll->cluster_id) {
+        errf(&why, ERR_INVALID,
+             "the cluster ID has changed: the backup so far is of cluster %" PRIx64
+             ", but the endpoints now serve cluster %" PRIx64,
+             known, poll->cluster_id);
+        diverge(service, why.text);
+    } else if (poll->revision < service->had || (is_after_gap && poll->revision == service->had)) {
+        errf(&why, ERR_INVALID,
+             "the cluster was restored: its revision went back from %" PRId64 " to %" PRId64,
+             service->had, poll->revision);
+        diverge(service, why.text);
+    }
+}
+
+static void on_poll_sent(struct backup_service *service, const struct backup_event *event)
+{
+    int64_t last = max_revision(recorder_last(service->recorder), service->resume.from);
+    service->had = max_revision(last, service->backup.status.snapshot.revision);
+}
+
+static void on_polled(struct backup_service *service, const struct backup_event *event)
+{
+    struct backup *backup = &service->backup;
+    if (service->resume.why_branch == NULL) {
+        check_poll(service, event);
+    }
+    on_term_seen(service, event);
+    if (service->resume.why_branch != NULL) {
+        start_timeline(service, event->cluster_id);
+    }
+    backup->status.cluster_id = event->cluster_id;
+    if (is_proven(backup)) {
+        recorder_compare(service->recorder, event->revision, (int64_t)(event->ns / NS_PER_MS) + 1);
+        probes_poll(service->probes, event->revision, recorder_is_idle(service->recorder),
+                    snapshots_is_busy(service->snapshots));
+        if (is_audit_due(service)) {
+            audit(service);
+        }
+    } else if (is_in(service, IN(IDLE))) {
+        start_recording(service, event->revision);
+    }
+}
+
+/* A proxy can hide a restore from the watch's stream, so the next proof is not a routine one. */
+static void on_poll_failed(struct backup_service *service, const struct backup_event *event)
+{
+    if (is_in(service, IN(AUDITING))) {
+        move(service, BACKUP_RECONNECTING);
+    } else if (is_proven(&service->backup)) {
+        restart_watch(service, BACKUP_RECONNECTING);
+    }
+}
+
+static void on_proxy_checked(struct backup_service *service, const struct backup_event *event)
+{
+    if (!is_in(service, WATCHING)) {
+        follower_poll_now(service->follower);
+    }
+}
+
+static void on_refused(struct backup_service *service, const struct backup_event *event)
+{
+    control_fail(service, event->why);
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+/* Jobs and polls outlive the state that started them, so their events can arrive in any state. */
+static const struct {
+    unsigned states; /* in which the event can occur */
+    void (*handle)(struct backup_service *service, const struct backup_event *event);
+} events[EVENT_KIND_COUNT] = {
+    [EVENT_POLL_SENT] = {ANY_STATE, on_poll_sent},
+    [EVENT_POLLED] = {ANY_STATE, on_polled},
+    [EVENT_POLL_FAILED] = {ANY_STATE, on_poll_failed},
+    [EVENT_REFUSED] = {ANY_STATE, on_refused},
+    [EVENT_CLUSTER_CHANGED] = {ANY_STATE, on_cluster_changed},
+    [EVENT_PROXY_CHECKED] = {ANY_STATE, on_proxy_checked},
+    [EVENT_WATCH_CREATED] = {WATCHING, on_watch_created},
+    [EVENT_WATCH_ENDED] = {WATCHING, on_watch_ended},
+    [EVENT_TERM_SEEN] = {IN(RECORDING), on_term_seen},
+    [EVENT_REACHED] = {IN(RECORDING), on_reached},
+    [EVENT_CHANGES_STORED] = {ANY_STATE, on_file_stored},
+    [EVENT_CHANGES_LOST] = {WATCHING, on_changes_lost},
+    [EVENT_OTHER_CLUSTER] = {WATCHING | IN(EXPLAINING), on_other_cluster},
+    [EVENT_PROOF_DUE] = {IN(PROVING), on_proof_due},
+    [EVENT_CLUSTER_HASHED] = {IN(PROVING), on_cluster_hashed},
+    [EVENT_PROVEN] = {IN(PROVING), on_proven},
+    [EVENT_DIVERGED] = {IN(PROVING) | IN(EXPLAINING), on_diverged},
+    [EVENT_GAP] = {IN(EXPLAINING), on_gap},
+    [EVENT_SNAPSHOT_BEGUN] = {IN(RECORDING), on_snapshot_begun},
+    [EVENT_SNAPSHOT_STORED] = {ANY_STATE, on_snapshot_stored},
+    [EVENT_HASH_RECEIVED] = {IN(RECORDING), on_hash_received},
+    [EVENT_AUTH_CHANGED] = {ANY_STATE, on_auth_changed},
+    [EVENT_OVERSIZED] = {ANY_STATE, on_oversized},
+    [EVENT_UPKEEP_DUE] = {ANY_STATE, on_upkeep_due},
+    [EVENT_FILES_LOST] = {ANY_STATE, on_files_lost},
+    [EVENT_UPLOAD_DUE] = {ANY_STATE, on_upload_due},
+    [EVENT_UPLOADED] = {ANY_STATE, on_uploaded},
+    [EVENT_UPLOAD_FAILED] = {ANY_STATE, on_upload_failed},
+};
+
+static void dispatch(struct backup *backup, const struct backup_event *event)
+{
+    struct backup_service *service = CONTAINER_OF(backup, struct backup_service, backup);
+    ASSERT(is_in(service, events[event->kind].states));
+    events[event->kind].handle(service, event);
+}
+
+/* ---- the life cycle -------------------------------------------------------------------------- */
+
+static void on_stop_deadline(struct timer *timer)
+{
+    CONTAINER_OF(timer, struct backup_service, stop)->is_late = true;
+}
+
+static bool is_phase_done(const struct backup_service *service)
+{
+    const struct backup *backup = &service->backup;
+    switch (service->phase) {
+    case PHASE_RUNNING:
+        return backup->is_stopping || service->has_failed;
+    case PHASE_VERIFYING: /* If the proof fails, the next run records those changes again. */
+        return service->is_late || loop_now(backup->loop) >= service->verify_deadline ||
+               backup->needed != 0 || !recorder_is_holding(service->recorder);
+    case PHASE_FLUSHING:
+        return service->is_late || recorder_is_idle(service->recorder);
+    case PHASE_UPLOADING: /* The next run uploads what is left at the deadline or after a failure. */
+        return service->is_late || !backup->status.has_hook ||
+               (upkeep_is_idle(service->upkeep) && !hook_is_running(service->hook_runner) &&
+                !snapshots_is_storing(service->snapshots));
+    case PHASE_ABORTING:
+        return !hook_is_running(service->hook_runner);
+    case PHASE_REPORTING:
+        return reporter_is_idle(service->reporter);
+    case PHASE_OPENED:
+    case PHASE_STOPPED:
+        break;
+    }
+    return false;
+}
+
+static void enter_next_phase(struct backup_service *service)
+{
+    struct backup *backup = &service->backup;
+    struct errbuf why;
+    ASSERT(service->phase < PHASE_STOPPED);
+    switch (++service->phase) {
+    case PHASE_VERIFYING:
+        backup->is_stopping = true;
+        snapshots_cancel(service->snapshots);
+        timer_start(backup->loop, &service->stop, env_now_mono(backup->env) + STOP_NS);
+        service->verify_deadline = loop_now(backup->loop) + STOP_NS / 2;
+        break;
+    case PHASE_FLUSHING: /* Unlike halt(), this lets the last file extend the coverage. */
+        move(service, BACKUP_IDLE);
+        recorder_stop(service->recorder);
+        break;
+    case PHASE_UPLOADING:
+        if (!recorder_is_idle(service->recorder)) {
+            errf(&why, ERR_IO, "the changes after revision %" PRId64 " could not be written to %s",
+                 recorder_stored(service->recorder), backup->options.path);
+            control_fail(service, why.text);
+        }
+        hook_hurry(service->hook_runner);
+        begin_upkeep(service);
+        break;
+    case PHASE_ABORTING:
+        hook_abort(service->hook_runner);
+        break;
+    case PHASE_REPORTING:
+        if (backup->status.unsent > 0) {
+            LOG_WARN(
+                backup->log,
+                "the backup service is stopping with files not yet uploaded by --exec; it will "
+                "upload them at its next start",
+                log_u64("files", backup->status.unsent));
+        }
+        timer_stop(backup->loop, &service->stop);
+        reporter_write(service->reporter);
+        break;
+    case PHASE_OPENED:
+    case PHASE_RUNNING:
+    case PHASE_STOPPED:
+        break;
+    }
+}
+
+void control_start(struct backup_service *service)
+{
+    ASSERT(service->phase == PHASE_OPENED);
+    service->backup.on_event = dispatch;
+    service->backup.is_proven = is_proven;
+    service->inode = service->resume.inode;
+    timer_init(&service->stop, on_stop_deadline);
+    enter_next_phase(service);
+    follower_poll_now(service->follower);
+}
+
+void control_fail(struct backup_service *service, const char *message)
+{
+    service->has_failed = true;
+    service->backup.options.on_error(service->backup.options.ctx, message);
+}
+
+void backup_service_stop(struct backup_service *service)
+{
+    service->is_late = service->backup.is_stopping;
+    service->backup.is_stopping = true;
+}
+
+bool backup_service_step(struct backup_service *service)
+{
+    ASSERT(service->phase != PHASE_OPENED);
+    while (is_phase_done(service)) {
+        enter_next_phase(service);
+    }
+    if (service->phase == PHASE_VERIFYING) {
+        audit(service);
+    }
+    return service->phase != PHASE_STOPPED;
+}

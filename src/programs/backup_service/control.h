@@ -1,0 +1,63 @@
+/* The state machine of the backup service, as service.c uses it. */
+#ifndef BACKUP_SERVICE_CONTROL_H
+#define BACKUP_SERVICE_CONTROL_H
+
+#include "programs/backup_service/context.h"
+#include "programs/backup_service/resume.h"
+
+/* The life cycle. The service passes through every phase, in this order. */
+enum backup_phase {
+    PHASE_OPENED,
+    PHASE_RUNNING,
+    PHASE_VERIFYING, /* Held changes get their proof. Recording continues meanwhile. */
+    PHASE_FLUSHING,  /* The watch has ended, and the last change files are written. */
+    PHASE_UPLOADING, /* --exec gets the remaining files. */
+    PHASE_ABORTING,  /* The command of --exec has to exit. */
+    PHASE_REPORTING, /* status.json is written for the last time. */
+    PHASE_STOPPED,
+};
+
+struct backup_service {
+    struct backup backup;
+    struct file *lock;
+
+    struct follower *follower;
+    struct prover *prover;
+    struct recorder *recorder;
+    struct probes *probes;
+    struct snapshots *snapshots;
+    struct upkeep *upkeep;
+    struct hook_runner *hook_runner;
+    struct reporter *reporter;
+
+    /* Where recording continues in BACKUP_IDLE. */
+    struct backup_resume resume;
+    struct errbuf why_branch; /* resume.why_branch may point here */
+    uint64_t inode;           /* of the directory */
+    int64_t had;              /* the newest recorded revision when the last poll was sent */
+
+    /* Proofs. */
+    uint64_t term;        /* of the last response; 0: not known */
+    uint64_t proven_term; /* at the last proof; 0: there was none */
+    bool may_be_restored; /* The current proof follows a reconnect without a higher term. */
+    mono_ns proof_ended;
+    mono_ns audit_due; /* No audit starts before this time. */
+
+    /* Coverage. */
+    struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
+    bool has_covered;                /* since recording began, and status.json reports it */
+
+    /* Shutdown. */
+    enum backup_phase phase;
+    bool has_failed;
+    bool is_late; /* The shutdown waits no longer. */
+    mono_ns verify_deadline;
+    struct timer stop;
+};
+
+/* Enters PHASE_RUNNING in BACKUP_IDLE. All parts must exist. */
+void control_start(struct backup_service *service);
+/* Reports an error that is not retried. The next backup_service_step() begins the shutdown. */
+void control_fail(struct backup_service *service, const char *message);
+
+#endif
