@@ -17,13 +17,27 @@
 #define POLL_MAX_NS NS_PER_SEC
 #define LOCK "lock"
 
+/* Until its name is durable, a power failure can lose a new directory with all its files. Errors are ignored: a
+ * directory that the service may not read is older than the backup. */
+static void sync_ancestors(struct disk *disk, const char *path)
+{
+    (void)!disk_sync_dir(disk, path[0] == '/' ? "/" : ".", NULL);
+    for (const char *end = strchr(path + 1, '/'); end != NULL; end = strchr(end + 1, '/')) {
+        char *ancestor = mem_printf("%.*s", (int)(end - path), path);
+        (void)!disk_sync_dir(disk, ancestor, NULL);
+        mem_free(ancestor);
+    }
+}
+
 static FALLIBLE open_folder(struct backup_service *service, struct errbuf *why)
 {
     struct backup *backup = &service->backup;
     struct disk *disk = backup->env->disk;
     const char *path = backup->options.path;
     const char *lock = arena_printf(&backup->arena, "%s/" LOCK, path);
+    ASSERT(path[0] != '\0');
     TRY(disk_mkdir_all(disk, path, 0700, why));
+    sync_ancestors(disk, path);
     TRY(disk_open(disk, lock, FILE_READ | FILE_WRITE | FILE_CREATE, &service->lock, why));
     enum err err = file_lock(service->lock, FILE_LOCK_FLOCK_EXCLUSIVE, why);
     if (err == ERR_LOCKED) {

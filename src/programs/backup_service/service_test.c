@@ -283,6 +283,30 @@ TEST(backup_service, a_full_disk_delays_the_backup_and_loses_nothing)
     rig_fini(&rig);
 }
 
+TEST(backup_service, a_failed_write_is_retried_and_what_is_reported_is_durable)
+{
+    static const unsigned ops[] = {SIM_OP_CREATE, SIM_OP_WRITE, SIM_OP_SYNC, SIM_OP_RENAME,
+                                   SIM_OP_SYNC_DIR};
+    struct rig rig;
+    rig_init(&rig, 41);
+    for (size_t i = 0; i < ARRAY_LEN(ops); i++) {
+        rig_replace_disk(&rig, sim_disk_new());
+        rig_start(&rig);
+        sim_disk_fail(rig_disk(&rig), ops[i], NULL, 1, 5, ERR_IO);
+        rig_catch_up(&rig);
+        sim_disk_fail(rig_disk(&rig), ops[i], NULL, 1, 5, ERR_IO);
+        rig_write(&rig, 5);
+        rig_catch_up(&rig);
+        struct disk *crashed = sim_disk_clone(rig_disk(&rig));
+        sim_disk_crash(crashed, SIM_CRASH_LOSE, 0);
+        rig_check_restore(&rig, crashed, rig.revision);
+        sim_disk_free(&crashed);
+        rig_stop(&rig);
+        assert_int_equal(rig.errors, 0);
+    }
+    rig_fini(&rig);
+}
+
 TEST(backup_service, a_deleted_file_is_repaired_with_a_snapshot)
 {
     for (size_t is_snapshot = 0; is_snapshot < 2; is_snapshot++) {
@@ -455,4 +479,80 @@ TEST(backup_service, an_upload_that_the_shutdown_interrupts_is_repeated_by_the_n
     assert_string_equal(buf_cstr(&rig.uploaded),
                         arena_printf(&rig.arena, "upload '%s'\n", newest_path(&rig, true)));
     rig_fini(&rig);
+}
+
+/* ---- everything together --------------------------------------------------------------------- */
+
+/* What a run does to the cluster's history, besides the faults that all runs have. */
+enum hazard { HAZARD_NONE, HAZARD_COMPACTIONS, HAZARD_RESTORES, HAZARD_COUNT };
+
+static int64_t pick_revision(struct rig *rig, const struct rig_listing *listing)
+{
+    uint64_t count = (uint64_t)(listing->last - listing->first) + 1;
+    return listing->first + (int64_t)sim_rng_below(&rig->rng, count);
+}
+
+static void disturb(struct rig *rig, enum hazard hazard)
+{
+    struct rig_listing listing = rig_list(rig_disk(rig));
+    switch (sim_rng_below(&rig->rng, 8)) {
+    case 0:
+        rig_cut(rig, true);
+        break;
+    case 1:
+        if (hazard == HAZARD_COMPACTIONS) {
+            rig_compact(rig);
+        } else if (hazard == HAZARD_RESTORES && listing.last > 0) {
+            rig_restore_cluster(rig, pick_revision(rig, &listing), 0);
+        }
+        break;
+    case 2:
+        rig_restart_cluster(rig);
+        break;
+    case 3:
+        sim_disk_heal(rig_disk(rig));
+        sim_disk_fail(rig_disk(rig), SIM_OPS_CHANGING, NULL, 1 + sim_rng_below(&rig->rng, 10), 3,
+                      ERR_IO);
+        break;
+    case 4:
+        rig_stop(rig);
+        sim_disk_heal(rig_disk(rig));
+        sim_disk_crash(rig_disk(rig), SIM_CRASH_REORDER, sim_rng_u64(&rig->rng));
+        rig_start(rig);
+        rig->service->backup.is_proxied = sim_rng_chance(&rig->rng, 30);
+        break;
+    default:
+        rig_cut(rig, false);
+        break;
+    }
+}
+
+/* Meanwhile, the assertions of control.c check each transition. */
+TEST(backup_service, under_random_faults_the_newest_timeline_is_the_history_of_the_cluster)
+{
+    for (uint64_t seed = 100; seed < (test_is_long() ? 1100u : 112u); seed++) {
+        struct rig rig;
+        enum hazard hazard = (enum hazard)(seed % HAZARD_COUNT);
+        rig_init(&rig, seed);
+        rig.options.snapshot_ns = 2 * NS_PER_SEC;
+        rig_write(&rig, 1);
+        rig_start(&rig);
+        rig_catch_up(&rig);
+        for (size_t i = 0; i < 25; i++) {
+            rig_write(&rig, 1 + (unsigned)sim_rng_below(&rig.rng, 3));
+            disturb(&rig, hazard);
+            rig_run(&rig, sim_rng_below(&rig.rng, NS_PER_MS << sim_rng_below(&rig.rng, 12)));
+        }
+        rig_cut(&rig, false);
+        sim_disk_heal(rig_disk(&rig));
+        rig_catch_up(&rig);
+        struct rig_listing listing = rig_list(rig_disk(&rig));
+        if (hazard == HAZARD_NONE && (listing.timelines != 1 || listing.spans != 1)) {
+            rig_fail(&rig, "the backup has a break, although the cluster's history has none");
+        }
+        rig_check_restore(&rig, rig_disk(&rig), listing.first);
+        rig_check_restore(&rig, rig_disk(&rig), pick_revision(&rig, &listing));
+        rig_check_restore(&rig, rig_disk(&rig), rig.revision);
+        rig_fini(&rig);
+    }
 }
