@@ -95,7 +95,7 @@ void backup_service_close(struct backup_service **out)
     snapshots_free(&service->snapshots);
     prover_free(&service->prover);
     recorder_free(&service->recorder);
-    client_free(&backup->client); /* its remaining calls refer to the parts above */
+    client_free(&backup->client); /* its remaining calls refer to the probes */
     probes_free(&service->probes);
     for (size_t i = 0; i < TROUBLE_COUNT; i++) {
         mem_free(backup->troubles[i]);

@@ -112,6 +112,68 @@ TEST(backup_service, a_second_service_cannot_open_the_directory)
     rig_fini(&rig);
 }
 
+/* Keeps the member's HashKV jobs from running. */
+struct held_jobs {
+    struct executor executor;
+    struct job *jobs[2];
+    size_t count;
+};
+
+static void hold_job(struct executor *executor, struct job *job)
+{
+    struct held_jobs *held = CONTAINER_OF(executor, struct held_jobs, executor);
+    assert_true(held->count < ARRAY_LEN(held->jobs));
+    held->jobs[held->count++] = job;
+}
+
+/* Compares each hash in the newest change file with the cluster's, and returns their number. */
+static size_t check_hashes(struct rig *rig)
+{
+    struct changefile_reader *reader = NULL;
+    struct changefile_record record;
+    struct errbuf why;
+    size_t count = 0;
+    assert_int_equal(changefile_reader_open(rig_disk(rig), newest_path(rig, false), &reader, &why),
+                     ERR_OK);
+    while (changefile_reader_next(reader, &record, &why) == ERR_OK) {
+        if (record.kind == CHANGEFILE_HASH) {
+            Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+            request.revision = record.hash.revision;
+            const Etcdserverpb__HashKVResponse *response =
+                rig_call(rig, RIG_CLUSTER, METHOD_HASH_KV, &request);
+            assert_int_equal(record.hash.hash, response->hash);
+            count++;
+        }
+    }
+    changefile_reader_free(&reader);
+    return count;
+}
+
+TEST(backup_service, a_slow_hash_is_not_recorded_for_the_revision_of_the_next_snapshot)
+{
+    static const struct executor_ops ops = {.submit = hold_job};
+    struct held_jobs held = {.executor = {.ops = &ops}};
+    struct rig rig;
+    size_t hashes = 0;
+    begin(&rig, 80);
+    struct env *member = rig.hosts[RIG_CLUSTER].env;
+    member->pools[POOL_HASH] = &held.executor;
+    for (size_t i = 0; i < ARRAY_LEN(held.jobs); i++) {
+        rig_write(&rig, 3);
+        rig_add_user(&rig, i == 0 ? "alice" : "bob");
+        RIG_AWAIT(&rig, held.count > i);
+    }
+    member->pools[POOL_HASH] = NULL;
+    for (size_t i = 0; i < held.count; i++) {
+        executor_submit(member->pool, held.jobs[i]);
+        rig_write(&rig, 1);
+        rig_catch_up(&rig);
+        hashes += check_hashes(&rig);
+    }
+    assert_int_equal(hashes, 1);
+    rig_fini(&rig);
+}
+
 /* ---- resuming -------------------------------------------------------------------------------- */
 
 TEST(backup_service, a_restart_proves_the_history_and_continues_the_timeline)

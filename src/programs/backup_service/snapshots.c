@@ -25,10 +25,11 @@ struct snapshots {
     struct download download;
     const char *part; /* path of what is downloaded */
     enum snapshot_state state;
-    int64_t limit;          /* a snapshot of a higher revision may be of an abandoned history */
-    bool is_overdue;        /* the next download waits for the proof */
-    int64_t hashed;         /* the revision whose hash was asked for */
-    uint64_t hash_connects; /* backup->connects at that time */
+    int64_t limit;   /* a snapshot of a higher revision may be of an abandoned history */
+    bool is_overdue; /* the next download waits for the proof */
+    struct client_rpc *hash_call; /* NULL: none is in flight */
+    int64_t hashed;               /* the revision whose hash was asked for */
+    uint64_t hash_connects;       /* backup->connects at that time */
     /* The job owns the following in SNAPSHOT_STORING. */
     struct job store;
     int64_t lowest; /* the range of acceptable revisions */
@@ -46,9 +47,10 @@ struct snapshots {
 
 static void on_hash(void *ctx, const struct client_result *result, void *reply)
 {
-    const struct snapshots *snapshots = ctx;
+    struct snapshots *snapshots = ctx;
     struct backup *backup = snapshots->backup;
     const Etcdserverpb__HashKVResponse *hash = reply;
+    snapshots->hash_call = NULL;
     if (result->status != GRPC_OK) {
         LOG_WARN(backup->log,
                  "the HashKV request failed; the backup snapshot is usable, but has no hash to "
@@ -69,10 +71,12 @@ void snapshots_request_hash(struct snapshots *snapshots, int64_t revision)
 {
     struct backup *backup = snapshots->backup;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    client_rpc_abort(&snapshots->hash_call); /* Its response would be taken for this one. */
     snapshots->hashed = revision;
     snapshots->hash_connects = backup->connects;
     request.revision = snapshots->hashed;
-    client_rpc_start(backup->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
+    snapshots->hash_call =
+        client_rpc_start(backup->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
 }
 
 /* ---- one snapshot ---------------------------------------------------------------------------- */
@@ -290,6 +294,7 @@ void snapshots_free(struct snapshots **snapshots)
     if (*snapshots != NULL) {
         ASSERT(!snapshots_is_storing(*snapshots));
         snapshots_cancel(*snapshots);
+        client_rpc_forget(&(*snapshots)->hash_call);
         mem_free(*snapshots);
         *snapshots = NULL;
     }
