@@ -460,6 +460,28 @@ TEST(backup_service, uploads_are_retried_and_the_shutdown_finishes_them)
     rig_fini(&rig);
 }
 
+TEST(backup_service, a_corrupt_file_is_set_aside_instead_of_uploaded)
+{
+    struct rig rig;
+    begin(&rig, 51);
+    rig_stop(&rig);
+    const char *path = newest_path(&rig, false);
+    rig.options.hook = "upload {}";
+    rig.upload_ns = NS_PER_SEC;
+    rig_start(&rig);
+    RIG_AWAIT(&rig, timer_running(&rig.process_end));
+    rig_run(&rig, 500 * NS_PER_MS);
+    assert_true(sim_disk_flip(rig_disk(&rig), path, 40, 0));
+    RIG_AWAIT(&rig, rig.service->backup.needed != 0);
+    rig_catch_up(&rig);
+    rig_stop(&rig);
+    assert_true(disk_exists(rig_disk(&rig), arena_printf(&rig.arena, "%s.corrupt", path)));
+    assert_null(strstr(buf_cstr(&rig.uploaded), path));
+    assert_non_null(strstr(buf_cstr(&rig.log_text), path));
+    rig_check_restore(&rig, rig_disk(&rig), rig.revision);
+    rig_fini(&rig);
+}
+
 /* ---- shutdown -------------------------------------------------------------------------------- */
 
 /* Makes the service pass through `state` soon. */

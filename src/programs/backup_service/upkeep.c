@@ -31,7 +31,8 @@ struct upkeep {
     struct changefile_point snapshot; /* its newest one */
     int64_t joined;                   /* its newest change files were merged up to this revision */
     struct backup_folder folder;
-    uint64_t deleted; /* files that this job has deleted, other than by merging */
+    uint64_t deleted;       /* files that this job has deleted, other than by merging */
+    struct buf corruptions; /* a struct errbuf for each file that it has set aside */
     bool is_listed;
     bool has_merge_failed;
     enum err err;
@@ -125,9 +126,7 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
     const char *path = backup_folder_path(folder, folder->unreadable);
-    LOG_ERROR(upkeep->backup->log,
-              "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_END,
-              log_error(why->text));
+    buf_append(&upkeep->corruptions, why, sizeof(*why));
     return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
                        why);
 }
@@ -210,6 +209,19 @@ static void run_job(struct job *job)
 
 /* ---- the result ------------------------------------------------------------------------------ */
 
+/* The job cannot log, because the log belongs to the loop's thread. */
+static void log_corruptions(struct upkeep *upkeep)
+{
+    for (size_t at = 0; at < upkeep->corruptions.len; at += sizeof(struct errbuf)) {
+        struct errbuf why;
+        memcpy(&why, upkeep->corruptions.data + at, sizeof(why));
+        LOG_ERROR(upkeep->backup->log,
+                  "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_END,
+                  log_error(why.text));
+    }
+    buf_reset(&upkeep->corruptions);
+}
+
 static void check_chain(struct upkeep *upkeep)
 {
     struct backup *backup = upkeep->backup;
@@ -255,6 +267,7 @@ static void on_done(struct job *job)
     struct backup *backup = upkeep->backup;
     struct loop *loop = backup->loop;
     upkeep->is_running = false;
+    log_corruptions(upkeep);
     backup->files_deleted += upkeep->deleted;
     upkeep->deleted = 0;
     if (upkeep->err != ERR_OK || upkeep->may_merge) {
@@ -346,6 +359,7 @@ void upkeep_free(struct upkeep **upkeep)
         ASSERT(!(*upkeep)->is_running);
         timer_stop((*upkeep)->backup->loop, &(*upkeep)->timer);
         uploads_fini(&(*upkeep)->uploads);
+        buf_fini(&(*upkeep)->corruptions);
         mem_free(*upkeep);
         *upkeep = NULL;
     }
