@@ -202,12 +202,15 @@ static void start_restored(struct rig *rig, enum rig_place place, struct disk *d
     struct backup_chain chain;
     struct backup_findings findings = {0};
     struct errbuf why;
+    struct disk *copy = sim_disk_clone(disk); /* The service keeps writing while a member stops. */
     host_close(rig, place);
-    host_open(rig, place, sim_disk_clone(disk));
+    host_open(rig, place, copy);
     struct env *env = rig->hosts[place].env;
     sim_disk_set_capacity(env->disk, 0);
     assert_ok(backup_folder_open(env->disk, RIG_PATH, &folder, &why), &why);
-    assert_ok(backup_chain_to(&folder, revision, &chain, &why), &why);
+    if (backup_chain_to(&folder, revision, &chain, &why) != ERR_OK) {
+        rig_fail(rig, why.text);
+    }
     const struct restore_options options = {.env = env,
                                             .log = &no_log,
                                             .snapshot_path =
@@ -224,7 +227,9 @@ static void start_restored(struct rig *rig, enum rig_place place, struct disk *d
                                             .revision_bump = bump,
                                             .mark_compacted = bump > 0,
                                             .is_temporary = true};
-    assert_ok(restore_run(&options, &why), &why);
+    if (restore_run(&options, &why) != ERR_OK) {
+        rig_fail(rig, why.text);
+    }
     buf_fini(&findings.guessed_leases);
     backup_folder_fini(&folder);
     member_start(rig, place, TOKEN);
@@ -262,25 +267,28 @@ void *rig_call(struct rig *rig, enum rig_place place, enum method_id method, con
     return reply;
 }
 
-static uint32_t read_keys(struct rig *rig, enum rig_place place, int64_t *revision_out)
+/* Returns the CRC of all keys at a revision (0: the latest), and sets *latest_out. */
+static uint32_t read_keys(struct rig *rig, enum rig_place place, int64_t revision,
+                          int64_t *latest_out)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     uint32_t crc = 0;
+    request.revision = revision;
     request.key = request.range_end = pb_binary(SLICE("\0"));
     const Etcdserverpb__RangeResponse *range = rig_call(rig, place, METHOD_RANGE, &request);
     for (size_t i = 0; i < range->n_kvs; i++) {
         struct slice bytes = pb_encode_arena(range->kvs[i], &rig->arena);
         crc = crc32c(crc, bytes.data, bytes.len);
     }
-    *revision_out = range->header->revision;
+    *latest_out = range->header->revision;
     return crc;
 }
 
 /* The revision goes back in a restore, and jumps in a bump. */
-static void remember_keys(struct rig *rig)
+static void remember_keys(struct rig *rig, int64_t revision)
 {
-    uint32_t crc = read_keys(rig, RIG_CLUSTER, &rig->revision);
-    size_t offset = (size_t)rig->revision * sizeof(crc);
+    uint32_t crc = read_keys(rig, RIG_CLUSTER, revision, &rig->revision);
+    size_t offset = (size_t)(revision == 0 ? rig->revision : revision) * sizeof(crc);
     while (rig->keys.len <= offset) {
         buf_append(&rig->keys, &crc, sizeof(crc));
     }
@@ -294,7 +302,7 @@ void rig_put(struct rig *rig, const char *key, struct slice value, int64_t lease
     request.value = pb_binary(value);
     request.lease = lease;
     rig_call(rig, RIG_CLUSTER, METHOD_PUT, &request);
-    remember_keys(rig);
+    remember_keys(rig, 0);
 }
 
 /* Puts one key, and in half of the cases deletes two others in the same revision. */
@@ -319,7 +327,7 @@ static void write_one(struct rig *rig)
     txn.success = ops;
     txn.n_success = 1 + value % 2;
     rig_call(rig, RIG_CLUSTER, METHOD_TXN, &txn);
-    remember_keys(rig);
+    remember_keys(rig, 0);
 }
 
 void rig_write(struct rig *rig, unsigned count)
@@ -358,13 +366,17 @@ void rig_rebuild_cluster(struct rig *rig, const char *token)
     host_close(rig, RIG_CLUSTER);
     host_open(rig, RIG_CLUSTER, sim_disk_new());
     member_start(rig, RIG_CLUSTER, token);
-    remember_keys(rig);
+    remember_keys(rig, 0);
 }
 
 void rig_restore_cluster(struct rig *rig, int64_t revision, uint64_t bump)
 {
     start_restored(rig, RIG_CLUSTER, rig_disk(rig), revision, bump);
-    remember_keys(rig);
+    remember_keys(rig, 0);
+    /* This may bring back a history that an earlier restore had replaced. */
+    for (int64_t earlier = 1; bump == 0 && earlier < revision; earlier++) {
+        remember_keys(rig, earlier);
+    }
 }
 
 void rig_cut(struct rig *rig, bool is_cut)
@@ -527,7 +539,7 @@ void rig_check_restore(struct rig *rig, struct disk *disk, int64_t revision)
     int64_t restored = 0;
     assert_in_range(revision, 1, rig->revision);
     start_restored(rig, RIG_RESTORED, disk, revision, 0);
-    uint32_t crc = read_keys(rig, RIG_RESTORED, &restored);
+    uint32_t crc = read_keys(rig, RIG_RESTORED, 0, &restored);
     if (restored != revision || crc != get_le32(rig->keys.data + (size_t)revision * sizeof(crc))) {
         rig_fail(rig, "the restored keys differ from the cluster's");
     }

@@ -86,7 +86,8 @@ void rig_add_user(struct rig *rig, const char *name);
 void rig_restart_cluster(struct rig *rig);
 /* Replaces the cluster with an empty one. Another token gives it another cluster ID. */
 void rig_rebuild_cluster(struct rig *rig, const char *token);
-/* Replaces the cluster with a restore of the backup, which has the same cluster ID. */
+/* Replaces the cluster with a restore of the backup, which has the same cluster ID. Without a bump, the backup
+ * must not record a compaction. */
 void rig_restore_cluster(struct rig *rig, int64_t revision, uint64_t bump);
 /* Refuses and resets the service's connections, or accepts them again. */
 void rig_cut(struct rig *rig, bool is_cut);
