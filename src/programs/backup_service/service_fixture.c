@@ -121,6 +121,11 @@ static void set_true(void *ctx)
     *(bool *)ctx = true;
 }
 
+static void await_flag(struct rig *rig, const bool *flag)
+{
+    RIG_AWAIT(rig, *flag);
+}
+
 static struct client *connect_to(const struct rig_host *host, enum rig_place place,
                                  size_t reply_max)
 {
@@ -138,7 +143,8 @@ static void member_start(struct rig *rig, enum rig_place place, const char *toke
     struct rig_host *host = &rig->hosts[place];
     const char *argv[] = {
         "etcd",
-        "--data-dir=" DATA_DIR,
+        "--data-dir",
+        DATA_DIR,
         "--log-level=fatal",
         arena_printf(&rig->arena, "--initial-cluster-token=%s", token),
         arena_printf(&rig->arena, "--listen-client-urls=%s", endpoints[place]),
@@ -164,7 +170,7 @@ static void member_start(struct rig *rig, enum rig_place place, const char *toke
                                           .on_ready = set_true,
                                           .ctx = &is_ready};
     assert_ok(embed_start(&options, &host->member, &why), &why);
-    RIG_AWAIT(rig, is_ready);
+    await_flag(rig, &is_ready);
     host->user = connect_to(host, place, 0);
 }
 
@@ -173,7 +179,7 @@ static void member_stop(struct rig *rig, struct rig_host *host)
     bool has_stopped = false;
     client_free(&host->user);
     embed_stop(host->member, set_true, &has_stopped);
-    RIG_AWAIT(rig, has_stopped);
+    await_flag(rig, &has_stopped);
     embed_free(&host->member);
     config_free(&host->config);
 }
@@ -262,7 +268,7 @@ void *rig_call(struct rig *rig, enum rig_place place, enum method_id method, con
     void *reply = NULL;
     struct errbuf why;
     client_call_start(rig->hosts[place].user, &pending.call);
-    RIG_AWAIT(rig, pending.is_done);
+    await_flag(rig, &pending.is_done);
     assert_ok(client_rpc_decode(&rig->arena, method, pending.reply, &reply, &why), &why);
     return reply;
 }
@@ -347,8 +353,9 @@ void rig_compact(struct rig *rig)
 
 void rig_add_user(struct rig *rig, const char *name)
 {
-    Etcdserverpb__AuthUserAddRequest request = ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
+    Etcdserverpb__AuthUserAddRequest request;
     Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+    etcdserverpb__auth_user_add_request__init(&request);
     options.no_password = true;
     request.name = arena_printf(&rig->arena, "%s", name);
     request.options = &options;
