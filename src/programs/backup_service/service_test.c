@@ -1,5 +1,7 @@
 #include "programs/backup_service/service_fixture.h"
 
+#include "programs/backup_service/recorder.h"
+
 #include "unit.h"
 
 #define SAW(rig, state) (((rig)->states & (1u << (state))) != 0)
@@ -313,6 +315,7 @@ TEST(backup_service, through_a_proxy_only_proven_changes_reach_the_disk)
     rig_run(&rig, 5 * NS_PER_MS);
     assert_int_equal(rig.service->backup.state, BACKUP_PROVING);
     RIG_AWAIT(&rig, rig.service->backup.state == BACKUP_RECORDING);
+    assert_true(recorder_is_holding(rig.service->recorder));
     rig_cut(&rig, true);
     rig_stop(&rig);
     assert_int_equal(rig_list(rig_disk(&rig)).last, proven);
