@@ -265,12 +265,19 @@ static enum err discover(void *ctx, struct errbuf *why)
     return p->is_discovered ? ERR_OK : ERR_CANCELED;
 }
 
+/* ETCDC_CPUS lets tests run with the defaults of a larger host. */
+static unsigned assumed_cpus(const struct process *p)
+{
+    uint64_t cpus;
+    enum err err = slice_to_u64(slice_str(p->env->variable("ETCDC_CPUS")), &cpus);
+    return err == ERR_OK && cpus <= UINT16_MAX ? (unsigned)cpus : posix_usable_cpus();
+}
+
 static FALLIBLE start_io_threads(const struct process *p, struct errbuf *why)
 {
     int64_t chosen = p->config->io_threads;
     struct offload_options options = {
-        .threads =
-            chosen < 0 ? posix_offload_default_threads(posix_usable_cpus()) : (unsigned)chosen,
+        .threads = chosen < 0 ? posix_offload_default_threads(assumed_cpus(p)) : (unsigned)chosen,
         .is_forced = strcmp(p->env->variable("ETCDC_FORCE_OFFLOAD"), "1") == 0,
     };
     return posix_offload_open(p->env, &options, why);
