@@ -56,7 +56,7 @@ if cmocka_dep.found()
     ['slow_network', files('slow_network_test.c', 'cluster_fixture.c'), sim_dep],
     ['three_members', files('three_members_test.c'), sim_dep],
   ]
-  if get_option('planted') # the simulator's build: sanitizers would take minutes for a day
+  if get_option('planted') and get_option('b_sanitize') == 'none' # sanitizers would take minutes for a day
     units += [['week', files('week_test.c'), sim_dep]]
   endif
 endif
