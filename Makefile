@@ -13,8 +13,12 @@ ARCH ?=
 DESTDIR ?=
 NINJA := ninja -j $(JOBS)
 # Warnings end the builds that developers and CI make. `make release` builds on whatever compiler its
-# user has; CI sets WERROR=true for it as well.
-WERROR ?= false
+# user has; CI sets WERROR=true for it as well. The choice lasts until the next WERROR=, because
+# changing it recompiles everything.
+WERROR ?= $(if $(findstring werror=true,$(file <build/release/make-options)),true,false)
+# STRICT=true, as in CI, turns unexpected skips into failures.
+STRICT ?= false
+RUN_TESTS = tools/run-tests$(if $(filter true,$(STRICT)), --strict)
 
 # Without dpkg-dev, Meson picks lib64 even on Debian, where neither the loader nor the packages look.
 # Expanded late: the compiler may only just have been installed.
@@ -27,7 +31,7 @@ OPTIONS_release = --buildtype=release -Dwerror=$(WERROR) --prefix=/usr/local $(L
     -Db_lto=true -Dtests=disabled -Dbenches=false
 # -g1 is enough for stack traces, and compiles and links faster than -g.
 OPTIONS_asan := -Ddebug=false -Dc_args=-g1 -Doptimization=1 --werror -Db_sanitize=address,undefined \
-    -Db_lundef=false -Dbenches=false
+    -Db_lundef=false -Dbenches=false -Dplanted=true -Dfailpoints=true
 OPTIONS_tsan := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=thread -Db_lundef=false \
     -Dbenches=false
 OPTIONS_failpoints := -Ddebug=false -Dc_args=-g1 -Doptimization=1 --werror -Dfailpoints=true -Dtests=disabled \
@@ -42,11 +46,14 @@ OPTIONS_static := --buildtype=release -Dwerror=$(WERROR) -Db_lto=true -Dtests=di
 OPTIONS_static-$(ARCH) = $(OPTIONS_static) --cross-file build/sysroot-$(ARCH)/meson.ini
 OPTIONS_cover := --buildtype=debug -Db_coverage=true
 
+# Meson looks for the C++ compiler of some test programs only when it configures, and `make test` installs none.
+FOUND_asan = $(shell command -v c++)
+
 # $(call configure,KIND[,CC=...]): sets build/KIND up, and again when its options have changed here.
 define configure
-@echo '$(OPTIONS_$(1))' | cmp -s - build/$(1)/make-options || { \
+@echo '$(OPTIONS_$(1))$(FOUND_$(1))' | cmp -s - build/$(1)/make-options || { \
     $(2) $(MESON) setup $$(test ! -f build/$(1)/build.ninja || echo --reconfigure) build/$(1) \
-        $(OPTIONS_$(1)) && echo '$(OPTIONS_$(1))' >build/$(1)/make-options; }
+        $(OPTIONS_$(1)) && echo '$(OPTIONS_$(1))$(FOUND_$(1))' >build/$(1)/make-options; }
 endef
 
 # Where root works in somebody else's checkout (sudo make, a container), the files stay that one's.
@@ -58,10 +65,11 @@ endif
 
 # Lets ccache, if it is installed, share these objects between checkouts. Their debug information may then name
 # another checkout as the compilation directory.
-asan failpoints sim-build: export CCACHE_NOHASHDIR = 1
+asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 
 .DEFAULT_GOAL := debug
-.PHONY: help debug release install failpoints sim sim-build asan tsan fuzz-build run cluster test test-long check unit corpus \
+.PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
+        test test-full test-long check unit corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
         bench-conditions bench-kubernetes bench-replicas bench-instructions cover clean deps deps-test deb dist image
 
@@ -72,8 +80,11 @@ help: ## this list
 deps: ## install what building needs (Debian packages, only those missing; root or sudo)
 	@tools/setup build
 
-deps-test: ## install what testing needs as well
-	@tools/setup build test lint
+deps-unit:
+	@tools/setup build unit
+
+deps-test: ## install what `make test-full` needs as well
+	@tools/setup build full lint
 
 debug: deps ## debug build, slow checks on, in build/debug
 	$(call configure,debug)
@@ -83,11 +94,11 @@ release: deps ## optimised, hardened build, assertions on: build/release/{etcd,e
 	$(call configure,release)
 	@$(NINJA) -C build/release
 
-asan: deps-test ## build with ASan and UBSan in build/asan
+asan: deps-unit ## build with ASan, UBSan, failpoints and planted bugs in build/asan
 	$(call configure,asan)
 	@$(NINJA) -C build/asan
 
-tsan: deps-test ## build with TSan and run the unit tests
+tsan: deps-unit ## build with TSan and run the unit tests
 	$(call configure,tsan)
 	@$(NINJA) -C build/tsan
 	@$(MESON) test -C build/tsan --no-rebuild --print-errorlogs --timeout-multiplier 5 --suite unit
@@ -96,12 +107,21 @@ failpoints: deps ## the server with failpoints, for crash tests, in build/failpo
 	$(call configure,failpoints)
 	@$(NINJA) -C build/failpoints etcd
 
-sim-build: deps-test
+# The simulations that take a planted bug.
+SEEDED_TESTS = $(patsubst sim/%.c,test/%,$(shell grep -l '"SIM_BUG"' sim/*_test.c))
+
+sim-build: deps-unit
 	$(call configure,sim)
-	@$(NINJA) -C build/sim sim/sim test/week_test $(patsubst %,test/%_test,bootstrap corruption identity operator replay write_order)
+	@$(NINJA) -C build/sim sim/sim test/week_test $(SEEDED_TESTS)
 
 sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for a thousand; BUG=name plants a bug
 	@tools/sim --seed $(or $(SEED),1) --count $(or $(N),$(if $(SEED),1,300)) $(if $(BUG),--bug $(BUG))
+
+sim-seeds: sim-build ## record a seed for each planted bug whose seed is missing or stale; BUG=name for one
+	$(call configure,asan)
+	@$(NINJA) -C build/sim test/raft_sim_test
+	@$(NINJA) -C build/asan sim/sim test/raft_sim_test $(SEEDED_TESTS)
+	@tools/planted-seeds record $(BUG)
 
 install: deps ## etcd, etcdctl, etcdutl and libetcdclient, below PREFIX (/usr/local), all below DESTDIR
 	$(call configure,release)
@@ -127,47 +147,70 @@ endif
 image: dist ## a container image, without a container engine: build/image (OCI layout), build/image.tar
 	@tools/make-image $$(ls -t build/dist/*.tar.gz | head -n 1) build/image
 
-run: release ## build, then serve one member on 127.0.0.1:2379 with its data in ./default.etcd; flags in ARGS=
+# `make release` adds the benchmark program, the library and the manual pages.
+main-programs: deps
+	$(call configure,release)
+	@$(NINJA) -C build/release etcd etcdctl etcdutl
+
+run: main-programs ## build, then serve one member on 127.0.0.1:2379 with its data in ./default.etcd; flags in ARGS=
 	@exec build/release/etcd $(ARGS)
 
-cluster: release ## build, then serve the three members of ./Procfile; M=etcd1 for one of them
+cluster: main-programs ## build, then serve the three members of ./Procfile; M=etcd1 for one of them
 	@exec tools/cluster $(M)
 
-test: deps-test layers fmt-check docs-check ## everything: unit, corpora, transcripts, stock clients; ends with a summary
-	@$(MAKE) --no-print-directory asan release failpoints sim-build
-	@tools/run-tests
+# clang-format needs 190 MB of packages, so this tier uses it only where it is installed.
+test: ## the tests for every commit, in ten minutes: unit tests, planted bugs, stock clients; ends with a summary
+	@tools/setup build test
+	@$(MAKE) --no-print-directory layers docs-check $(if $(shell command -v clang-format),fmt-check) asan
+	@$(RUN_TESTS) quick
 
-# Unit tests and end-to-end programs that have a long form, and the programs that put a cluster under load for TSan.
+test-full: deps-test ## the rest of CI, in thirty minutes: all end-to-end tests with upstream 3.7, format and linters
+	@$(MAKE) --no-print-directory fmt-check asan release sim-build
+	@tools/go-etcd 3.7 >/dev/null || true # without it, the comparisons are skipped
+	@$(RUN_TESTS) full
+
+# Unit tests that have a long form, and the programs that put a cluster under load for TSan.
 LONG_UNITS := bolt_crash bolt_txn raft_sim server_crash
-LONG_E2E := certificate_forms image packages minimal_system releases cross exchange kill failpoint power bitrot watch lease ui_stale \
-    client_check client_programs kubernetes kubernetes_decode undo undelete_namespace patroni chaos five_members backup_storm backup_model cluster_settings same_line placement runbook sim
-TSAN_E2E := cluster cluster_takeover cluster_upkeep backup_storm bench_kubernetes
+TSAN_E2E := cluster migration cluster_upkeep backup_storm bench_kubernetes
 
-test-long: test ## `make test`, end-to-end tests under sanitizers, long forms, every fuzz target for TIME seconds
+test-long: ## both of these, then for hours: all upstream versions, long forms, sanitizers, fuzzing, upstream's suites
+	@$(MAKE) --no-print-directory test
+	@$(MAKE) --no-print-directory test-full
 	@tools/setup long
-	@$(MAKE) --no-print-directory e2e-asan e2e-tsan
+	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-asan
+	@$(MAKE) --no-print-directory tsan
+	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-tsan
 	@for name in $(LONG_UNITS); do ETCDC_LONG=1 build/asan/test/$${name}_test || exit; done
-	@for name in $(LONG_E2E); do ETCDC_LONG=1 tools/run-tests e2e $$name || exit; done
-	@tools/fuzz-all $(TIME)
+	@$(RUN_TESTS) long
+	@$(MAKE) --no-print-directory fuzz
+	@for suite in common e2e; do tools/upstream-suite $$suite build/release --mixed || exit; done
+	@$(MAKE) --no-print-directory failpoints
+	@mkdir -p build/robustness
+	@cp build/failpoints/etcd build/release/etcdctl build/release/etcdutl build/robustness
+	@tools/upstream-suite robustness build/robustness --jobs 1 --timeout 60m
 
 check: test ## the same as `make test`
 
-unit: asan ## unit tests; T=wal for one module's
+unit: deps-unit ## unit tests; T=wal builds and runs only one module's
+	$(call configure,asan)
+	@$(NINJA) -C build/asan $(T:%=test/%_test)
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite unit $(T)
 
 corpus: asan ## replay every fuzz corpus
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite corpus
 
-e2e: asan release failpoints sim-build ## only the tests that start the real binary; T=book for one
-	@tools/run-tests e2e $(T)
+E2E_BUILDS := deps-test asan release $(if $(filter sim,$(or $(T),sim)),sim-build)
 
-e2e-asan: asan release failpoints sim-build ## the same under ASan and UBSan
-	@tools/run-tests asan $(T)
+e2e: $(E2E_BUILDS) ## only the tests that start the real binary; T=book for one
+	@$(RUN_TESTS) e2e $(T)
 
-e2e-tsan: asan ## clusters under load, under TSan; T=book for another program
+e2e-asan: $(E2E_BUILDS) ## the same under ASan and UBSan
+	@$(RUN_TESTS) asan $(T)
+
+e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another program
 	$(call configure,tsan)
 	@$(NINJA) -C build/tsan programs
-	@tools/run-tests tsan $(or $(T),$(TSAN_E2E))
+	@$(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
 
 fuzz-build: deps
 	@tools/setup fuzz
@@ -212,7 +255,8 @@ cover: deps-test ## line coverage of the unit tests in build/cover/index.html
 	@gcovr -r . --object-directory build/cover --exclude '.*_test\.c' --exclude '.*pb-c.*' \
 	    --html-details build/cover/index.html --print-summary
 
-fmt: deps-test ## clang-format over the tree
+fmt: ## clang-format over the tree
+	@tools/setup format
 	@git ls-files '*.c' '*.h' | xargs clang-format -i
 
 fmt-check:
@@ -224,7 +268,7 @@ layers: ## check the include rules between layers
 docs-check: ## check the links, files, functions and flags that the docs name
 	@tools/check-docs
 
-lint-new: asan ## clang's warnings of all sources, and linters on new files
+lint-new: deps-test asan ## clang's warnings of all sources, and linters on new files
 	@tools/clang-check build/asan
 	@tools/lint-new build/asan
 	@tools/lint-js

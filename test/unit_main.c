@@ -61,9 +61,12 @@ static int remove_entry(const char *path, const struct stat *info, int kind, str
 
 int main(int argc, char **argv)
 {
+    /* An argument selects the tests whose names contain it; with a leading '-', all others. */
+    const char *part = argc < 2 ? "" : argv[1];
+    bool is_excluded = part[0] == '-';
     size_t kept = 0;
     for (size_t i = 0; i < test_count; i++) {
-        if (argc < 2 || strstr(tests[i].name, argv[1]) != NULL) {
+        if ((strstr(tests[i].name, part + is_excluded) != NULL) != is_excluded) {
             tests[kept++] = tests[i];
         }
     }

@@ -12,7 +12,8 @@ import time
 
 import grpc
 
-from harness import BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, memory_within, official, run, scratch, test, wait_until, which
+from harness import (BUILD, ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, memory_within, official, run, scratch, test,
+                     wait_until, which)
 from datadir import check_db, hash_kv, must, note, observe, same, serving
 from pbtiny import Client, delete_request, parse, put_request, range_request, message
 
@@ -393,7 +394,7 @@ def restored(path, restorer, starter, hashed, seen):
 @test
 def etcdutl_counts_keys_and_tells_what_it_does_as_the_official_one():
     """Also the empty row that a bumped revision leaves, and keys that were deleted and came back."""
-    theirs = os.path.join(official("3.6"), "etcdutl")
+    theirs = os.path.join(official(RECENT), "etcdutl")
     server = Server().start()
     for args in (["put", "a", "1"], ["put", "a", "2"], ["put", "b", "1"], ["put", "c", "1"], ["del", "b"],
                  ["del", "c"], ["put", "c", "2"]):

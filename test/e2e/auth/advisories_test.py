@@ -10,7 +10,7 @@ import subprocess
 import time
 import urllib.request
 
-from harness import Server, contains, ctl, equal, official, run, test
+from harness import RECENT, Server, contains, ctl, equal, official, run, test
 from certificates import AllPorts, Authority, SecureServer
 from pbtiny import Client, range_request
 from watchlib import Stream
@@ -93,7 +93,7 @@ def weak_ciphers_are_refused_unless_they_are_asked_for():
 def a_refused_login_stands_in_the_log():
     """GHSA-vjg6: of users whom only a certificate names, too; in Go's words."""
     logged = []
-    for binary in (None, official("3.6") + "/etcd"):
+    for binary in (None, official(RECENT) + "/etcd"):
         server = Server(binary=binary).start()
         for words in ("user add root:r", "user grant-role root root", "user add ann --no-password", "auth enable"):
             ctl(server, *words.split(" "))
@@ -158,7 +158,7 @@ def certificates_that_prove_nothing_are_refused_as_in_go_s_etcd():
              "without a name": changed("nameless", "/O=x"), "a long name": changed("long", "/CN=" + "x" * 64)}
     good = ["good", "without a name", "a long name"]
     found = []
-    for binary in (None, official("3.6") + "/etcd"):
+    for binary in (None, official(RECENT) + "/etcd"):
         server = SecureServer(authority, shown, client=shown, binary=binary).start()
         found.append({what: ctl(server, "--cacert", authority.ca, "--cert", name, "--key", key,
                                 f"--command-timeout={30 if what in good else 1}s", "get", "k",
@@ -175,7 +175,7 @@ def names_in_certificates_are_read_as_in_go_s_etcd():
         "DNS:m0.etcd", "DNS:M0.ETCD", "DNS:*.etcd", "DNS:m*.etcd", "DNS:*.*", "DNS:m0.etcd.", "DNS:m1.etcd", "DNS:*.m0.etcd",
         "email:m0.etcd", "IP:10.0.0.1", ""))}
     found = []
-    for binary in (None, official("3.6") + "/etcd"):
+    for binary in (None, official(RECENT) + "/etcd"):
         server = SecureServer(authority, shown, client=names["DNS:m0.etcd"], binary=binary,
                               flags=["--client-cert-allowed-hostname", "m0.etcd"]).start()
         found.append([name for name, (cert, key) in names.items() if subprocess.run(

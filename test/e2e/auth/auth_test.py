@@ -5,7 +5,7 @@ from typing import Callable
 
 from grpc import RpcError
 
-from harness import Server, contains, ctl, equal, official, run, test
+from harness import RECENT, Server, contains, ctl, equal, in_this_tier, official, run, test
 from cluster import Cluster
 from pbtiny import Client, field, parse, put_request
 
@@ -161,7 +161,7 @@ def users_work(server: Server) -> None:
 
 @test
 def a_directory_with_users_goes_to_and_fro():
-    for version in ("3.5", "3.6"):
+    for version in in_this_tier("3.5", RECENT):
         go = official(version) + "/etcd"
         server = Server(binary=go).start()
         found_users(server)

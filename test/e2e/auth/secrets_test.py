@@ -17,7 +17,7 @@ import time
 
 import grpc
 
-from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, official, pick_seed, run, scratch, test, which
+from harness import ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, free_port, official, pick_seed, run, scratch, test, which
 from certificates import Authority, SecureServer
 from cluster import Cluster, wait_for_log
 from grpc_proxy import Proxy
@@ -132,7 +132,7 @@ def a_token_is_good_at_every_member_though_none_has_it():
 
 @test
 def a_member_of_gos_etcd_takes_our_tokens():
-    cluster = Cluster(binaries=[None, None, official("3.6") + "/etcd"]).start()
+    cluster = Cluster(binaries=[None, None, official(RECENT) + "/etcd"]).start()
     good_everywhere(cluster)
     cluster.stop()
 

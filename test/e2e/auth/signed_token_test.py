@@ -6,7 +6,7 @@ import shutil
 import signal
 import time
 
-from harness import Server, contains, ctl, equal, official, run, scratch, test
+from harness import RECENT, Server, contains, ctl, equal, official, run, scratch, test
 from certificates import openssl
 from cluster import wait_for_log
 from pbtiny import Client
@@ -52,7 +52,7 @@ def read(server: Server, token: str) -> str:
 
 @test
 def a_token_is_good_at_ours_and_at_the_official_one():
-    go = official("3.6") + "/etcd"
+    go = official(RECENT) + "/etcd"
     for method in (*KEYS, "HS256"):
         flag = setting(method)
         ours, theirs = Server(flags=[flag]).start(), Server(binary=go, flags=[flag]).start()

@@ -13,11 +13,11 @@ import signal
 import time
 from collections.abc import Callable
 
-from harness import ETCD, ROOT, Skip, pick_seed, run, test
+from harness import ETCD, ROOT, pick_seed, run, test
 from cluster import Cluster
 from history import Log, Wrong
 from mounts import fill, mounted
-from netns import Host, Network, Unavailable
+from netns import Host, Network
 from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, judge
 
 ROUNDS = 24 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 1
@@ -224,10 +224,7 @@ class Round:
 
 @test
 def a_cluster_under_faults_is_one_store_to_its_clients() -> None:
-    try:
-        network = Network(3)
-    except Unavailable as why:
-        raise Skip(str(why)) from None
+    network = Network(3)
     seed = pick_seed()
     for number in range(ROUNDS):
         this = Round(network, seed + number)

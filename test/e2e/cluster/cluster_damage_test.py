@@ -4,7 +4,7 @@ import os
 import subprocess
 import time
 
-from harness import ROOT, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, if_official, run, test
+from harness import RECENT, ROOT, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, if_official, run, test
 from cluster import Cluster, Load, status
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
@@ -13,7 +13,7 @@ CHECKS = ("--corrupt-check-time=1s", "--feature-gates=CompactHashCheck=true", "-
 
 def mixed(*flags):
     """Ours, upstream if it is available, ours."""
-    return Cluster(binaries=[None, *(if_official("3.6") or [None]), None], flags=flags).start()
+    return Cluster(binaries=[None, *(if_official(RECENT) or [None]), None], flags=flags).start()
 
 
 def lead(cluster, member):

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import BUILD, ETCDCTL, ROOT, Server, alarm_comes, contains, ctl, equal, official, run, test, wait_until
+from harness import BUILD, ETCDCTL, RECENT, ROOT, Server, alarm_comes, contains, ctl, equal, official, run, test, wait_until
 from cluster import Cluster, Load, same_state, status
 from pbtiny import Client, message
 from peer_gate import PeerGate
@@ -142,7 +142,7 @@ def a_leader_that_differs_lets_another_lead_and_is_healed():
 
 @test
 def members_of_an_etcd_are_left_alone():
-    cluster = Cluster(binaries=[None, official("3.6") + "/etcd", None]).start()
+    cluster = Cluster(binaries=[None, official(RECENT) + "/etcd", None]).start()
     load = Load(cluster.members, writers=3)
     for member in cluster.members:
         lead(cluster, member)

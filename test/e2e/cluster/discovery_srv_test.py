@@ -2,7 +2,7 @@
 import os
 import subprocess
 
-from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, official, run, scratch, test
+from harness import ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, free_port, if_official, official, run, scratch, test
 from certificates import Authority, SecureServer
 from cluster import Cluster, same_state
 from nameserver import DOMAIN, SERVICES, enter
@@ -64,8 +64,8 @@ def three_members_find_each_other():
 
 
 @test
-def members_of_3_6_and_ours_find_each_other():
-    cluster = members(None, None, official("3.6") + "/etcd", suffix="-blue").start()
+def upstream_members_and_ours_find_each_other():
+    cluster = members(None, None, official(RECENT) + "/etcd", suffix="-blue").start()
     ctl(cluster.members[2], "put", "found", "by both")
     same_state(cluster.members)
     for member in cluster.members:
@@ -85,7 +85,7 @@ def etcdctl_finds_its_endpoints():
     server = Server().start()
     ctl(server, "put", "a", "1")
     SERVICES[f"_etcd-client._tcp.{DOMAIN}"] = [(1, 0, server.port, f"m0.{DOMAIN}")]
-    for binary in (ETCDCTL, *if_official("3.6", "etcdctl")):
+    for binary in (ETCDCTL, *if_official(RECENT, "etcdctl")):
         said = subprocess.run([binary, "--discovery-srv", DOMAIN, "get", "a"], capture_output=True, text=True, timeout=30,
                               check=False)
         equal((said.returncode, said.stdout), (0, "a\n1\n"), binary)

@@ -2,7 +2,7 @@
 its members and ours found a cluster together, and it refuses what ours refuses."""
 import time
 
-from harness import Server, contains, ctl, equal, if_official, official, run, test
+from harness import RECENT, Server, contains, ctl, equal, if_official, official, run, test
 
 PREFIX = "/_etcd/registry"
 
@@ -51,7 +51,7 @@ def three_members_find_each_other_and_need_no_service_later():
 
 @test
 def ours_and_the_official_ones_found_a_cluster_together():
-    go = official("3.6") + "/etcd"
+    go = official(RECENT) + "/etcd"
     service = Server(binary=go).start()
     token = wanted(service, "mixed", "3")
     members = [Member(service, token, "m0"), Member(service, token, "m1", go), Member(service, token, "m2")]
@@ -71,7 +71,7 @@ def what_the_service_lacks_is_said():
                              ("zero", "0", "discovery: size key is bad")):
         if size is not None:
             wanted(service, token, size)
-        for binary in (None, *if_official("3.6")):
+        for binary in (None, *if_official(RECENT)):
             one = Member(service, token, "one", binary).start(wait=False)
             equal(one.process.wait(20) != 0, True)
             contains(one.logged(), why)

@@ -4,7 +4,7 @@ import re
 import time
 import urllib.request
 
-from harness import ETCD, Server, contains, ctl, equal, official, run, test, which
+from harness import ETCD, Server, contains, ctl, equal, in_this_tier, official, run, test, which
 from cluster import Cluster, Load, same_state
 
 COMMANDS = [
@@ -138,7 +138,7 @@ def a_cluster_with_a_member_of_the_version_below_says_that_version():
 
 @test
 def any_etcd_from_3_4_on_takes_over_what_a_newer_one_has_left_to_ours():
-    for newer in ("3.7", "3.5"):
+    for newer in in_this_tier("3.7", "3.5"):
         server = Server(binary=official(newer) + "/etcd").start()
         comes(lambda server=server: cluster_version(server), f'"etcdcluster":"{newer}.0"')
         ctl(server, "put", "a", "1")
@@ -149,7 +149,7 @@ def any_etcd_from_3_4_on_takes_over_what_a_newer_one_has_left_to_ours():
         until_logged(server, "saved snapshot to disk", 1)
         comes(lambda server=server: cluster_version(server), '"etcdcluster":"3.7.0"')
         server.stop()
-        for binary in (which("etcd"), official("3.5") + "/etcd", official("3.7") + "/etcd"):
+        for binary in (which("etcd"), *(official(version) + "/etcd" for version in in_this_tier("3.5", "3.7"))):
             server.binary = binary
             server.start()
             equal(ctl(server, "get", "a")[1], "a\n1\n")

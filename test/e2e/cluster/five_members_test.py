@@ -10,9 +10,9 @@ import shutil
 import time
 from collections.abc import Callable
 
-from harness import ETCD, ROOT, Skip, ctl, equal, official, pick_seed, run, skipped_part, test
+from harness import ETCD, RECENT, ROOT, Skip, ctl, equal, official, pick_seed, run, skipped_part, test
 from cluster import Cluster, added, status
-from netns import Host, Network, Unavailable
+from netns import Host, Network
 from pbtiny import delete_request, parse
 from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, connect, judge
 
@@ -41,7 +41,7 @@ class Story:
 
     def go_binary(self) -> str | None:
         try:
-            return official("3.6") + "/etcd"
+            return official(RECENT) + "/etcd"
         except Skip as why:
             skipped_part("upstream members", why)
             return None
@@ -216,10 +216,7 @@ class Story:
 
 @test
 def five_members_that_change_are_one_store_to_their_clients() -> None:
-    try:
-        network = Network(SIZE + 1)
-    except Unavailable as why:
-        raise Skip(str(why)) from None
+    network = Network(SIZE + 1)
     seed = pick_seed()
     story = Story(network, seed)
     for number in range(1, CHAPTERS + 1):

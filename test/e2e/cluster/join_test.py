@@ -12,14 +12,14 @@ from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, Skip, contains, ctl, equ
 from certificates import Authority
 from cluster import Writer, added, same_state
 from docs_session import Shell, sessions
-from netns import Host, Network, Unavailable
+from netns import Host, Network
 
 VOTER_SECONDS = 90  # a change waits until connections are 5 s old, and the machine may be busy
 HOSTS = 4
 
 try:
     NETWORK: Network | None = Network(HOSTS)
-except Unavailable as unavailable:
+except Skip as unavailable:
     NETWORK, WHY = None, str(unavailable)
 
 

@@ -7,12 +7,10 @@ import shutil
 import threading
 import time
 
-from harness import ETCD, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, wait_until, which
+from harness import RECENT, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, wait_until
 from cluster import Cluster, Load, added, same_state, status, wait_for_log
 from pbtiny import Client, put_request
-from history import check_watch
 from peer_gate import PeerGate
-from recorder import Watcher, read_log
 from watchlib import Stream
 
 NOBODY = f"http://127.0.0.1:{free_port()}"  # where no member ever answers
@@ -307,8 +305,8 @@ def a_database_that_breaks_off_on_its_way_goes_on_where_it_was():
 
 
 @test
-def a_database_that_breaks_off_on_its_way_to_a_member_of_3_6_is_sent_anew():
-    contains(breaks_off(official("3.6") + "/etcd"), '"msg":"failed to send database snapshot"')
+def a_database_that_breaks_off_on_its_way_to_an_upstream_member_is_sent_anew():
+    contains(breaks_off(official(RECENT) + "/etcd"), '"msg":"failed to send database snapshot"')
 
 
 @test
@@ -329,49 +327,10 @@ def a_member_moves_to_another_port():
 
 
 @test
-def members_of_3_6_and_ours_send_each_other_the_database():
-    go = official("3.6") + "/etcd"
+def upstream_members_and_ours_send_each_other_the_database():
+    go = official(RECENT) + "/etcd"
     gets_the_database([None, go, None])
     gets_the_database([go, None, None])
-
-
-def changes_hands(go, reports_progress=True):
-    """Member by member, under load, and watched."""
-    cluster = Cluster(binaries=[go] * 3).start()
-    load = Load(cluster.members, writers=3)
-    watcher = Watcher(cluster.members, 0, b"a", b"z", reports_progress)
-    watcher.start()
-    for binary in (ETCD, go):
-        for member in cluster.members:
-            member.stop()
-            member.binary = binary
-            member.start()
-            ctl(member, "put", "by", member.name)
-    load.stop()
-    ctl(cluster.members[0], "put", "by", "all")
-    same_state(cluster.members)
-    for member in cluster.members:
-        load.check(member)
-    revision = json.loads(ctl(cluster.members[0], "get", "by", "-w", "json")[1])["header"]["revision"]
-    watcher.finish(revision)
-    log = read_log(cluster.members[0], revision, asks=reports_progress)
-    for watched in watcher.watched:
-        check_watch(log, watched)
-
-
-@test
-def a_cluster_of_3_4_becomes_ours_member_by_member_and_goes_back():
-    changes_hands(which("etcd"), reports_progress=False)
-
-
-@test
-def a_cluster_of_3_5_becomes_ours_member_by_member_and_goes_back():
-    changes_hands(official("3.5") + "/etcd")
-
-
-@test
-def a_cluster_of_3_6_becomes_ours_member_by_member_and_goes_back():
-    changes_hands(official("3.6") + "/etcd")
 
 
 def session(server, binary):

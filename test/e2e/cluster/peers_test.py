@@ -7,7 +7,7 @@ import subprocess
 import time
 import urllib.request
 
-from harness import ROOT, Server, built, contains, ctl, equal, free_port, official, run, scratch, test
+from harness import RECENT, ROOT, Server, built, contains, ctl, equal, free_port, official, run, scratch, test
 
 MEMBER = os.path.join(ROOT, "build/asan/test/peer_member")
 SECONDS = 30
@@ -118,8 +118,8 @@ def a_member_of_3_5_elects_and_replicates_with_us():
 
 
 @test
-def a_member_of_3_6_elects_and_replicates_with_us():
-    speaks_with("3.6")
+def a_recent_member_elects_and_replicates_with_us():
+    speaks_with(RECENT)
 
 
 run()

@@ -5,7 +5,8 @@ import re
 import shutil
 import subprocess
 
-from harness import BUILD, ETCD, ROOT, Server, Skip, built, contains, ctl, equal, official, run, test, wait_until
+from harness import (BUILD, ETCD, RECENT, ROOT, Server, Skip, built, contains, ctl, equal, in_this_tier, official, run, test,
+                     wait_until)
 from auth_clients import add_role, add_user, b64, jwt_flag, post
 from cluster import Cluster, added, same_state, status, wait_for_log
 from grpc_proxy import Proxy
@@ -88,7 +89,7 @@ def leadership_moves_to_the_highest_priority_and_respects_move_leader():
 
 @test
 def an_upstream_voter_disables_priorities_and_replicas():
-    for version in ("3.5", "3.6", "3.7"):
+    for version in in_this_tier("3.5", "3.6", "3.7"):
         cluster = Cluster(binaries=[ETCD, ETCD, os.path.join(official(version), "etcd")], flags=FAST)
         ours, other, upstream = cluster.members
         ours.flags.append("--leader-priority=7")
@@ -262,7 +263,7 @@ def an_upstream_leader_cannot_promote_a_replica():
     member_id = hex_id(replica)
     ctl(voter, "put", "a", "1")
     voter.stop()
-    voter.binary = os.path.join(official("3.6"), "etcd")
+    voter.binary = os.path.join(official(RECENT), "etcd")
     voter.start()
     wait_for_log(replica, "a member runs a version without support for read replicas")
     wait_until(lambda: replica.metric("etcd_server_has_leader") == 0, "the replica has no leader")

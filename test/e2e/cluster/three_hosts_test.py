@@ -7,10 +7,10 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import ROOT, Skip, run, scratch, test
+from harness import ROOT, run, scratch, test
 from docs_session import Shell, sessions
 from machine import QUIET, Machine, make_packages, ours
-from netns import Network, Unavailable
+from netns import Network
 
 NAMES = ("m1", "m2", "m3")
 
@@ -85,10 +85,7 @@ openssl ca -batch -config brief.cnf -keyfile ca.key -cert ca.pem -create_serial 
 
 @test
 def three_empty_hosts_become_a_cluster():
-    try:
-        network = Network(len(NAMES))
-    except Unavailable as why:
-        raise Skip(str(why)) from None
+    network = Network(len(NAMES))
     shared = scratch("hosts")
     hosts = {name: Host(network, number, shared) for number, name in enumerate(NAMES)}
     ids = {}

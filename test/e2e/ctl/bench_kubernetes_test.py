@@ -3,7 +3,7 @@ import re
 import subprocess
 import sys
 
-from harness import ROOT, Skip, contains, equal, run, test
+from harness import ROOT, Skip, Unsupported, contains, equal, run, test
 
 
 def bench(*arguments):
@@ -27,7 +27,7 @@ def each_workload_reports_the_cpu_of_the_event_loop():
 def the_cold_workload_evicts_the_database_and_reads_it():
     report = bench("cold", "--objects=200")
     if skipped := re.search(r"was skipped: (.*)\.", report):
-        raise Skip(skipped[1])
+        raise Unsupported(skipped[1])
     assert re.search(r"^\| etcd\.c[^|]* \| [\d,]+ \|", report, re.M), report
 
 

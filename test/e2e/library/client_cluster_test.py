@@ -4,7 +4,7 @@ import os
 import re
 import time
 
-from harness import ETCDCTL, Server, contains, equal, official, run, test
+from harness import ETCDCTL, RECENT, Server, contains, equal, official, run, test
 from client_common import check, ctl, go_on, hang, without_log
 from cluster import Cluster, same_state, status
 from peer_gate import PeerGate
@@ -75,7 +75,7 @@ def answer(cluster, binary, timeout, *args):
 
 @test
 def what_all_members_are_asked_is_answered_as_by_the_official_one():
-    theirs = os.path.join(official("3.6"), "etcdctl")
+    theirs = os.path.join(official(RECENT), "etcdctl")
     cluster = Cluster().start()
     cluster.ctl("put", "a", "1")
     # The version comes with an entry of its own, which counts in the status.
@@ -106,7 +106,7 @@ def what_all_members_are_asked_is_answered_as_by_the_official_one():
 
 @test
 def leadership_moves_at_a_command():
-    theirs = os.path.join(official("3.6"), "etcdctl")
+    theirs = os.path.join(official(RECENT), "etcdctl")
     cluster = Cluster().start()
 
     def move(binary, form):

@@ -3,7 +3,7 @@ import os
 import socket
 import subprocess
 
-from harness import ETCDCTL, Server, Skip, equal, run, scratch, test, which
+from harness import ETCDCTL, Server, Unsupported, equal, run, scratch, test, which
 from client_common import ctl
 
 
@@ -47,7 +47,7 @@ def closed_standard_descriptors_change_nothing_else():
 def a_name_whose_first_address_is_dead_costs_a_moment():
     """The system tries 127.0.0.1 first; there nobody takes connections any more, and the server is the other one."""
     if os.geteuid() != 0:
-        raise Skip("not root: cannot give a name two addresses")
+        raise Unsupported("not root: cannot give a name two addresses")
     server = Server()
     server.url = f"http://127.0.0.2:{server.port}"
     server.start()
@@ -62,7 +62,7 @@ def a_name_whose_first_address_is_dead_costs_a_moment():
         script = f'mount --bind {hosts} /etc/hosts && "$0" --endpoints=twofold.test:{server.port} put a 1'
         done = subprocess.run(["unshare", "-m", "sh", "-c", script, ETCDCTL], capture_output=True, text=True, timeout=20, check=False)
         if "mount" in done.stderr or "unshare" in done.stderr:
-            raise Skip(done.stderr.strip())
+            raise Unsupported(done.stderr.strip())
         equal((done.returncode, done.stdout), (0, "OK\n"), done.stderr)
         for one in waiting:
             one.close()

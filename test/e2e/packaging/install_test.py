@@ -4,7 +4,7 @@ import os
 import pwd
 import subprocess
 
-from harness import BUILD, ROOT, Skip, equal, run, scratch, test, which
+from harness import BUILD, ROOT, Unsupported, equal, run, scratch, test, which
 
 # What Fedora, Debian and Ubuntu give to every package; the last one clashes with a definition of our own.
 FLAGS = "-g -O2 -fstack-protector-strong -Wformat -Werror=format-security -Wp,-D_FORTIFY_SOURCE=3"
@@ -30,7 +30,7 @@ def owners(folder):
 @test
 def root_leaves_nothing_of_its_own_in_somebody_elses_checkout():
     if os.geteuid() != 0:
-        raise Skip("not root")
+        raise Unsupported("not root")
     user = pwd.getpwnam("nobody").pw_uid
     checkout = scratch("checkout")
     os.chown(checkout, user, -1)

@@ -1,5 +1,4 @@
-"""The README's two commands on a minimal Debian 12, in either order. Each order takes as long as CI, so only with
-ETCDC_LONG=1."""
+"""The README's two commands on a minimal Debian 12, in either order. Only with ETCDC_LONG=1."""
 import os
 import re
 import signal
@@ -26,10 +25,10 @@ def make_run_serves(system: FreshSystem) -> None:
         process.wait(STOP_SECONDS)
 
 
-def make_test_passes(system: FreshSystem) -> None:
-    last = system.run("make test").splitlines()[-1]
+def make_test_passes(system: FreshSystem, command: str = "make test") -> None:
+    last = system.run(command).splitlines()[-1]
     print(f"# {last}", flush=True)
-    assert re.fullmatch(r"[1-9]\d* passed, 0 failed, \d+ skipped", last), last
+    assert re.fullmatch(r"[1-9]\d* passed, 0 failed, 0 skipped", last), last
 
 
 @test
@@ -44,6 +43,15 @@ def make_test_then_make_run() -> None:
     system = FreshSystem("bookworm")
     make_test_passes(system)
     make_run_serves(system)
+
+
+@test
+def make_test_needs_few_packages_and_then_no_root() -> None:
+    system = FreshSystem("bookworm")
+    sizes = "dpkg-query --show --showformat='${Installed-Size}\\n' | awk '{ sum += $1 } END { print sum }'"
+    before, after = (int(system.run(f"tools/setup {sets}; {sizes}").split()[-1]) for sets in ("build", "test"))
+    assert after - before < 150_000, f"{after - before} KiB of packages"
+    make_test_passes(system, "useradd --create-home user; chown -R user /src; runuser -u user -- make test")
 
 
 run()

@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 
-from harness import LONG_ONLY, ROOT, Skip, contains, equal, run, scratch, test, which
+from harness import LONG_ONLY, ROOT, Skip, Unsupported, contains, equal, run, scratch, test, which
 from alone import ALONE, be_alone
 from machine import DEBS, Machine, make_packages, ours
 
@@ -210,7 +210,7 @@ if __name__ == "__main__":
     be_alone([])
     # CLONE_NEWNS: mounts are seen here alone.
     if ALONE not in os.environ or os.geteuid() != 0 or ctypes.CDLL(None).unshare(0x20000) != 0:
-        print("1..0 # SKIP needs the right to make namespaces")
+        print(f"1..0 # SKIP {Unsupported('needs the right to make namespaces')}")
         sys.exit(0)
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     run()

@@ -10,7 +10,7 @@ CORE = ("server", "etcdctl", "cluster", "kill")
 @test
 def it_builds_and_works_on_Debian_13() -> None:
     system = FreshSystem("trixie")
-    system.run("make release asan failpoints")
+    system.run("make deps-test release asan")
     # A machine that builds one system and tests another is slow.
     system.run("meson test -C build/asan --no-rebuild --print-errorlogs --suite unit --timeout-multiplier 4")
     for name in CORE:

@@ -6,7 +6,7 @@ import socket
 import subprocess
 import time
 
-from harness import ETCD, Server, Skip, contains, equal, run, scratch, test
+from harness import ETCD, Server, Unsupported, contains, equal, run, scratch, test
 
 JOURNAL = r"""
 import os, socket, struct, subprocess, sys
@@ -58,7 +58,7 @@ def the_journal_gets_the_log_with_priorities():
     folder = scratch("journal")
     if subprocess.run(["unshare", "-m", "mount", "-t", "tmpfs", "none", folder], capture_output=True,
                       check=False).returncode:
-        raise Skip("needs the right to mount")
+        raise Unsupported("needs the right to mount")
     server = Server()
     settings = {"name": "default", "data-dir": server.data_dir, "log-outputs": ["systemd/journal"],
                 "listen-client-urls": server.url, "advertise-client-urls": server.url,
@@ -95,7 +95,7 @@ class Init(Server):
 
 def need_process_namespaces():
     if subprocess.run(["unshare", "--pid", "--fork", "--mount-proc", "true"], capture_output=True, check=False).returncode:
-        raise Skip("needs the right to make process namespaces")
+        raise Unsupported("needs the right to make process namespaces")
 
 
 @test

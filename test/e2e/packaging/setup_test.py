@@ -3,7 +3,7 @@ manager made for the test, so that nothing of this machine changes."""
 import os
 import subprocess
 
-from harness import ROOT, Skip, contains, equal, run, scratch, test
+from harness import ROOT, Unsupported, contains, equal, run, scratch, test
 
 SETUP = os.path.join(ROOT, "tools/setup")
 
@@ -56,7 +56,7 @@ def new_services_are_off_and_older_ones_stay_as_they_are():
         os.mkdir(os.path.join(place, name))
     programs(os.path.join(place, "bin"), apt_get=APT_GET, dpkg_query="#!/bin/sh\nexit 1\n")
     if subprocess.run(["unshare", "-m", "mount", "-t", "tmpfs", "none", place], capture_output=True, check=False).returncode:
-        raise Skip("needs the right to mount")
+        raise Unsupported("needs the right to mount")
     done = subprocess.run(["unshare", "-m", "sh", "-c", BEFORE_AND_AFTER, "sh", place, SETUP],
                           capture_output=True, text=True, timeout=60, check=False)
     equal(done.returncode, 0, done.stdout + done.stderr)

@@ -7,10 +7,9 @@ import signal
 import time
 import urllib.request
 
-from harness import BUILD, LONG_ONLY, ROOT, Skip, alarm_comes, contains, ctl, equal, official, run, scratch, test
+from harness import BUILD, ROOT, Skip, alarm_comes, contains, ctl, equal, official, run, scratch, test
 from alone import be_alone, need_to_be_alone
 from cluster import Load, same_state
-from datadir import long_form
 from docs_session import Shell, sessions
 from mounts import fill, mounted
 
@@ -175,8 +174,6 @@ class Machines:
 
 def go_programs(version: str) -> str:
     """The folder of Go's etcd and etcdctl. 3.4: Debian's."""
-    if version in ("3.5", "3.6") and not long_form():
-        raise Skip(LONG_ONLY)  # membership_test.py migrates from these two as well
     if version != "3.4":
         return official(version)
     folder = scratch("go")

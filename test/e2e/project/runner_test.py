@@ -21,7 +21,7 @@ def until_dead(server):
 """
 
 
-def outcome(body, is_test=True, seed=""):
+def outcome(body, is_test=True, seed="", flags=()):
     """(exit status, output) of the runner in a tree whose only program has this body."""
     tree = scratch("tree")
     for path in "tools/run-tests", "test/e2e/support/harness.py":
@@ -32,8 +32,8 @@ def outcome(body, is_test=True, seed=""):
         body = f"@test\ndef it():\n{textwrap.indent(body, '    ')}\nrun()\n"
     with open(f"{tree}/test/e2e/support/made_up_test.py", "w", encoding="utf-8") as program:
         program.write(HEAD + body)
-    done = subprocess.run([sys.executable, f"{tree}/tools/run-tests", "e2e"], capture_output=True, text=True, check=False,
-                          env=dict(os.environ, ETCDC_BUILD=BUILD, ETCDC_SEED=seed, TMPDIR=tree))
+    done = subprocess.run([sys.executable, f"{tree}/tools/run-tests", "e2e", *flags], capture_output=True, text=True, check=False,
+                          env=dict(os.environ, ETCDC_BUILD=BUILD, ETCDC_SEED=seed, ETCDC_LONG="", ETCDC_UPSTREAM="3.7", TMPDIR=tree))
     return done.returncode, done.stdout + done.stderr
 
 
@@ -138,6 +138,31 @@ def skips_are_grouped_by_reason():
     """, is_test=False)
     equal(output.splitlines()[-3:], ["skipped 2: no-such-tool is not installed (made_up)", "skipped 1: no upstream (made_up)",
                                      "1 passed, 0 failed, 3 skipped"])
+
+
+@test
+def a_strict_run_accepts_only_the_expected_skips():
+    passes = "test(lambda: None)\n"
+    for skip in "which('no-such-tool')", "skipped_part('a comparison', 'no-such-tool is not installed')":
+        is_red(f"{passes}test(lambda: {skip})\nrun()", "unexpected skip: no-such-tool", is_test=False, flags=["--strict"])
+    for skip in "raise Unsupported('no FUSE')", "official('3.5')":
+        output = is_green(f"{passes}@test\ndef it():\n    {skip}\nrun()", is_test=False, flags=["--strict"])
+        equal(output.splitlines()[-1], "1 passed, 0 failed, 1 skipped")
+
+
+@test
+def the_total_adds_both_tiers_and_a_tier_that_did_not_finish_is_red():
+    tree = scratch("tree")
+    os.makedirs(f"{tree}/tools")
+    os.makedirs(f"{tree}/build/test-logs")
+    shutil.copy(f"{ROOT}/tools/run-tests", f"{tree}/tools")
+    for tier, counts, want in (("quick", "[5, 0, 0]", (1, "5 passed, 1 failed, 0 skipped")),
+                               ("full", "[7, 0, 2]", (0, "12 passed, 0 failed, 2 skipped")),
+                               ("quick", "[4, 1, 0]", (1, "11 passed, 1 failed, 2 skipped"))):
+        with open(f"{tree}/build/test-logs/{tier}.counts", "w", encoding="ascii") as file:
+            file.write(counts)
+        done = subprocess.run([sys.executable, f"{tree}/tools/run-tests", "total"], capture_output=True, text=True, check=False)
+        equal((done.returncode, done.stdout.splitlines()[-1]), want)
 
 
 @test

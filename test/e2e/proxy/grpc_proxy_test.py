@@ -5,7 +5,7 @@ import re
 import subprocess
 import time
 
-from harness import ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, free_port, official, run, test
+from harness import ETCD, ETCDCTL, RECENT, Server, Skip, contains, ctl, equal, free_port, official, run, test
 from certificates import Authority, SecureServer
 from cluster import Cluster, added, status
 from grpc_proxy import Proxy
@@ -32,7 +32,7 @@ def until(what, seconds: float = 60) -> None:
 
 @test
 def the_official_etcdctl_works_as_at_a_server() -> None:
-    theirs = official("3.6") + "/etcdctl"
+    theirs = official(RECENT) + "/etcdctl"
     server = Server().start()
     proxy = Proxy([server]).start()
 
@@ -101,7 +101,7 @@ def python3_etcd3_works_as_at_a_server() -> None:
 
 @test
 def flags_are_refused_as_by_etcd() -> None:
-    theirs = official("3.6") + "/etcd"
+    theirs = official(RECENT) + "/etcd"
     own = [f"--{name}=127.0.0.1:{free_port()}" for name in ("endpoints", "listen-addr", "advertise-client-url")]
     for flags in (["--resolver-prefix=x"], ["--resolver-ttl=5"], ["--tls-min-version=TLS1"],
                   ["--resolver-prefix=x", "--resolver-ttl=5", "--advertise-client-url="],
@@ -160,7 +160,7 @@ def many_watchers_of_one_range_cost_the_server_one_watch() -> None:
 @test
 def serializable_reads_are_answered_once_for_many() -> None:
     server = Server().start()
-    theirs = Proxy([server], binary=official("3.6") + "/etcd").start()
+    theirs = Proxy([server], binary=official(RECENT) + "/etcd").start()
     proxy = Proxy([server]).start()
 
     def read(at: Server, key: bytes = b"c/1", **more) -> list[bytes]:

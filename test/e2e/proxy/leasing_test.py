@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 
-from harness import Server, contains, ctl, equal, official, pick_seed, run, test
+from harness import RECENT, Server, contains, ctl, equal, official, pick_seed, run, test
 from cluster import Cluster
 from grpc_proxy import Proxy
 from history import Log, Operation, check_operations
@@ -164,7 +164,7 @@ def no_read_is_ever_old() -> None:
     cluster = Cluster().start()
     links = [SlowLink(member, seed) for seed, member in enumerate(cluster.members)]
     proxies = [Proxy(links, FLAG).start() for _ in range(2)]
-    theirs = Proxy(cluster.members, FLAG, binary=official("3.6") + "/etcd").start()
+    theirs = Proxy(cluster.members, FLAG, binary=official(RECENT) + "/etcd").start()
     recorders = [Recorder(proxies, number, 1, is_reader=True) for number in range(6)]
     recorders += [Seldom(proxies, number, 1) for number in range(6, 10)]
     recorders += [Recorder(cluster.members, number, 1, is_reader=True) for number in range(10, 12)]
@@ -229,7 +229,7 @@ def ownership_keys_are_those_of_etcds_proxy() -> None:
     server = Server().start()
     for flags, space in (([], ""), (["--namespace=in/"], "in/")):
         ours = Proxy([server], FLAG, *flags).start()
-        theirs = Proxy([server], FLAG, *flags, binary=official("3.6") + "/etcd").start()
+        theirs = Proxy([server], FLAG, *flags, binary=official(RECENT) + "/etcd").start()
         mine, other = Client(ours), Client(theirs)
         own(ours, mine, b"x")
         get(other, b"y")

@@ -10,7 +10,8 @@ import socketserver
 import subprocess
 import threading
 
-from harness import ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, free_port, if_official, run, scratch, test, which
+from harness import (ETCD, ETCDCTL, Server, Skip, Unsupported, contains, ctl, equal, free_port, if_official, run, scratch, test,
+                     which)
 import h2raw
 from certificates import Authority, SecureServer
 
@@ -26,7 +27,7 @@ for variable in [name for name in os.environ if name.lower().endswith("_proxy")]
 def isolate():
     ip = which("ip")
     if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-        raise Skip("cannot make network namespaces")
+        raise Unsupported("cannot make network namespaces")
     subprocess.run([ip, "link", "set", "lo", "up"], check=True)
     subprocess.run([ip, "addr", "add", f"{LOCAL}/32", "dev", "lo"], check=True)
 

@@ -7,8 +7,7 @@ from harness import Server, contains, equal, run, test, wait_until
 from pbtiny import Client, put_request, range_request
 
 # The run of another program with forced offloading must not change what is tested here.
-for name in ("ETCD_IO_THREADS", "ETCDC_FORCE_OFFLOAD"):
-    os.environ.pop(name, None)
+os.environ.pop("ETCDC_FORCE_OFFLOAD", None)
 
 
 @test
@@ -24,10 +23,17 @@ def a_member_with_one_usable_cpu_has_no_io_threads():
     allowed = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(allowed)})
     try:
-        server = Server().start()
+        server = Server(env={"ETCDC_CPUS": ""}).start()
     finally:
         os.sched_setaffinity(0, allowed)
     equal(server.metric("etcdc_io_threads"), 0)
+    server.stop()
+
+
+@test
+def members_in_tests_have_the_io_threads_of_a_host_with_eight_cpus():
+    server = Server().start()
+    equal(server.metric("etcdc_io_threads"), 4)
     server.stop()
 
 

@@ -96,8 +96,12 @@ def every_series_of_3_5_is_there_or_known_to_be_missing():
 
 
 @test
-def every_series_of_etcd_is_there_under_its_name_and_counts_the_same():
+def every_series_of_3_6_is_there_or_known_to_be_missing():
     compared("3.6")
+
+
+@test
+def every_series_of_etcd_is_there_under_its_name_and_counts_the_same():
     theirs, their_values, ours, our_values = compared("3.7")
     equal([name for name in ours if name not in theirs and not name.startswith("etcdc_")], [], "under etcd's prefix")
     equal({name: our_values[name] for name in SAME}, {name: their_values[name] for name in SAME})

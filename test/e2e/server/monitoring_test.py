@@ -8,7 +8,7 @@ import time
 import urllib.parse
 import urllib.request
 
-from harness import ETCDCTL, ROOT, Skip, equal, free_port, official, run, scratch, skipped_part, test, wait_until, which
+from harness import ETCDCTL, RECENT, ROOT, Skip, equal, free_port, official, run, scratch, skipped_part, test, wait_until, which
 from cluster import Cluster, Load
 
 PLACE = os.path.join(ROOT, "monitoring")
@@ -119,7 +119,7 @@ def prometheus_finds_all_that_rules_and_dashboards_ask_for():
     which("prometheus")
     clusters = {"etcd-c": Cluster(flags=["--metrics=extensive"])}
     try:
-        theirs = official("3.6") + "/etcd"
+        theirs = official(RECENT) + "/etcd"
         clusters["etcd-go"] = Cluster(flags=["--metrics=extensive"], binaries=[theirs] * 3)
     except Skip as why:
         skipped_part("an upstream cluster", why)

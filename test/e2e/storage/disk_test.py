@@ -10,7 +10,7 @@ import subprocess
 import threading
 import time
 
-from harness import ETCD, Server, Skip, alarm_comes, contains, ctl, equal, free_port, run, test, wait_until
+from harness import ETCD, Server, Unsupported, alarm_comes, contains, ctl, equal, free_port, run, test, wait_until
 from datadir import check_db, files, first, hash_kv, must, note, serving
 from mounts import fill, mounted, unmount
 from pbtiny import Client, delete_request, put_request, range_request
@@ -24,12 +24,12 @@ MIB = 1024 * 1024
 def as_nobody(server):
     """Root may write anywhere, so the server must be somebody else to be refused."""
     if os.geteuid() != 0:
-        raise Skip("not root: cannot become another user")
+        raise Unsupported("not root: cannot become another user")
     path = server.dir
     while path != "/":  # the scratch directories are ours alone
         if os.stat(path).st_mode & 0o001 == 0:
             if not os.path.basename(path).startswith(("etcdc-e2e-", "server-")):
-                raise Skip(f"{path} cannot be entered by other users")
+                raise Unsupported(f"{path} cannot be entered by other users")
             os.chmod(path, 0o755)
         path = os.path.dirname(path)
     binary = os.path.join(server.dir, "etcd")

@@ -13,7 +13,7 @@ import re
 import subprocess
 import time
 
-from harness import Server, Skip, contains, equal, run, scratch, test, which
+from harness import Server, Unsupported, contains, equal, run, scratch, test, which
 from datadir import first, must, note
 from mounts import own_mounts
 from pbtiny import Client, put_request, range_request
@@ -29,7 +29,7 @@ _mounted = []
 def must_run(*command):
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise Skip(f"{' '.join(command)}: {done.stderr.strip()}")
+        raise Unsupported(f"{' '.join(command)}: {done.stderr.strip()}")
 
 
 def mount(point, *arguments):
@@ -121,7 +121,7 @@ def is_readable(path):
 
 def refuses_and_recovers(kind, make):
     if os.geteuid() != 0:
-        raise Skip("not root: cannot mount")
+        raise Unsupported("not root: cannot mount")
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     which("filefrag")
     which(make[0])

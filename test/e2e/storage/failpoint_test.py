@@ -1,6 +1,6 @@
 """Death at every failpoint under load: what was acknowledged is there after the restart.
 
-Needs a build with failpoints (`make failpoints`, build/failpoints); says so where there is none.
+Needs a build with failpoints: build/asan, or the directory that ETCDC_FAILPOINTS names.
 """
 import subprocess
 import threading

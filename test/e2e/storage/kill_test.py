@@ -10,7 +10,7 @@ import subprocess
 import threading
 import time
 
-from harness import Server, equal, pick_seed, run, test
+from harness import USES_UPSTREAM, Server, equal, pick_seed, run, test
 from datadir import (Directory, check_db, everything, files, first, hash_kv, long_form, must, note, observe,
                      revision, same, serving)
 from failpoints import ETCD, UNDER_LOAD, Failpoints
@@ -306,7 +306,7 @@ def nothing_acknowledged_is_lost_by_kills_under_load():
         if KILLS >= 3 * len(death.points):
             equal(sorted(death.died_at), sorted(death.points), "failpoints that somebody died at")
     note(f"revision {newest}; {most_segments} segments at most, {len(files(server, 'snap', '.snap'))} .snap files")
-    if shutil.which("etcd") and shutil.which("etcdctl"):
+    if USES_UPSTREAM and shutil.which("etcd") and shutil.which("etcdctl"):
         directory = Directory()
         directory.server = server
         server.flags = []

@@ -10,7 +10,7 @@ os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
 import grpc
 
-from harness import ETCD, ETCDCTL, Server, Skip, contains, ctl, equal, official, run, test, which
+from harness import ETCD, ETCDCTL, RECENT, Server, Skip, contains, ctl, equal, official, run, test, which
 from pbtiny import (Client, delete_request, field, message, op, parse, put_request, range_request, txn_request,
                     without_identity)
 
@@ -145,7 +145,7 @@ def users_and_roles_that_a_directory_came_with_are_shown():
 
 
 @test
-def the_hash_at_the_compacted_revision_is_that_of_etcd_3_6():
+def the_hash_at_the_compacted_revision_is_that_of_upstream():
     """Asked after a start: until then both remember hashes from before their last ten compactions."""
     server = Server().start()
     client = Client(server)
@@ -155,7 +155,7 @@ def the_hash_at_the_compacted_revision_is_that_of_etcd_3_6():
     client.kv("Put", put_request(b"k/0", b"last"))
     client.close()
     answers = []
-    for binary, compacted in ((None, 9), (official("3.6") + "/etcd", 0), (None, 14), (official("3.6") + "/etcd", 0)):
+    for binary, compacted in ((None, 9), (official(RECENT) + "/etcd", 0), (None, 14), (official(RECENT) + "/etcd", 0)):
         server.stop()
         server.binary = binary or ETCD
         server.start()

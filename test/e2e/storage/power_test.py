@@ -19,7 +19,7 @@ import subprocess
 import tempfile
 import time
 
-from harness import Server, Skip, equal, pick_seed, run, scratch, skipped_part, test, which
+from harness import Server, Skip, Unsupported, equal, pick_seed, run, scratch, skipped_part, test, which
 from acked import Load, hash_kv
 from datadir import long_form, note
 from mounts import own_mounts
@@ -53,7 +53,7 @@ class Disk:
 
     def __init__(self, kind):
         if os.geteuid() != 0:
-            raise Skip("mounting needs root")
+            raise Unsupported("mounting needs root")
         os.environ["PATH"] += ":/usr/sbin:/sbin"
         which(MAKE[kind][0])
         which("mount")
@@ -71,13 +71,13 @@ class Disk:
             raise Skip(f"{MAKE[kind][0]}: {made.stderr.strip()}")
         attached = quiet("losetup", "--find", "--show", self.image)
         if attached.returncode != 0:
-            raise Skip(f"loop devices are not to be had: {attached.stderr.strip()}")
+            raise Unsupported(f"loop devices are not to be had: {attached.stderr.strip()}")
         self.loop = attached.stdout.strip()
         _mounted.append(self)
         mounted = quiet("mount", "-t", kind, self.loop, self.point)
         if mounted.returncode != 0:
             self.close()
-            raise Skip(f"{kind} cannot be mounted here: {mounted.stderr.strip()}")
+            raise Unsupported(f"{kind} cannot be mounted here: {mounted.stderr.strip()}")
 
     def cut(self, load=None):
         """The power is gone: nothing that was not synced will be on the disk. Tells the load when."""
@@ -290,7 +290,7 @@ def a_member_founded_just_before_a_cut_starts_again():
                 server.kill()
             disk.close()
     if tried == 0:
-        raise Skip("no filesystem could be mounted")
+        raise Unsupported("no filesystem could be mounted")
 
 
 if __name__ == "__main__":

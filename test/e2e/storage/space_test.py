@@ -9,7 +9,7 @@ import os
 import subprocess
 import time
 
-from harness import ETCDCTL, Server, Skip, contains, ctl, equal, run, scratch, test, which
+from harness import ETCDCTL, Server, Skip, Unsupported, contains, ctl, equal, run, scratch, test, which
 from badfs import shim
 from datadir import check_db, first, hash_kv, must, note, serving
 from mounts import own_mounts
@@ -30,7 +30,7 @@ def etcdctl():
 
 def mounted(kind, size):
     if os.geteuid() != 0:
-        raise Skip("not root: cannot mount")
+        raise Unsupported("not root: cannot mount")
     folder = scratch("space-" + kind)
     point = os.path.join(folder, "point")
     os.mkdir(point)
@@ -44,7 +44,7 @@ def mounted(kind, size):
     for command in commands:
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode != 0:
-            raise Skip(f"{' '.join(command[:-1])}: {done.stderr.strip()}")
+            raise Unsupported(f"{' '.join(command[:-1])}: {done.stderr.strip()}")
     _mounted.append(point)
     return point
 

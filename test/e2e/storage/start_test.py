@@ -13,7 +13,7 @@ import termios
 import threading
 import time
 
-from harness import Server, Skip, contains, ctl, equal, run, test, which
+from harness import Server, Unsupported, contains, ctl, equal, run, test, which
 from cluster import wait_for_log
 
 
@@ -152,7 +152,7 @@ def a_signal_ends_a_long_start_at_once():
 def as_process_1(server):
     """Starts the server as the first process of a namespace; returns its id out here."""
     if subprocess.run([which("unshare"), "--pid", "--fork", "true"], capture_output=True, check=False).returncode != 0:
-        raise Skip("no permission to create PID namespaces")
+        raise Unsupported("no permission to create PID namespaces")
     plain = server.command
     server.command = lambda: ["unshare", "--pid", "--fork", "--kill-child"] + plain()
     server.start(wait=False)

@@ -3,7 +3,7 @@ import os
 import shutil
 import subprocess
 
-from harness import BUILD, Server, contains, ctl, equal, official, run, test
+from harness import BUILD, RECENT, Server, contains, ctl, equal, official, run, test
 from datadir import copy_directory, must
 from pbtiny import Client, delete_request, message, put_request
 
@@ -73,7 +73,7 @@ def files_that_fit():
 
 @test
 def files_of_go_etcd_fit():
-    server = Server(binary=os.path.join(official("3.6"), "etcd"), flags=["--snapshot-count=40"]).start()
+    server = Server(binary=os.path.join(official(RECENT), "etcd"), flags=["--snapshot-count=40"]).start()
     written(server, 0)
     server.stop()
     fits(server.data_dir)

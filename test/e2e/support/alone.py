@@ -6,7 +6,7 @@ import struct
 import subprocess
 import sys
 
-from harness import Skip
+from harness import Unsupported
 
 ALONE = "ETCDC_TEST_ALONE"  # set in the namespace
 SIOCSIFFLAGS, SIOCSIFADDR = 0x8914, 0x8916
@@ -33,4 +33,4 @@ def be_alone(addresses: list[str]) -> None:
 def need_to_be_alone() -> None:
     """At the start of a test that takes well-known ports."""
     if ALONE not in os.environ:
-        raise Skip("needs a network namespace, for port 2379")
+        raise Unsupported("needs a network namespace, for port 2379")

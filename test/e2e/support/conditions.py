@@ -20,8 +20,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from cluster import Cluster, status
-from harness import START_SECONDS, Skip, ctl
-from netns import Detour, Host, Network, Unavailable
+from harness import START_SECONDS, ctl
+from netns import Detour, Host, Network
 from slowfs import Disk, slow_disk
 
 MEMBERS, CLIENTS = 3, 2  # hosts are numbered in this order
@@ -108,10 +108,7 @@ class Shaper(Detour):
 def _network() -> tuple[Network, Shaper]:
     """One for the process, which cannot leave the namespaces again; they disappear when it exits."""
     shaper = Shaper()
-    try:
-        network = Network(HOSTS, shaper)
-    except Unavailable as why:
-        raise Skip(str(why)) from None
+    network = Network(HOSTS, shaper)
     for host in network.hosts:
         # The device's queue must hold a burst while the shaper's thread waits for a processor.
         subprocess.run([*network.inside(host), "ip", "link", "set", f"tun-h{host + 1}", "txqueuelen", "10000"], check=True)

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import time
 
-from harness import BUILD, ROOT, START_SECONDS, Server, equal, scratch, skipped_part, which
+from harness import BUILD, ROOT, START_SECONDS, USES_UPSTREAM, Server, equal, scratch, skipped_part, which
 from pbtiny import Client, message, parse, range_request
 
 GOPATH = "/usr/share/gocode"
@@ -24,7 +24,7 @@ def note(text):
 # ---- database files ------------------------------------------------------------------------------
 
 def bolt_dump():
-    for path in (os.environ.get("BOLT_DUMP", ""), os.path.join(BUILD, "src/storage/bolt/bolt_dump"),
+    for path in (os.environ.get("BOLT_DUMP", ""), os.path.join(BUILD, "src/storage/bolt_dump"),
                  os.path.join(ROOT, "build/asan/src/storage/bolt_dump")):
         if path and os.access(path, os.X_OK):
             return path
@@ -53,7 +53,7 @@ def db_path(server):
 
 def check_db(path, go=True):
     """The database of a stopped member is sound, to us and to Go's bbolt. Returns how many looked."""
-    tools = [bolt_dump()] + ([bboltcheck()] if go and bboltcheck() else [])
+    tools = [bolt_dump()] + ([bboltcheck()] if go and USES_UPSTREAM and bboltcheck() else [])
     for tool in tools:
         done = subprocess.run([tool, "check", path], text=True, capture_output=True, check=False)
         if done.returncode != 0:

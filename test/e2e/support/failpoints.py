@@ -4,7 +4,7 @@ import os
 
 from harness import ROOT, built, equal, free_port
 
-ETCD = os.path.join(os.environ.get("ETCDC_FAILPOINTS", os.path.join(ROOT, "build/failpoints")), "etcd")
+ETCD = os.path.join(os.environ.get("ETCDC_FAILPOINTS", os.path.join(ROOT, "build/asan")), "etcd")
 POINTS = ["afterCommit", "afterStartDBTxn", "afterWritebackBuf", "applyAfterOpenSnapshot", "applyBeforeOpenSnapshot",
           "beforeApplyOneConfChange", "beforeCheckpointInLeaseRenew", "beforeCommit", "beforeSendWatchResponse",
           "beforeStartDBTxn", "beforeSyncDataPages", "beforeSyncMetaPage", "beforeWritebackBuf",

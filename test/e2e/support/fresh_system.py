@@ -4,7 +4,7 @@ import os
 import subprocess
 
 from datadir import long_form
-from harness import LONG_ONLY, ROOT, Skip, scratch, which
+from harness import LONG_ONLY, ROOT, Skip, Unsupported, scratch, which
 
 PRISTINE = os.path.join(ROOT, "build/releases")  # what debootstrap made; tests work on copies
 LOGS = os.path.join(ROOT, "build/test-logs")
@@ -28,7 +28,7 @@ class FreshSystem:
         if not long_form():
             raise Skip(LONG_ONLY)
         if os.geteuid() != 0:
-            raise Skip("not root: cannot mount")
+            raise Unsupported("not root: cannot mount")
         self.root = os.path.join(scratch(release), "root")
         self.log = os.path.join(LOGS, f"{release}.out")
         os.makedirs(LOGS, exist_ok=True)

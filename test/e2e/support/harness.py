@@ -39,6 +39,16 @@ WAIT_SECONDS = 60
 # Set by tools/run-tests for a build with sanitizers, whose memory use means nothing.
 IS_SANITIZED = os.environ.get("ETCDC_SANITIZER", "") != ""
 LONG_ONLY = "long test: make test-long runs it"
+# tools/run-tests limits the official upstream etcd to one version, or in `make test` to "none". Unset: all versions.
+_ONLY_UPSTREAM = os.environ.get("ETCDC_UPSTREAM", "")
+# If false, a test leaves out its parts that need Go or an upstream server, and reports no skip: the next tier runs them.
+USES_UPSTREAM = _ONLY_UPSTREAM != "none"
+# For a test that works with either of the last two versions. `make test-full` runs it with 3.7, `make test-long` with 3.6.
+RECENT = _ONLY_UPSTREAM or "3.6"
+
+# Members in tests start the I/O threads of a typical server. Benchmarks, which import this module too, keep the real count.
+if sys.argv[0].endswith("_test.py"):
+    os.environ.setdefault("ETCDC_CPUS", "8")
 
 _scratch = tempfile.mkdtemp(prefix="etcdc-e2e-", dir=os.environ.get("TMPDIR", "/var/tmp"))
 _servers = []
@@ -52,6 +62,14 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 class Skip(Exception):
     """Raised by a test that needs a missing outside tool or privilege; never because our own code is broken or
     not built. The summary groups skips by this text, so it names the cause and not the test."""
+
+
+class Unsupported(Skip):
+    """The host denies a privilege or lacks a kernel feature: root, mounts, namespaces, loop devices or FUSE. Unlike a
+    missing tool, which CI installs, this does not fail a strict run."""
+
+    def __init__(self, why):
+        super().__init__("unsupported on this host: " + " ".join(str(why).split()))
 
 
 def skipped_part(what, why):
@@ -371,14 +389,26 @@ def which(name):
 
 def official(version):
     """The folder with the programs of an official etcd: "3.5", "3.6" or "3.7"."""
+    if _ONLY_UPSTREAM not in ("", version):
+        raise Skip(LONG_ONLY)
     done = subprocess.run([f"{ROOT}/tools/go-etcd", version], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise Skip(done.stderr.strip())
     return done.stdout.strip()
 
 
+def in_this_tier(*versions):
+    """Those of the upstream versions that this run uses, for a test that repeats itself with each of them."""
+    chosen = [version for version in versions if _ONLY_UPSTREAM in ("", version)]
+    if not chosen:
+        raise Skip(LONG_ONLY)
+    return chosen
+
+
 def if_official(version, program="etcd"):
     """A list with the path of that upstream program, or an empty one: for a test that is useful without it."""
+    if not USES_UPSTREAM:
+        return []
     try:
         return [os.path.join(official(version), program)]
     except Skip as why:
@@ -389,7 +419,8 @@ def if_official(version, program="etcd"):
 def binaries():
     """Each kind of server that can be had here: ours, Debian's etcd 3.4 and Go's etcd 3.7."""
     yield ETCD
-    yield which("etcd")
+    if USES_UPSTREAM:
+        yield which("etcd")
     yield from if_official("3.7")
 
 
@@ -447,9 +478,10 @@ atexit.register(_clean)
 
 
 def run():
-    """Runs the tests in order of definition, prints TAP, and exits."""
-    only = sys.argv[1] if len(sys.argv) > 1 else ""
-    tests = [t for t in _tests if only in t.__name__]
+    """Runs the tests in order of definition, prints TAP, and exits. Arguments select tests by parts of their names."""
+    if unknown := [part for part in sys.argv[1:] if not any(part in t.__name__ for t in _tests)]:
+        sys.exit(f"no test has {unknown[0]} in its name")
+    tests = [t for t in _tests if any(part in t.__name__ for part in sys.argv[1:] or [""])]
     print(f"1..{len(tests)}", flush=True)
     failed = 0
     for number, function in enumerate(tests, 1):

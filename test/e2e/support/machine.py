@@ -11,7 +11,7 @@ import signal
 import socket
 import subprocess
 
-from harness import ROOT, Skip, contains, equal, scratch
+from harness import ROOT, Unsupported, contains, equal, scratch
 
 UNIT = "lib/systemd/system/etcd.service"
 DEBS = os.path.join(ROOT, "build/deb")
@@ -26,7 +26,7 @@ class Machine:
         self.inside = []  # what to write in front of a command that runs there
         self.name = socket.gethostname()
         if subprocess.run(["mount", "-t", "tmpfs", "none", self.place], capture_output=True, check=False).returncode:
-            raise Skip("needs the right to mount")
+            raise Unsupported("needs the right to mount")
         self.root = f"{self.place}/root"
         for name in ("root", "upper", "work"):
             os.mkdir(f"{self.place}/{name}")

@@ -6,7 +6,7 @@ import os
 import subprocess
 import time
 
-from harness import Skip, scratch
+from harness import Skip, Unsupported, scratch
 
 CLONE_NEWNS = 0x00020000
 
@@ -25,7 +25,7 @@ def own_mounts() -> None:
 def mounted(size: int, kind: str = "ext4") -> str:
     """An empty file system of that size in a file, mounted: its path. Or Skip with the reason."""
     if os.geteuid() != 0:
-        raise Skip("not root: cannot mount")
+        raise Unsupported("not root: cannot mount")
     own_mounts()
     folder = scratch("disk")
     image, point = os.path.join(folder, "image"), os.path.join(folder, "point")
@@ -38,7 +38,7 @@ def mounted(size: int, kind: str = "ext4") -> str:
         except FileNotFoundError:
             raise Skip(f"{command[0]} is not installed") from None
         if done.returncode != 0:
-            raise Skip(f"{' '.join(command[:-2])}: {done.stderr.strip()}")
+            raise Unsupported(f"{' '.join(command[:-2])}: {done.stderr.strip()}")
     _mounted.append(point)
     return point
 

@@ -24,7 +24,7 @@ def enter() -> None:
     """Goes on in the namespaces, where names below DOMAIN lead to 127.0.0.1 and are found without it, too."""
     if HERE not in os.environ:
         if os.getuid() != 0 or not shutil.which("unshare"):
-            print("1..0 # SKIP needs root and unshare, for a DNS server at port 53")
+            print("1..0 # SKIP unsupported on this host: needs root and unshare, for a DNS server at port 53")
             raise SystemExit(0)
         os.environ[HERE] = "yes"
         os.environ["NO_PROXY"] = os.environ["no_proxy"] = "*"  # An inherited proxy is unreachable from there.

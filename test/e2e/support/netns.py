@@ -21,33 +21,29 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from harness import Server
+from harness import Server, Skip, Unsupported
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 NEEDED = ("ip", "nft", "nsenter", "mount")
 
 
-class Unavailable(Exception):
-    """Says why there can be no such network here."""
-
-
 def _run(*command: str, stdin: str | None = None) -> None:
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise Unavailable(f"{' '.join(command)}: {done.stderr.strip()}")
+        raise Unsupported(f"{' '.join(command)}: {done.stderr.strip()}")
 
 
 def _leave_the_machine() -> None:
     """Own namespaces for this thread and all that it starts from here on."""
     if os.geteuid() != 0:
-        raise Unavailable("not root: cannot make network namespaces")
+        raise Unsupported("not root: cannot make network namespaces")
     absent = [program for program in NEEDED if shutil.which(program) is None]
     if absent:
-        raise Unavailable(f"not installed: {' '.join(absent)}")
+        raise Skip(f"not installed: {' '.join(absent)}")
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(CLONE_NEWNS | CLONE_NEWNET) != 0:
-        raise Unavailable(f"unshare: {os.strerror(ctypes.get_errno())}")
+        raise Unsupported(f"unshare: {os.strerror(ctypes.get_errno())}")
     os.environ["NO_PROXY"] = os.environ["no_proxy"] = "*"  # An inherited proxy is unreachable from here.
     _run("mount", "--make-rprivate", "/")
     os.makedirs("/run/netns", exist_ok=True)
@@ -99,7 +95,7 @@ class Detour(threading.Thread):
 
 
 class Network:
-    """Hosts 0, 1, ... Raises Unavailable."""
+    """Hosts 0, 1, ... Raises Unsupported."""
 
     def __init__(self, size: int, detour: Detour | None = None) -> None:
         _leave_the_machine()

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from harness import ROOT, START_SECONDS, STOP_SECONDS, Skip, equal, scratch, which
+from harness import ROOT, START_SECONDS, STOP_SECONDS, Skip, Unsupported, equal, scratch, which
 from mounts import own_mounts
 
 
@@ -25,14 +25,14 @@ class Disk(NamedTuple):
 def _program() -> str:
     """Skips if this process cannot mount a FUSE file system."""
     if os.geteuid() != 0:
-        raise Skip("not root: cannot mount")
+        raise Unsupported("not root: cannot mount")
     probe = subprocess.run([which("unshare"), "--mount", "true"], capture_output=True, text=True, check=False)
     if probe.returncode != 0:
-        raise Skip(probe.stderr.strip())
+        raise Unsupported(probe.stderr.strip())
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))
     except OSError as error:
-        raise Skip(f"no FUSE: /dev/fuse: {error.strerror}") from None
+        raise Unsupported(f"no FUSE: /dev/fuse: {error.strerror}") from None
     flags = subprocess.run([which("pkg-config"), "--cflags", "--libs", "fuse3"], capture_output=True, text=True, check=False)
     if flags.returncode != 0:
         raise Skip("libfuse3-dev is not installed")

@@ -6,7 +6,7 @@ import socket
 import ssl
 import subprocess
 
-from harness import Server, contains, equal, if_official, official, run, test
+from harness import RECENT, Server, contains, equal, if_official, in_this_tier, official, run, test
 from certificates import AllPorts, Authority
 
 authority = Authority()
@@ -30,7 +30,7 @@ def chosen(port: int, offered: str) -> str | None:
 
 @test
 def a_client_gets_the_protocol_that_go_s_etcd_gives_it():
-    for binary in (None, official("3.5") + "/etcd", official("3.6") + "/etcd"):
+    for binary in (None, *(official(version) + "/etcd" for version in in_this_tier("3.5", RECENT))):
         server = AllPorts(authority, shown, binary).start()
         for name, port in server.ports.items():
             equal({offered: chosen(port, offered) for offered in CHOSEN}, CHOSEN, f"{binary} {name}")
@@ -77,7 +77,7 @@ def a_port_for_http_alone_and_one_for_grpc_alone_say_so_over_http_2():
     with open(body, "wb") as file:
         file.write(b"\0\0\0\0\6\x0a\1a\x12\1b")
     grpc = ("-H", "content-type: application/grpc", "-H", "te: trailers", "--data-binary", f"@{body}")
-    for binary in (None, *if_official("3.6")):
+    for binary in (None, *if_official(RECENT)):
         server = AllPorts(authority, shown, binary).start()
         equal(server.curl("grpc", "/version")[0], "2 415", str(binary))
         equal(server.curl("http", "/version")[0], "2 200", str(binary))
@@ -88,7 +88,7 @@ def a_port_for_http_alone_and_one_for_grpc_alone_say_so_over_http_2():
 
 @test
 def without_tls_http_2_is_for_grpc():
-    for binary in (None, *if_official("3.6")):
+    for binary in (None, *if_official(RECENT)):
         server = Server(binary=binary).start()
         said = subprocess.run(["curl", "-sS", "-i", "--http2-prior-knowledge", server.url + "/version"], capture_output=True,
                               text=True, timeout=20, check=False).stdout
@@ -142,7 +142,7 @@ def a_websocket_comes_over_http_1_1():
 @test
 def a_page_of_a_foreign_host_is_kept_out_without_tls_alone():
     """CVE-2018-1099 (GHSA-5gjm): DNS rebinding; with TLS the certificate is what names the host."""
-    for binary in (None, *if_official("3.6")):
+    for binary in (None, *if_official(RECENT)):
         flags = ("--host-whitelist", "good.example")
         secure = AllPorts(authority, shown, binary, flags=flags, splits=False).start()
         bare = Server(binary=binary, flags=flags).start(wait=False)

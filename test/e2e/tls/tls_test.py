@@ -7,7 +7,8 @@ import ssl
 import subprocess
 import time
 
-from harness import Server, Skip, contains, ctl, equal, free_port, if_official, official, run, test, wait_until, which
+from harness import (RECENT, Server, Skip, contains, ctl, equal, free_port, if_official, in_this_tier, official, run, test,
+                     wait_until, which)
 import h2raw
 from certificates import Authority, SecureServer, openssl
 from cluster import Cluster, same_state, wait_for_log
@@ -85,7 +86,7 @@ def a_certificate_stands_for_a_user():
 @test
 def official_clients_put_and_get():
     server = SecureServer(authority, shown, client=alice).start()
-    for version in ("3.5", "3.6", "3.7"):
+    for version in in_this_tier("3.5", "3.6", "3.7"):
         put_and_get(server, official(version) + "/etcdctl")
     server.stop()
 
@@ -182,7 +183,7 @@ def who_is_turned_away_is_named_as_in_gos_log():
     said = turned_away(None)
     equal(len(said), 3)
     contains(said[0], "tls: client didn't provide a certificate")
-    equal(sorted(said), sorted(turned_away(official("3.6") + "/etcd")))  # upstream logs from concurrent goroutines
+    equal(sorted(said), sorted(turned_away(official(RECENT) + "/etcd")))  # upstream logs from concurrent goroutines
 
 
 @test
@@ -219,7 +220,7 @@ def an_address_serves_with_tls_and_without():
 
 @test
 def a_server_shows_the_certificates_of_its_file_and_no_others():
-    for binary in (None, *if_official("3.6")):
+    for binary in (None, *if_official(RECENT)):
         server = SecureServer(authority, shown, client=alice, binary=binary).start()
         said = output("openssl", "s_client", "-showcerts", "-connect", server.url[8:], "-cert", alice[0], "-key", alice[1], stdin="Q\n")
         equal(said.count("-----BEGIN CERTIFICATE-----"), 1, said)
@@ -379,8 +380,8 @@ def members_speak_tls_among_themselves():
 
 
 @test
-def members_of_3_6_speak_tls_with_ours():
-    go = official("3.6") + "/etcd"
+def upstream_members_speak_tls_with_ours():
+    go = official(RECENT) + "/etcd"
     replicate(secure_members([None, go, None], *PEERS, "--peer-cert-allowed-cn", "server"))
     replicate(secure_members([go, None, go], "--peer-auto-tls"))
 

@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 
-from harness import BUILD, ETCD, Server, contains, ctl, equal, official, run, scratch, test, wait_until, which
+from harness import BUILD, ETCD, RECENT, Server, contains, ctl, equal, official, run, scratch, test, wait_until, which
 from cluster import Cluster, status
 from v2lib import V2, plain
 
@@ -189,8 +189,8 @@ def our_member_gets_the_v2_keys_with_a_snapshot_of_3_4():
 
 
 @test
-def a_cluster_with_3_6_refuses_v2_writes_and_lives():
-    go = official("3.6") + "/etcd"
+def a_cluster_with_recent_upstream_refuses_v2_writes_and_lives():
+    go = official(RECENT) + "/etcd"
     cluster = Cluster(binaries=[ETCD, ETCD, go])
     for member in cluster.members[:2]:
         member.flags.append("--enable-v2")
