@@ -81,7 +81,8 @@ def planted_bugs_are_found_without_choosing_the_faults() -> None:
         raise Skip(LONG_ONLY)
     with open("sim/planted-seeds.txt", encoding="utf-8") as records:
         rows = [line.split() for line in records if not line.startswith("#")]
-    bugs = [bug for bug, simulation, *_ in rows if simulation in ("world", "healthy") or simulation.startswith("faults=")]
+    bugs = [bug for bug, simulation, *_ in rows
+            if not bug.startswith("raft:") and simulation.partition("=")[0] in ("world", "healthy", "faults", "raft")]
     equal([bug for bug in bugs if simulate("--bug", bug, "--count", str(BUG_SEEDS))[0] != 0], [], "bugs that were not found")
 
 
