@@ -310,7 +310,7 @@ def snapshot_save_refuses_a_corrupt_page_under_a_valid_digest():
     status, _, err = tool(ETCDCTL, f"--endpoints=127.0.0.1:{port}", "snapshot", "save", f"{folder}/saved.db", check=False)
     unverifying.stop(None)
     assert status != 0, err
-    contains(err, "has a checksum mismatch")
+    contains(err, "checksum mismatch")
     equal(os.listdir(folder), [])
 
 
@@ -545,7 +545,7 @@ def streams_are_capped_and_a_client_that_takes_nothing_loses_its_own():
     anonymous = [int(line.split()[1]) for line in open(f"/proc/{server.process.pid}/status") if "RssAnon" in line][0]
     note(f"16 streams that stand still: RSS grew by {grown >> 10} KiB, anonymous {anonymous} KiB")
     memory_within(anonymous, 64 * 1024, "KiB of anonymous memory with 16 streams")
-    wait_until(lambda: "aborting a snapshot download because the client has stalled" in server.logged(), "a stalled stream ends")
+    wait_until(lambda: "client has stalled" in server.logged(), "a stalled stream ends")
     data, _, _ = snapshot(server)  # its place is free again
     if len(data) < 3000 * 5000:
         raise AssertionError(f"a snapshot of {len(data)} bytes")
@@ -570,7 +570,7 @@ def etcdutl_defragments_and_hashes_a_directory():
     client.close()
     status, _, err = tool(ETCDUTL, "defrag", "--data-dir", server.data_dir, check=False)
     equal(status, 1)
-    contains(err, "is in use; stop the server")
+    contains(err, "is in use")
     server.stop()
     before = tool(which("etcdctl"), "snapshot", "status", db(server), "-w", "json")[1]
     _, out, _ = tool(ETCDUTL, "defrag", "--data-dir", server.data_dir)

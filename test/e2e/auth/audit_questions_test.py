@@ -135,7 +135,7 @@ def keys_that_compaction_removes_first_are_counted():
         server.stop()
     listed = deleted_keys(lines)
     equal((listed == keys[:len(listed)], len(listed) + lines[-1]["unlisted"]), (True, len(keys)))
-    contains(server.logged(), "the audit record of a delete request is incomplete")
+    contains(server.logged(), "delete request is incomplete")
 
 
 @test

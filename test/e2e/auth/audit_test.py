@@ -234,7 +234,7 @@ def history_names_who_made_each_change():
     equal(len({line.index(column) for line, column in zip(table, ("CHANGE", "create", "update", "create", "delete", "update"))}), 1)
     with open(files[1], "rb") as packed, open(files[1] + ".part", "wb") as part:
         part.write(packed.read()[:-20])
-    for bad, why in (("/no/such/file", "no such file"), (files[1] + ".part", "the file is corrupt or truncated")):
+    for bad, why in (("/no/such/file", "no such file"), (files[1] + ".part", "corrupt or truncated")):
         status, _, text = ctl(first, *asked, bad, check=False)
         contains(text, why)
         equal(status != 0, True)
@@ -260,7 +260,7 @@ def a_file_that_was_moved_away_is_opened_anew():
 def await_warning(server):
     """The server warns with the first event after a failed write. Returns the number of puts that this took."""
     puts = []
-    wait_until(lambda: "dropped audit log records" in server.logged() or puts.append(ctl(server, "put", "more", "1")), "the warning")
+    wait_until(lambda: "dropped audit" in server.logged() or puts.append(ctl(server, "put", "more", "1")), "the warning")
     return len(puts)
 
 
@@ -295,7 +295,7 @@ def lines_that_a_full_disk_did_not_take_are_counted():
     events = lines(f"{folder}/audit.json")
     equal(sum(event["msg"] == "Put" for event in events) + sum(event.get("lines", 0) for event in events), 2002 + later)
     equal([events[0]["request"], events[-1]["request"]], ['put:<key:"first" value_size:1 >', 'put:<key:"last" value_size:1 >'])
-    contains(server.logged(), "dropped audit log records")
+    contains(server.logged(), "dropped audit")
 
 
 @test

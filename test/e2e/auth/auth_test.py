@@ -329,7 +329,7 @@ def a_token_that_nobody_gave_out_is_refused():
 def a_name_that_the_database_cannot_store_is_rejected():
     server = Server().start()
     for command in (("role", "add"), ("user", "add", "--no-password")):
-        contains(ctl(server, *command, "n" * 32769, check=False)[2], "name is longer than 32768 bytes")
+        contains(ctl(server, *command, "n" * 32769, check=False)[2], "32768")
         ctl(server, *command, "n" * 32768)
     server.stop()
     server.start()

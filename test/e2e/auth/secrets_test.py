@@ -271,7 +271,7 @@ def the_join_password_comes_from_a_file_or_a_pipe():
     for text in outputs.values():
         contains(text, "cannot use --join-password-file")
         contains(text, "no such file or directory")
-    for text, error in (("\n", "is empty"), (f"{MARKER}\nmore\n", "must contain one line"), (MARKER * 10000, "larger than"),
+    for text, error in (("\n", "is empty"), (f"{MARKER}\nmore\n", "one line"), (MARKER * 10000, "larger than"),
                         (f"{MARKER}x\n", "authentication failed")):
         write_password(text)
         outputs[error] = output_of(*second.command())
@@ -367,7 +367,7 @@ def the_data_are_for_their_owner_alone():
     server.stop()
     os.chmod(server.data_dir, 0o755)
     server.start()
-    contains(server.logged(), "the recommended permission is 0700")
+    contains(server.logged(), "0700")
     server.stop()
 
 

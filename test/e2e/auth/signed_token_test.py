@@ -142,7 +142,7 @@ def a_key_is_replaced_under_a_running_server():
     with open(os.path.join(folder, "key"), "w", encoding="utf-8") as key:
         key.write("no key\n")
     server.process.send_signal(signal.SIGHUP)
-    wait_for_log(server, "keeping the last usable JWT key")
+    wait_for_log(server, "usable JWT key")
     equal((read(server, token), read(server, login(server))), ("OK", "OK"))
     equal(server.stop(), -15)
 

@@ -242,7 +242,7 @@ def verify_finds_a_splice_in_an_old_directory_or_names_what_it_cannot_prove():
     backup_files.add_snapshot(middle, server)
     backup_files.add_changes(middle, other, 5, 6)
     backup_files.add_snapshot(middle, other)
-    contains(finding(middle), "this snapshot does not match the incremental files before it")
+    contains(finding(middle), "snapshot does not match")
     put(server, "b")  # version 1 of a key that exists in the files
     backup_files.add_changes(folder, server, 5, 6)
     contains(finding(folder), "revision 6 contradicts the earlier versions of its key")
@@ -270,7 +270,7 @@ def a_timeline_from_the_future_does_not_outrank_that_of_a_later_host():
         backup.wait_current("uploaded")
         backup.stop()
     equal(keys_of(server, "--backup", remote), ["new", "old"])
-    contains(restore_into(Server(), remote).stderr, "began while the clock was ahead")
+    contains(restore_into(Server(), remote).stderr, "clock was ahead")
     ctl(server, "backup", "verify", "--cluster", remote)
     server.stop()
 

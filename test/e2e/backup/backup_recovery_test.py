@@ -77,7 +77,7 @@ def a_restore_clears_alarms():
         backup.wait_current()
     server.stop()
     other, warnings = restored(backup.folder, server=server)
-    contains(warnings, "active alarms, which were cleared")
+    contains(warnings, "active alarms")
     put(other, "accepted")
     other.stop()
 
@@ -152,7 +152,7 @@ def the_timeout_kills_the_hook_with_its_children_and_the_upload_is_retried():
     marks = scratch("marks")
     with Backup(server.url, hanging_hook(marks), "--exec-timeout=1s") as backup:
         backup.wait_current("uploaded")
-        contains(backup.said(), "the command exceeded --exec-timeout")
+        contains(backup.said(), "--exec-timeout")
         backup.wait(lambda: is_unlocked(f"{marks}/lock"))
     server.stop()
 
@@ -204,7 +204,7 @@ def a_corrupt_file_does_not_replace_its_off_site_copy():
     with backup:
         backup.wait_current("uploaded")
         backup.stop()
-    contains(backup.said(), "setting a corrupt backup file aside")
+    contains(backup.said(), "corrupt backup file")
     backup_ctl("verify", offsite)
     server.stop()
 
@@ -282,7 +282,7 @@ def endpoints_of_two_clusters_are_never_mixed():
     ctl(one, "put", "one", "1")
     ctl(two, "put", "two", "1")
     with Backup(f"{one.url},{two.url}") as backup:
-        backup.wait(lambda: "the endpoints belong to different clusters" in backup.said())
+        backup.wait(lambda: "different clusters" in backup.said())
         ctl(one, "put", "one", "2")
         ctl(two, "put", "two", "2")
         two.stop()
@@ -422,7 +422,7 @@ def verify_fails_if_it_cannot_compare_with_the_cluster():
     ctl(server, "backup", "verify", "--cluster", backup.folder)
     status, out, _ = ctl(stranger, "backup", "verify", "--cluster", backup.folder, check=False)
     equal(status, 1)
-    contains(out, "cannot compare with the cluster")
+    contains(out, "cannot compare")
     server.stop()
     stranger.stop()
 

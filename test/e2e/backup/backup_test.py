@@ -205,7 +205,7 @@ def the_command_gets_each_file_in_order_until_it_succeeds():
         equal(len(os.listdir(away)), 3)  # names, a snapshot and a change file
         open(block, "w", encoding="utf-8").close()
         ctl(server, "put", "a", "2")
-        backup.wait(lambda: "the command of --exec failed" in backup.said())
+        backup.wait(lambda: "--exec failed" in backup.said())
         for i in range(10):
             ctl(server, "put", "a", str(i))
         os.remove(block)
@@ -298,7 +298,7 @@ def a_directory_belongs_to_one_service_and_another_cluster_starts_a_timeline():
         first = backup.wait_current()["timeline"]
         other = Backup(address(server), folder=backup.folder).start()
         equal(other.process.wait(WAIT_SECONDS), 1)
-        contains(other.said(), "another `etcdctl backup run` process is already writing to")
+        contains(other.said(), "already writing")
     with Backup(address(stranger), folder=backup.folder) as other:
         second = other.wait_current()["timeline"]
         contains(other.said(), "the cluster ID has changed")

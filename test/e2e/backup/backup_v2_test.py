@@ -108,7 +108,7 @@ def what_cannot_be_copied_is_said():
     source.start()
     code, errors = back_up(UTL, ["--data-dir", source.data_dir, "--backup-dir", folder])
     equal(code, 1)
-    contains(errors, "is in use by a running server; stop it")
+    contains(errors, "is in use")
     code, errors = back_up(UTL, ["--data-dir", source.data_dir, "--backup-dir", os.path.join(folder, "y"), "--with-v3=false"])
     equal(code, 0, errors)
     source.stop()

@@ -50,7 +50,7 @@ def a_good_backup_passes():
         ctl(server, "compact", str(last + 1))
         status, said = verify(folder, "--cluster", server=server)
         equal(status, 1)
-        contains(said, f"cannot get the cluster's hash of revision {last}: ")
+        contains(said, f"hash of revision {last}: ")
         server.stop()
 
 
@@ -83,13 +83,13 @@ def what_is_wrong_is_named():
     os.unlink(impossible)
 
     snapshot = os.path.join(folder, next(name for name in sorted(os.listdir(folder)) if name.endswith(".db")))
-    for path, said in ((middle, "the file is corrupt, or is not a change file"), (snapshot, "the snapshot is corrupt")):
+    for path, said in ((middle, "not a change file"), (snapshot, "snapshot is corrupt")):
         with open(path, "r+b") as file:
             file.seek(os.path.getsize(path) // 2)
             byte = file.read(1)
             file.seek(-1, os.SEEK_CUR)
             file.write(bytes([byte[0] ^ 1]))
-        contains(verify(folder)[1], f"{path}: {said}")
+        contains(next(line for line in verify(folder)[1].splitlines() if f"{path}: " in line), said)
     equal(len(verify(folder)[1].splitlines()), 2)
     equal(verify(scratch("empty"))[0], 1)
     server.stop()

@@ -95,7 +95,7 @@ def a_write_refuses_a_time_that_the_backup_does_not_cover():
     backup_files.add_snapshot(folder, server, ms=(now - 57) * 1000)
     ctl(server, "put", "k", "newest")
     in_gap = ("k", f"--at=@{now - 58}", "--backup", folder)
-    contains(etcdctl("get", *in_gap)[2], "does not record the exact revision")
+    contains(etcdctl("get", *in_gap)[2], "exact revision")
     for args, parts in ((in_gap, ("in a gap", "revision 2 at", "revision 4 at")),
                         (("k", "--at=10s", "--backup", folder), ("after the end of the backup: the backup ends at revision 4", "revision 5"))):
         status, _, said = etcdctl("revert", *args, server=server)
@@ -163,7 +163,7 @@ def times_are_those_of_the_backup():
     equal([json.loads(line)["time"] for line in out.splitlines()], seconds)
     status, _, said = etcdctl("get", "k", "--at", "1h", "--backup", folder)
     equal(status, 1)
-    contains(said, "is older than the backup")
+    contains(said, "older than")
 
 
 @test

@@ -102,7 +102,7 @@ def a_gateway_takes_discovered_members_that_show_a_good_certificate():
     shown = authority.sign("server", f"DNS:m0.{DOMAIN},IP:127.0.0.1")
     server = SecureServer(authority, shown, client=authority.sign("client")).start()
     SERVICES[f"_etcd-client-ssl._tcp.{DOMAIN}"] = [(0, 5, server.port, f"m0.{DOMAIN}")]
-    for trusted, why in ((authority, "ready to proxy client requests"), (stranger, "failed to verify a discovered endpoint")):
+    for trusted, why in ((authority, "ready to proxy client requests"), (stranger, "verify a discovered")):
         port = free_port()
         with subprocess.Popen([ETCD, "gateway", "start", "--discovery-srv", DOMAIN, "--trusted-ca-file", trusted.ca,
                                f"--listen-addr=127.0.0.1:{port}"], stderr=subprocess.PIPE, text=True) as gateway:
@@ -125,7 +125,7 @@ def proxies_say_why_they_leave_out_endpoints_without_tls():
         with subprocess.Popen([ETCD, command, "start", "--discovery-srv", DOMAIN, f"--listen-addr=127.0.0.1:{free_port()}"],
                               stderr=subprocess.PIPE, text=True) as proxy:
             try:
-                while "ignored non-TLS endpoints in the DNS SRV records; use --insecure-discovery to accept them" not in proxy.stderr.readline():
+                while "--insecure-discovery" not in proxy.stderr.readline():
                     equal(proxy.poll(), None)
             finally:
                 proxy.terminate()

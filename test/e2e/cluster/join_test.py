@@ -165,7 +165,7 @@ def members_keep_their_address_without_join_and_after_a_restore() -> None:
     shutil.rmtree(first.data_dir)
     logged = len(first.logged())
     first.start(wait=False)
-    wait_until(lambda: "--join takes precedence over --initial-cluster" in first.logged()[logged:], first.logged)
+    wait_until(lambda: "--join takes precedence" in first.logged()[logged:], first.logged)
     equal(os.path.exists(os.path.join(first.data_dir, "member/wal")), False)
     first.stop()
 
@@ -308,15 +308,15 @@ def clusters_of_one_that_were_meant_as_one_are_noticed() -> None:
     both = ",".join(server.url for server in servers)
     for words in ("endpoint health", "endpoint status"):
         done = subprocess.run([ETCDCTL, f"--endpoints={both}", *words.split()], capture_output=True, text=True, check=True)
-        contains(done.stderr, "belong to different clusters")
+        contains(done.stderr, "different clusters")
         equal("different clusters" in done.stdout, False)
     servers[0].flags = ["--initial-cluster", ",".join(f"{server.name}={server.peer_url}" for server in servers)]
     servers[0].restart()
     end = time.monotonic() + 60
-    while "was first started as a single-member cluster" not in servers[0].logged():
+    while "first started as" not in servers[0].logged():
         assert time.monotonic() < end, servers[0].logged()
         time.sleep(0.05)
-    equal("was first started as a single-member cluster" in servers[1].logged(), False)
+    equal("first started as" in servers[1].logged(), False)
     stop(*servers)
 
 

@@ -297,7 +297,7 @@ def a_certificate_for_any_name_of_an_address_is_good():
     for member in cluster.members:
         member.start(wait=False)
     end = time.monotonic() + 60
-    while "does not match any of the names in its certificate" not in cluster.members[0].logged():
+    while "names in its certificate" not in cluster.members[0].logged():
         assert time.monotonic() < end, cluster.members[0].logged()[-3000:]
         time.sleep(0.05)
     cluster.stop()

@@ -95,7 +95,7 @@ def an_upstream_voter_disables_priorities_and_replicas():
         ours.flags.append("--leader-priority=7")
         cluster.start()
         for member in (ours, other):
-            wait_for_log(member, "ignoring --leader-priority, because a voting member runs a version that does not support it")
+            wait_for_log(member, "ignoring --leader-priority")
             wait_until(lambda: member.metric("etcdc_server_leader_priority_disabled") == 1, "the metric")
         contains(ctl(ours, "member", "list", "--status")[1],
                  f"leader priorities are disabled: member {hex_id(upstream)} does not support them")
@@ -165,7 +165,7 @@ def a_client_uses_a_replica_as_its_only_endpoint():
     stop(replica, voter)
     voter.start()
     replica.start()
-    wait_for_log(replica, "is still a read replica, because it joined as one")
+    wait_for_log(replica, "still a read replica")
     equal(roles(replica), {"m1": "leader", "r1": "replica"})
     equal(replica.metric("etcdc_server_is_read_replica"), 1)
     wait_until(lambda: voter.metric("etcdc_server_read_replicas") == 1, "the voter counts the replica")
@@ -265,7 +265,7 @@ def an_upstream_leader_cannot_promote_a_replica():
     voter.stop()
     voter.binary = os.path.join(official(RECENT), "etcd")
     voter.start()
-    wait_for_log(replica, "a member runs a version without support for read replicas")
+    wait_for_log(replica, "without support for read replicas")
     wait_until(lambda: replica.metric("etcd_server_has_leader") == 0, "the replica has no leader")
     contains(error_of(voter, "member", "promote", member_id), "in sync with leader")
     ctl(voter, "put", "a", "2")

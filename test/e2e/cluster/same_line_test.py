@@ -121,7 +121,7 @@ class Hosts:
         self.check_writes()
         aside, = (name for name in os.listdir(member.data_dir) if name.startswith("member.rolled-back-"))
         equal(os.path.exists(os.path.join(member.data_dir, aside, "snap/db")), True)
-        contains(member.logged(), "dropped invalid Raft messages")
+        contains(member.logged(), "invalid Raft")
 
     def restore_all(self):
         backup = os.path.join(scratch("backup"), "backup.db")

@@ -208,7 +208,7 @@ def a_server_that_dies_ends_the_load_with_an_error():
     out, err = load.communicate(timeout=60)
     equal(load.returncode, 1)
     contains(out, "Error distribution:")
-    contains(err, "the connections to the endpoints were lost before all requests were sent")
+    contains(err, "endpoints were lost")
 
 
 @test

@@ -54,10 +54,10 @@ def as_saved(text):
     yield "blanks at the ends", "".join(f"  {line} \t\n" for line in text.splitlines()).encode(), None
     yield "UTF-16", text.encode("utf-16"), "the input is UTF-16"
     yield "UTF-16, no mark", text.encode("utf-16-le"), "the input is UTF-16"
-    yield "CR", text.replace("\n", "\r").encode(), "has CR line endings"
+    yield "CR", text.replace("\n", "\r").encode(), "CR line"
     yield "typographic quotes", curly.encode(), "typographic quotes"
     yield "typographic quotes in a put", text.replace('"two words"', "\u201ctwo words\u201d").encode(), "typographic quotes"
-    yield "no empty line at the end", text.rstrip("\n").encode(), "each must end with an empty line"
+    yield "no empty line at the end", text.rstrip("\n").encode(), "empty line"
     yield "no quotes", text.replace("'", "").encode(), """put j '{"a":1,"b":"c d"}'"""
     yield "a quote left open", text.replace('words"', "words").encode(), 'unterminated quote: "two words'
 

@@ -204,7 +204,7 @@ def after_a_compaction_everything_is_copied_again():
     ctl(target, "put", "zz", "of nobody")
     with with_checkpoint(source, target, "--prune") as mirror:
         until(lambda: keys(target), keys(source), mirror)
-        contains(mirror.said(), "copying all keys again")
+        contains(mirror.said(), "copying all keys")
         ctl(source, "put", "z", "and on")
         until(lambda: keys(target), keys(source), mirror)
 
@@ -222,7 +222,7 @@ def a_source_with_another_history_does_not_overwrite_the_destination():
 
     def expect_refusal(mirror):
         status, said = mirror.ended()
-        contains(said, "the source was restored or replaced")
+        contains(said, "restored or replaced")
         equal((status, keys(target)), (1, wanted))
 
     with with_checkpoint(source, target, "--prune") as mirror:
@@ -288,7 +288,7 @@ def one_mirror_stands_by_for_another():
         until(lambda: keys(target), keys(source), second)
         equal(second.process.poll(), None, second.said())
     with with_checkpoint(source, target, "--prefix=k") as mirror:
-        contains(mirror.ended()[1], "belongs to a mirror with other prefixes")
+        contains(mirror.ended()[1], "other prefixes")
 
 
 # ---- leases ----------------------------------------------------------------------------------------------

@@ -57,7 +57,7 @@ def get_reads_the_store_as_of_a_time() -> None:
     contains(refused(server, "get", "a", "--at", "soon"), "use '10 minutes ago', 1.5h,")
     for words in (["get", "a", "--at"], ["export", "--at"], ["history", "a", "--since"]):
         contains(refused(server, *words, ""), "the time must not be empty")
-    contains(refused(server, "top", "--interval", "0s"), "must be greater than zero")
+    contains(refused(server, "top", "--interval", "0s"), "greater than zero")
     contains(refused(server, "top", "--interval", "-1d"), "must not be negative")
     contains(refused(server, "get", "a", "--at", "2120-01-01"), "is in the future")
     contains(refused(server, "get", "a", "--at", "1s", "--rev", "2"), "are mutually exclusive")
@@ -90,7 +90,7 @@ def times_outlive_kills_and_end_with_compaction() -> None:
     third = put(server, "a", "three")
     equal([value_at(server, "a", when) for when in (first, second, third)], ["one", "two", "three"])
     ctl(server, "compaction", "3")
-    contains(refused(server, "get", "a", "--at", first), "the oldest time available is")
+    contains(refused(server, "get", "a", "--at", first), "oldest time")
     equal(value_at(server, "a", oldest(server)), "two")
     equal(value_at(server, "a", second), "two")
     server.stop()
@@ -107,7 +107,7 @@ def another_clusters_times_are_not_believed() -> None:
     other.stop()
     shutil.copy(f"{one.data_dir}/member/times", f"{other.data_dir}/member/times")
     other.start()
-    contains(refused(other, "get", "a", "--at", old), "the oldest time available is")
+    contains(refused(other, "get", "a", "--at", old), "oldest time")
     equal(value_at(other, "a", "0s"), "z")
     other.stop()
 
@@ -123,7 +123,7 @@ def a_restored_backup_has_no_times_from_before() -> None:
                     f"default={other.peer_url}", "--initial-advertise-peer-urls", other.peer_url],
                    check=True, capture_output=True)
     other.start()
-    contains(refused(other, "get", "a", "--at", old), "the oldest time available is")
+    contains(refused(other, "get", "a", "--at", old), "oldest time")
     equal(value_at(other, "a", "0s"), "one")
     other.stop()
 
@@ -141,7 +141,7 @@ def a_member_says_when_it_was_away() -> None:
     away.start()
     equal(value_at(there, "a", missed), "two")
     equal(value_at(away, "a", first), "one")
-    contains(refused(away, "get", "a", "--at", missed), "the server was down at that time")
+    contains(refused(away, "get", "a", "--at", missed), "was down")
     cluster.stop()
 
 

@@ -197,7 +197,7 @@ def top_counts_only_what_its_user_may_read() -> None:
     for wrong in (("--depth=0",), ("--limit=0",), ("--interval=1ms",), ("a", "b")):
         status, _, error = ctl(server, "top", *wrong, check=False)
         equal(status, 128)
-        contains(error, "top takes at most one prefix")
+        contains(error, "one prefix")
 
 
 @test

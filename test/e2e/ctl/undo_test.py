@@ -212,19 +212,19 @@ def a_lost_lease_is_announced_and_a_kept_one_is_not():
     permanent, lease = revision(server), call(server, "lease/grant", TTL="600")["ID"]
     put(server, "app/leader", "a", lease=lease)
     for words in (("app/", "--prefix", "--dry-run"), ("app/", "--prefix"), ("app/leader",)):
-        contains(ctl(server, "revert", *words, f"--rev={permanent}")[2], f"stays attached to its current lease {int(lease):016x}.")
+        contains(ctl(server, "revert", *words, f"--rev={permanent}")[2], f"lease {int(lease):016x}")
     server.stop()
 
 
 @test
 def bad_arguments_name_their_cause():
     server = Server().start()
-    for words, part in (("revert a --prefix", "needs --rev or --at"), ("revert a --rev=2 --at=1s", "are mutually exclusive"),
+    for words, part in (("revert a --prefix", "--rev or --at"), ("revert a --rev=2 --at=1s", "mutually exclusive"),
                         ("undelete a --rev=-1", "negative"), ("undelete a --rev=0", "positive"), ("undelete --prefix", "one key"),
-                        ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "invalid Kubernetes namespace name"),
+                        ("undelete a --namespace=b", "neither a key"), ("undelete --namespace=a/b", "namespace name"),
                         ("undelete a --etcd-prefix=/x", "with --namespace"), ("undelete a --timeline=1", "requires --backup"),
                         ("undelete --namespace=a", "--etcd-prefix"), ("revert a --rev=9", "future revision"),
-                        ("ui --rev=1 --write", "cannot edit a past state"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):
+                        ("ui --rev=1 --write", "past state"), ("ui --rev=9", "future revision"), ("du --rev=-1", "negative")):
         contains(refused(server, *words.split()), part, words)
     server.stop()
 

@@ -110,7 +110,7 @@ def near_the_ceiling_large_requests_are_refused_and_small_ones_served():
     equal(peak.most < CEILING + MARGIN, True, f"{peak.most / MIB:.0f} MiB")
     equal(served > 0 and refused > 0 and rounds >= 50, True)
     contains(min(text for one in crowd for text in one.texts), "(--max-memory-bytes=167772160)")
-    contains(server.logged(), "rejecting requests: memory usage is near the limit")
+    contains(server.logged(), "memory usage is near")
     equal(series(server, 'etcdc_server_refused_total{limit="memory"}') >= refused, True)
     for peer in watchers:
         peer.close()

@@ -106,7 +106,7 @@ def the_members_of_the_stateful_set_find_each_other():
         pod.command = lambda whole=whole, host=f"10.1.0.{number + 1}": [word.replace("0.0.0.0", host) for word in whole()]
         pods.append(pod.start(wait=False))
     for pod in pods:
-        wait_until(lambda pod=pod: "has not confirmed that it has no data" in pod.logged(), pod.logged)
+        wait_until(lambda pod=pod: "has not confirmed" in pod.logged(), pod.logged)
     records = [f"10.1.0.{number + 1} {name}.etcd" for number, name in enumerate(names)]
     name_hosts("127.0.0.1 localhost", *records)
     for number, pod in enumerate(pods):

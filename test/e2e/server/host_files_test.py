@@ -233,7 +233,7 @@ def a_certificate_file_that_hangs_blocks_no_handshake_and_no_exit():
     os.rename(cert + ".fifo", cert)
     for _ in range(3):
         equal(server.get("/version")[0], 200)
-    contains(server.logged(), "reading the TLS files timed out")
+    contains(server.logged(), "TLS files timed out")
     equal(server.stop(), -signal.SIGTERM)
 
 

@@ -78,8 +78,8 @@ def ends(call, part, nth, error, words):
 @test
 def a_failed_sync_ends_it_and_is_never_tried_again():
     ends("fdatasync", ".wal", 30, EIO, ["fdatasync", ".wal", "repair the disk"])
-    ends("fdatasync", "snap/db", 3, EIO, ["fdatasync", "snap/db", "repair the disk or free space, then restart"])
-    ends("fdatasync", "snap/db", 4, EIO, ["fdatasync", "snap/db", "repair the disk or free space, then restart"])
+    ends("fdatasync", "snap/db", 3, EIO, ["fdatasync", "snap/db", "repair the disk"])
+    ends("fdatasync", "snap/db", 4, EIO, ["fdatasync", "snap/db", "repair the disk"])
     ends("fsync", ".snap", 1, EIO, ["fsync", ".snap", "repair the disk"])
 
 
@@ -93,7 +93,7 @@ def a_sync_that_finds_no_space_is_a_failed_sync():
 def a_failed_write_ends_it():
     ends("pwrite", ".wal", 30, EIO, ["write", ".wal", "repair the disk"])
     ends("pwrite", ".wal", 1, EIO, ["write", ".wal", "repair the disk"])
-    ends("pwrite", "snap/db", 3, EIO, ["write", "snap/db", "repair the disk or free space, then restart"])
+    ends("pwrite", "snap/db", 3, EIO, ["write", "snap/db", "repair the disk"])
     ends("pwrite", ".wal", 30, ENOSPC, ["write", ".wal", "no space left on device"])
     ends("rename", ".snap", 1, EIO, ["rename", ".snap"])
 

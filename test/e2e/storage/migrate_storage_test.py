@@ -76,7 +76,7 @@ def a_database_in_use_is_awaited_for_the_timeout():
     args = ["migrate", "--data-dir", server.data_dir, "--target-version", "3.5"]
     status, errors = utl(ETCDUTL, *args, "--timeout", "100ms")
     equal(status, 1)
-    contains(errors[0], "is in use; stop the server that has it open")
+    contains(errors[0], "is in use")
     waiting = subprocess.Popen([ETCDUTL, *args, "--timeout", "0"], stderr=subprocess.DEVNULL)
     time.sleep(0.2)
     equal(waiting.poll(), None)

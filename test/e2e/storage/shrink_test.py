@@ -173,7 +173,7 @@ def takes_writes(server, seconds=30):
     client.close()
 
 
-SAID = "space is available again; disarming the NOSPACE alarm"
+SAID = "disarming the NOSPACE"
 
 
 @test

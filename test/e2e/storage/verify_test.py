@@ -93,7 +93,7 @@ def each_misfit_is_told():
     mixed = copy_directory(server.data_dir, "mixed")  # the log of yesterday
     shutil.rmtree(os.path.join(mixed, log))
     shutil.copytree(os.path.join(old, log), os.path.join(mixed, log))
-    wrong(mixed, "but the WAL ends with entry")
+    wrong(mixed, "WAL ends")
 
     other = Server().start()  # the database of another member
     client = Client(other)

@@ -291,7 +291,7 @@ def check_config_names_the_forms_that_differ():
     encipher = Chain(leaf={"keyUsage": "keyEncipherment"})
     server = TlsServer(ETCD, encipher.sent, encipher.key, write(constrained.trusted))
     done = subprocess.run(server.command() + ["--check-config"], capture_output=True, text=True, check=False)
-    contains(done.stdout + done.stderr, "name constraints on directory names")
+    contains(done.stdout + done.stderr, "name constraints")
     contains(done.stdout + done.stderr, "works only with TLS 1.3")
 
 

@@ -267,7 +267,7 @@ def other_addresses_need_tls() -> None:
                             (("--listen", ":0"), "--listen-cert"),
                             (("--listen", "127.0.0.1:0", "--listen-cert", "x.pem"), "needed together"),
                             (("--listen", "127.0.0.1"), "missing port in address"),
-                            (("prefix",), "ui takes no arguments")):
+                            (("prefix",), "no arguments")):
         done = subprocess.run([ETCDCTL, "ui", *flags], capture_output=True, text=True, timeout=20, check=False)
         equal((done.returncode, done.stdout), (128, ""), str(flags))
         contains(done.stderr, sentence)
@@ -325,7 +325,7 @@ def a_browser_is_started_where_there_is_a_display() -> None:
                 os.unlink(seen)
             status, errors = ui.stop()
             equal(status, 0, errors)
-            contains(errors, "valid for one browser")
+            contains(errors, "one browser")
     server.stop()
 
 

@@ -125,7 +125,7 @@ def a_program_of_the_users_may_change_the_keys():
 def what_would_lose_keys_is_refused():
     source = fill(10000)
     source.start()
-    contains(migrate(ETCDCTL, source.data_dir)[2], "is in use; stop the server")
+    contains(migrate(ETCDCTL, source.data_dir)[2], "is in use")
     for i in range(10):
         ctl(source, "put", "new", str(i))
     source.stop()

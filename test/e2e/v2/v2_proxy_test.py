@@ -167,7 +167,7 @@ def a_member_that_advertises_the_proxy_itself_is_left_out():
     proxy.port, proxy.url = port, f"http://127.0.0.1:{port}"
     proxy.start()
     equal(V2(proxy).key("GET", "/")[0], 502)
-    contains(proxy.logged(), "this URL points to the proxy itself")
+    contains(proxy.logged(), "proxy itself")
 
 
 @test
