@@ -12,7 +12,13 @@
 static void describe_members(struct machine *machine, struct buf *out)
 {
     for (size_t i = 0; i < member_set_count(machine->members); i++) {
-        member_encode_row(member_set_at(machine->members, i), out);
+        /* A snapshot has the name of a member only once that has published it, as in upstream etcd. */
+        const struct member *member = member_set_at(machine->members, i);
+        buf_printf(out, "%" PRIx64, member->id);
+        member_encode_raft_attributes(member, out);
+        if (member->client_urls.count > 0) {
+            member_encode_attributes(member, out);
+        }
     }
     uint64_t removed = 0; /* a sum, because their order is no part of the state */
     for (size_t i = 0; i < member_set_removed_count(machine->members); i++) {
