@@ -83,6 +83,23 @@ TEST(resync, at_the_limit_of_kept_databases_a_member_stays_fenced_and_keeps_voti
     cluster_close(&c);
 }
 
+TEST(resync, a_crash_between_keeping_and_replacing_does_not_use_up_the_limit)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, NULL);
+    unsigned at = c.followers[0];
+    struct disk *disk = sim_host_disk(c.members[at].host);
+    for (unsigned i = 0; i < REPLACED_DATABASES_MAX; i++) {
+        char path[128];
+        snprintf(path, sizeof(path), SNAP_DIR "/db.replaced-%u", i);
+        assert_int_equal(disk_link(disk, SNAP_DIR "/db", path, NULL), ERR_OK);
+    }
+    make_inconsistent(&c, at);
+    assert_true(serves_reads(&c, at));
+    assert_int_equal(kept_files(&c, at), REPLACED_DATABASES_MAX);
+    cluster_close(&c);
+}
+
 TEST(resync, a_member_that_only_reports_keeps_its_data_and_serves)
 {
     struct cluster c;

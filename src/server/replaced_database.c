@@ -75,22 +75,60 @@ bool replaced_database_has_diverged(struct bolt_tx *own, struct bolt_tx *receive
 
 /* ---- keeping --------------------------------------------------------------------------------- */
 
-static void count_copy(const char *name, void *ctx)
+struct copies {
+    struct disk *disk;
+    const char *dir;
+    uint64_t live_inode;
+    size_t count;
+    char *live_link; /* A crash before the replacement has left this name of the live database. */
+};
+
+static void add_copy(const char *name, void *ctx)
 {
-    *(size_t *)ctx += slice_starts(slice_str(name), SLICE(NAME_PREFIX));
+    struct copies *copies = ctx;
+    struct file_info info;
+    if (!slice_starts(slice_str(name), SLICE(NAME_PREFIX))) {
+        return;
+    }
+    char *path = mem_printf("%s/%s", copies->dir, name);
+    if (copies->live_inode != 0 && disk_stat(copies->disk, path, &info, NULL) == ERR_OK &&
+        info.inode == copies->live_inode) {
+        mem_free(copies->live_link);
+        copies->live_link = path;
+    } else {
+        copies->count++;
+        mem_free(path);
+    }
+}
+
+/* On success, *live_link_out is NULL or a name that already keeps the live database. The caller frees it. */
+static FALLIBLE find_room(struct disk *disk, const struct config *config, char **live_link_out,
+                          struct errbuf *why)
+{
+    struct file_info live;
+    TRY(disk_stat(disk, config_backend_path(config), &live, why));
+    struct copies copies = {.disk = disk, .dir = config_snap_dir(config), .live_inode = live.inode};
+    enum err err = disk_list(disk, copies.dir, add_copy, &copies, why);
+    if (err == ERR_OK && copies.count >= REPLACED_DATABASES_MAX) {
+        err = errf(why, ERR_EXISTS,
+                   "%s already holds %zu replaced databases (" NAME_PREFIX
+                   "*); move or delete one, so that the current database can be kept",
+                   copies.dir, copies.count);
+    }
+    if (err != ERR_OK) {
+        mem_free(copies.live_link);
+        return err;
+    }
+    *live_link_out = copies.live_link;
+    return ERR_OK;
 }
 
 FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *config,
                                       struct errbuf *why)
 {
-    size_t count = 0;
-    TRY(disk_list(disk, config_snap_dir(config), count_copy, &count, why));
-    if (count >= REPLACED_DATABASES_MAX) {
-        return errf(why, ERR_EXISTS,
-                    "%s already holds %zu replaced databases (" NAME_PREFIX
-                    "*); move or delete one, so that the current database can be kept",
-                    config_snap_dir(config), count);
-    }
+    char *live_link = NULL;
+    TRY(find_room(disk, config, &live_link, why));
+    mem_free(live_link);
     return ERR_OK;
 }
 
@@ -98,12 +136,15 @@ FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, 
                                 char **path_out, struct errbuf *why)
 {
     char *path = NULL;
-    TRY(replaced_database_check_room(disk, config, why));
-    do {
-        mem_free(path);
-        path = mem_printf("%s/" NAME_PREFIX "%" PRId64, config_snap_dir(config), unix_time++);
-    } while (disk_exists(disk, path));
-    enum err err = disk_link(disk, config_backend_path(config), path, why);
+    enum err err = ERR_OK;
+    TRY(find_room(disk, config, &path, why));
+    if (path == NULL) {
+        do {
+            mem_free(path);
+            path = mem_printf("%s/" NAME_PREFIX "%" PRId64, config_snap_dir(config), unix_time++);
+        } while (disk_exists(disk, path));
+        err = disk_link(disk, config_backend_path(config), path, why);
+    }
     if (err == ERR_OK) {
         err = disk_sync_dir(disk, config_snap_dir(config), why);
     }

@@ -348,8 +348,10 @@ static enum err sim_stat(struct disk *base, const char *path, struct file_info *
     uint32_t number;
     TRY(look_up(disk, "stat", path, &number, why));
     const struct sim_inode *inode = inode_of(disk, number);
-    *out =
-        (struct file_info){.size = inode->now.size, .mode = inode->mode, .is_dir = inode->is_dir};
+    *out = (struct file_info){.size = inode->now.size,
+                              .mode = inode->mode,
+                              .is_dir = inode->is_dir,
+                              .inode = (uint64_t)number + 1};
     return ERR_OK;
 }
 
