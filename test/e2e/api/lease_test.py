@@ -473,18 +473,19 @@ def leases_and_what_is_left_of_them_change_hands_with_go():
 
 
 @test
-def a_checkpoint_in_the_log_of_go_shortens_the_lease_here_and_there():
-    """Go checkpoints only every five minutes, so ours writes the row: by an entry of Go's form."""
+def a_single_member_checkpoints_a_lease_and_upstream_never_shortens_it():
+    """Upstream without its feature gate would never reset a checkpoint, so it must not see ours."""
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
         raise Skip(LONG_ONLY)
     one = Server().start()
     there = Leases(one)
     there.grant(1000, ident=5)
     time.sleep(302)
-    there = hand_over(one, which("etcd"))
-    equal(there.time(5)[0] in range(690, 703), True, f"Go after ours: {there.time(5)}")
     there = hand_over(one, ETCD)
-    equal(there.time(5)[0] in range(690, 703), True, f"ours after Go: {there.time(5)}")
+    equal(there.time(5)[0] in range(690, 703), True, f"ours after a restart: {there.time(5)}")
+    there = hand_over(one, which("etcd"))
+    equal(there.time(5)[0] > 990, True, f"Go after ours: {there.time(5)}")
+    there = hand_over(one, ETCD)
     stream = KeepAlive(there)
     equal(stream.renew(5), 1000)
     there = hand_over(one, which("etcd"))
