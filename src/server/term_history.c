@@ -41,6 +41,16 @@ const struct term_record *term_history_compare(const struct term_history *own,
     return NULL;
 }
 
+bool term_history_has_committed(const struct term_history *history, raft_term term)
+{
+    for (size_t i = 0; i < history->count; i++) {
+        if (history->records[i].term == term) {
+            return history->records[i].first != 0;
+        }
+    }
+    return false;
+}
+
 static bool merge_record(struct term_record *into, const struct term_record *from)
 {
     bool has_id = into->id == 0 && from->id != 0;

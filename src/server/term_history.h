@@ -42,6 +42,8 @@ const struct term_record *term_history_conflict(const struct term_history *histo
 /* Returns the oldest record of `own` that contradicts `other`, or NULL. */
 const struct term_record *term_history_compare(const struct term_history *own,
                                                const struct term_history *other);
+/* Returns true if an entry of `term` is known to be committed. */
+bool term_history_has_committed(const struct term_history *history, raft_term term);
 
 /* Adds the facts of `record`, which must not contradict the history. Returns true if they are more than a later
  * `last`, which changes with every entry and can be read from the log again. */

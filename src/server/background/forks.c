@@ -31,6 +31,7 @@ struct forks {
     struct leadership committer; /* This leader has last advanced the commit index. */
     struct leadership compared;  /* This leader's history agrees with the own one. */
     struct leadership adopted;   /* The own history includes this leader's. */
+    struct leadership refused;   /* This candidate's history conflicts with the own one. */
     /* On a leader, these are the last confirmations of its followers. */
     struct confirmation confirmations[RAFT_MEMBERS_MAX];
     size_t confirmation_count;
@@ -95,7 +96,12 @@ static void observe(struct server *server)
     raft_status(raft, &status);
     while (forks->observed < status.hard_state.commit) {
         raft_index base = status.first_index - 1; /* Raft still knows the term of this entry. */
-        struct term_record fact = {.first = forks->observed < base ? base : forks->observed + 1};
+        bool has_gap = forks->observed < base;
+        struct term_record fact = {.first = has_gap ? base : forks->observed + 1};
+        if (has_gap && !server->is_leader) {
+            /* A snapshot has skipped entries. The leader's history tells their terms. */
+            forks->adopted = (struct leadership){0};
+        }
         fact.term = term_at(raft, fact.first);
         fact.last = forks->observed = end_of_term(raft, fact.first, status.hard_state.commit);
         if (fact.term != 0) {
@@ -131,12 +137,14 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
+    raft_index commit = status.hard_state.commit;
     bool is_current = term_at(raft, status.last_index) == heartbeat->term;
-    raft_term reached = is_current ? heartbeat->term : term_at(raft, status.hard_state.commit);
+    raft_term reached = is_current ? heartbeat->term : term_at(raft, commit);
     for (size_t i = 0; i < leaders->count && leaders->records[i].term <= reached; i++) {
         struct term_record fact = leaders->records[i];
         if (fact.term == reached) {
-            fact.first = fact.last = 0;
+            fact.first = fact.first <= commit ? fact.first : 0;
+            fact.last = fact.first;
         }
         record(server, &fact);
     }
@@ -273,7 +281,33 @@ static bool on_conflict(struct server *server, const struct raft_message *messag
                                     "history that is to be discarded"));
     }
     server->duties->forks->has_crossed |= only_reports && is_from_leader(message);
+    if (!only_reports && is_vote_request(message)) {
+        server->duties->forks->refused =
+            (struct leadership){.id = message->from, .term = message->term};
+    }
     return !only_reports;
+}
+
+/* Returns an uncommitted term of the own log that is not the other history's term of that number, or 0. Raft would
+ * match such entries by term and index. Once any entry of a term is committed, so is the log of its leader up to its
+ * first entry, and that is where the own entries of the term begin. */
+static raft_term find_foreign_tail(const struct raft *raft, const struct term_history *theirs)
+{
+    struct raft_status status;
+    raft_status(raft, &status);
+    for (raft_index first = status.hard_state.commit + 1; first <= status.last_index;
+         first = end_of_term(raft, first, status.last_index) + 1) {
+        const struct term_record start = {
+            .term = term_at(raft, first), .first = first, .last = first};
+        const struct term_record before = {
+            .term = term_at(raft, first - 1), .first = first - 1, .last = first - 1};
+        if (before.term != start.term && term_history_has_committed(theirs, start.term) &&
+            (term_history_conflict(theirs, &start) != NULL ||
+             (before.term != 0 && term_history_conflict(theirs, &before) != NULL))) {
+            return start.term;
+        }
+    }
+    return 0;
 }
 
 bool forks_reject(struct server *server, const struct raft_message *message)
@@ -281,6 +315,11 @@ bool forks_reject(struct server *server, const struct raft_message *message)
     struct forks *forks = server->duties->forks;
     struct term_history theirs;
     bool is_response = message->type == RAFT_MSG_HEARTBEAT_RESP;
+    if (message->type == RAFT_MSG_APP) {
+        /* If a refused candidate has won, its entries arrive before the heartbeat with its history. */
+        return is_same(forks->refused, message->from, message->term) &&
+               !is_same(forks->compared, message->from, message->term);
+    }
     if ((!is_response && !is_vote_request(message) && !is_from_leader(message)) ||
         find_annotation(message) == NULL || PLANTED(history_ignored)) {
         return false;
@@ -299,8 +338,10 @@ bool forks_reject(struct server *server, const struct raft_message *message)
     }
     observe(server);
     const struct term_record *conflict = term_history_compare(&forks->history, &theirs);
-    if (conflict != NULL) {
-        return on_conflict(server, message, conflict->term);
+    raft_term term =
+        conflict != NULL ? conflict->term : find_foreign_tail(node_raft(server->node), &theirs);
+    if (term != 0) {
+        return on_conflict(server, message, term);
     }
     if (message->type == RAFT_MSG_HEARTBEAT) {
         forks->compared = (struct leadership){.id = message->from, .term = message->term};
@@ -342,6 +383,16 @@ static void forks_leader_changed(struct server *server)
     forks_tick(server);
 }
 
+/* Returns true if the log begins after the newest recorded term. Another program has then used the directory, and
+ * nothing shows that it has continued the recorded history. */
+static bool is_outdated(const struct term_history *history, const struct raft *raft)
+{
+    struct raft_status status;
+    raft_status(raft, &status);
+    return history->count > 0 &&
+           history->records[history->count - 1].term < term_at(raft, status.first_index - 1);
+}
+
 /* --force-new-cluster deliberately begins another history. */
 static void forks_load(struct server *server)
 {
@@ -357,7 +408,8 @@ static void forks_load(struct server *server)
         LOG_WARN(&server->log, "the recorded history of terms is invalid; starting without it");
     }
     buf_fini(&bytes);
-    if (server->config->force_new_cluster) {
+    if (server->config->force_new_cluster ||
+        is_outdated(&forks->history, node_raft(server->node))) {
         forget(forks);
     }
     raft_status(node_raft(server->node), &status);
