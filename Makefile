@@ -27,8 +27,9 @@ LIBDIR_OPTION = $(addprefix --libdir=lib/,$(shell cc -print-multiarch 2>/dev/nul
 # What Meson is told for build/<kind>. A build type would win over -Doptimization and -Ddebug beside
 # it, so there is one or the other; release is -O3 without -g.
 OPTIONS_debug := --buildtype=debug --werror
-OPTIONS_release = --buildtype=release -Dwerror=$(WERROR) --prefix=/usr/local $(LIBDIR_OPTION) \
-    -Db_lto=true -Dtests=disabled -Dbenches=false
+RELEASE_OPTIMIZATION = -Doptimization=3 -Db_lto=true
+OPTIONS_release = -Ddebug=false $(RELEASE_OPTIMIZATION) -Dwerror=$(WERROR) --prefix=/usr/local $(LIBDIR_OPTION) \
+    -Dtests=disabled -Dbenches=false
 # -g1 is enough for stack traces, and compiles and links faster than -g.
 OPTIONS_asan := -Ddebug=false -Dc_args=-g1 -Doptimization=1 --werror -Db_sanitize=address,undefined \
     -Db_lundef=false -Dbenches=false -Dplanted=true -Dfailpoints=true
@@ -147,7 +148,11 @@ endif
 image: dist ## a container image, without a container engine: build/image (OCI layout), build/image.tar
 	@tools/make-image $$(ls -t build/dist/*.tar.gz | head -n 1) build/image
 
-# `make release` adds the benchmark program, the library and the manual pages.
+# A first `make run` skips link-time optimization, which halves the build. It never downgrades a build of `make release`,
+# which also adds the benchmark program, the library and the manual pages.
+ifeq ($(findstring b_lto=true,$(file <build/release/make-options))$(filter-out run cluster,$(MAKECMDGOALS)),)
+RELEASE_OPTIMIZATION = -Doptimization=2 -Db_lto=false
+endif
 main-programs: deps
 	$(call configure,release)
 	@$(NINJA) -C build/release etcd etcdctl etcdutl
