@@ -321,7 +321,7 @@ bool forks_reject(struct server *server, const struct raft_message *message)
                !is_same(forks->compared, message->from, message->term);
     }
     if ((!is_response && !is_vote_request(message) && !is_from_leader(message)) ||
-        find_annotation(message) == NULL || PLANTED(history_ignored)) {
+        find_annotation(message) == NULL || PLANTED(history_ignored) || PLANTED(fork_serves)) {
         return false;
     }
     if (is_response) {
