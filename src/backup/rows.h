@@ -54,8 +54,8 @@ bool backup_newest_is(const struct backup_newest *newest, const struct backup_ro
 FALLIBLE backup_rows_check_versions(const struct backup_rows *rows, int64_t last,
                                     struct errbuf *why);
 
-/* The result of HashKV. It has two forms, which differ only after a second --bump-revision: upstream etcd
- * compacts the row of the first bump, and etcd.c keeps it. */
+/* The result of HashKV. It has two forms, which differ only after a second --bump-revision by an etcdutl that leaves the
+ * row of the first bump: upstream etcd compacts that row, and etcd.c keeps it. */
 struct backup_hash {
     uint32_t upstream;
     uint32_t own;

@@ -322,6 +322,22 @@ static FALLIBLE put_meta(const struct restore *r, struct bolt_bucket *meta)
     return err;
 }
 
+/* Upstream etcd takes these rows for revisions of the empty key, and compacts all but the newest. The server keeps
+ * them, so with two of them its HashKV would differ from that of an upstream member. */
+static FALLIBLE delete_earlier_bumps(struct bolt_bucket *keys)
+{
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    bolt_cursor_init(&cursor, keys);
+    enum err err = bolt_cursor_first(&cursor, &item);
+    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
+        if (item.key.len == REVISION_LEN && item.value.len == 0) {
+            TRY(bolt_cursor_delete(&cursor));
+        }
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 /* An empty row far above the last one, and, if asked for, everything below it compacted. */
 static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt_bucket *meta)
 {
@@ -348,6 +364,9 @@ static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt
     LOG_INFO(r->options->log, "bumping latest revision", log_i64("latest-revision", last.main),
              log_u64("bump-amount", r->options->revision_bump),
              log_i64("new-latest-revision", bumped.main));
+    if (r->options->mark_compacted) {
+        TRY(delete_earlier_bumps(keys));
+    }
     TRY(bolt_put(keys, revision_encode(bumped, false, name), SLICE_EMPTY));
     if (!r->options->mark_compacted) {
         return ERR_OK;

@@ -421,6 +421,27 @@ def etcdutl_counts_keys_and_tells_what_it_does_as_the_official_one():
 
 
 @test
+def after_two_bumped_restores_the_hash_is_upstreams():
+    server = Server().start()
+    for number in range(2):
+        ctl(server, "put", "k", str(number))
+        path = os.path.join(scratch("twice"), "s.db")
+        ctl(server, "snapshot", "save", path)
+        server.stop()
+        server, theirs = Server(), Server(binary=os.path.join(official(RECENT), "etcd"))
+        for member in (server, theirs):
+            tool(ETCDUTL, "snapshot", "restore", path, "--data-dir", member.data_dir, "--bump-revision", "1000", "--mark-compacted",
+                 "--initial-cluster", f"default={member.peer_url}", "--initial-advertise-peer-urls", member.peer_url)
+        server.start()
+    hashes = []
+    for member in (server, theirs.start()):
+        ctl(member, "put", "k", "last")
+        hashes.append(json.loads(ctl(member, "endpoint", "hashkv", "-w", "json")[1])[0]["HashKV"]["hash"])
+        member.stop()
+    equal(hashes[0], hashes[1])
+
+
+@test
 def a_restored_store_can_go_on_far_above():
     server = Server().start()
     client = Client(server)
