@@ -1,7 +1,7 @@
 """The keys on the page of `etcdctl ui` in Chromium: browsed, changed, their history, changes as they happen."""
 import datetime
 
-from harness import Server, contains, equal, run, test
+from harness import Server, contains, equal, run, test, wait_until
 from browser import Page
 from ui_common import call, compact, encoded, put, shared, value_of
 
@@ -66,8 +66,9 @@ def keys_are_created_edited_and_deleted():
     browser.click(".tabs button", "History")
     browser.click(".timeline button", "Restore")
     browser.click("dialog button", "Undelete")
+    # The timeline has shown this value all along, so it does not tell when the key is back.
+    wait_until(lambda: value_of(server, b"new/one\xff") == b"first and second", "the key is undeleted")
     browser.shows("first and second", ".timeline")
-    equal(value_of(server, b"new/one\xff"), b"first and second")
     browser.check()
 
 
