@@ -175,7 +175,7 @@ test-full: deps-test ## the rest of CI, in thirty minutes: all end-to-end tests 
 	@$(RUN_TESTS) full
 
 # Unit tests that have a long form, and the programs that put a cluster under load for TSan.
-LONG_UNITS := bolt_crash bolt_txn raft_sim server_crash
+LONG_UNITS := backup_service bolt_crash bolt_txn raft_sim server_crash
 TSAN_E2E := cluster migration cluster_upkeep backup_storm bench_kubernetes
 
 test-long: ## both of these, then for hours: all upstream versions, long forms, sanitizers, fuzzing, upstream's suites
@@ -265,7 +265,7 @@ fmt: ## clang-format over the tree
 	@git ls-files '*.c' '*.h' | xargs clang-format -i
 
 fmt-check:
-	@git ls-files '*.c' '*.h' | xargs clang-format --dry-run -Werror
+	@files=$$(git -c safe.directory='*' ls-files '*.c' '*.h') && clang-format --dry-run -Werror $$files
 
 layers: ## check the include rules between layers
 	@tools/layers

@@ -3,15 +3,14 @@ it says, and reports it in the shape that etcd's own tool has."""
 import json
 import os
 import re
-import shutil
 import subprocess
 import time
 
-from harness import BUILD, Server, contains, ctl, equal, free_port, run, scratch, test, wait_until
+from harness import BUILD, Server, contains, ctl, equal, free_port, run, scratch, test, upstream_program, wait_until
 from goaway_proxy import GoawayProxy
 
 BENCHMARK = os.path.join(BUILD, "benchmark")
-OTHER = shutil.which("etcd", path=os.environ.get("PATH", "") + ":/usr/bin")
+OTHER = upstream_program("etcd")
 BINARIES = [None] + ([OTHER] if OTHER else [])
 
 

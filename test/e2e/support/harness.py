@@ -8,6 +8,7 @@ Every child process is supervised (see Process): a crash, a sanitizer report, or
 programs that the test did not ask for fails the test, even if the test itself noticed nothing.
 """
 import atexit
+import functools
 import glob
 import json
 import os
@@ -380,8 +381,19 @@ def ctl(server, *args, binary=None, stdin=None, env=None, check=True):
     return done.returncode, done.stdout, done.stderr
 
 
+@functools.cache
+def upstream_program(name):
+    """The first Go program of that name in PATH, or None. After `make install`, our own would come first."""
+    for directory in os.get_exec_path():
+        if path := shutil.which(name, path=directory):
+            with open(path, "rb") as program:
+                if b"\xff Go buildinf:" in program.read():
+                    return path
+    return None
+
+
 def which(name):
-    path = shutil.which(name)
+    path = upstream_program(name) if name in ("etcd", "etcdctl") else shutil.which(name)
     if path is None:
         raise Skip(f"{name} is not installed")
     return path
