@@ -122,7 +122,7 @@ def a_damaged_member_that_checks_itself_first_does_not_serve():
 @test
 def a_sound_member_that_checks_itself_first_serves():
     flag = "--experimental-initial-corrupt-check=true"
-    cluster = mixed(flag)
+    cluster = mixed("--feature-gates=InitialCorruptCheck=true")  # upstream 3.7 has removed that flag
     ctl(cluster.members[0], "put", "a", "sound")
     for member in cluster.members:
         member.restart()

@@ -67,7 +67,8 @@ def answer(cluster, binary, timeout, *args):
     code, out, err = ctl(cluster.members[0], "--endpoints", cluster.endpoints, f"--command-timeout={timeout}", *args,
                          binary=binary, check=False)
     out = re.sub(r"took = \S+|\"took\":\"\S*?\"|\"Took\" : \S+| *\b[\d.]+[mµ]?s\b *", "took", out)
-    out = re.sub(" {2,}|-{3,}", "", out)  # the width of that column
+    # Upstream 3.7 draws the borders of tables with other characters, and aligns the cells differently.
+    out = re.sub(r"(?m)^[-+┌┬┐├┼┤└┴┘─]+\n", "", re.sub(" *[|│] *", "|", out))
     if "health" in args:  # in the order of the answers
         out = sorted(out.splitlines())
     return code, out, without_log(err)

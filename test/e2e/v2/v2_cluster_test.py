@@ -195,7 +195,7 @@ def a_cluster_with_recent_upstream_refuses_v2_writes_and_lives():
     for member in cluster.members[:2]:
         member.flags.append("--enable-v2")
     cluster.start()
-    wait_until(lambda: '"etcdcluster":"3.6.0"' in cluster.members[0].get("/version")[2], "the version of the third member")
+    wait_until(lambda: f'"etcdcluster":"{RECENT}.0"' in cluster.members[0].get("/version")[2], "the version of the third member")
     status, text = V2(cluster.members[0]).key("PUT", "/a", value="b")
     equal(status, 500)
     contains(text, "etcdserver: not capable")
