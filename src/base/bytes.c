@@ -95,6 +95,7 @@ void buf_fini(struct buf *buf)
 
 void buf_reset(struct buf *buf)
 {
+    POISON(buf->data, buf->len);
     buf->len = 0;
 }
 
@@ -106,7 +107,9 @@ uint8_t *buf_reserve(struct buf *buf, size_t extra)
         size_t cap = buf->cap < 32 ? 64 : buf->cap + buf->cap / 2;
         buf->cap = cap < need ? need : cap;
         buf->data = mem_realloc(buf->data, buf->cap);
+        POISON(buf->data + need, buf->cap - need);
     }
+    UNPOISON(buf->data + buf->len, extra);
     return buf->data + buf->len;
 }
 
@@ -143,6 +146,9 @@ void buf_consume(struct buf *buf, size_t count)
     buf->len -= count;
     if (buf->len > 0) {
         memmove(buf->data, buf->data + count, buf->len);
+    }
+    if (count > 0) {
+        POISON(buf->data + buf->len, count);
     }
 }
 

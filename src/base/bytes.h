@@ -9,6 +9,7 @@
 #define BASE_BYTES_H
 
 #include "base/err.h"
+#include "base/poison.h"
 
 #include <stdint.h>
 #include <string.h>
@@ -167,13 +168,15 @@ static inline struct slice buf_slice(const struct buf *buf)
     return slice_of(buf->data, buf->len);
 }
 
-/* Makes room for `extra` more bytes and returns where they go; len is unchanged. */
+/* Makes room for `extra` more bytes and returns where they go; len is unchanged. No other unused capacity may be
+ * accessed (base/poison.h). */
 uint8_t *buf_reserve(struct buf *buf, size_t extra);
 /* Adds `extra` uninitialised bytes to len and returns where they are. */
 static inline uint8_t *buf_extend(struct buf *buf, size_t extra)
 {
     uint8_t *at = extra <= buf->cap - buf->len && buf->data != NULL ? buf->data + buf->len
                                                                     : buf_reserve(buf, extra);
+    UNPOISON(at, extra);
     buf->len += extra;
     return at;
 }

@@ -2,6 +2,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/poison.h"
 
 static struct chunk *chunk_new(size_t len, uint32_t cap)
 {
@@ -36,10 +37,12 @@ uint8_t *chunk_alloc(struct chunk_pool *pool, size_t len, struct chunk **out)
     if (chunk == NULL || chunk->cap - chunk->used < len) {
         chunk_pool_cut(pool);
         chunk = chunk_new(CHUNK_LEN, CHUNK_LEN);
+        POISON(chunk->data, CHUNK_LEN);
         pool->newest = chunk;
     }
     uint8_t *data = chunk->data + chunk->used;
     chunk->used += (uint32_t)len;
+    UNPOISON(data, len);
     *out = chunk_ref(chunk);
     return data;
 }

@@ -2,6 +2,7 @@
 
 #include "base/err.h"
 #include "base/mem_priv.h"
+#include "base/poison.h"
 
 #include <malloc.h>
 #include <stdalign.h>
@@ -54,6 +55,7 @@ void mem_clear(void *ptr, size_t len)
 __attribute__((noinline)) static void free_secret(void *ptr)
 {
     size_t len = malloc_usable_size(ptr);
+    UNPOISON(ptr, len);
     mem_clear(ptr, len <= SECRET_BLOCK_MAX ? len : 0);
     free(ptr);
 }
@@ -67,6 +69,7 @@ __attribute__((noinline)) static void *resize_secret(void *ptr, size_t len)
     }
     void *moved = malloc(len);
     if (moved != NULL) {
+        UNPOISON(ptr, old_len);
         memcpy(moved, ptr, old_len < len ? old_len : len);
         free_secret(ptr);
     }
@@ -309,6 +312,7 @@ void arena_reset(struct arena *arena)
     }
     arena->next = first->bytes;
     arena->end = first->bytes + first->cap;
+    POISON(first->bytes, first->cap);
 }
 
 void arena_fini(struct arena *arena)
@@ -332,18 +336,21 @@ static void block_add(struct arena *arena, size_t len)
     arena->head = block;
     arena->next = block->bytes;
     arena->end = block->bytes + cap;
+    POISON(block->bytes, cap);
 }
 
 void *arena_alloc(struct arena *arena, size_t len)
 {
     size_t rounded = (len + 15) & ~(size_t)15;
-    ASSERT(rounded >= len);
-    if ((size_t)(arena->end - arena->next) < rounded || arena->head == NULL) {
-        block_add(arena, rounded);
+    size_t spaced = rounded + POISON_RED_ZONE_BYTES;
+    ASSERT(spaced >= len && rounded >= len);
+    if ((size_t)(arena->end - arena->next) < spaced || arena->head == NULL) {
+        block_add(arena, spaced);
     }
     void *ptr = arena->next;
-    arena->next += rounded;
+    arena->next += spaced;
     arena->used += rounded;
+    UNPOISON(ptr, len);
     return ptr;
 }
 

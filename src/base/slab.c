@@ -11,23 +11,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-
-#if defined(__has_feature)
-#if __has_feature(address_sanitizer)
-#define HAS_ASAN 1
-#endif
-#endif
-#ifdef __SANITIZE_ADDRESS__
-#define HAS_ASAN 1
-#endif
-#ifdef HAS_ASAN
-#include <sanitizer/asan_interface.h>
-#define POISON(at, len) __asan_poison_memory_region(at, len)
-#define UNPOISON(at, len) __asan_unpoison_memory_region(at, len)
-#else
-#define POISON(at, len) ((void)(at), (void)(len))
-#define UNPOISON(at, len) ((void)(at), (void)(len))
-#endif
+#include "base/poison.h"
 
 #define SLAB_BYTES ((size_t)65536)
 #define SLAB_MAGIC 0x736c6162u
@@ -117,6 +101,7 @@ void *slab_alloc(struct slab_pool *pool, size_t len)
         slab->next += (uint32_t)size;
         UNPOISON(object, size);
     }
+    POISON(object + len, size - len);
     slab->used++;
     pool->objects++;
     if (is_full(slab)) {
@@ -139,6 +124,7 @@ void slab_free(struct slab_pool *pool, void *object, size_t len)
     ASSERT(slab->size == slab_size(len));
     ASSERT(slab->used > 0);
     bool was_full = is_full(slab);
+    UNPOISON(object, slab->size);
     if (pool->secret_count > 0) {
         mem_clear(object, slab->size);
     }

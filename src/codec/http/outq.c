@@ -1,6 +1,7 @@
 #include "codec/http/outq.h"
 
 #include "base/mem.h"
+#include "base/poison.h"
 
 /* A block holds copied bytes; it is the owner of the segments that lie in it, and has one more
  * reference while a queue fills it. */
@@ -20,6 +21,7 @@ static void block_free(struct outq_owner *owner)
         mem_free(block);
         return;
     }
+    POISON(block->data, sizeof(block->data));
     block->next = pool->spare;
     pool->spare = block;
     pool->spare_count++;
@@ -32,6 +34,7 @@ static struct outq_block *block_new(struct outq_pool *pool)
         block = pool->spare;
         pool->spare = block->next;
         pool->spare_count--;
+        UNPOISON(block->data, sizeof(block->data));
     } else {
         block = mem_alloc(sizeof(*block));
     }

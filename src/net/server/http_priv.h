@@ -2,6 +2,7 @@
 #ifndef NET_HTTP_PRIV_H
 #define NET_HTTP_PRIV_H
 
+#include "base/poison.h"
 #include "codec/http/h2.h"
 #include "codec/http/http1.h"
 #include "net/server/http.h"
@@ -14,7 +15,11 @@
 #define BODY_TIMEOUT_NS (30 * NS_PER_SEC)
 
 /* Calls that are kept for reuse, with their arenas. */
+#ifdef HAS_ASAN
+#define CALLS_SPARE_MAX 0 /* ASan's quarantine then shows a use of a finished call. */
+#else
 #define CALLS_SPARE_MAX 4096
+#endif
 /* Streams in progress on one connection, whatever --max-concurrent-streams allows. */
 #define CALLS_PER_CONN_MAX 100000
 /* While memory is short: connections of a server and streams of a connection beyond these are refused.

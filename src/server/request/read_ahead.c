@@ -2,6 +2,7 @@
 
 #include "base/budget.h"
 #include "base/mem.h"
+#include "base/poison.h"
 
 /* A batch is half a window, so that one is read while the other is sent. Handing it to a reader costs
  * the loop a few microseconds. */
@@ -85,6 +86,7 @@ static struct batch *batch_new(struct read_ahead_pool *pool, size_t cap)
     if (cap == BATCH_MAX && pool->spare_count > 0) {
         batch = CONTAINER_OF(list_pop(&pool->spares), struct batch, link);
         pool->spare_count--;
+        UNPOISON(batch->bytes, BATCH_MAX);
     } else {
         batch = mem_alloc(sizeof(*batch) + cap);
     }
@@ -104,6 +106,7 @@ static void batch_unref(void *ctx)
     }
     pool->bytes -= batch->cap;
     if (batch->cap == BATCH_MAX && pool->spare_count < SPARES_MAX && !pool->is_closed) {
+        POISON(batch->bytes, BATCH_MAX);
         list_add_head(&pool->spares, &batch->link);
         pool->spare_count++;
     } else {
