@@ -22,6 +22,10 @@
 
 #define FRAME_HEAD_LEN 9
 
+/* nghttp2 has it from 1.67 on, and the library at run time may be newer than these headers. */
+__attribute__((weak)) void nghttp2_option_set_glitch_rate_limit(nghttp2_option *option,
+                                                                uint64_t burst, uint64_t rate);
+
 /* ---- streams ---------------------------------------------------------------------------- */
 
 struct h2_stream *h2__stream_new(struct h2 *h2, void *owner)
@@ -350,7 +354,8 @@ static void on_reset_send(struct h2 *h2, uint32_t code)
     if (code == NGHTTP2_FLOW_CONTROL_ERROR && h2->has_new_window) {
         h2_terminate(h2, H2_FLOW_CONTROL_ERROR,
                      "the initial window size makes a stream's window exceed 2^31 - 1");
-    } else if (code != NGHTTP2_NO_ERROR && !h2_guard_reset_take(&h2->guard, h2->now_ns)) {
+    } else if (code != NGHTTP2_NO_ERROR && code != NGHTTP2_CANCEL &&
+               !h2_guard_reset_take(&h2->guard, h2->now_ns)) {
         h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "too many HTTP/2 streams were reset");
     }
 }
@@ -531,6 +536,10 @@ static nghttp2_option *option_new(const struct h2_options *options)
     nghttp2_option_set_no_closed_streams(option, 1);
     /* nghttp2's own limit counts the resets of ordinary calls too: off. */
     nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX, UINT32_MAX);
+    /* Its limit on glitches counts each DATA frame that was in flight when a request was refused. */
+    if (nghttp2_option_set_glitch_rate_limit != NULL) {
+        nghttp2_option_set_glitch_rate_limit(option, UINT64_MAX, UINT32_MAX);
+    }
     nghttp2_option_set_no_auto_ping_ack(option, options->holds_pongs);
     if (options->is_client) {
         /* A grpc-message may end in a blank: grpc-go sends it as it is. */

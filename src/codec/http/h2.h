@@ -130,7 +130,7 @@ struct h2_options {
  * Resets: a server's stream that its client resets costs one when nothing was answered and it was
  * open for less than H2_RESET_AGE_NS, as in Rapid Reset (CVE-2023-44487); others end as ordinary
  * calls do: a watch, a renewal, a deadline. A stream that we reset for what the peer did costs one
- * too (CVE-2025-8671).
+ * too (CVE-2025-8671). Our CANCEL is free: it is how gRPC ends a call at its deadline.
  *
  * Control frames are empty DATA and all others but HEADERS and CONTINUATION, unknown types too.
  * WINDOW_UPDATEs and PINGs cost only when there are more of them than the DATA frames sent explain, and one empty
