@@ -1,4 +1,5 @@
 /* benchmark: joins bench_main() to the process. */
+#include "base/digest.h"
 #include "env/posix/posix.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
@@ -23,6 +24,7 @@ static enum err read_password(void *ctx, struct buf *out, struct errbuf *why)
 int main(int argc, char **argv, char **environment)
 {
     posix_open_standard_descriptors();
+    crypto_skip_exit_cleanup();
     static const struct terminal terminal = {.write = write_stream, .read_password = read_password};
     posix_raise_fd_limit();
     struct env *env = posix_env_new();

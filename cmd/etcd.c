@@ -3,6 +3,7 @@
  *   config -> env and loop -> member (embed/embed.h) -> loop -> stop
  *
  * Here is what a process has one of: signals, the words after fatal(), the service manager. */
+#include "base/digest.h"
 #include "base/log.h"
 #include "bootstrap/discovery_v3.h"
 #include "bootstrap/join_cluster.h"
@@ -283,6 +284,12 @@ static FALLIBLE start_io_threads(const struct process *p, struct errbuf *why)
     return posix_offload_open(p->env, &options, why);
 }
 
+static void add_env_metrics(struct env *env, struct metrics *metrics)
+{
+    posix_offload_metrics(env, metrics);
+    posix_executor_metrics(env, metrics);
+}
+
 static FALLIBLE start_member(struct process *p, struct errbuf *why)
 {
     p->stage = STAGE_FINDING;
@@ -292,7 +299,7 @@ static FALLIBLE start_member(struct process *p, struct errbuf *why)
         .loop = p->loop,
         .config = p->config,
         .process_info = posix_process_info,
-        .env_metrics = posix_offload_metrics,
+        .env_metrics = add_env_metrics,
         .memory = posix_memory_used,
         .profiler = &posix_profiler,
         .cpu_count = posix_cpu_count(),
@@ -394,10 +401,12 @@ int main(int argc, char **argv)
 {
     int status = 0;
     posix_open_standard_descriptors();
+    crypto_skip_exit_cleanup();
     if (etcd_shell(argc, argv, &status)) {
         return status;
     }
     posix_end_on_signals();
+    posix_handle_crashes();
     posix_explain_unreadable_files();
     posix_raise_fd_limit();
     struct process p = {.env = posix_env_new()};

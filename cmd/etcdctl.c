@@ -1,4 +1,5 @@
 /* etcdctl: joins ctl_main(), or with ETCDCTL_API=2 ctl2_main(), to the process. */
+#include "base/digest.h"
 #include "cli/environment.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
@@ -88,6 +89,7 @@ static size_t rows(void *ctx)
 int main(int argc, char **argv, char **environment)
 {
     posix_open_standard_descriptors();
+    crypto_skip_exit_cleanup();
     struct own_member member = {0};
     const struct terminal terminal = {
         .ctx = &member,

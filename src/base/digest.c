@@ -35,9 +35,15 @@ static void digest(const EVP_MD *kind, struct slice data, uint8_t *out)
 /* The host's configuration is for another OpenSSL, and may name providers that cannot be loaded. */
 __attribute__((constructor)) static void ignore_host_configuration(void)
 {
-    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL);
 }
 #endif
+
+void crypto_skip_exit_cleanup(void)
+{
+    /* If this fails, so does the first use of OpenSSL, which reports it. */
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+}
 
 void sha1(struct slice data, uint8_t out[SHA1_LEN])
 {

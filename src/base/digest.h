@@ -15,6 +15,10 @@ uint64_t fnv1a64(const void *data, size_t len);
 /* A fast keyed hash for in-memory maps; never on disk or wire. */
 uint64_t hash64(uint64_t seed, struct slice data);
 
+/* Keeps exit() from freeing OpenSSL's state while other threads use it, as in a TLS handshake. A program calls it
+ * before any use of OpenSSL; a library leaves the choice to its program. */
+void crypto_skip_exit_cleanup(void);
+
 #define SHA1_LEN 20
 #define SHA256_LEN 32
 void sha1(struct slice data, uint8_t out[SHA1_LEN]);

@@ -23,6 +23,7 @@
 
 /* How long calls in progress may go on after embed_stop(): etcd's client listeners get as long. */
 #define DRAIN_NS (5 * NS_PER_SEC)
+#define FULL_LOG_INTERVAL_NS (60 * NS_PER_SEC)
 #define KIND_COUNT (API_PEER + 1)
 
 /* An address of the configuration. */
@@ -52,6 +53,7 @@ struct embed {
     size_t http_open;                     /* of them, while stopping, not stopped yet */
     struct address *addresses;            /* in the order of binding */
     size_t address_count;
+    mono_ns next_full_log_at;
     struct hook serve_hook; /* until clients are served */
     bool is_serving;
     bool is_published; /* a leader is known and has this member's names */
@@ -137,6 +139,19 @@ static FALLIBLE bind_mixed(struct embed *member, enum api_listener kind,
     return ERR_OK;
 }
 
+static void on_clients_full(void *ctx)
+{
+    struct embed *member = ctx;
+    mono_ns now = loop_now(member->options.loop);
+    if (now >= member->next_full_log_at) {
+        member->next_full_log_at = now + FULL_LOG_INTERVAL_NS;
+        LOG_WARN(&member->log,
+                 "new client connections wait because file descriptors are nearly exhausted",
+                 log_str("remedy", "raise the limit on open files (LimitNOFILE), or make clients "
+                                   "reuse their connections"));
+    }
+}
+
 static FALLIBLE bind_url(struct embed *member, enum api_listener kind, const struct url_list *urls,
                          size_t at, struct errbuf *why)
 {
@@ -145,6 +160,8 @@ static FALLIBLE bind_url(struct embed *member, enum api_listener kind, const str
         .reuse_port = member->config->socket_reuse_port,
         .reuse_address = member->config->socket_reuse_address,
         .resend_max_ms = kind == API_PEER ? PEER_RESEND_MAX_MS : 0,
+        .on_full = kind == API_PEER || kind == API_METRICS ? NULL : on_clients_full,
+        .on_full_ctx = member,
     };
     struct address address = {.kind = kind};
     if (kind != API_PEER && kind != API_METRICS && twin_of(urls, url) != NULL) {

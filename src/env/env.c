@@ -422,6 +422,13 @@ void sock_shutdown(struct sock *sock)
     sock->net->ops->shutdown(sock);
 }
 
+void sock_stop_reading(struct sock *sock)
+{
+    if (sock->net->ops->stop_reading != NULL) {
+        sock->net->ops->stop_reading(sock);
+    }
+}
+
 size_t sock_unsent(struct sock *sock)
 {
     return sock->net->ops->unsent == NULL ? 0 : sock->net->ops->unsent(sock);

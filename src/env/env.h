@@ -230,6 +230,10 @@ struct listen_options {
     /* The longest pause before accepted connections send lost bytes again, from 1,000 on. 0: the
      * system's, two minutes. From Linux 6.15 on; ignored elsewhere. */
     int resend_max_ms;
+    /* If set, the listener stops accepting while it still leaves descriptors to the other listeners and to outgoing
+     * connections, and calls this function whenever it does. */
+    void (*on_full)(void *ctx);
+    void *on_full_ctx;
 };
 
 struct listener;
@@ -259,7 +263,8 @@ struct net_ops {
     void (*want_read)(struct sock *sock, bool wanted);
     void (*want_write)(struct sock *sock, bool wanted);
     void (*shutdown)(struct sock *sock);
-    size_t (*unsent)(struct sock *sock); /* NULL: output never waits below this layer */
+    void (*stop_reading)(struct sock *sock); /* NULL: the peer's FIN ends the input */
+    size_t (*unsent)(struct sock *sock);     /* NULL: output never waits below this layer */
     void (*local_addr)(const struct sock *sock, struct sock_addr *out); /* NULL: not known */
     void (*close)(struct sock *sock);
     bool (*is_crowded)(const struct net *net); /* NULL: never */
@@ -325,6 +330,9 @@ FALLIBLE sock_writev(struct sock *sock, const struct iov *iov, size_t count, siz
 void sock_want_read(struct sock *sock, bool wanted);  /* on at birth */
 void sock_want_write(struct sock *sock, bool wanted); /* off at birth */
 void sock_shutdown(struct sock *sock);                /* no more writes: FIN */
+/* Ends the input, so that the socket becomes readable. It is for a wrapper that has seen the end of its own stream, and
+ * may be called from an I/O thread. */
+void sock_stop_reading(struct sock *sock);
 /* Returns the number of written bytes that the kernel has not sent yet. An I/O thread may be using the socket. */
 size_t sock_unsent(struct sock *sock);
 /* This end's address, by which the other one can reach this host; "" when it is not known. */

@@ -13,6 +13,13 @@ struct env *posix_env_new(void);
 void posix_env_sleep_at_once(struct env *env);
 void posix_env_free(struct env **env); /* executors, sockets and listeners must be closed */
 
+/* Makes a crash log a stack trace, and disables core dumps unless GOTRACEBACK=crash is set. Call it before any
+ * thread starts. */
+void posix_handle_crashes(void);
+
+struct metrics;
+void posix_executor_metrics(struct env *env, struct metrics *metrics);
+
 /* Raises the soft limit of open descriptors to the hard one, as every Go program does when it
  * starts. Call it before posix_env_new(), which sizes accepting by the limit. */
 void posix_raise_fd_limit(void);

@@ -132,18 +132,7 @@ static int flight_start_thread(struct flight *flight)
         flight_release(spare, flight);
         return 0;
     }
-    pthread_attr_t attributes;
-    sigset_t all;
-    sigset_t before;
-    pthread_attr_init(&attributes);
-    pthread_attr_setstacksize(&attributes, STACK_BYTES);
-    sigfillset(&all);
-    sigdelset(&all, SIGPROF); /* posix_profile.c */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&flight->thread, &attributes, flight_main, flight);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    pthread_attr_destroy(&attributes);
-    return failed;
+    return posix__thread_create(&flight->thread, STACK_BYTES, true, flight_main, flight);
 }
 
 static struct flight *flight_join_or_start(struct posix_env *env, const char *name, blocking_fn *fn,

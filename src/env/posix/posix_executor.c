@@ -5,7 +5,8 @@
  *   reap: done list, done() <-------  done list; uv_async when it was empty
  *
  * A lone job costs one futex wake and one eventfd write; jobs that queue up meanwhile cost
- * neither. Threads start when work first finds nobody idle.
+ * neither. Threads start when work first finds nobody idle. If the system refuses one, as under a limit on
+ * tasks, the large executors give up half of their threads for good, so that every executor can have one.
  *
  * Waking a processor that sleeps takes 30 us and more in a virtual machine, twice a quarter of a
  * quick sync. So a job of a serial executor whose like has been quick and alone (no input while
@@ -13,10 +14,11 @@
  * loop's own thread, while a stand-in minds the loop (posix_standin.c). A pool's jobs have no
  * common length. */
 #include "base/mem.h"
+#include "base/metrics.h"
 #include "env/posix/posix_priv.h"
+#include "env/posix/posix_process.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -25,6 +27,8 @@
  * the loop costs. */
 #define TRIP_HERE_MAX_NS (2 * NS_PER_MS)
 #define TRIPS_ALONE 4 /* so many in a row, and the next is expected to be alone as well */
+/* An executor's first thread is tried this often, a millisecond apart, while the others finish a job and exit. */
+#define FIRST_THREAD_TRIES 5000
 
 struct posix_executor {
     struct executor executor;
@@ -38,14 +42,17 @@ struct posix_executor {
     struct list queue;
     struct list done;
     size_t queue_len;
-    size_t idle_count; /* threads parked on `work` */
-    bool is_closing;   /* threads leave once the queue is empty */
-    bool is_held;      /* its only job runs on the loop's thread, or will: no thread may take one */
+    size_t idle_count;      /* threads parked on `work` */
+    unsigned surplus_count; /* So many threads are to exit. */
+    bool is_closing;        /* threads leave once the queue is empty */
+    bool is_held; /* its only job runs on the loop's thread, or will: no thread may take one */
 
     /* The loop thread's. */
     pthread_t *threads;
     unsigned thread_count;
     unsigned thread_max;
+    unsigned
+        retired_count; /* So many of `threads` were told to exit. They are joined with the others. */
     size_t flying_count;  /* submitted, not yet done */
     mono_ns submitted_at; /* when flying_count left 0 */
     uint64_t trip_ns;     /* from submit to done, smoothed */
@@ -63,7 +70,13 @@ static struct posix_executor *executor_of(struct executor *executor)
 
 static struct job *take_job(struct posix_executor *executor)
 {
-    while (list_empty(&executor->queue) || executor->is_held) {
+    while (list_empty(&executor->queue) || executor->is_held || executor->surplus_count > 0) {
+        if (executor->surplus_count > 0) {
+            executor->surplus_count--;
+            /* This thread may have taken the signal for a job. */
+            pthread_cond_signal(&executor->work);
+            return NULL;
+        }
         if (executor->is_closing && !executor->is_held) {
             return NULL;
         }
@@ -100,22 +113,66 @@ static void *work(void *ctx)
     return NULL;
 }
 
-/* Signals stay with the loop thread. */
+/* An executor that has lost threads starts no more, and keeps at least one. */
+static void halve_threads(struct posix_executor *executor, unsigned least)
+{
+    unsigned running = executor->thread_count - executor->retired_count;
+    if (running <= least) {
+        return;
+    }
+    executor->retired_count += running / 2;
+    executor->thread_max = executor->thread_count;
+    pthread_mutex_lock(&executor->lock);
+    executor->surplus_count += running / 2;
+    pthread_mutex_unlock(&executor->lock);
+    pthread_cond_broadcast(&executor->work);
+}
+
+static int try_thread(struct posix_executor *executor)
+{
+    int failed = posix__thread_create(&executor->threads[executor->thread_count], POSIX_STACK_BYTES,
+                                      true, work, executor);
+    executor->thread_count += failed == 0;
+    return failed;
+}
+
+/* It blocks the loop only if the executor has no thread at all, which would otherwise end the process. */
 static void start_thread(struct posix_executor *executor)
 {
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    sigdelset(&all, SIGBUS);  /* posix_fault.c */
-    sigdelset(&all, SIGPROF); /* posix_profile.c */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&executor->threads[executor->thread_count], NULL, work, executor);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    struct posix_env *env = executor->env;
+    int failed = try_thread(executor);
     if (failed == 0) {
-        executor->thread_count++;
-    } else if (executor->thread_count == 0) {
-        fatal("cannot start a thread for %s: %s", executor->name, strerror(failed));
+        return;
     }
+    env->thread_failure_count++;
+    for (struct list *node = env->executors.next; node != &env->executors; node = node->next) {
+        if (node != env->reap_cursor) {
+            halve_threads(CONTAINER_OF(node, struct posix_executor, link),
+                          executor->thread_count == 0 ? 1 : POSIX_POOL_THREADS);
+        }
+    }
+    for (unsigned tries = 1; executor->thread_count == 0; tries++) {
+        if (tries == FIRST_THREAD_TRIES) {
+            fatal("cannot start a thread for %s: %s", executor->name, strerror(failed));
+        }
+        posix_sleep_ms(1);
+        failed = try_thread(executor);
+    }
+}
+
+static void collect_metrics(void *ctx)
+{
+    const struct posix_env *env = ctx;
+    metric_set(env->thread_failure_metric, (double)env->thread_failure_count);
+}
+
+void posix_executor_metrics(struct env *base, struct metrics *metrics)
+{
+    struct posix_env *env = CONTAINER_OF(base, struct posix_env, env);
+    env->thread_failure_metric =
+        metrics_counter(metrics, "etcdc_thread_start_failures_total",
+                        "Worker threads that the system has refused to start.", "");
+    metrics_on_collect(metrics, collect_metrics, env);
 }
 
 /* Whether a job that is the only one is better run on the loop's thread. */
@@ -292,6 +349,8 @@ void posix__executors_reap(struct posix_env *env)
 {
     struct list *head = &env->executors;
     struct list cursor;
+    ASSERT(env->reap_cursor == NULL);
+    env->reap_cursor = &cursor;
     list_add_head(head, &cursor);
     while (cursor.next != head) {
         struct list *node = cursor.next;
@@ -300,4 +359,5 @@ void posix__executors_reap(struct posix_env *env)
         reap(CONTAINER_OF(node, struct posix_executor, link));
     }
     list_del(&cursor);
+    env->reap_cursor = NULL;
 }

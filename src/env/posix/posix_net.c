@@ -23,9 +23,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define ACCEPT_BATCH 64      /* connections taken from one listener in one poll */
-#define FD_NEAR 16           /* so far below the limit no more than the number is looked at */
-#define FD_RESERVE 32        /* descriptors that connections leave to files and peers */
+#define ACCEPT_BATCH 64 /* connections taken from one listener in one poll */
+#define FD_NEAR 16      /* so far below the limit no more than the number is looked at */
+#define FD_RESERVE 32   /* descriptors that connections leave to files and peers */
+/* A listener with on_full() leaves these too, or a quarter of a small limit. With FD_RESERVE it is upstream's 150. */
+#define FD_PEER_RESERVE 118
 #define ACCEPT_RETRY_MS 100  /* after running out of descriptors */
 #define KEEPALIVE_SECONDS 15 /* as Go's net package: idle time and interval */
 
@@ -316,6 +318,12 @@ static void shutdown_sock(struct sock *sock)
     shutdown(sock_of(sock)->fd, SHUT_WR);
 }
 
+/* A failure means that the connection is dead, and so readable already. */
+static void stop_reading(struct sock *sock)
+{
+    shutdown(sock_of(sock)->fd, SHUT_RD);
+}
+
 /* The ioctl fails for a Unix socket, which writes straight into the peer's buffer. */
 static size_t unsent_of_sock(struct sock *sock)
 {
@@ -345,6 +353,9 @@ struct posix_listener {
     accept_fn *accept; /* NULL: connections wait in the system's queue */
     void *ctx;
     struct list starved; /* of net->starved */
+    unsigned fd_limit;   /* It accepts below this descriptor number. */
+    void (*on_full)(void *ctx);
+    void *on_full_ctx;
     bool is_paused;
     bool is_closed;
     union posix_addr addr; /* what it is bound to */
@@ -391,6 +402,15 @@ static void starve(struct posix_listener *listener)
         listener_arm(listener);
     }
     uv_timer_start(&net->retry, retry_accept, ACCEPT_RETRY_MS, 0);
+    if (listener->on_full != NULL) {
+        listener->on_full(listener->on_full_ctx);
+    }
+}
+
+static unsigned lower_fd_limit(const struct posix_net *net)
+{
+    unsigned quarter = net->fd_limit / 4;
+    return net->fd_limit - (quarter < FD_PEER_RESERVE ? quarter : FD_PEER_RESERVE);
 }
 
 /* Near the limit it is looked before a connection is taken: one that waits is better off than one
@@ -406,8 +426,8 @@ static bool has_descriptor(struct posix_listener *listener)
         return false;
     }
     close(probe);
-    net->is_short = (unsigned)probe + FD_NEAR >= net->fd_limit;
-    return (unsigned)probe < net->fd_limit;
+    net->is_short = (unsigned)probe + FD_NEAR >= lower_fd_limit(net);
+    return (unsigned)probe < listener->fd_limit;
 }
 
 /* One connection; false when there is none left or none can be taken now. */
@@ -430,8 +450,8 @@ static bool accept_one(struct posix_listener *listener)
         /* accept(2): a network error of the new connection; the next one may be well. */
         return errno != EAGAIN && errno != EBADF && errno != EINVAL;
     }
-    net->is_short = (unsigned)fd + FD_NEAR >= net->fd_limit;
-    if ((unsigned)fd >= net->fd_limit) {
+    net->is_short = (unsigned)fd + FD_NEAR >= lower_fd_limit(net);
+    if ((unsigned)fd >= listener->fd_limit) {
         close(fd);
         starve(listener);
         return false;
@@ -636,6 +656,9 @@ static enum err listen_on(struct net *base, const char *host, const char *port,
     listener->accept = accept;
     listener->ctx = ctx;
     listener->addr = addr;
+    listener->fd_limit = options->on_full != NULL ? lower_fd_limit(net) : net->fd_limit;
+    listener->on_full = options->on_full;
+    listener->on_full_ctx = options->on_full_ctx;
     list_init(&listener->starved);
     socklen_t len = sizeof(listener->addr);
     getsockname(fd, &listener->addr.any, &len);
@@ -715,6 +738,7 @@ static const struct net_ops posix_net_ops = {
     .want_read = want_read,
     .want_write = want_write,
     .shutdown = shutdown_sock,
+    .stop_reading = stop_reading,
     .unsent = unsent_of_sock,
     .local_addr = local_addr_of_sock,
     .close = close_sock,

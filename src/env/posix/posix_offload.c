@@ -321,24 +321,17 @@ static void *run_io_thread(void *ctx)
 
 /* ---- the pool -------------------------------------------------------------------------------- */
 
-/* Signals stay with the loop thread. Returns an errno value. */
+/* Returns an errno value. */
 static int start_threads(struct posix_offload *pool, unsigned count)
 {
-    sigset_t all;
-    sigset_t before;
     int failed = 0;
-    sigfillset(&all);
-    sigdelset(&all, SIGBUS);  /* posix_fault.c */
-    sigdelset(&all, SIGPROF); /* posix_profile.c */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
     pool->threads = mem_array(count, sizeof(*pool->threads));
     while (pool->thread_count < count && failed == 0) {
         struct io_thread *thread = &pool->threads[pool->thread_count];
         thread->pool = pool;
-        failed = pthread_create(&thread->id, NULL, run_io_thread, thread);
+        failed = posix__thread_create(&thread->id, POSIX_STACK_BYTES, true, run_io_thread, thread);
         pool->thread_count += failed == 0;
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
     return failed;
 }
 

@@ -6,11 +6,14 @@
 #include "env/env.h"
 #include "env/posix/posix.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <uv.h>
 
 #define POSIX_SIGNALS_MAX 8
 #define POSIX_POOL_THREADS 4
+/* As glibc's usual default. musl's 128 KiB is too little for the event loop, which the stand-in runs. */
+#define POSIX_STACK_BYTES ((size_t)8 << 20)
 #define POSIX_TIMER_SLACK_NS 1000 /* the system's own is 50 us */
 
 struct posix_signal {
@@ -38,6 +41,9 @@ struct posix_env {
     uv_timer_t deadline; /* ends a poll that waits for a timer of the loop */
     uv_async_t async;    /* wake() and job completions */
     struct list executors;
+    const struct list *reap_cursor; /* During a reap, this node of `executors` is no executor. */
+    uint64_t thread_failure_count;
+    struct metric *thread_failure_metric;
     struct list flights;         /* posix_blocking.c */
     struct flight *spare_flight; /* finished; its thread waits for the next one */
     struct posix_executor *held; /* its only job waits for the next poll, to run on this thread */
@@ -65,6 +71,11 @@ struct posix_env {
 void posix__awake(struct posix_env *env);
 
 mono_ns posix__now(void);
+
+/* Every thread starts here, with signals blocked except those that it causes itself, and SIGPROF if it is profiled.
+ * Returns 0 or an errno value. */
+int posix__thread_create(pthread_t *out, size_t stack_bytes, bool is_profiled,
+                         void *(*run)(void *ctx), void *ctx);
 
 struct executor *posix__executor_new(struct env *env, const char *name, unsigned threads);
 /* Whether a completion is expected at all. */

@@ -22,7 +22,6 @@
 #include "env/posix/posix_priv.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
 #include <sys/timerfd.h>
@@ -135,14 +134,8 @@ static struct posix_stand_in *stand_in_new(struct posix_env *env)
         discard(stand_in);
         return NULL;
     }
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    sigdelset(&all, SIGBUS);  /* posix_fault.c */
-    sigdelset(&all, SIGPROF); /* posix_profile.c */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&stand_in->thread, NULL, stand_by, stand_in);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int failed =
+        posix__thread_create(&stand_in->thread, POSIX_STACK_BYTES, true, stand_by, stand_in);
     if (failed != 0) {
         discard(stand_in);
         return NULL;

@@ -51,23 +51,43 @@ static void *main_of_thread(void *arg)
     return NULL;
 }
 
+int posix__thread_create(pthread_t *out, size_t stack_bytes, bool is_profiled,
+                         void *(*run)(void *ctx), void *ctx)
+{
+    /* The kernel would bypass the handler of a blocked fault (posix_fault.c, posix_crash.c). */
+    static const int faults[] = {SIGBUS, SIGSEGV, SIGILL, SIGFPE};
+    pthread_attr_t attributes;
+    sigset_t blocked;
+    sigset_t before;
+    sigfillset(&blocked);
+    for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
+        sigdelset(&blocked, faults[i]);
+    }
+    if (is_profiled) {
+        sigdelset(&blocked, SIGPROF);
+    }
+    pthread_attr_init(&attributes);
+    int failed = pthread_attr_setstacksize(&attributes, stack_bytes);
+    ASSERT(failed == 0);
+    pthread_sigmask(SIG_SETMASK, &blocked, &before);
+    failed = pthread_create(out, &attributes, run, ctx);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_attr_destroy(&attributes);
+    return failed;
+}
+
 enum err posix_thread_start(const char *name, void (*run)(void *ctx), void *ctx,
                             struct posix_thread **out, struct errbuf *why)
 {
     struct posix_thread *thread = NEW(struct posix_thread);
-    sigset_t all;
-    sigset_t before;
     snprintf(thread->name, sizeof(thread->name), "%s", name);
     pthread_once(&is_counting, count_forks);
     thread->forks = atomic_load(&forks);
     thread->run = run;
     thread->ctx = ctx;
     *out = thread; /* before it runs: it may ask whether it is the one */
-    sigfillset(&all);
-    sigdelset(&all, SIGBUS); /* posix_fault.c */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&thread->id, NULL, main_of_thread, thread);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int failed =
+        posix__thread_create(&thread->id, POSIX_STACK_BYTES, false, main_of_thread, thread);
     if (failed != 0) {
         *out = NULL;
         mem_free(thread);

@@ -8,7 +8,7 @@
 struct posix_thread;
 struct posix_monitor;
 
-/* Runs run(ctx) with every signal blocked: those are the program's. ERR_IO when there is none. */
+/* Runs run(ctx) with every signal but faults blocked: those are the program's. ERR_IO when there is none. */
 FALLIBLE posix_thread_start(const char *name, void (*run)(void *ctx), void *ctx,
                             struct posix_thread **out, struct errbuf *why);
 bool posix_thread_is_current(const struct posix_thread *thread);

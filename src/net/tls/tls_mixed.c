@@ -204,6 +204,11 @@ static void opened_shutdown(struct sock *base)
     sock_shutdown(opened_of(base)->inner);
 }
 
+static void opened_stop_reading(struct sock *base)
+{
+    sock_stop_reading(opened_of(base)->inner);
+}
+
 static size_t opened_unsent(struct sock *base)
 {
     return sock_unsent(opened_of(base)->inner);
@@ -299,6 +304,7 @@ static const struct net_ops opened_ops = {
     .want_read = opened_want_read,
     .want_write = opened_want_write,
     .shutdown = opened_shutdown,
+    .stop_reading = opened_stop_reading,
     .unsent = opened_unsent,
     .close = opened_end,
     .wrapped = opened_wrapped,

@@ -592,6 +592,10 @@ static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_ou
         push_rest(sock, &write_err); /* This sends an alert; the next call reports a dead socket. */
     }
     sock->at_eof = err == ERR_EOF;
+    if (got > 0 && (err == ERR_EOF || err == ERR_CLOSED)) {
+        /* The caller gets the data first. The peer may never send a FIN that would make it read again. */
+        sock_stop_reading(sock->inner);
+    }
     *n_out = got;
     return got > 0 ? ERR_OK : err;
 }
