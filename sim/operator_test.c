@@ -294,9 +294,10 @@ static void check_read(struct run *run, unsigned at)
     struct host_state *host = &run->hosts[at];
     bool has_leader = false;
     bool has_history = false;
-    /* A suspended leader may have the same term as the one that has replaced it. */
+    /* A suspended leader may have the same term as the one that has replaced it, and a read that is pending during an
+     * election is confirmed by the winner. */
     for (unsigned i = 0; i < run->voters; i++) {
-        if (leads(run, i, host->read_term) &&
+        if ((leads(run, i, host->read_term) || leads(run, i, term_of(server_at(run, at)))) &&
             sim_now(run->cluster.sim) >= run->hosts[i].paused_until) {
             has_leader = true;
             has_history |= comparison_error(server_at(run, i)) != NULL ||
