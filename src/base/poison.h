@@ -19,7 +19,9 @@
 #endif
 
 #ifdef HAS_ASAN
-#include <sanitizer/asan_interface.h>
+/* These are from <sanitizer/asan_interface.h>, which clang lacks without its run-time package. */
+void __asan_poison_memory_region(void const volatile *at, size_t len);
+void __asan_unpoison_memory_region(void const volatile *at, size_t len);
 /* This many poisoned bytes follow each allocation of an arena. */
 #define POISON_RED_ZONE_BYTES 16
 #define POISON(at, len) __asan_poison_memory_region(at, len)

@@ -14,7 +14,8 @@
 
 #define REPORTED_STATUS 77
 
-/* It runs before ASan prints anything. */
+/* ASan calls it before it prints anything. */
+void __asan_on_error(void);
 void __asan_on_error(void)
 {
     _exit(REPORTED_STATUS);
