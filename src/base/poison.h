@@ -19,7 +19,7 @@
 #endif
 
 #ifdef HAS_ASAN
-/* These are from <sanitizer/asan_interface.h>, which clang lacks without its run-time package. */
+/* ASan's own header declares these, but clang lacks it without its run-time package. */
 void __asan_poison_memory_region(void const volatile *at, size_t len);
 void __asan_unpoison_memory_region(void const volatile *at, size_t len);
 /* This many poisoned bytes follow each allocation of an arena. */
