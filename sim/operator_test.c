@@ -299,7 +299,7 @@ static void check_read(struct run *run, unsigned at)
     for (unsigned i = 0; i < run->voters; i++) {
         if ((leads(run, i, host->read_term) || leads(run, i, term_of(server_at(run, at)))) &&
             sim_now(run->cluster.sim) >= run->hosts[i].paused_until) {
-            has_leader = true;
+            has_leader |= leads(run, i, host->read_term);
             has_history |= comparison_error(server_at(run, i)) != NULL ||
                            old_keys_at(run, at) == old_keys_at(run, i);
         }
