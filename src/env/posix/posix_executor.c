@@ -6,7 +6,7 @@
  *
  * A lone job costs one futex wake and one eventfd write; jobs that queue up meanwhile cost
  * neither. Threads start when work first finds nobody idle. If the system refuses one, as under a limit on
- * tasks, the large executors give up half of their threads for good, so that every executor can have one.
+ * tasks, the large executors give up half of their threads permanently, so that every executor can have one.
  *
  * Waking a processor that sleeps takes 30 us and more in a virtual machine, twice a quarter of a
  * quick sync. So a job of a serial executor whose like has been quick and alone (no input while
@@ -43,7 +43,7 @@ struct posix_executor {
     struct list done;
     size_t queue_len;
     size_t idle_count;      /* threads parked on `work` */
-    unsigned surplus_count; /* So many threads are to exit. */
+    unsigned surplus_count; /* The number of threads that must still exit. */
     bool is_closing;        /* threads leave once the queue is empty */
     bool is_held; /* its only job runs on the loop's thread, or will: no thread may take one */
 
@@ -51,8 +51,8 @@ struct posix_executor {
     pthread_t *threads;
     unsigned thread_count;
     unsigned thread_max;
-    unsigned
-        retired_count; /* So many of `threads` were told to exit. They are joined with the others. */
+    /* The number of `threads` that were told to exit. They are joined with the others. */
+    unsigned retired_count;
     size_t flying_count;  /* submitted, not yet done */
     mono_ns submitted_at; /* when flying_count left 0 */
     uint64_t trip_ns;     /* from submit to done, smoothed */

@@ -29,8 +29,8 @@
  * RECORDING is the only state in which changes are accepted and snapshots are started or accepted. It is entered only
  * by a proof, or from STARTING, which requires a new snapshot: no file can join two histories.
  *
- * The shutdown is a second, linear machine: enum backup_phase. It is separate because the last proof passes through
- * the states above. */
+ * The shutdown is a second, linear state machine: enum backup_phase. It is separate because the last proof passes
+ * through the states above. */
 #include "programs/backup_service/control.h"
 
 #include "programs/backup_service/follower.h"

@@ -14,13 +14,13 @@
 
 #define RIG_PATH "/backup"
 
-/* These are also places of the simulated network. */
+/* Each host's value is also its place in the simulated network. */
 enum rig_place { RIG_SERVICE, RIG_CLUSTER, RIG_RESTORED, RIG_PLACES };
 
 struct rig_host {
     struct env *env; /* NULL: there is no such host */
     struct loop *loop;
-    /* These are NULL unless a member runs. */
+    /* The configuration, the member and its client are NULL unless a member runs. */
     struct config *config;
     struct embed *member;
     struct client *user;
