@@ -71,6 +71,7 @@ wslay_dep = get_option('prefer_static') ? dependency('', required: false) \
   : cc.find_library('wslay', has_headers: ['wslay/wslay.h'], required: get_option('websocket'))
 systemd_dep = dependency(get_option('prefer_static') ? '' : 'libsystemd',
   required: get_option('prefer_static') ? false : get_option('systemd'))
+seccomp_dep = dependency('libseccomp', version: '>=2.5', required: get_option('seccomp'))
 yaml_dep = dependency('yaml-0.1')
 pcre2_dep = dependency('libpcre2-8', version: '>=10.34')
 zlib_dep = dependency('zlib')

@@ -64,11 +64,6 @@ struct process {
     enum log_level log_level; /* of --log-level */
 };
 
-static int64_t clock_now(void *ctx)
-{
-    return env_now_wall(ctx);
-}
-
 static void on_stopped(void *ctx)
 {
     struct process *p = ctx;
@@ -288,6 +283,7 @@ static void add_env_metrics(struct env *env, struct metrics *metrics)
 {
     posix_offload_metrics(env, metrics);
     posix_executor_metrics(env, metrics);
+    sandbox_metrics(metrics);
 }
 
 static FALLIBLE start_member(struct process *p, struct errbuf *why)
@@ -358,10 +354,16 @@ static const char *title(const struct process *p, const char *why)
 static struct log_field remedy(const char *why, char *text, size_t cap)
 {
     char path[4096];
-    bool is_denied = strstr(why, ": permission denied") != NULL &&
-                     sscanf(why, "open %4095[^:]", path) == 1 &&
-                     posix_explain_denied(path, text, cap);
-    return is_denied ? log_str("remedy", text) : (struct log_field){.kind = LOG_KIND_SKIP};
+    bool is_denied = strstr(why, ": permission denied") != NULL;
+    bool names_file = is_denied && sscanf(why, "open %4095[^:]", path) == 1;
+    if (names_file && posix_explain_denied(path, text, cap)) {
+        return log_str("remedy", text);
+    }
+    if (is_denied && sandbox_confines_files()) {
+        return log_str("remedy", "check the owner and mode of the path; if they allow the access, "
+                                 "see --sandbox and --sandbox-read-paths");
+    }
+    return (struct log_field){.kind = LOG_KIND_SKIP};
 }
 
 static void release(struct process *p)
@@ -383,6 +385,25 @@ static struct log fatal_log;
 static void fatal_line(const char *sentence)
 {
     LOG_FATAL(&fatal_log, sentence);
+}
+
+__attribute__((noreturn)) static void fail_to_start(const struct process *p, const char *why)
+{
+    char text[9000];
+    LOG_FATAL(&fatal_log, title(p, why), log_error(why), remedy(why, text, sizeof(text)));
+    exit(1);
+}
+
+/* The threads of the log are the first, and so start inside the sandbox like all others. */
+static void confine(struct process *p)
+{
+    struct errbuf why = {""};
+    p->stage = STAGE_OPENING;
+    if (config_enter_sandbox(p->config, &why) != ERR_OK ||
+        config_start_log_threads(p->config, &why) != ERR_OK) {
+        fail_to_start(p, why.text);
+    }
+    p->stage = STAGE_FINDING;
 }
 
 /* Returns a copy of the arguments, and blanks the secrets in the originals, which every local user can read in
@@ -409,13 +430,12 @@ int main(int argc, char **argv)
     posix_handle_crashes();
     posix_explain_unreadable_files();
     posix_raise_fd_limit();
-    struct process p = {.env = posix_env_new()};
+    struct process p = {0};
     arena_init(&p.arguments);
     const char *const *args = take_arguments(&p.arguments, argc, argv);
     if (proxy_is_asked(argc, args)) {
-        int code = proxy_main(argc, args, p.env);
+        int code = proxy_main(argc, args);
         arena_fini(&p.arguments);
-        posix_env_free(&p.env);
         return code;
     }
     struct errbuf why = {""};
@@ -424,20 +444,22 @@ int main(int argc, char **argv)
         .argv = args,
         .environ = (const char *const *)environ,
         .git_sha = GIT_SHA,
-        .disk = p.env->disk,
-        .clock = clock_now,
-        .clock_ctx = p.env,
+        .disk = posix_disk(),
+        .clock = posix_log_clock,
         .local_time = true,
         .queues_log = true,
     };
     if (config_load(&input, &p.config, &status) == CONFIG_EXIT) {
         arena_fini(&p.arguments);
-        posix_env_free(&p.env);
         return status;
     }
     fatal_log = config_log(p.config);
     fatal_hook_set(fatal_line);
     p.log_level = log_level_get(fatal_log.core);
+    if (!p.config->is_check) {
+        confine(&p);
+    }
+    p.env = posix_env_new();
     p.loop = loop_new(p.env);
     if (p.config->is_check) {
         status = etcd_check(p.env, p.loop, p.config);
@@ -454,10 +476,7 @@ int main(int argc, char **argv)
         exit(1);
     }
     if (err != ERR_OK) {
-        char text[9000];
-        LOG_FATAL(&fatal_log, title(&p, why.text), log_error(why.text),
-                  remedy(why.text, text, sizeof(text)));
-        exit(1);
+        fail_to_start(&p, why.text);
     }
     int signum = p.signum;
     release(&p);

@@ -21,6 +21,7 @@ static const struct {
     {"log-format", {"json", "console"}},
     {"log-level", {"debug", "info", "warn", "error", "panic", "fatal"}},
     {"metrics", {"basic", "extensive"}},
+    {"sandbox", {"auto", "strict", "off"}},
     {"tls-max-version", {"TLS1.2", "TLS1.3"}},
     {"tls-min-version", {"TLS1.2", "TLS1.3"}},
 };

@@ -6,9 +6,12 @@
 #include "env/loop.h"
 #include "env/posix/posix.h"
 #include "env/posix/posix_thread.h"
+#include "env/sandbox/sandbox_escape.h"
 #include "net/server/http.h"
 
 #include <stdlib.h>
+
+#define ESCAPE_PREFIX "sandboxEscape/"
 
 /* A thread has all of it from its start to its end. */
 struct failpoints {
@@ -73,6 +76,21 @@ static void get(struct http_request *request, struct slice name)
     buf_fini(&text);
 }
 
+static void escape(struct http_request *request, struct slice attempt)
+{
+    struct errbuf why = {""};
+    struct buf path = {0};
+    struct buf text = {0};
+    buf_append_slice(&path, http_body(request));
+    if (sandbox_try_escape(attempt, buf_cstr(&path), &text, &why) != ERR_OK) {
+        http_reply_error(request, 400, why.text);
+    } else {
+        reply_text(request, &text);
+    }
+    buf_fini(&text);
+    buf_fini(&path);
+}
+
 static void on_request(struct http_request *request, void *ctx)
 {
     UNUSED(ctx);
@@ -81,7 +99,9 @@ static void on_request(struct http_request *request, void *ctx)
     if (name.len > 0 && name.data[0] == '/') {
         name = slice_skip(name, 1);
     }
-    if (slice_eq_str(method, "PUT")) {
+    if (slice_eq_str(method, "POST") && slice_starts(name, SLICE(ESCAPE_PREFIX))) {
+        escape(request, slice_skip(name, strlen(ESCAPE_PREFIX)));
+    } else if (slice_eq_str(method, "PUT")) {
         put(request, name);
     } else if (slice_eq_str(method, "GET")) {
         get(request, name);

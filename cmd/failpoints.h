@@ -10,6 +10,8 @@
  *   PUT    /failpoints   the body is "name=terms;name=terms"            204
  *   DELETE /<name>       disarms it                                     204
  *
+ * POST /sandboxEscape/<attempt>, with a path as its body, runs sandbox_try_escape() and returns the lines.
+ *
  * It has a thread and a loop of its own, and so answers while a point of the member's loop sleeps.
  *
  * Threads: loop thread. Source: gofail's runtime. */

@@ -253,6 +253,7 @@ FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *con
     options.rotate = !is_stdout;
     options.needs_directory = true; /* a missing one may be a volume that is not mounted */
     options.is_queued = false;      /* the audit log has its own thread and queue */
+    options.defers_threads = false;
     options.warnings = config_log(config);
     options.standard_error = (struct log_sink){.fn = on_refused, .ctx = audit};
     enum err err = logging_open(&options, &audit->file, why);

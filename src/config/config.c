@@ -50,6 +50,11 @@ struct log config_log(const struct config *config)
     return priv->logging == NULL ? priv->early : log_handle(logging_core(priv->logging), NULL);
 }
 
+FALLIBLE config_start_log_threads(struct config *config, struct errbuf *why)
+{
+    return logging_start_threads(config->priv->logging, why);
+}
+
 const struct logging_options *config_logging_options(const struct config *config)
 {
     return logging_options(config->priv->logging);

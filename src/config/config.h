@@ -33,6 +33,7 @@
 #include "base/mem.h"
 #include "base/text/url.h"
 #include "env/env.h"
+#include "env/sandbox/sandbox.h"
 
 /* How we present ourselves to clients that switch features on by version. */
 #define CONFIG_ETCD_VERSION "3.7.0"
@@ -270,6 +271,10 @@ struct config {
 
     int64_t io_threads; /* -1: derived from the usable CPUs */
 
+    const char *sandbox; /* as given; see sandbox_mode */
+    enum sandbox_mode sandbox_mode;
+    struct config_strings sandbox_read_paths;
+
     /* ---- derived --------------------------------------------------------------------------- */
     uint64_t election_ticks; /* election_ms / heartbeat_ms */
     enum config_compaction_mode compaction_mode;
@@ -292,7 +297,7 @@ struct config_input {
     log_clock_fn *clock;
     void *clock_ctx;
     bool local_time; /* log stamps in the local zone, as etcd */
-    bool queues_log; /* as logging_options.is_queued */
+    bool queues_log; /* as logging_options.is_queued, from config_start_log_threads() on */
     /* Where text and log lines go; NULL fn: the process's own standard streams. */
     struct log_sink standard_out;
     struct log_sink standard_error;
@@ -313,6 +318,12 @@ struct resolver;
 FALLIBLE config_discover(struct config *config, struct disk *disk, const struct resolver *resolver,
                          struct errbuf *why);
 void config_free(struct config **config); /* safe on NULL; closes log files */
+
+/* Confines the process to what this configuration needs (env/sandbox/sandbox.h), and creates the data and WAL
+ * directories for that. It fails if one of them cannot be created. */
+FALLIBLE config_enter_sandbox(const struct config *config, struct errbuf *why);
+/* With config_input.queues_log, call it once, after config_enter_sandbox(). */
+FALLIBLE config_start_log_threads(struct config *config, struct errbuf *why);
 
 /* The configured logger. Valid until config_free(). */
 struct log config_log(const struct config *config);
@@ -351,6 +362,9 @@ const char *config_snap_dir(const struct config *config);
 const char *config_local_address(const struct config *config);
 const char *config_backend_path(const struct config *config);
 const char *config_scrub_path(const struct config *config);
+
+/* The file of a unix or unixs URL: unix://name:123 is "name:123" in the working directory. */
+const char *config_socket_path(struct arena *arena, const struct url *url);
 
 /* The members a new cluster starts with: --initial-cluster parsed and checked as etcd does when
  * the data directory is empty: own name in it, no URL twice, and for a new cluster the member's URLs

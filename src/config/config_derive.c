@@ -309,7 +309,7 @@ static void keep_joined_name(struct config *config)
     struct arena *arena = &config->priv->arena;
     const char *name = config__given(config, "name") ? NULL : config__host_name(disk, arena);
     const char *dir = config->data_dir;
-    if (name == NULL || (dir[0] == 0 && disk_exists(disk, CONFIG_DEFAULT_NAME ".etcd"))) {
+    if (name == NULL || (dir[0] == 0 && disk_exists(disk, CONFIG_DEFAULT_NAME ".etcd/member"))) {
         return;
     }
     dir = dir[0] == 0 ? arena_printf(arena, "%s.etcd", name) : dir;
@@ -337,6 +337,7 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why)
     TRY(check_ciphers(config, why));
     TRY(check_listeners(config, why));
     TRY(derive_inconsistency_action(config, why));
+    TRY(sandbox_mode_parse(config->sandbox, &config->sandbox_mode, why));
     return derive_retention(config, why);
 }
 

@@ -435,6 +435,7 @@ static enum err open_log(struct config *config, struct errbuf *why)
         .rotation_json = config->log_rotation_config_json,
         .is_check = config->is_check,
         .is_queued = in->queues_log && !config->is_check,
+        .defers_threads = in->queues_log,
         .disk = in->disk,
         .clock = in->clock,
         .clock_ctx = in->clock_ctx,

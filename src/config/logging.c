@@ -355,10 +355,6 @@ static enum err add_file(struct logging *logging, const char *path, const struct
     if (!existed && !rotation->on) {
         TRY(disk_chmod(logging->options.disk, path, 0644, why));
     }
-    if (rotation->compress) {
-        TRY(log_compressor_open(logging->options.disk, sweep_in_background, output,
-                                &output->compressor, why));
-    }
     *out = (struct log_sink){.fn = output_sink, .ctx = output};
     return ERR_OK;
 }
@@ -398,6 +394,14 @@ static const char *stream_name(const char *output)
         }
     }
     return NULL;
+}
+
+const char *logging_file_of(const char *output)
+{
+    const char *path = file_path(output);
+    bool is_file =
+        stream_name(path) == NULL && strcmp(path, JOURNAL) != 0 && strcmp(path, "/dev/null") != 0;
+    return is_file ? path : NULL;
 }
 
 /* Compatibility: the names may be in any letter case, as for encoding/json. */
@@ -593,7 +597,7 @@ static enum err open_sinks(struct logging *logging, struct log_options *out, str
     logging->stranger = rotation.stranger;
     for (size_t i = 0; i < count; i++) {
         if (options->is_check) {
-            bool is_file = stream_name(merged[i]) == NULL && strcmp(merged[i], JOURNAL) != 0;
+            bool is_file = logging_file_of(merged[i]) != NULL;
             TRY(is_file ? check_file(logging, merged[i], why) : ERR_OK);
         } else if (strcmp(merged[i], "stderr") == 0) {
             out->sinks[i] = options->standard_error;
@@ -609,6 +613,27 @@ static enum err open_sinks(struct logging *logging, struct log_options *out, str
     if (options->is_check) {
         out->sinks[0] = options->standard_error;
         out->sink_count = 1;
+    }
+    return ERR_OK;
+}
+
+FALLIBLE logging_start_threads(struct logging *logging, struct errbuf *why)
+{
+    const struct logging_options *options = &logging->options;
+    for (size_t i = 0; i < logging->output_count; i++) {
+        struct output *output = &logging->outputs[i];
+        if (output->rotation.compress) {
+            TRY(log_compressor_open(options->disk, sweep_in_background, output, &output->compressor,
+                                    why));
+        }
+    }
+    if (logging->queue != NULL) {
+        posix_log_queue_start(logging->queue);
+    }
+    for (size_t i = 0; i < logging->output_count; i++) {
+        if (logging->outputs[i].compressor != NULL) { /* an earlier run may have left files */
+            start_sweep(&logging->outputs[i], options->clock(options->clock_ctx));
+        }
     }
     return ERR_OK;
 }
@@ -638,10 +663,10 @@ FALLIBLE logging_open(const struct logging_options *options, struct logging **ou
     logging->sink_count = log_options.sink_count;
     logging->core = log_core_new(&log_options);
     logging->log = log_handle(logging->core, NULL);
-    for (size_t i = 0; i < logging->output_count; i++) {
-        if (logging->outputs[i].compressor != NULL) { /* an earlier run may have left files */
-            start_sweep(&logging->outputs[i], options->clock(options->clock_ctx));
-        }
+    err = options->defers_threads ? ERR_OK : logging_start_threads(logging, why);
+    if (err != ERR_OK) {
+        logging_close(&logging);
+        return err;
     }
     if (logging->stranger != NULL) {
         struct log log = log_handle(logging->core, NULL);

@@ -29,6 +29,7 @@ struct logging_options {
     const char *rotation_json; /* --log-rotation-config-json */
     bool is_check;             /* every line goes to standard error; files are judged, not made */
     bool is_queued;      /* a blocked output does not block the caller (env/posix/posix_log.h) */
+    bool defers_threads; /* until logging_start_threads(); lines are written directly meanwhile */
     struct log warnings; /* takes compression errors; no core: this log, if it is queued */
     struct disk *disk;
     log_clock_fn *clock;
@@ -41,9 +42,13 @@ struct logging_options {
 struct logging;
 FALLIBLE logging_open(const struct logging_options *options, struct logging **out,
                       struct errbuf *why);
+FALLIBLE logging_start_threads(struct logging *logging, struct errbuf *why);
 void logging_close(struct logging **logging); /* safe on NULL */
 struct log_core *logging_core(const struct logging *logging);
 const struct logging_options *logging_options(const struct logging *logging);
+
+/* Returns the path of an output, or NULL if it is a stream, the journal or /dev/null. */
+const char *logging_file_of(const char *output);
 
 /* For lines that were made elsewhere: writes whole ones to every output, on any thread, one call at a time. Without a
  * line it only opens the files. */

@@ -12,6 +12,7 @@ config_lib = static_library('config', files(
   'config_keys.c',
   'config_host.c',
   'config_join.c',
+  'config_sandbox.c',
   'config_secrets.c',
   'config_validate.c',
   'config_value.c',
@@ -21,7 +22,7 @@ config_lib = static_library('config', files(
   'startup_log.c',
 ), include_directories: inc)
 
-config_dep = declare_dependency(link_with: config_lib, dependencies: [base_dep, env_dep, codec_dep])
+config_dep = declare_dependency(link_with: config_lib, dependencies: [base_dep, env_dep, sandbox_dep, codec_dep])
 
 units += [
   ['config', files('config_test.c'), config_dep],

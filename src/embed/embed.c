@@ -80,12 +80,11 @@ static FALLIBLE listen_plain(struct net *net, const struct url *url,
     if (strncmp(url->scheme, "unix", 4) != 0) {
         return net_listen(net, url->hostname, url->port, options, NULL, NULL, out, why);
     }
-    /* Its name is host and path together: unix://name:123 is the file "name:123" in the working
-     * directory. */
-    char *path =
-        url->opaque[0] != '\0' ? mem_strdup(url->opaque) : mem_printf("%s%s", url->host, url->path);
-    enum err err = net_listen(net, path, "unix", options, NULL, NULL, out, why);
-    mem_free(path);
+    struct arena arena;
+    arena_init(&arena);
+    enum err err =
+        net_listen(net, config_socket_path(&arena, url), "unix", options, NULL, NULL, out, why);
+    arena_fini(&arena);
     return err;
 }
 

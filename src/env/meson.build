@@ -41,6 +41,22 @@ env_lib = static_library('env', files(
 env_dep = declare_dependency(link_with: env_lib,
   dependencies: [base_dep, uv_dep, threads_dep, systemd_dep, resolv_dep])
 
+# A library of its own, so that only programs that enter the sandbox link libseccomp.
+sandbox_args = seccomp_dep.found() ? ['-DHAVE_LIBSECCOMP'] : []
+if get_option('b_sanitize') != 'none'
+  sandbox_args += '-DSANITIZED'
+endif
+sandbox_lib = static_library('sandbox', files(
+  'sandbox/sandbox.c',
+  'sandbox/sandbox_capabilities.c',
+  'sandbox/sandbox_escape.c',
+  'sandbox/sandbox_landlock.c',
+  'sandbox/sandbox_paths.c',
+  'sandbox/sandbox_seccomp.c',
+), include_directories: inc, c_args: sandbox_args, dependencies: seccomp_dep)
+
+sandbox_dep = declare_dependency(link_with: sandbox_lib, dependencies: env_dep)
+
 units += [
   ['loop', files('loop_test.c'), env_dep],
   ['posix_disk', files('posix/posix_disk_test.c'), env_dep],

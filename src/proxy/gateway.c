@@ -26,12 +26,13 @@ const struct pflag_spec proxy__gateway_flags[GATEWAY_FLAGS] = {
     {"listen-addr", 0, PFLAG_STRING, "127.0.0.1:23790", "listen address", NULL},
     {"retry-delay", 0, PFLAG_DURATION, "1m0s", "duration of delay before retrying failed endpoints",
      NULL},
+    PROXY_SANDBOX_FLAGS,
     {"trusted-ca-file", 0, PFLAG_STRING, "", "CA bundle for verifying discovered endpoints", NULL},
 };
 
 struct gateway {
     struct arena arena;
-    const struct proxy *proxy;
+    struct proxy *proxy;
     const struct pflag_set *flags;
     struct relay_server *servers;
     size_t count;
@@ -193,6 +194,18 @@ static int check_servers(struct gateway *gateway, const struct relay_server *own
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
+static FALLIBLE confine(struct gateway *gateway, struct errbuf *why)
+{
+    struct sandbox *sandbox = NULL;
+    struct relay_server own = {.port = 0};
+    TRY(proxy__new_sandbox(gateway->flags, &sandbox, why));
+    sandbox_allow(sandbox, SANDBOX_KEY, pflag_str(gateway->flags, "trusted-ca-file"));
+    if (split_host_port(gateway, pflag_str(gateway->flags, "listen-addr"), &own)) {
+        sandbox_allow_port(sandbox, own.port);
+    }
+    return proxy__enter_sandbox(gateway->proxy, &sandbox, why);
+}
+
 static int run(struct gateway *gateway)
 {
     const char *listen_addr = pflag_str(gateway->flags, "listen-addr");
@@ -201,6 +214,11 @@ static int run(struct gateway *gateway)
     int listener = -1;
     LOG_INFO(&gateway->proxy->log,
              "Running: ", log_strs("args", gateway->proxy->argv, gateway->proxy->argc));
+    if (confine(gateway, &why) != ERR_OK) {
+        fprintf(stderr, "%s\n", why.text);
+        return 1;
+    }
+    posix_use_static_resolver();
     int code = find_servers(gateway);
     if (code != 0) {
         return code;

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 
 #define REQUEST_MAX ((uint32_t)4 * 1024 * 1024) /* grpc-go's, which etcd's proxy leaves as it is */
+#define CERTIFICATE_DIR "fixtures/proxy"        /* in --data-dir */
 #define DIAL_NS (5 * NS_PER_SEC)
 #define KEEPALIVE_NS (10 * NS_PER_SEC)
 
@@ -78,6 +79,7 @@ const struct pflag_spec proxy__grpc_flags[GRPC_PROXY_FLAGS] = {
      "send keepalive pings to the cluster even without active calls", NULL},
     {"resolver-prefix", 0, PFLAG_STRING, "", "key prefix under which proxies register", NULL},
     {"resolver-ttl", 0, PFLAG_INT64, "0", "TTL of this proxy's registration, in seconds", NULL},
+    PROXY_SANDBOX_FLAGS,
     {"self-signed-cert-validity", 0, PFLAG_UINT64, "1",
      "validity of --auto-tls certificates, in years", NULL},
     {"tls-max-version", 0, PFLAG_STRING, "", "maximum TLS version for clients (TLS1.2, TLS1.3)",
@@ -229,6 +231,17 @@ static FALLIBLE connect_cluster(struct grpc_proxy *proxy, struct errbuf *why)
 
 /* ---- to clients ------------------------------------------------------------------------------ */
 
+static bool has_tls_files(const struct pflag_set *flags)
+{
+    return pflag_str(flags, "cert-file")[0] != 0 || pflag_str(flags, "key-file")[0] != 0 ||
+           pflag_str(flags, "trusted-ca-file")[0] != 0;
+}
+
+static bool makes_certificate(const struct pflag_set *flags)
+{
+    return !has_tls_files(flags) && pflag_bool(flags, "auto-tls");
+}
+
 /* NULL: without TLS. */
 static FALLIBLE open_tls(struct grpc_proxy *proxy, struct tls **out, struct errbuf *why)
 {
@@ -247,17 +260,15 @@ static FALLIBLE open_tls(struct grpc_proxy *proxy, struct tls **out, struct errb
         .rejected = "rejected connection",
         .log = proxy->log,
     };
-    bool is_given =
-        options.cert_file[0] != 0 || options.key_file[0] != 0 || options.ca_file[0] != 0;
-    if (!is_given && pflag_bool(flags, "auto-tls")) {
+    if (makes_certificate(flags)) {
         const char *dir =
-            arena_printf(&proxy->arena, "%s/fixtures/proxy", pflag_str(flags, "data-dir"));
+            arena_printf(&proxy->arena, "%s/" CERTIFICATE_DIR, pflag_str(flags, "data-dir"));
         TRY(tls_self_signed(proxy->env->disk, dir, &(struct tls_names){&address, 1},
                             (unsigned)pflag_u64(flags, "self-signed-cert-validity"),
                             env_now_wall(proxy->env), why));
         options.cert_file = arena_printf(&proxy->arena, "%s/cert.pem", dir);
         options.key_file = arena_printf(&proxy->arena, "%s/key.pem", dir);
-    } else if (!is_given) {
+    } else if (!has_tls_files(flags)) {
         return ERR_OK;
     }
     options.wants_cert = options.ca_file[0] != 0;
@@ -336,6 +347,39 @@ static FALLIBLE serve(struct grpc_proxy *proxy, struct errbuf *why)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
+/* The address is host:port, or a URL that ends with it. */
+static void allow_port_of(struct sandbox *sandbox, const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    sandbox_allow_port(sandbox, colon == NULL ? 0 : (uint16_t)strtoul(colon + 1, NULL, 10));
+}
+
+static FALLIBLE confine(struct proxy *program, const struct pflag_set *flags, struct errbuf *why)
+{
+    static const char *const files[] = {
+        "cacert", "cert", "key", "cert-file", "key-file", "trusted-ca-file", "client-crl-file"};
+    const struct pflag *endpoints = pflag_find(flags, SLICE("endpoints"));
+    struct sandbox *sandbox = NULL;
+    TRY(proxy__new_sandbox(flags, &sandbox, why));
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        sandbox_allow(sandbox, SANDBOX_KEY, pflag_str(flags, files[i]));
+    }
+    if (makes_certificate(flags)) {
+        char *dir = mem_printf("%s/" CERTIFICATE_DIR, pflag_str(flags, "data-dir"));
+        sandbox_allow(sandbox, SANDBOX_DIRECTORY, dir);
+        sandbox_allow(sandbox, SANDBOX_CONTENTS, dir);
+        mem_free(dir);
+    }
+    for (size_t i = 0; i < endpoints->list.count; i++) {
+        if (strncmp(endpoints->list.items[i], "unix", 4) == 0) {
+            sandbox_need(sandbox, SANDBOX_DIALS_UNIX_SOCKETS);
+        }
+    }
+    allow_port_of(sandbox, pflag_str(flags, "listen-addr"));
+    allow_port_of(sandbox, pflag_str(flags, "metrics-addr"));
+    return proxy__enter_sandbox(program, &sandbox, why);
+}
+
 static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
 {
     char host_name[256];
@@ -352,6 +396,7 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
     proxy->logs_calls = pflag_bool(proxy->flags, "experimental-enable-grpc-logging");
     list_init(&proxy->asking);
     process_metrics_new(proxy->metrics, posix_process_info);
+    sandbox_metrics(proxy->metrics);
     TRY(find_endpoints(proxy, why));
     TRY(connect_cluster(proxy, why));
     proxy->logins = logins_new(env_random_u64(proxy->env));
@@ -372,9 +417,9 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
  * here. */
 int proxy__grpc_run(const struct command_call *call)
 {
-    const struct proxy *program = call->program->ctx;
+    struct proxy *program = call->program->ctx;
     struct errbuf why = {{0}};
-    if (check_flags(call->flags, &why) != ERR_OK) {
+    if (check_flags(call->flags, &why) != ERR_OK || confine(program, call->flags, &why) != ERR_OK) {
         fprintf(stderr, "%s\n", why.text);
         return 1;
     }
@@ -382,7 +427,7 @@ int proxy__grpc_run(const struct command_call *call)
         log_level_set(program->log_core, LOG_LEVEL_DEBUG);
     }
     struct grpc_proxy *proxy = NEW(struct grpc_proxy);
-    proxy->env = program->env;
+    proxy->env = posix_env_new();
     proxy->log = &program->log;
     proxy->flags = call->flags;
     if (start(proxy, &why) != ERR_OK) {

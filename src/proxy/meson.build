@@ -19,7 +19,7 @@ proxy_lib = static_library('proxy', files(
   'web.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-proxy_dep = declare_dependency(link_with: proxy_lib, dependencies: [cli_dep, client_dep])
+proxy_dep = declare_dependency(link_with: proxy_lib, dependencies: [cli_dep, client_dep, sandbox_dep])
 
 units += [['proxy_range_cache', files('range_cache_test.c'), [proxy_dep]]]
 units += [['proxy_logins', files('logins_test.c'), [proxy_dep]]]

@@ -1,6 +1,7 @@
 #include "proxy/proxy.h"
 
 #include "base/text/redact.h"
+#include "env/posix/posix.h"
 #include "env/posix/posix_log.h"
 #include "proxy/proxy_priv.h"
 
@@ -78,20 +79,35 @@ static void print_error(void *ctx, struct slice text)
     buf_fini(&redacted);
 }
 
-static int64_t log_clock(void *ctx)
+FALLIBLE proxy__new_sandbox(const struct pflag_set *flags, struct sandbox **out, struct errbuf *why)
 {
-    return (int64_t)env_now_wall(ctx);
+    const struct pflag *readable = pflag_find(flags, SLICE("sandbox-read-paths"));
+    enum sandbox_mode mode;
+    TRY(sandbox_mode_parse(pflag_str(flags, "sandbox"), &mode, why));
+    *out = sandbox_new(mode);
+    for (size_t i = 0; i < readable->list.count; i++) {
+        sandbox_allow(*out, SANDBOX_READ, readable->list.items[i]);
+    }
+    return ERR_OK;
 }
 
-int proxy_main(int argc, const char *const *argv, struct env *env)
+FALLIBLE proxy__enter_sandbox(struct proxy *proxy, struct sandbox **sandbox, struct errbuf *why)
+{
+    enum err err = sandbox_enter(*sandbox, &proxy->log, why);
+    sandbox_free(sandbox);
+    TRY(err);
+    posix_log_queue_start(proxy->log_queue);
+    return ERR_OK;
+}
+
+int proxy_main(int argc, const char *const *argv)
 {
     struct log_options options = {
         .level = LOG_LEVEL_INFO,
         .format = LOG_FORMAT_JSON,
         .local_time = true,
         .sampling = true,
-        .clock = log_clock,
-        .clock_ctx = env,
+        .clock = posix_log_clock,
         .sinks = {{.fn = posix_log_stderr}},
         .sink_count = 1,
     };
@@ -101,7 +117,7 @@ int proxy_main(int argc, const char *const *argv, struct env *env)
         .argv = argv,
         .argc = (size_t)argc,
         .log_core = log_core_new(&options),
-        .env = env,
+        .log_queue = queue,
     };
     proxy.log = log_handle(proxy.log_core, NULL);
     queue_log = proxy.log;

@@ -5,7 +5,6 @@
 #define PROXY_PROXY_H
 
 #include "cli/command.h"
-#include "env/env.h"
 
 #define PROXY_COMMANDS 2
 extern const struct command proxy_commands[PROXY_COMMANDS];
@@ -13,6 +12,6 @@ extern const struct command proxy_commands[PROXY_COMMANDS];
 /* Is argv[1] one of them? */
 bool proxy_is_asked(int argc, const char *const *argv);
 /* Runs it; returns the exit code of the process. */
-int proxy_main(int argc, const char *const *argv, struct env *env);
+int proxy_main(int argc, const char *const *argv);
 
 #endif

@@ -6,6 +6,7 @@
 #include "cli/command.h"
 #include "env/env.h"
 #include "env/posix/posix_relay.h"
+#include "env/sandbox/sandbox.h"
 
 /* The ctx of the commands. */
 struct proxy {
@@ -13,16 +14,29 @@ struct proxy {
     size_t argc;
     struct log_core *log_core;
     struct log log;
-    struct env *env;
+    struct log_queue *log_queue;
 };
 
+/* proxy.c */
+#define PROXY_SANDBOX_FLAGS                                                                        \
+    {"sandbox", 0, PFLAG_STRING, "auto", SANDBOX_MODE_HELP, NULL},                                 \
+    {                                                                                              \
+        "sandbox-read-paths", 0, PFLAG_STRINGS, "",                                                \
+            "additional files and directories that --sandbox=strict may read", NULL                \
+    }
+/* Creates the sandbox that those flags ask for. ERR_INVALID: the mode is unknown. */
+FALLIBLE proxy__new_sandbox(const struct pflag_set *flags, struct sandbox **out,
+                            struct errbuf *why);
+/* Enters and frees the sandbox, and starts the thread of the log. */
+FALLIBLE proxy__enter_sandbox(struct proxy *proxy, struct sandbox **sandbox, struct errbuf *why);
+
 /* gateway.c */
-#define GATEWAY_FLAGS 7
+#define GATEWAY_FLAGS 9
 extern const struct pflag_spec proxy__gateway_flags[GATEWAY_FLAGS];
 int proxy__gateway_run(const struct command_call *call);
 
 /* grpc_proxy.c */
-#define GRPC_PROXY_FLAGS 39
+#define GRPC_PROXY_FLAGS 41
 extern const struct pflag_spec proxy__grpc_flags[GRPC_PROXY_FLAGS];
 int proxy__grpc_run(const struct command_call *call);
 

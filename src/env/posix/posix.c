@@ -49,6 +49,11 @@ static wall_ns posix_now_wall(struct env *env)
     return (int64_t)now.tv_sec * (int64_t)NS_PER_SEC + now.tv_nsec;
 }
 
+int64_t posix_log_clock(void *ctx)
+{
+    return posix_now_wall(NULL);
+}
+
 static void posix_random(struct env *env, void *out, size_t len)
 {
     uint8_t *next = out;
@@ -258,13 +263,18 @@ static const char *const pool_names[POOL_KIND_COUNT] = {
     [POOL_CODEC] = "pool-codec",
 };
 
-struct env *posix_env_new(void)
+void posix_use_static_resolver(void)
 {
-    struct posix_env *env = NEW(struct posix_env);
 #ifdef STATIC_PROGRAMS
     /* All other sources of names are libraries, and belong to another libc than the one in here. */
     __nss_configure_lookup("hosts", "files dns");
 #endif
+}
+
+struct env *posix_env_new(void)
+{
+    struct posix_env *env = NEW(struct posix_env);
+    posix_use_static_resolver();
     env->env.ops = &posix_env_ops;
     env->env.disk = posix_disk();
     env->env.variable = posix_variable;

@@ -9,6 +9,8 @@
 /* The loop thread is the one that calls this. One per process is usual; several work. A poll's
  * deadline is met to the next whole millisecond: timers fire up to 1 ms late. */
 struct env *posix_env_new(void);
+/* Keeps a statically linked program from loading name service modules. posix_env_new() calls it. */
+void posix_use_static_resolver(void);
 /* Turns off busy polling before the loop sleeps: a client library leaves the processor to its program. */
 void posix_env_sleep_at_once(struct env *env);
 void posix_env_free(struct env **env); /* executors, sockets and listeners must be closed */
@@ -16,6 +18,10 @@ void posix_env_free(struct env **env); /* executors, sockets and listeners must 
 /* Makes a crash log a stack trace, and disables core dumps unless GOTRACEBACK=crash is set. Call it before any
  * thread starts. */
 void posix_handle_crashes(void);
+bool posix_dumps_core(void);
+
+/* The wall clock as a log_clock_fn, for a log that opens before the environment exists. It ignores `ctx`. */
+int64_t posix_log_clock(void *ctx);
 
 struct metrics;
 void posix_executor_metrics(struct env *env, struct metrics *metrics);

@@ -93,11 +93,16 @@ static void forbid_core_dumps(void)
     }
 }
 
+/* Compatibility: this is how an operator asks upstream etcd for a core dump. */
+bool posix_dumps_core(void)
+{
+    const char *traceback = getenv("GOTRACEBACK");
+    return traceback != NULL && strcmp(traceback, "crash") == 0;
+}
+
 void posix_handle_crashes(void)
 {
-    /* Compatibility: this is how an operator asks upstream etcd for a core dump. */
-    const char *traceback = getenv("GOTRACEBACK");
-    if (traceback == NULL || strcmp(traceback, "crash") != 0) {
+    if (!posix_dumps_core()) {
         forbid_core_dumps();
     }
 #ifdef __GLIBC__

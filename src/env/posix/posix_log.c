@@ -33,7 +33,7 @@ struct queued_line {
 struct writer {
     struct log_queue *queue;
     struct log_sink sink;
-    struct posix_thread *thread;
+    struct posix_thread *thread; /* NULL until posix_log_queue_start() */
 
     /* Under the queue's monitor. */
     struct list lines;
@@ -198,6 +198,10 @@ static void enqueue_line(void *ctx, enum log_level level, struct slice text)
 {
     struct writer *writer = ctx;
     struct posix_monitor *monitor = writer->queue->monitor;
+    if (writer->thread == NULL) {
+        writer->sink.fn(writer->sink.ctx, level, text);
+        return;
+    }
     size_t bytes_max = level >= LOG_LEVEL_PANIC ? 2 * QUEUE_BYTES_MAX : QUEUE_BYTES_MAX;
     bool would_block = is_known_to_block(&writer->sink);
     struct queued_line *line = mem_alloc(sizeof(*line) + text.len);
@@ -291,15 +295,11 @@ struct log_queue *posix_log_queue_open(struct log_options *options, const struct
     queue->writer_count = options->sink_count;
     for (size_t i = 0; i < options->sink_count; i++) {
         struct writer *writer = &queue->writers[i];
-        struct errbuf why;
         *writer = (struct writer){.queue = queue,
                                   .sink = options->sinks[i],
                                   .patience_ns = PATIENCE_NS,
                                   .refilled_at = posix__now()};
         list_init(&writer->lines);
-        if (posix_thread_start("log", writer_main, writer, &writer->thread, &why) != ERR_OK) {
-            fatal("cannot start the log writer: %s", why.text);
-        }
         options->sinks[i] = (struct log_sink){.fn = enqueue_line, .ctx = writer};
     }
     pthread_once(&exit_hooks_once, install_exit_hooks);
@@ -307,6 +307,18 @@ struct log_queue *posix_log_queue_open(struct log_options *options, const struct
     list_add_tail(&open_queues, &queue->link);
     pthread_mutex_unlock(&open_queues_lock);
     return queue;
+}
+
+void posix_log_queue_start(struct log_queue *queue)
+{
+    for (size_t i = 0; i < queue->writer_count; i++) {
+        struct writer *writer = &queue->writers[i];
+        struct errbuf why;
+        ASSERT(writer->thread == NULL);
+        if (posix_thread_start("log", writer_main, writer, &writer->thread, &why) != ERR_OK) {
+            fatal("cannot start the log writer: %s", why.text);
+        }
+    }
 }
 
 bool posix_log_queue_close(struct log_queue **queue_ptr)

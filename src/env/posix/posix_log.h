@@ -19,6 +19,8 @@ struct log_queue;
 /* Replaces the sinks in `options` with queued ones. `log` takes the warning about dropped lines; it
  * is borrowed, and its core must be set before the first line is logged. */
 struct log_queue *posix_log_queue_open(struct log_options *options, const struct log *log);
+/* Starts the writer threads. Until then lines are written directly, and only one thread may log. */
+void posix_log_queue_start(struct log_queue *queue);
 /* Flushes and frees; NULLs; safe on NULL. Returns false if a sink is still blocked after the bounded
  * wait. That call may return later, so the caller must not free the sinks or `log`. */
 bool posix_log_queue_close(struct log_queue **queue);

@@ -34,6 +34,8 @@ static void count_forks(void)
     ASSERT(failed == 0);
 }
 
+static atomic_bool has_started_threads;
+
 /* The running thread, if it was made here; else NULL. */
 static __thread const struct posix_thread *current;
 
@@ -66,6 +68,7 @@ int posix__thread_create(pthread_t *out, size_t stack_bytes, bool is_profiled,
     if (is_profiled) {
         sigdelset(&blocked, SIGPROF);
     }
+    atomic_store(&has_started_threads, true);
     pthread_attr_init(&attributes);
     int failed = pthread_attr_setstacksize(&attributes, stack_bytes);
     ASSERT(failed == 0);
@@ -94,6 +97,11 @@ enum err posix_thread_start(const char *name, void (*run)(void *ctx), void *ctx,
         return errf(why, ERR_IO, "cannot start a thread: %s", strerror(failed));
     }
     return ERR_OK;
+}
+
+bool posix_has_started_threads(void)
+{
+    return atomic_load(&has_started_threads);
 }
 
 bool posix_thread_is_current(const struct posix_thread *thread)

@@ -11,6 +11,8 @@ struct posix_monitor;
 /* Runs run(ctx) with every signal but faults blocked: those are the program's. ERR_IO when there is none. */
 FALLIBLE posix_thread_start(const char *name, void (*run)(void *ctx), void *ctx,
                             struct posix_thread **out, struct errbuf *why);
+/* Whether this process has ever started a thread, including those of executors. */
+bool posix_has_started_threads(void);
 bool posix_thread_is_current(const struct posix_thread *thread);
 /* This process is a child, made by fork(), of the one that started the thread: it does not run
  * here, and whatever lock it shares may be held for ever. */

@@ -106,7 +106,8 @@ STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGKILL)
 # Arguments of the etcdctl commands that run until they are stopped: for them even status 0 is a failure.
 SERVICE_COMMANDS = ({"backup", "run"}, {"make-mirror"}, {"ui"})
 _OUR_DIRECTORIES = tuple(os.path.realpath(path) + "/" for path in (BUILD, os.path.join(ROOT, "build"), _scratch))
-_SANITIZER_LOG = os.path.join(_scratch, "sanitizer")
+# The sandbox lets a server write to the directory of these reports, so it holds nothing else.
+_SANITIZER_LOG = os.path.join(tempfile.mkdtemp(dir=_scratch), "sanitizer")
 _supervised = []
 _thread_failures = []
 

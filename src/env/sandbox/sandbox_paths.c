@@ -1,0 +1,314 @@
+/* Turns the configured paths into grants. Landlock ties a rule to an inode, so a file that will be replaced needs a rule
+ * on its directory, and a symbolic link needs one on its target. */
+#include "env/sandbox/sandbox_priv.h"
+
+#include "env/posix/posix.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define CONTENTS_DEPTH 2 /* member/snap/db is two levels below member */
+#define LINKS_MAX 40     /* in one path, as in the kernel */
+
+/* What the C library and OpenSSL load after startup: name service modules, CA bundles and process statistics. */
+static const char *const system_paths[] = {
+    "/usr",
+    "/lib",
+    "/lib64",
+    "/nix/store",
+    "/proc",
+    "/proc/self/exe",
+    "/sys",
+    "/dev/null",
+    "/dev/random",
+    "/dev/urandom",
+    "/etc/ca-certificates",
+    "/etc/crypto-policies",
+    "/etc/gai.conf",
+    "/etc/host.conf",
+    "/etc/ld.so.cache",
+    "/etc/localtime",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/pki/ca-trust",
+    "/etc/pki/tls/certs",
+    "/etc/pki/tls/openssl.cnf",
+    "/etc/services",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/certs",
+    "/etc/ssl/openssl.cnf",
+};
+static const char *const resolver_files[] = {"/etc/hosts", "/etc/resolv.conf"};
+static const char *const path_variables[] = {"LD_LIBRARY_PATH", "OPENSSL_CONF", "OPENSSL_MODULES",
+                                             "SSL_CERT_DIR", "SSL_CERT_FILE"};
+
+static const char *copy(struct sandbox *sandbox, const char *text, size_t len)
+{
+    return arena_strndup(&sandbox->arena, text, len);
+}
+
+static const char *parent_of(struct sandbox *sandbox, const char *path)
+{
+    size_t len = strlen(path);
+    while (len > 1 && path[len - 1] == '/') {
+        len--;
+    }
+    const char *slash = memrchr(path, '/', len);
+    return slash == NULL ? "." : copy(sandbox, path, slash == path ? 1 : (size_t)(slash - path));
+}
+
+/* Returns the target as a path that is valid from the working directory, or NULL if `path` is not a symbolic link. */
+static const char *link_target(struct sandbox *sandbox, const char *path)
+{
+    char target[PATH_MAX];
+    ssize_t len = readlink(path, target, sizeof(target));
+    if (len <= 0) {
+        return NULL;
+    }
+    return target[0] == '/' ? copy(sandbox, target, (size_t)len)
+                            : arena_printf(&sandbox->arena, "%s/%.*s", parent_of(sandbox, path),
+                                           (int)len, target);
+}
+
+static bool is_granted(const struct sandbox *sandbox, enum grant_kind kind, const char *real)
+{
+    LIST_FOR_EACH (&sandbox->grants, node) {
+        const struct grant *grant = CONTAINER_OF(node, struct grant, link);
+        size_t len = strlen(grant->path);
+        if (grant->kind == kind && strncmp(real, grant->path, len) == 0 &&
+            (len == 1 || real[len] == 0 || real[len] == '/')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Ignores a path that does not exist: whoever needs it reports that. */
+static void grant(struct sandbox *sandbox, enum grant_kind kind, const char *path)
+{
+    char real[PATH_MAX];
+    if (realpath(path, real) != NULL && !is_granted(sandbox, kind, real)) {
+        struct grant *added = ARENA_NEW(&sandbox->arena, struct grant);
+        added->kind = kind;
+        added->path = copy(sandbox, real, strlen(real));
+        list_add_tail(&sandbox->grants, &added->link);
+    }
+}
+
+static bool is_special_file(const char *path)
+{
+    struct stat info;
+    return stat(path, &info) == 0 && !S_ISREG(info.st_mode) && !S_ISDIR(info.st_mode);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static void note_owner(struct sandbox *sandbox, const char *path)
+{
+    struct stat info;
+    if (stat(path, &info) == 0) {
+        mode_t needed = S_ISDIR(info.st_mode) ? S_IRWXU : S_IRUSR | S_IWUSR;
+        sandbox->has_foreign_files |= info.st_uid != geteuid() || (info.st_mode & needed) != needed;
+    }
+}
+
+/* Operators move parts of the data to other disks with symbolic links. The process may not create links there, so it
+ * cannot widen the sandbox of its next run. */
+/* NOLINTNEXTLINE(misc-no-recursion): `depth` bounds it. */
+static void allow_contents(struct sandbox *sandbox, const char *path, unsigned depth)
+{
+    grant(sandbox, GRANT_DATA, path);
+    note_owner(sandbox, path);
+    DIR *dir = depth == 0 ? NULL : opendir(path);
+    if (dir == NULL) {
+        return;
+    }
+    for (const struct dirent *entry; (entry = readdir(dir)) != NULL;) {
+        if (entry->d_name[0] != '.') {
+            allow_contents(sandbox, arena_printf(&sandbox->arena, "%s/%s", path, entry->d_name),
+                           depth - 1);
+        }
+    }
+    closedir(dir);
+}
+
+static bool can_be_created_later(struct sandbox *sandbox, const char *path)
+{
+    char real[PATH_MAX];
+    while (realpath(path, real) == NULL) {
+        const char *parent = parent_of(sandbox, path);
+        if (errno != ENOENT || strcmp(parent, path) == 0) {
+            return false;
+        }
+        path = parent;
+    }
+    return is_granted(sandbox, GRANT_DATA, real);
+}
+
+/* A WAL directory inside the data directory is not created here, because the contents of the data directory decide
+ * whether a member is new. */
+static FALLIBLE allow_directory(struct sandbox *sandbox, const char *path, struct errbuf *why)
+{
+    if (access(path, F_OK) != 0 && !can_be_created_later(sandbox, path)) {
+        TRY(disk_mkdir_all(posix_disk(), path, 0700, why));
+    }
+    allow_contents(sandbox, path, 0);
+    return ERR_OK;
+}
+
+static void allow_log(struct sandbox *sandbox, const char *path)
+{
+    sandbox->has_logs = true;
+    if (is_special_file(path)) {
+        grant(sandbox, GRANT_LOG, path);
+        return;
+    }
+    const char *target = link_target(sandbox, path);
+    if (target != NULL) {
+        grant(sandbox, GRANT_LOG_LINK, parent_of(sandbox, path));
+    }
+    for (unsigned i = 0; target != NULL && i < LINKS_MAX; i++) {
+        path = target;
+        target = link_target(sandbox, path);
+    }
+    grant(sandbox, GRANT_LOG, parent_of(sandbox, path));
+}
+
+static void allow_socket(struct sandbox *sandbox, const char *path)
+{
+    grant(sandbox, GRANT_SOCKET, parent_of(sandbox, path));
+    note_owner(sandbox, parent_of(sandbox, path));
+    note_owner(sandbox, path); /* An earlier run may have left it. */
+}
+
+/* The kernel creates a core dump with the rights of the process, unless it passes the dump to a program or socket. */
+static void allow_core_dumps(struct sandbox *sandbox)
+{
+    char pattern[PATH_MAX] = "core";
+    FILE *file = fopen("/proc/sys/kernel/core_pattern", "re");
+    if (file != NULL) {
+        (void)!fgets(pattern, sizeof(pattern), file);
+        fclose(file);
+    }
+    if (pattern[0] != '|' && pattern[0] != '@') {
+        const char *fixed = copy(sandbox, pattern, strcspn(pattern, "%\n"));
+        grant(sandbox, GRANT_LOG, parent_of(sandbox, arena_printf(&sandbox->arena, "%sx", fixed)));
+    }
+}
+
+static void allow_sanitizer_reports(struct sandbox *sandbox)
+{
+#ifdef SANITIZED
+    static const char *const names[] = {"ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS"};
+    static const char key[] = "log_path=";
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        for (const char *at = getenv(names[i]); at != NULL && (at = strstr(at, key)) != NULL;) {
+            at += sizeof(key) - 1;
+            grant(sandbox, GRANT_LOG, parent_of(sandbox, copy(sandbox, at, strcspn(at, ": "))));
+        }
+    }
+#endif
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* Whether a directory is "/" or directly below it. Links such as /lib and /var/run must not open all of it. */
+static bool is_near_root(const char *directory)
+{
+    char real[PATH_MAX];
+    return realpath(directory, real) == NULL || strchr(real + 1, '/') == NULL;
+}
+
+/* Grants the directory of each symbolic link on the way, because a swapped link usually points to a new sibling of its
+ * old target. Returns the path of the file itself. */
+static const char *allow_link_directories(struct sandbox *sandbox, const char *path)
+{
+    size_t at = 1;
+    for (unsigned links = 0; links < LINKS_MAX && at <= strlen(path);) {
+        at += strcspn(path + at, "/");
+        const char *prefix = copy(sandbox, path, at);
+        const char *target = link_target(sandbox, prefix);
+        if (target == NULL) {
+            at++;
+            continue;
+        }
+        if (!is_near_root(parent_of(sandbox, prefix))) {
+            grant(sandbox, GRANT_READ, parent_of(sandbox, prefix));
+        }
+        path = arena_printf(&sandbox->arena, "%s%s", target, path + at);
+        at = 1;
+        links++;
+    }
+    return path;
+}
+
+static void allow_key(struct sandbox *sandbox, const char *path)
+{
+    sandbox->has_keys = true;
+    grant(sandbox, GRANT_READ,
+          is_special_file(path) ? path : parent_of(sandbox, allow_link_directories(sandbox, path)));
+}
+
+static void allow_system_files(struct sandbox *sandbox)
+{
+    /* File permissions keep the secrets in /etc from every user but root. */
+    if (geteuid() != 0) {
+        grant(sandbox, GRANT_READ, "/etc");
+    }
+    for (size_t i = 0; i < ARRAY_LEN(system_paths); i++) {
+        grant(sandbox, GRANT_READ, system_paths[i]);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(resolver_files); i++) {
+        const char *file = allow_link_directories(sandbox, resolver_files[i]);
+        const char *directory = parent_of(sandbox, file);
+        grant(sandbox, GRANT_READ, is_near_root(directory) ? file : directory);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(path_variables); i++) {
+        for (const char *at = getenv(path_variables[i]); at != NULL && *at != 0;) {
+            size_t len = strcspn(at, ":");
+            grant(sandbox, GRANT_READ, copy(sandbox, at, len));
+            at += len + (at[len] == ':');
+        }
+    }
+}
+
+FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
+{
+    LIST_FOR_EACH (&sandbox->requests, node) {
+        const struct sandbox_request *request = CONTAINER_OF(node, struct sandbox_request, link);
+        switch (request->access) {
+        case SANDBOX_DIRECTORY:
+            TRY(allow_directory(sandbox, request->path, why));
+            break;
+        case SANDBOX_CONTENTS:
+            allow_contents(sandbox, request->path, CONTENTS_DEPTH);
+            break;
+        case SANDBOX_LOG:
+            allow_log(sandbox, request->path);
+            break;
+        case SANDBOX_SOCKET:
+            allow_socket(sandbox, request->path);
+            break;
+        case SANDBOX_KEY:
+            allow_key(sandbox, request->path);
+            break;
+        case SANDBOX_READ:
+            grant(sandbox, GRANT_READ, request->path);
+            break;
+        }
+    }
+    if (posix_dumps_core()) {
+        allow_core_dumps(sandbox);
+    }
+    allow_sanitizer_reports(sandbox);
+    if (sandbox->mode == SANDBOX_STRICT) {
+        allow_system_files(sandbox);
+    }
+    return ERR_OK;
+}
