@@ -17,13 +17,19 @@ add_project_arguments(cc.get_supported_arguments(
 if get_option('optimization') in ['0', 'g', '1'] or get_option('b_sanitize') != 'none'
   add_project_arguments('-DSLOW_CHECKS', language: 'c')
 elif get_option('optimization') != 'plain'
+  # These follow the OpenSSF's compiler hardening guide. Tests run without zeroed variables, which would hide bugs.
   # What stands in CFLAGS, CPPFLAGS or the compiler itself wins: gcc warns of a second definition.
   if cc.get_define('_FORTIFY_SOURCE') == ''
-    add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', language: 'c')
+    # With an older compiler, glibc warns of level 3.
+    level = cc.version().version_compare(cc.get_id() == 'gcc' ? '>=12' : '>=9') ? '3' : '2'
+    add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=' + level, language: 'c')
   endif
-  add_project_arguments('-fstack-protector-strong',
-    cc.get_supported_arguments('-fstack-clash-protection', '-fcf-protection'), language: 'c')
-  add_project_link_arguments('-Wl,-z,relro,-z,now', language: 'c')
+  add_project_arguments('-fstack-protector-strong', cc.get_supported_arguments(
+    '-fstack-clash-protection', '-fno-delete-null-pointer-checks', '-fno-strict-overflow',
+    '-fstrict-flex-arrays=3', '-ftrivial-auto-var-init=zero',
+    host_machine.cpu_family() == 'aarch64' ? '-mbranch-protection=standard' : '-fcf-protection',
+  ), language: 'c')
+  add_project_link_arguments('-Wl,-z,relro,-z,now,-z,noexecstack', language: 'c')
 endif
 
 # With sanitizers gcc 12 takes the NULL of vsnprintf(NULL, 0, ...) for a format.

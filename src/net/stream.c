@@ -1,6 +1,7 @@
 #include "net/stream.h"
 
 #include "base/mem.h"
+#include "base/uninitialized.h"
 #include "env/posix/posix_offload.h"
 
 #define IOV_MAX_COUNT 64
@@ -259,7 +260,7 @@ static size_t describe(const struct outq *queue, struct iov *iov, size_t count)
 /* One write of what is queued. False: no progress possible now. */
 static bool write_some(struct stream *stream)
 {
-    struct iov iov[IOV_MAX_COUNT];
+    UNINITIALIZED struct iov iov[IOV_MAX_COUNT];
     size_t count = stream->out.count < IOV_MAX_COUNT ? stream->out.count : IOV_MAX_COUNT;
     size_t total = describe(&stream->out, iov, count);
     size_t len = 0;

@@ -1,6 +1,8 @@
 /* Commands of a session's owner, which nghttp2 queues until h2_send(). */
 #include "codec/http/h2_priv.h"
 
+#include "base/uninitialized.h"
+
 #define FIELDS_MAX 512
 
 static void name_values(const struct h2_field *fields, size_t count, nghttp2_nv *out)
@@ -28,7 +30,7 @@ static void name_values(const struct h2_field *fields, size_t count, nghttp2_nv 
 void h2_respond(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t count,
                 bool has_body)
 {
-    nghttp2_nv values[FIELDS_MAX];
+    UNINITIALIZED nghttp2_nv values[FIELDS_MAX];
     name_values(fields, count, values);
     int rv =
         nghttp2_submit_response(h2->session, id, values, count, has_body ? &h2__provider : NULL);
@@ -47,7 +49,7 @@ void h2_respond_usual(struct h2 *h2, int32_t id)
 int32_t h2_request(struct h2 *h2, const struct h2_field *fields, size_t count, bool has_body,
                    void *stream)
 {
-    nghttp2_nv values[FIELDS_MAX];
+    UNINITIALIZED nghttp2_nv values[FIELDS_MAX];
     name_values(fields, count, values);
     struct h2_stream *own = h2__stream_new(h2, stream);
     int32_t id = nghttp2_submit_request(h2->session, NULL, values, count,
@@ -62,7 +64,7 @@ int32_t h2_request(struct h2 *h2, const struct h2_field *fields, size_t count, b
 
 void h2_trailers(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t count)
 {
-    nghttp2_nv values[FIELDS_MAX];
+    UNINITIALIZED nghttp2_nv values[FIELDS_MAX];
     name_values(fields, count, values);
     int rv = nghttp2_submit_trailer(h2->session, id, values, count);
     ASSERT(rv == 0);

@@ -4,6 +4,7 @@
  * holds of unfinished bodies, how many requests run at once, and how much of their answers waits. Its
  * `request` is there from the end of the header block until the answer is complete. */
 #include "base/mem.h"
+#include "base/uninitialized.h"
 #include "net/server/grpc_call_priv.h"
 #include "net/server/http_request_priv.h"
 
@@ -42,7 +43,7 @@ static void wire_head(struct http_request *request, const struct http_answer *an
 {
     struct grpc_call *call = request->call;
     struct arena *arena = &call->arena;
-    struct h2_field fields[ANSWER_FIELDS_MAX];
+    UNINITIALIZED struct h2_field fields[ANSWER_FIELDS_MAX];
     size_t count = 0;
     char *date = arena_alloc(arena, HTTP1_DATE_TEXT);
     ASSERT(answer->field_count + 3 <= ANSWER_FIELDS_MAX);

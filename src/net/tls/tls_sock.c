@@ -15,6 +15,7 @@
  *
  * net_read() and net_writev() may run on an I/O thread, so their buffers are on the stack. */
 #include "base/mem.h"
+#include "base/uninitialized.h"
 #include "env/posix/posix_names.h"
 #include "net/tls/tls_priv.h"
 
@@ -416,7 +417,7 @@ static void start_when_current(struct tls_sock *sock)
 
 static void on_shaking_readable(struct tls_sock *sock)
 {
-    uint8_t bytes[READ_LEN];
+    UNINITIALIZED uint8_t bytes[READ_LEN];
     size_t len = 0;
     enum err err = sock_read(sock->inner, bytes, sizeof(bytes), &len);
     if (err == ERR_AGAIN) {
@@ -574,7 +575,7 @@ static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint
 static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_out)
 {
     struct tls_sock *sock = sock_of(base);
-    uint8_t cipher[READ_LEN];
+    UNINITIALIZED uint8_t cipher[READ_LEN];
     size_t got = 0;
     size_t unsent = sock->out.len;
     enum err write_err;
@@ -630,7 +631,7 @@ static size_t gather(struct cursor *from, uint8_t *out)
 static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct batch *batch,
                           size_t *len_out)
 {
-    uint8_t record[RECORD_LEN];
+    UNINITIALIZED uint8_t record[RECORD_LEN];
     size_t len = 0;
     bool is_ok = true;
     batch->len = 0;
@@ -647,7 +648,7 @@ static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct bat
 static enum err net_writev(struct sock *base, const struct iov *iov, size_t count, size_t *n_out)
 {
     struct tls_sock *sock = sock_of(base);
-    struct batch batch;
+    UNINITIALIZED struct batch batch;
     enum err err;
     if (!push_rest(sock, &err)) {
         return err == ERR_OK ? ERR_AGAIN : err;
