@@ -488,15 +488,23 @@ static void recall(struct stream *stream)
     }
 }
 
+/* A restless stream tries to return in every iteration of the loop. */
+static void start_offload_timer(struct stream_offload *offload)
+{
+    struct loop *loop = offload->stream->group->loop;
+    uint64_t wait_ns = offload_is_restless(offload->io) ? 1 : LIGHT_NS;
+    timer_start(loop, &offload->timer, loop_now(loop) + wait_ns);
+}
+
 static void on_offload_timer(struct timer *timer)
 {
     struct stream_offload *offload = CONTAINER_OF(timer, struct stream_offload, timer);
     struct stream *stream = offload->stream;
-    mono_ns now = loop_now(stream->group->loop);
-    if (now - stream->heavy_at >= LIGHT_NS && offload_try_recall(&offload->io)) {
+    bool is_light = loop_now(stream->group->loop) - stream->heavy_at >= LIGHT_NS;
+    if ((is_light || offload_is_restless(offload->io)) && offload_try_recall(&offload->io)) {
         end_offload(stream);
     } else {
-        timer_start(stream->group->loop, timer, now + LIGHT_NS);
+        start_offload_timer(offload);
     }
 }
 
@@ -519,7 +527,7 @@ static void offload_if_heavy(struct stream *stream)
     offload->io = io;
     outq_init(&offload->sending, &stream->group->pool);
     timer_init(&offload->timer, on_offload_timer);
-    timer_start(stream->group->loop, &offload->timer, loop_now(stream->group->loop) + LIGHT_NS);
+    start_offload_timer(offload);
     stream->offload = offload;
     offload_want_read(io, stream->is_reading);
 }

@@ -98,6 +98,7 @@ struct io_thread {
 struct posix_offload {
     struct posix_env *env;
     bool is_forced;
+    bool is_restless;
     int epoll_fd;
     int kick_fd; /* An eventfd that is never read: each write is an edge that wakes one thread. */
     struct io_thread *threads;
@@ -105,10 +106,12 @@ struct posix_offload {
 
     /* These belong to the loop thread. */
     unsigned offload_count;
+    uint64_t started_count;
     uint32_t next_slot;
     unsigned transfer_count; /* Reads and writes of this iteration, offloaded or not. */
     bool had_many_transfers; /* The previous iteration had TRANSFERS_MANY. */
     struct metric *connections_metric;
+    struct metric *moves_metric;
     struct metric *received_metric;
     struct metric *sent_metric;
 
@@ -360,6 +363,7 @@ enum err posix_offload_open(struct env *env, const struct offload_options *optio
     posix->offload = pool;
     pool->env = posix;
     pool->is_forced = options->is_forced;
+    pool->is_restless = options->is_restless;
     pthread_mutex_init(&pool->lock, NULL);
     pthread_cond_init(&pool->served, NULL);
     list_init(&pool->queue);
@@ -389,6 +393,7 @@ static void collect_offload_metrics(void *ctx)
 {
     struct posix_offload *pool = ctx;
     metric_set(pool->connections_metric, pool->offload_count);
+    metric_set(pool->moves_metric, (double)pool->started_count);
     pthread_mutex_lock(&pool->lock);
     metric_set(pool->received_metric, (double)pool->received_bytes);
     metric_set(pool->sent_metric, (double)pool->sent_bytes);
@@ -403,6 +408,9 @@ void posix_offload_metrics(struct env *env, struct metrics *metrics)
     struct metric *connections =
         metrics_gauge(metrics, "etcdc_io_connections",
                       "Current number of connections served by I/O threads.", "");
+    struct metric *moves =
+        metrics_counter(metrics, "etcdc_io_connection_moves_total",
+                        "Moves of a connection from the event loop to the I/O threads.", "");
     struct metric *received = metrics_counter(metrics, "etcdc_io_received_bytes_total",
                                               "Plaintext bytes read by I/O threads.", "");
     struct metric *sent = metrics_counter(metrics, "etcdc_io_sent_bytes_total",
@@ -410,6 +418,7 @@ void posix_offload_metrics(struct env *env, struct metrics *metrics)
     if (pool != NULL) {
         metric_set(threads, pool->thread_count);
         pool->connections_metric = connections;
+        pool->moves_metric = moves;
         pool->received_metric = received;
         pool->sent_metric = sent;
         metrics_on_collect(metrics, collect_offload_metrics, pool);
@@ -500,10 +509,11 @@ enum offload_advice offload_advise(struct sock *sock, size_t len)
     if (env == NULL || env->offload == NULL) {
         return OFFLOAD_NO;
     }
-    if (env->offload->is_forced) {
-        return OFFLOAD_NOW;
-    }
     struct posix_offload *pool = env->offload;
+    if (pool->is_forced) {
+        /* The length stands in for a random number, so that the loop makes some transfers, too. */
+        return pool->is_restless && len % 3 == 0 ? OFFLOAD_NO : OFFLOAD_NOW;
+    }
     pool->transfer_count++;
     bool is_concurrent =
         len >= BATCH_LEN || pool->transfer_count >= TRANSFERS_MANY || pool->had_many_transfers;
@@ -541,6 +551,7 @@ struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)
     system->is_offloaded = true;
     posix__sock_watch(system);
     pool->offload_count++;
+    pool->started_count++;
     pthread_mutex_lock(&pool->lock);
     pool->slots[offload->slot] = offload;
     pthread_mutex_unlock(&pool->lock);
@@ -550,6 +561,11 @@ struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)
         offload_recall(&offload); /* The user's epoll watches are exhausted. */
     }
     return offload;
+}
+
+bool offload_is_restless(const struct offload *offload)
+{
+    return offload->pool->is_restless;
 }
 
 void offload_want_read(struct offload *offload, bool wanted)

@@ -25,6 +25,7 @@ struct offload;
 struct offload_options {
     unsigned threads; /* 0 keeps all I/O on the loop. */
     bool is_forced;   /* Tests set this to offload every socket, however light its load. */
+    bool is_restless; /* Tests add this to recall each socket as soon as possible. */
 };
 
 /* Starts the threads; at most once per environment. posix_env_free() stops them. */
@@ -49,6 +50,8 @@ typedef void offload_fn(void *ctx);
 /* Offloads a socket for which neither reading nor writing is wanted. Returns NULL if that is not
  * possible now; the socket then stays with the loop. */
 struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx);
+
+bool offload_is_restless(const struct offload *offload);
 
 /* Starts or stops reading ahead; it is off at first. */
 void offload_want_read(struct offload *offload, bool wanted);
