@@ -45,7 +45,10 @@ OPTIONS_instructions := --buildtype=release -Dtests=disabled
 OPTIONS_static := --buildtype=release -Dwerror=$(WERROR) -Db_lto=true -Dtests=disabled \
     -Dbenches=false -Dprefer_static=true -Dc_link_args=-static-pie
 OPTIONS_static-$(ARCH) = $(OPTIONS_static) --cross-file build/sysroot-$(ARCH)/meson.ini
-OPTIONS_cover := --buildtype=debug -Db_coverage=true
+# The counters are in a mapped file (%c) that all runs of a program share (%m), so a killed or sandboxed server counts too.
+COVER_FLAGS := -fprofile-instr-generate=$(CURDIR)/build/cover/profiles/%m%c.profraw
+OPTIONS_cover := -Ddebug=false -Doptimization=2 -Dbenches=false -Dfailpoints=true -Db_lundef=false -Dc_link_args=$(COVER_FLAGS) \
+    -Dc_args="$(COVER_FLAGS) -fcoverage-mapping -fprofile-update=atomic -mllvm -runtime-counter-relocation"
 
 # Meson looks for the C++ compiler of some test programs only when it configures, and `make test` installs none.
 FOUND_asan = $(shell command -v c++)
@@ -72,7 +75,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
-        bench-conditions bench-kubernetes bench-replicas bench-instructions cover clean deps deps-test deb dist image
+        bench-conditions bench-kubernetes bench-replicas bench-instructions cover cover-build clean deps deps-test deb dist image
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -176,7 +179,7 @@ test-full: deps-test ## the rest of CI, in thirty minutes: all end-to-end tests 
 
 # Unit tests that have a long form, and the programs that put a cluster under load for TSan.
 LONG_UNITS := backup_service bolt_crash bolt_txn raft_sim server_crash
-TSAN_E2E := cluster migration cluster_upkeep backup_storm bench_kubernetes
+TSAN_E2E := io_threads cluster migration cluster_upkeep backup_storm bench_kubernetes
 
 test-long: ## both of these, then for hours: all upstream versions, long forms, sanitizers, fuzzing, upstream's suites
 	@$(MAKE) --no-print-directory test
@@ -216,6 +219,7 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 	$(call configure,tsan)
 	@$(NINJA) -C build/tsan programs
 	@$(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
+	@ETCDC_FORCE_OFFLOAD=restless $(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
 
 fuzz-build: deps
 	@tools/setup fuzz
@@ -252,13 +256,16 @@ bench-instructions: deps ## instructions of one operation each, under callgrind
 bench-growth: deps-test release ## how cost grows, compared with upstream etcd; C=values for one chart
 	@bench/bench-growth $(C)
 
-cover: deps-test ## line coverage of the unit tests in build/cover/index.html
+cover-build: deps-test
 	@tools/setup cover
-	$(call configure,cover)
+	$(call configure,cover,CC=clang)
+	@mkdir -p -m 1777 build/cover/profiles
 	@$(NINJA) -C build/cover
-	@$(MESON) test -C build/cover --no-rebuild
-	@gcovr -r . --object-directory build/cover --exclude '.*_test\.c' --exclude '.*pb-c.*' \
-	    --html-details build/cover/index.html --print-summary
+
+# Counting slows the programs down, so a test with a time limit may fail; the report is written anyway.
+cover: cover-build ## line and branch coverage of the unit tests, fuzz corpora and end-to-end tests, per directory
+	@rm -f build/cover/profiles/*
+	@status=0; $(RUN_TESTS) cover || status=$$?; tools/cover && exit $$status
 
 fmt: ## clang-format over the tree
 	@tools/setup format
