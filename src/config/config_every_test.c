@@ -24,6 +24,7 @@ static const char *sample(const struct config_row *row)
         return strcmp(row->name, "auto-compaction-mode") == 0        ? "revision"
                : strcmp(row->name, "auto-compaction-retention") == 0 ? "5"
                : strcmp(row->name, "on-inconsistency") == 0          ? "report"
+               : strcmp(row->name, "sandbox") == 0                   ? "strict"
                : strcmp(row->name, "log-format") == 0                ? "console"
                : strcmp(row->name, "log-level") == 0                 ? "debug"
                : strcmp(row->name, "tls-min-version") == 0           ? "TLS1.3"

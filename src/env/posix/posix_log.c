@@ -171,6 +171,17 @@ static void writer_main(void *ctx)
     posix_monitor_leave(queue->monitor);
 }
 
+static FALLIBLE start_writers(struct log_queue *queue, struct errbuf *why)
+{
+    for (size_t i = 0; i < queue->writer_count; i++) {
+        struct writer *writer = &queue->writers[i];
+        if (writer->thread == NULL) {
+            TRY(posix_thread_start("log", writer_main, writer, &writer->thread, why));
+        }
+    }
+    return ERR_OK;
+}
+
 /* ---- logging --------------------------------------------------------------------------------- */
 
 /* Waits inside of the monitor for the last queued line. A wait for the writer thread to get a
@@ -198,12 +209,12 @@ static void enqueue_line(void *ctx, enum log_level level, struct slice text)
 {
     struct writer *writer = ctx;
     struct posix_monitor *monitor = writer->queue->monitor;
-    if (writer->thread == NULL) {
+    size_t bytes_max = level >= LOG_LEVEL_PANIC ? 2 * QUEUE_BYTES_MAX : QUEUE_BYTES_MAX;
+    bool would_block = is_known_to_block(&writer->sink);
+    if (writer->thread == NULL && writer->bytes == 0 && !would_block) {
         writer->sink.fn(writer->sink.ctx, level, text);
         return;
     }
-    size_t bytes_max = level >= LOG_LEVEL_PANIC ? 2 * QUEUE_BYTES_MAX : QUEUE_BYTES_MAX;
-    bool would_block = is_known_to_block(&writer->sink);
     struct queued_line *line = mem_alloc(sizeof(*line) + text.len);
     line->level = level;
     line->len = text.len;
@@ -220,7 +231,7 @@ static void enqueue_line(void *ctx, enum log_level level, struct slice text)
         writer->queued_count++;
         writer->is_lagging |= would_block;
         posix_monitor_notify(monitor);
-        if (!is_writer_thread) {
+        if (!is_writer_thread && writer->thread != NULL) {
             await_written(writer);
         }
     }
@@ -250,6 +261,9 @@ static bool is_drained(const struct log_queue *queue)
 static bool await_drained(struct log_queue *queue, mono_ns deadline)
 {
     bool has_time = true;
+    if (!is_drained(queue) && start_writers(queue, NULL) != ERR_OK) {
+        return false;
+    }
     while (!is_drained(queue) && has_time) {
         has_time = posix_monitor_wait(queue->monitor, deadline);
     }
@@ -311,13 +325,9 @@ struct log_queue *posix_log_queue_open(struct log_options *options, const struct
 
 void posix_log_queue_start(struct log_queue *queue)
 {
-    for (size_t i = 0; i < queue->writer_count; i++) {
-        struct writer *writer = &queue->writers[i];
-        struct errbuf why;
-        ASSERT(writer->thread == NULL);
-        if (posix_thread_start("log", writer_main, writer, &writer->thread, &why) != ERR_OK) {
-            fatal("cannot start the log writer: %s", why.text);
-        }
+    struct errbuf why;
+    if (start_writers(queue, &why) != ERR_OK) {
+        fatal("cannot start the log writer: %s", why.text);
     }
 }
 

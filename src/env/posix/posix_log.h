@@ -19,7 +19,7 @@ struct log_queue;
 /* Replaces the sinks in `options` with queued ones. `log` takes the warning about dropped lines; it
  * is borrowed, and its core must be set before the first line is logged. */
 struct log_queue *posix_log_queue_open(struct log_options *options, const struct log *log);
-/* Starts the writer threads. Until then lines are written directly, and only one thread may log. */
+/* Starts the writer threads. Until then only one thread may log, and it writes directly unless the stream is full. */
 void posix_log_queue_start(struct log_queue *queue);
 /* Flushes and frees; NULLs; safe on NULL. Returns false if a sink is still blocked after the bounded
  * wait. That call may return later, so the caller must not free the sinks or `log`. */

@@ -112,7 +112,7 @@ static uint64_t needed_capabilities(const struct sandbox *sandbox, uint64_t held
     return needed & held;
 }
 
-/* The bounding set is left alone: with no_new_privs, not even execve() could add a capability. */
+/* The bounding set is left alone: with no_new_privs, not even a new program could gain a capability. */
 FALLIBLE sandbox__drop_capabilities(const struct sandbox *sandbox, struct errbuf *why)
 {
     struct capabilities held = {0};

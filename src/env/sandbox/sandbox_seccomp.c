@@ -1,6 +1,6 @@
 /* Allows only the system calls that the server, the proxies and their libraries use, with libseccomp.
  *
- * Every other call fails with ENOSYS, as on an older kernel. That makes the C library and libuv fall back from clone3()
+ * Every other call fails with ENOSYS, as on an older kernel. That makes the C library and libuv fall back from clone3
  * and io_uring, whose arguments a filter cannot inspect. A name that the architecture lacks is skipped. */
 #include "env/sandbox/sandbox_priv.h"
 
