@@ -28,6 +28,7 @@ static const char *const names[ERR_COUNT] = {
     [ERR_COMPACTED] = "compacted",
     [ERR_FUTURE] = "in the future",
     [ERR_UNSUPPORTED] = "unsupported",
+    [ERR_FILE_SYSTEM] = "unsupported file system",
 };
 
 const char *err_name(enum err err)

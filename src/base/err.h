@@ -34,6 +34,7 @@ enum err {
     ERR_COMPACTED,   /* the revision or index is gone by compaction */
     ERR_FUTURE,      /* the revision is not there yet */
     ERR_UNSUPPORTED, /* known, and not possible here */
+    ERR_FILE_SYSTEM, /* the file system lacks a feature; nothing is broken */
     ERR_COUNT,
 };
 

@@ -248,6 +248,11 @@ enum err file_size(struct file *file, uint64_t *out, struct errbuf *why)
     return file->disk->ops->size(file, out, why);
 }
 
+uint64_t file_system_bytes(struct file *file)
+{
+    return file->disk->ops->system_bytes == NULL ? 0 : file->disk->ops->system_bytes(file);
+}
+
 enum err file_lock(struct file *file, enum file_lock kind, struct errbuf *why)
 {
     return file->disk->ops->lock(file, kind, why);

@@ -90,7 +90,10 @@ struct disk_ops {
      * the disk. NULL where nothing is cached. */
     void (*drop_cache)(struct file *file);
     enum err (*size)(struct file *file, uint64_t *out, struct errbuf *why);
-    /* Does not wait: ERR_LOCKED when another holds it. Released by close. */
+    /* See file_system_bytes(). May be NULL. */
+    uint64_t (*system_bytes)(struct file *file);
+    /* Does not wait: ERR_LOCKED when another holds it. Released by close. Like `map` and `sync_dir`,
+     * it returns ERR_FILE_SYSTEM on a file system that lacks the operation. */
     enum err (*lock)(struct file *file, enum file_lock kind, struct errbuf *why);
     /* Maps [0, len) read-only and shared; len may reach past the end of the file (touching that is
      * an error of the caller's). ERR_UNSUPPORTED where there is no mapping (the simulator):
@@ -164,6 +167,8 @@ FALLIBLE file_sync_data(struct file *file, struct errbuf *why);
 FALLIBLE file_settle(struct file *file, struct errbuf *why);
 FALLIBLE disk_settle_file(struct disk *disk, const char *path, struct errbuf *why);
 FALLIBLE file_size(struct file *file, uint64_t *out, struct errbuf *why);
+/* The capacity of the file system that holds the file, used or not; 0 if it is unknown. */
+uint64_t file_system_bytes(struct file *file);
 FALLIBLE file_lock(struct file *file, enum file_lock kind, struct errbuf *why);
 FALLIBLE file_map(struct file *file, uint64_t len, const uint8_t **out, struct errbuf *why);
 void file_unmap(struct file *file, const uint8_t *base, uint64_t len);

@@ -13,6 +13,7 @@
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 struct posix_file {
@@ -33,6 +34,23 @@ static enum err fail(struct errbuf *why, const char *what, const char *path)
 static enum err fail_file(struct errbuf *why, const char *what, const struct file *file)
 {
     return err_from_errno(why, errno, what, file->path);
+}
+
+/* File systems disagree on the errno for an operation that they lack. EINVAL has no other cause
+ * here, because the arguments of these calls are always valid. */
+static bool is_lacking(int errnum)
+{
+    return errnum == EINVAL || errnum == ENOSYS || errnum == EOPNOTSUPP;
+}
+
+static enum err fail_lacking(struct errbuf *why, const char *what, const char *path,
+                             const char *feature)
+{
+    char reason[128];
+    return errf(why, ERR_FILE_SYSTEM,
+                "%s %s: %s: unsupported file system: it does not provide %s; use a local file "
+                "system, such as ext4 or XFS",
+                what, path, err_errno_text(errno, reason, sizeof(reason)), feature);
 }
 
 static int open_flags(unsigned flags)
@@ -132,7 +150,11 @@ static enum err sync_dir(struct disk *disk, const char *path, struct errbuf *why
     if (fd < 0) {
         return fail(why, "open", path);
     }
-    enum err err = sync_retrying(fd, fsync) == 0 ? ERR_OK : fail_sync(why, "fsync", path);
+    enum err err = ERR_OK;
+    if (sync_retrying(fd, fsync) != 0) {
+        err = is_lacking(errno) ? fail_lacking(why, "fsync", path, "fsync of directories")
+                                : fail_sync(why, "fsync", path);
+    }
     close(fd);
     return err;
 }
@@ -302,6 +324,14 @@ static enum err size_of_file(struct file *file, uint64_t *out, struct errbuf *wh
     return ERR_OK;
 }
 
+static uint64_t system_bytes_of_file(struct file *file)
+{
+    struct statvfs info;
+    return TEMP_FAILURE_RETRY(fstatvfs(file_of(file)->fd, &info)) == 0
+               ? (uint64_t)info.f_blocks * info.f_frsize
+               : 0;
+}
+
 static enum err next_data_of_file(struct file *file, uint64_t from, uint64_t *out,
                                   struct errbuf *why)
 {
@@ -418,6 +448,9 @@ static enum err lock_file(struct file *file, enum file_lock kind, struct errbuf 
     if (errno == EAGAIN || errno == EACCES) {
         return errf(why, ERR_LOCKED, "lock %s: another process holds it", file->path);
     }
+    if (errno == ENOLCK || is_lacking(errno)) {
+        return fail_lacking(why, "lock", file->path, "file locks");
+    }
     return fail_file(why, "lock", file);
 }
 
@@ -425,7 +458,9 @@ static enum err map_file(struct file *file, uint64_t len, const uint8_t **out, s
 {
     void *base = mmap(NULL, len, PROT_READ, MAP_SHARED, file_of(file)->fd, 0);
     if (base == MAP_FAILED) {
-        return fail_file(why, "mmap", file);
+        return errno == ENODEV || is_lacking(errno)
+                   ? fail_lacking(why, "mmap", file->path, "shared memory mappings")
+                   : fail_file(why, "mmap", file);
     }
     *out = base;
     return ERR_OK;
@@ -511,6 +546,7 @@ static const struct disk_ops posix_disk_ops = {
     .sync_data = sync_file_data,
     .drop_cache = drop_cached,
     .size = size_of_file,
+    .system_bytes = system_bytes_of_file,
     .lock = lock_file,
     .map = map_file,
     .unmap = unmap_file,
