@@ -2,6 +2,8 @@
 
 #include "backup/status.h"
 
+/* Backups often go to an SMB share, which cannot sync a directory, or to a drop directory, which
+ * cannot be opened. The file itself is synced, and nothing more can be done for its name. */
 static FALLIBLE sync_folder_of(struct disk *disk, const char *path, struct errbuf *why)
 {
     const char *slash = strrchr(path, '/');
@@ -10,7 +12,7 @@ static FALLIBLE sync_folder_of(struct disk *disk, const char *path, struct errbu
                                    : mem_printf("%.*s", (int)(slash - path), path);
     enum err err = disk_sync_dir(disk, folder, why);
     mem_free(folder);
-    return err;
+    return err == ERR_FILE_SYSTEM || err == ERR_PERM ? ERR_OK : err;
 }
 
 static FALLIBLE take_place(struct disk *disk, const char *part, const char *path,
