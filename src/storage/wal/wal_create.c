@@ -31,6 +31,20 @@ enum err wal_exists(struct disk *disk, const char *dir, bool *out, struct errbuf
 
 /* ---- creating ---------------------------------------------------------------------------- */
 
+/* A file system below this capacity cannot hold a segment, the next one and a small database.
+ * The capacity decides, not the free space, so that every start chooses the same size. */
+#define SMALL_SYSTEM_BYTES (2 * WAL_SEGMENT_BYTES + ((uint64_t)32 << 20))
+/* Writes are rejected when half of the last segment is left, and that half must hold the requests
+ * in flight: two of the default maximum size. */
+#define SMALL_SEGMENT_BYTES (WAL_SEGMENT_BYTES / 8)
+
+uint64_t wal__fit_segment(struct file *file, uint64_t bytes)
+{
+    uint64_t capacity = file_system_bytes(file);
+    bool is_small = capacity > 0 && capacity < SMALL_SYSTEM_BYTES;
+    return is_small && bytes > SMALL_SEGMENT_BYTES ? SMALL_SEGMENT_BYTES : bytes;
+}
+
 static FALLIBLE fill_first_segment(struct file *file, struct slice metadata, uint64_t segment_bytes,
                                    struct errbuf *why)
 {
@@ -39,7 +53,7 @@ static FALLIBLE fill_first_segment(struct file *file, struct slice metadata, uin
     wal__put_record(&out, &crc, WAL_RECORD_CRC, SLICE_EMPTY, SLICE_EMPTY);
     wal__put_record(&out, &crc, WAL_RECORD_METADATA, metadata, SLICE_EMPTY);
     wal__put_snapshot(&out, &crc, (struct wal_position){0}, NULL);
-    enum err err = file_preallocate(file, segment_bytes, why);
+    enum err err = file_preallocate(file, wal__fit_segment(file, segment_bytes), why);
     if (err == ERR_OK) {
         err = file_pwrite(file, out.data, out.len, 0, why);
     }

@@ -163,9 +163,15 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
     bool is_clean;
     TRY(remove_spares(wal, why));
     TRY(file_size(tail->file, &size, why));
+    uint64_t usual_bytes = wal->segment_bytes;
+    wal->segment_bytes = wal__fit_segment(tail->file, usual_bytes);
     tail->room = size > wal->segment_bytes ? size : wal->segment_bytes;
+    if (wal->segment_bytes < usual_bytes && tail->room > tail->offset + wal->segment_bytes) {
+        /* A full-size segment, as upstream etcd leaves it, takes the space of the next ones. */
+        tail->room = tail->offset + wal->segment_bytes;
+    }
     TRY(rest_is_zero(tail, size, &is_clean, why));
-    if (!is_clean || size < tail->room) {
+    if (!is_clean || size != tail->room) {
         TRY(cut_rest(wal, why));
     }
     if (wal->unsafe_no_fsync) {

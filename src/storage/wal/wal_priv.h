@@ -60,6 +60,9 @@ FALLIBLE wal__select(struct wal__segments *segments, const char *dir, raft_index
 /* Makes the name of `dir` durable, and those of the directories above it, which may be as new. */
 FALLIBLE wal__sync_ancestors(struct disk *disk, const char *dir, struct errbuf *why);
 
+/* Returns `bytes`, or a smaller segment size if the file system of `file` is small. */
+uint64_t wal__fit_segment(struct file *file, uint64_t bytes);
+
 /* ---- records ----------------------------------------------------------------------------- */
 
 /* Appends one framed record whose data is `head` followed by `body`, advancing *crc over them.

@@ -326,7 +326,7 @@ def a_read_only_file_system_is_refused_and_left_as_it_is():
 
 @test
 def no_space_for_a_new_member_is_refused_and_starts_once_there_is():
-    point = mounted(120 * MIB)
+    point = mounted(200 * MIB)
     server = Server(data_dir=os.path.join(point, "data"))
     for leave in (0, 12 * 1024, 2 * MIB, 20 * MIB):  # not even folders; no database; no segment
         fill(point, leave)
