@@ -2,7 +2,8 @@
  * on files whose path contains a text fail.
  *
  *     BADFS=call:part:nth:errno      call: open pwrite fsync fdatasync fallocate ftruncate rename
- *                                    lock (of an open file description); nth 0: each of them
+ *                                    flock mmap lock (of an open file description); nth 0: each of
+ *                                    them; a part that ends with $ matches the end of the path
  *     BADFS=short                    every pwrite and pread transfers half, after an EINTR
  *     BADFS_HANG=part:file           while `file` exists, no fsync, fdatasync or pwrite ends
  *
@@ -18,6 +19,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/types.h>
 #include <unistd.h>
 
@@ -46,6 +49,13 @@ static void hang(int fd)
     }
 }
 
+static bool matches(const char *path, const char *part)
+{
+    char ended[4100];
+    snprintf(ended, sizeof(ended), "%s$", path);
+    return strstr(ended, part) != NULL;
+}
+
 /* Is it this call's turn? Then errno is set. */
 static bool strikes(const char *call, const char *path)
 {
@@ -55,7 +65,7 @@ static bool strikes(const char *call, const char *path)
     long nth;
     int error;
     if (rule == NULL || sscanf(rule, "%31[^:]:%127[^:]:%ld:%d", name, part, &nth, &error) != 4 ||
-        strcmp(name, call) != 0 || strstr(path, part) == NULL || (nth != 0 && ++seen != nth)) {
+        strcmp(name, call) != 0 || !matches(path, part) || (nth != 0 && ++seen != nth)) {
         return false;
     }
     fprintf(stderr, "badfs: %s %s fails with %d\n", call, path, error);
@@ -63,17 +73,25 @@ static bool strikes(const char *call, const char *path)
     return true;
 }
 
-static bool strikes_fd(const char *call, int fd)
+/* For calls that a hanging disk does not hold up. */
+static bool strikes_at_once(const char *call, int fd)
 {
     int kept = errno;
     char path[4096];
-    hang(fd);
     path_of(fd, path, sizeof(path));
     bool does = strikes(call, path);
     if (!does) {
         errno = kept;
     }
     return does;
+}
+
+static bool strikes_fd(const char *call, int fd)
+{
+    int kept = errno;
+    hang(fd);
+    errno = kept;
+    return strikes_at_once(call, fd);
 }
 
 static bool is_short(void)
@@ -160,6 +178,23 @@ int fcntl64(int fd, int command, ...)
     void *argument = va_arg(args, void *);
     va_end(args);
     return fcntl(fd, command, argument);
+}
+
+int flock(int fd, int operation)
+{
+    return strikes_at_once("flock", fd) ? -1 : REAL(flock)(fd, operation);
+}
+
+void *mmap(void *at, size_t len, int protection, int flags, int fd, off_t offset)
+{
+    return (flags & MAP_SHARED) != 0 && fd >= 0 && strikes_at_once("mmap", fd)
+               ? MAP_FAILED
+               : REAL(mmap)(at, len, protection, flags, fd, offset);
+}
+
+void *mmap64(void *at, size_t len, int protection, int flags, int fd, off_t offset)
+{
+    return mmap(at, len, protection, flags, fd, offset);
 }
 
 int ftruncate(int fd, off_t len)

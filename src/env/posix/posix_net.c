@@ -502,16 +502,28 @@ static bool is_wildcard(const union posix_addr *addr)
                : addr->any.sa_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&addr->in6.sin6_addr);
 }
 
-static bool has_ipv6(void)
+/* Returns true if one socket can serve both families. Which IPv6 addresses the host has does not
+ * matter: containers often lack ::1, and others may be assigned after the start. */
+static bool has_dual_stack(void)
 {
+    int off = 0;
     int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0) {
         return false;
     }
-    union posix_addr addr = {.in6 = {.sin6_family = AF_INET6, .sin6_addr = IN6ADDR_LOOPBACK_INIT}};
-    bool bound = bind(fd, &addr.any, sizeof(addr.in6)) == 0;
+    bool is_dual = setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off)) == 0;
     close(fd);
-    return bound;
+    return is_dual;
+}
+
+/* As in Go, ::ffff:a.b.c.d is the IPv4 address a.b.c.d. */
+static void unmap_ipv4(union posix_addr *addr)
+{
+    if (addr->any.sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&addr->in6.sin6_addr)) {
+        struct sockaddr_in in = {.sin_family = AF_INET, .sin_port = addr->in6.sin6_port};
+        memcpy(&in.sin_addr, &addr->in6.sin6_addr.s6_addr[12], sizeof(in.sin_addr));
+        addr->in = in;
+    }
 }
 
 /* Fills in the one address to bind, preferring IPv4 where a name has both, as Go does. */
@@ -538,8 +550,9 @@ static enum err resolve_local(const char *host, const char *port, const char *pl
     memset(out, 0, sizeof(*out));
     memcpy(out, chosen->ai_addr, chosen->ai_addrlen);
     freeaddrinfo(found);
+    unmap_ipv4(out);
     /* Go's listener on every address is one socket for both families. */
-    if (is_wildcard(out) && has_ipv6()) {
+    if (is_wildcard(out) && has_dual_stack()) {
         in_port_t bound = out->any.sa_family == AF_INET ? out->in.sin_port : out->in6.sin6_port;
         *out = (union posix_addr){.in6 = {.sin6_family = AF_INET6, .sin6_port = bound}};
     }

@@ -23,16 +23,19 @@ def own_mounts() -> None:
 
 
 def mounted(size: int, kind: str = "ext4") -> str:
-    """An empty file system of that size in a file, mounted: its path. Or Skip with the reason."""
+    """An empty file system of that size in a file or a tmpfs, mounted: its path. Or Skip with the reason."""
     if os.geteuid() != 0:
         raise Unsupported("not root: cannot mount")
     own_mounts()
     folder = scratch("disk")
     image, point = os.path.join(folder, "image"), os.path.join(folder, "point")
     os.mkdir(point)
-    with open(image, "wb") as file:
-        file.truncate(size)
-    for command in ([f"mkfs.{kind}", "-q", image], ["mount", "-o", "loop", image, point]):
+    commands = [["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", point]]
+    if kind != "tmpfs":
+        with open(image, "wb") as file:
+            file.truncate(size)
+        commands = [[f"mkfs.{kind}", "-q", image], ["mount", "-o", "loop", image, point]]
+    for command in commands:
         try:
             done = subprocess.run(command, capture_output=True, text=True, check=False)
         except FileNotFoundError:
