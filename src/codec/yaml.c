@@ -426,6 +426,35 @@ FALLIBLE yaml_parse(struct arena *arena, struct slice text, const struct yaml_no
     return err;
 }
 
+uint32_t yaml_second_document_line(struct slice text)
+{
+    struct loader loader = {.text = text};
+    bool is_first = true;
+    uint32_t line = 0;
+    if (yaml_parser_initialize(&loader.parser) == 0) {
+        fatal("out of memory");
+    }
+    yaml_parser_set_input_string(&loader.parser,
+                                 text.len == 0 ? (const yaml_char_t *)"" : text.data, text.len);
+    const yaml_event_t *event = &loader.event;
+    while (line == 0 && event->type != YAML_STREAM_END_EVENT) {
+        if (next_event(&loader) != ERR_OK) {
+            line = (uint32_t)loader.parser.problem_mark.line + 1;
+        } else if (event->type == YAML_DOCUMENT_END_EVENT) {
+            is_first = false;
+        } else if (!is_first && event->type != YAML_DOCUMENT_START_EVENT &&
+                   event->type != YAML_STREAM_END_EVENT &&
+                   (event->type != YAML_SCALAR_EVENT || event->data.scalar.length > 0)) {
+            line = event_line(&loader);
+        }
+    }
+    if (loader.has_event) {
+        yaml_event_delete(&loader.event);
+    }
+    yaml_parser_delete(&loader.parser);
+    return line;
+}
+
 const struct yaml_node *yaml_find(const struct yaml_node *map, const char *key)
 {
     if (map == NULL || map->kind != YAML_KIND_MAP) {

@@ -58,6 +58,10 @@ struct yaml_node {
 FALLIBLE yaml_parse(struct arena *arena, struct slice text, const struct yaml_node **out,
                     struct errbuf *why);
 
+/* For a text that yaml_parse() has accepted: the line at which content follows the first document,
+ * valid or not. Returns 0 if only comments and empty documents follow. */
+uint32_t yaml_second_document_line(struct slice text);
+
 /* The value of the last pair whose key reads `key`, or NULL; also when `map` is no map. */
 const struct yaml_node *yaml_find(const struct yaml_node *map, const char *key);
 

@@ -484,6 +484,11 @@ static enum config_verdict run(struct config *config, int *status)
                   log_u64("count", priv->unknown_keys));
         return CONFIG_EXIT;
     }
+    if (config->is_check && priv->lost_settings > 0) {
+        LOG_FATAL(&log, "the configuration has settings without effect; see the warnings above",
+                  log_u64("count", priv->lost_settings));
+        return CONFIG_EXIT;
+    }
     *status = 0;
     return CONFIG_RUN;
 }

@@ -236,6 +236,17 @@ static enum err derive_retention(struct config *config, struct errbuf *why)
     if (go_parse_duration(slice_str(text), &config->compaction_retention, why) != ERR_OK) {
         return err_wrap(why, ERR_INVALID, "error parsing CompactionRetention");
     }
+    /* Compatibility: upstream takes the nanoseconds of a duration as a number of revisions. */
+    if (config->compaction_retention < 0 || (is_revision && config->compaction_retention > 0)) {
+        struct log log = config_log(config);
+        config->priv->lost_settings++;
+        LOG_WARN(&log, "automatic compaction will not run as configured",
+                 log_str("auto-compaction-retention", text),
+                 log_str("reason", config->compaction_retention < 0
+                                       ? "the retention is negative"
+                                       : "in revision mode, each nanosecond counts as a revision; "
+                                         "give a number of revisions, or use periodic mode"));
+    }
     return ERR_OK;
 }
 

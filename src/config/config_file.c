@@ -17,11 +17,10 @@ static bool is_folded(struct slice text, const char *key)
 static const struct yaml_node *find_key(const struct yaml_node *map, const char *key);
 
 /* YAML 1.1's merge key: `<<: *defaults`, or a list of such maps, of which the first counts. */
-static const struct yaml_node *find_merged(const struct yaml_node *map, const char *key)
+static const struct yaml_node *find_merged(const struct yaml_node *merged, const char *key)
 {
-    const struct yaml_node *merged = yaml_find(map, "<<");
-    if (merged == NULL || merged->kind != YAML_KIND_LIST) {
-        return merged == NULL ? NULL : find_key(merged, key);
+    if (merged->kind != YAML_KIND_LIST) {
+        return find_key(merged, key);
     }
     for (size_t i = 0; i < merged->count; i++) {
         const struct yaml_node *found = find_key(merged->items[i], key);
@@ -44,7 +43,14 @@ static const struct yaml_node *find_key(const struct yaml_node *map, const char 
             return map->pairs[i - 1].value;
         }
     }
-    return find_merged(map, key);
+    /* go-yaml applies every merge key of a map, in order. */
+    const struct yaml_node *found = NULL;
+    for (size_t i = map->count; i > 0 && found == NULL; i--) {
+        if (slice_eq_str(map->pairs[i - 1].key->text, "<<")) {
+            found = find_merged(map->pairs[i - 1].value, key);
+        }
+    }
+    return found;
 }
 
 /* Follows "a.b.c" from the top. */
@@ -142,6 +148,7 @@ static enum err load(struct config *config, const struct buf *text, struct errbu
                     config__kind_name(root));
     }
     config->priv->file = root;
+    config->priv->second_document_line = yaml_second_document_line(buf_slice(text));
     TRY(check_maps(root, why));
     for (size_t i = 0; i < config__row_count; i++) {
         TRY(set_row(config, &config__rows[i], root, why));

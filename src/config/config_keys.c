@@ -1,7 +1,7 @@
 /* Names that no setting has: which one was probably meant, and a warning for each in the file.
  *
  * Compatibility: etcd ignores unknown keys silently, so that a member with "data-dirr" begins an empty
- * data directory elsewhere. */
+ * data directory elsewhere. It also ignores a repeated key and a second document, which get warnings too. */
 #include "config/config_priv.h"
 
 #include "base/edits.h"
@@ -210,6 +210,40 @@ static void warn_of_key(const struct config *config, const char *path, enum key_
     }
 }
 
+/* Keys match in any case, as in find_key(). Only known keys are passed, which bounds the work. */
+static void check_repeated(const struct config *config, const struct yaml_node *map, size_t index,
+                           const char *path)
+{
+    const struct yaml_node *key = map->pairs[index].key;
+    for (size_t i = index + 1; i < map->count; i++) {
+        const struct yaml_node *other = map->pairs[i].key;
+        if (strcasecmp((const char *)key->text.data, (const char *)other->text.data) != 0) {
+            continue;
+        }
+        if (++config->priv->lost_settings <= TOLD_MAX) {
+            struct log log = config_log(config);
+            LOG_WARN(&log,
+                     "duplicate key in the configuration file; only one of its values is used",
+                     log_str("key", path), log_u64("line", key->line),
+                     log_u64("repeated-at-line", other->line));
+        }
+        return;
+    }
+}
+
+static void check_map(const struct config *config, const struct yaml_node *map, const char *section,
+                      unsigned depth, size_t *unknown);
+
+/* The value of "<<" is a map or a list of maps. Overriding a merged key is no duplicate. */
+static void check_merged(const struct config *config, const struct yaml_node *merged,
+                         const char *section, unsigned depth, size_t *unknown)
+{
+    check_map(config, merged, section, depth, unknown);
+    for (size_t i = 0; merged->kind == YAML_KIND_LIST && i < merged->count; i++) {
+        check_map(config, merged->items[i], section, depth, unknown);
+    }
+}
+
 /* Adds to *unknown. */
 static void check_map(const struct config *config, const struct yaml_node *map, const char *section,
                       unsigned depth, size_t *unknown)
@@ -221,10 +255,18 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
         const char *path =
             arena_printf(&config->priv->arena, "%s%.*s", section, EDITS_LEN_MAX, key);
         const struct config_row *row = NULL;
-        enum key_kind kind = kind_of(path, &row);
+        /* "section.key" is only how messages name a nested key; written so, it sets nothing. */
+        enum key_kind kind = strchr(key, '.') != NULL ? KEY_UNKNOWN : kind_of(path, &row);
         /* "<<" takes over another map; "x-" begins the names of maps that are there for that. */
-        if (strcmp(key, "<<") == 0 || strncmp(key, "x-", 2) == 0) {
+        if (strcmp(key, "<<") == 0) {
+            check_merged(config, pair->value, section, depth, unknown);
             continue;
+        }
+        if (strncmp(key, "x-", 2) == 0) {
+            continue;
+        }
+        if (kind == KEY_SECTION || kind == KEY_SETTING) {
+            check_repeated(config, map, i, path);
         }
         if (kind == KEY_SECTION && depth < DEPTH_MAX) {
             const char *inner = arena_printf(&config->priv->arena, "%s.", path);
@@ -244,8 +286,14 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
 size_t config__warn_of_keys(const struct config *config, const struct yaml_node *root)
 {
     size_t unknown = 0;
+    struct log log = config_log(config);
+    if (config->priv->second_document_line != 0) {
+        config->priv->lost_settings++;
+        LOG_WARN(&log,
+                 "ignoring everything after the first YAML document of the configuration file",
+                 log_u64("line", config->priv->second_document_line));
+    }
     if (root->kind == YAML_KIND_NULL) {
-        struct log log = config_log(config);
         LOG_WARN(&log, "the configuration file has no settings: using the defaults");
     }
     check_map(config, root, "", 1, &unknown);

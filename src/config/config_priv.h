@@ -95,8 +95,11 @@ struct config_priv {
     struct goflag flags[CONFIG_ROWS_MAX + 3]; /* and config-file, check-config, version */
     struct goflag_set *set;
     bool wants_version;
-    const struct yaml_node *file; /* what the configuration file has; NULL: it could not be read */
-    size_t unknown_keys;          /* of the file */
+    const struct yaml_node *file;  /* what the configuration file has; NULL: it could not be read */
+    size_t unknown_keys;           /* of the file */
+    uint32_t second_document_line; /* of the file; 0: it has one document */
+    size_t
+        lost_settings; /* other settings that were logged as having no effect; they fail a check */
     enum config_gate_state gates[CONFIG_GATE_NAMES_MAX];
     const char *gates_given; /* CONFIG_KIND_GATES in the file */
     struct log early;        /* before the configured logger: JSON on standard error */

@@ -233,6 +233,39 @@ def a_configuration_is_judged_without_a_start():
 
 
 @test
+def a_setting_without_effect_fails_the_check_and_is_logged_at_a_start():
+    tls = "client-transport-security"
+    for text, warning in (("name: a\n---\nquota-backend-bytes: 1\n", 'first YAML document of the configuration file","line":3'),
+                          ("---\n---\nname: a\n", "first YAML document"),
+                          ("name: a\n...\n[broken\n", "first YAML document"),
+                          ("snapshot-count: 5\nname: a\nsnapshot-count: 6\n", '"key":"snapshot-count","line":1,"repeated-at-line":3'),
+                          ("name: a\nName: b\n", "duplicate key"),
+                          ('{"name": "a", "name": "b"}', "duplicate key"),
+                          (f"{tls}: {{auto-tls: true}}\n{tls}: {{auto-tls: false}}\n", "duplicate key"),
+                          (f"{tls}: {{auto-tls: true, auto-tls: false}}\n", f'"key":"{tls}.auto-tls"'),
+                          (f"{tls}.client-cert-auth: true\n", "unknown key"),
+                          ("x-base: &base {data-dirr: d}\n<<: *base\n", '"nearest":"data-dir"'),
+                          ("auto-compaction-mode: revision\nauto-compaction-retention: 1h\n", "revision mode"),
+                          ("auto-compaction-retention: -1h\n", "negative")):
+        contains(checked("--config-file", written(text), status=1), warning, text)
+    contains(checked("--auto-compaction-mode=revision", "--auto-compaction-retention=5m", status=1), "revision mode")
+    for text in ("---\nname: a\n...\n", "name: a\n---\n# nothing\n---\n", "x-base: &base {name: a}\n<<: *base\nname: b\n",
+                 "auto-compaction-mode: revision\nauto-compaction-retention: '1000'\n"):
+        checked("--config-file", written(text))
+    contains(checked("--config-file", written("<<: {heartbeat-interval: 0}\n<<: {name: a}\n"), status=1), "--heartbeat-interval")
+    # Upstream starts with such a file, and so does this server.
+    server = Server()
+    server.flags = ["--config-file", written(
+        f"name: other\nname: default\ndata-dir: {server.data_dir}\nlisten-client-urls: {server.url}\n"
+        f"advertise-client-urls: {server.url}\nlisten-peer-urls: {server.peer_url}\ninitial-advertise-peer-urls: {server.peer_url}\n"
+        f"initial-cluster: default={server.peer_url}\nauto-compaction-mode: revision\nauto-compaction-retention: 1h\n---\nname: b\n")]
+    server.start()
+    for warning in ("duplicate key", "first YAML document", "revision mode"):
+        contains(server.logged(), warning)
+    server.stop()
+
+
+@test
 def a_certificate_beside_http_is_warned_of_and_blanks_in_lists_belong_to_no_name():
     server = Server(flags=["--cert-file=/none", "--key-file=/none", "--peer-client-cert-auth", "--log-outputs", "stderr, m.log"])
     server.start()
