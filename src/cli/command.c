@@ -8,6 +8,8 @@
 
 #include "base/edits.h"
 #include "base/mem.h"
+#include "base/text/gotext.h"
+#include "base/text/redact.h"
 #include "cli/manual.h"
 
 static const struct pflag_spec help_spec = {
@@ -247,18 +249,75 @@ static int usage_error(const struct command_call *call, const struct buf *why)
     return code != 0 ? code : COMMAND_EXIT_ERROR;
 }
 
+/* A stray argument is often an endpoint, and its URL may contain a password. */
+static void quote_argument(const char *arg, struct buf *out)
+{
+    struct buf shown = {0};
+    redact_urls(slice_str(arg), &shown);
+    go_quote(buf_slice(&shown), out);
+    buf_fini(&shown);
+}
+
+void command_warn_of_surplus(const char *const *args, size_t count, struct buf *out)
+{
+    if (count > 0) {
+        buf_append_str(out, "Warning: ignoring the unexpected argument ");
+        quote_argument(args[0], out);
+        buf_append_str(out, count > 1 ? " and those after it\n" : "\n");
+    }
+}
+
+/* Applies the command's `surplus`: prints a warning, or returns ERR_INVALID with the reason in *why. */
+static enum err check_surplus(const struct command_call *call, struct buf *why)
+{
+    const struct command *command = command_of(call->path);
+    bool is_group = command->run == NULL;
+    size_t count = pflag_narg(call->flags);
+    const char *first = count == 0 ? "" : pflag_arg(call->flags, 0);
+    bool is_meant =
+        is_group ? strcmp(first, "help") == 0 : command->surplus == COMMAND_SURPLUS_CHECKED;
+    if (count == 0 || is_meant) {
+        return ERR_OK;
+    }
+    bool is_refused = command->surplus == COMMAND_SURPLUS_REFUSED;
+    struct buf warning = {0};
+    if (is_group || is_refused) {
+        struct buf *out = is_refused ? why : &warning;
+        buf_append_str(out, is_refused ? "" : "Warning: nothing was done: ");
+        buf_append_str(out, is_group ? "unknown command " : "unexpected argument ");
+        quote_argument(first, out);
+        buf_append_str(out, " for \"");
+        command_name(call->path, out);
+        buf_append_byte(out, '"');
+        command_suggest(command, first, out);
+        buf_append_str(out, is_refused ? "" : "\n");
+    } else {
+        command_warn_of_surplus(pflag_args(call->flags), count, &warning);
+    }
+    if (!is_refused) {
+        put_error(call->program, &warning);
+    }
+    buf_fini(&warning);
+    return is_refused ? ERR_INVALID : ERR_OK;
+}
+
 static int run_parsed(const struct command_call *call)
 {
     const struct command *command = command_of(call->path);
     struct buf why = {0};
     int code = COMMAND_EXIT_OK;
     enum err err = pflag_parse(call->flags, call->raw_args, call->raw_count, &why);
-    if (err == ERR_INVALID) {
+    bool wants_help = err == ERR_NOT_FOUND || (err == ERR_OK && pflag_bool(call->flags, "help"));
+    if (err == ERR_OK && !wants_help) {
+        err = check_surplus(call, &why);
+    }
+    if (err == ERR_OK && !wants_help && command->check_args != NULL) {
+        err = command->check_args(call, &why);
+    }
+    if (err != ERR_OK && !wants_help) {
         code = usage_error(call, &why);
-    } else if (err == ERR_NOT_FOUND || pflag_bool(call->flags, "help") || command->run == NULL) {
+    } else if (wants_help || command->run == NULL) {
         show_help(call->program, call->path);
-    } else if (command->check_args != NULL && command->check_args(call, &why) != ERR_OK) {
-        code = usage_error(call, &why);
     } else {
         code = command->run(call);
     }

@@ -24,6 +24,17 @@ typedef int command_run_fn(const struct command_call *call);
 /* Checks the arguments before run(). ERR_INVALID with a sentence appended to *why. */
 typedef enum err command_args_fn(const struct command_call *call, struct buf *why);
 
+/* What happens to arguments that a command has no use for. For a command with children, that is an
+ * unknown subcommand. */
+enum command_surplus {
+    /* check_args or run() checks the arguments. For a command with children, this means WARNED. */
+    COMMAND_SURPLUS_CHECKED,
+    /* It takes none. Upstream ignores them, and scripts may rely on its exit status. */
+    COMMAND_SURPLUS_WARNED,
+    /* It takes none, and exit status 0 would report work that was not done. */
+    COMMAND_SURPLUS_REFUSED,
+};
+
 struct command {
     const char *name;               /* "get" */
     const char *use;                /* "get [options] <key> [range_end]" */
@@ -45,6 +56,7 @@ struct command {
                                        * leaves out; or NULL */
     command_run_fn *run;         /* NULL: prints its help */
     command_args_fn *check_args; /* NULL: anything goes */
+    enum command_surplus surplus;
     /* If it is not NULL, it may replace the call's raw arguments, `words`, before they are parsed. */
     void (*rewrite_args)(const struct command_call *call, const char **words);
     int usage_exit_code;      /* This is the status after an invalid command line; 0 means 1. */
@@ -132,6 +144,10 @@ const struct command *command_next_child(const struct command *parent,
 
 /* "\n\nDid you mean this?\n\tget\n", or nothing. Appends. */
 void command_suggest(const struct command *parent, const char *typed, struct buf *out);
+
+/* Appends a line that warns that these arguments are ignored; nothing if there are none. It names
+ * only the first, because a later one may be a password. */
+void command_warn_of_surplus(const char *const *args, size_t count, struct buf *out);
 
 /* The help command's and the hidden completion command's run(). */
 int command_help_run(const struct command_call *call);

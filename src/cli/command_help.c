@@ -306,6 +306,11 @@ int command_help_run(const struct command_call *call)
         buf_reset(&text);
         command_usage(&path, &text);
     } else {
+        command_warn_of_surplus(rest, rest_count, &text);
+        if (text.len > 0) {
+            program->print_error(program->ctx, buf_slice(&text));
+        }
+        buf_reset(&text);
         command_help(&path, &text);
     }
     program->print(program->ctx, buf_slice(&text));

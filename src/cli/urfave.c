@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/text/goflag.h"
+#include "cli/command.h"
 
 #define EXIT_NO_TOPIC 3
 
@@ -393,6 +394,18 @@ static int run_help(const struct urfave_call *parent, const struct urfave_comman
     return 0;
 }
 
+static void warn_of_surplus(const struct urfave_call *call, size_t used)
+{
+    size_t count = urfave_narg(call);
+    if (count > used) {
+        struct buf warning = {0};
+        const char *first = urfave_arg(call, used);
+        command_warn_of_surplus(&first, count - used, &warning);
+        call->program->print_error(call->program->ctx, buf_slice(&warning));
+        buf_fini(&warning);
+    }
+}
+
 static int run_command(const struct urfave_call *parent, const struct urfave_command *group,
                        const struct urfave_command *command, const char *const *args, size_t count)
 {
@@ -413,6 +426,9 @@ static int run_command(const struct urfave_call *parent, const struct urfave_com
     } else if (command == &help_command) {
         code = run_help(parent, group, &call, true);
     } else {
+        if (command->ignores_surplus) {
+            warn_of_surplus(&call, command->args_used);
+        }
         code = command->run(&call);
     }
     goflag_free(&call.set);

@@ -40,6 +40,9 @@ struct urfave_command {
     size_t flag_count;
     const struct urfave_command *children; /* then it has no flags and no run() */
     size_t child_count;
+    /* run() ignores the arguments after the first `args_used`, as upstream does; they get a warning. */
+    bool ignores_surplus;
+    size_t args_used;
     urfave_run_fn *run;
 };
 

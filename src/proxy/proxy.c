@@ -17,6 +17,7 @@ static const struct command gateway_children[] = {
                   "--listen-addr=127.0.0.1:23790",
      .flags = proxy__gateway_flags,
      .flag_count = GATEWAY_FLAGS,
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = proxy__gateway_run},
 };
 
@@ -29,6 +30,7 @@ static const struct command grpc_proxy_children[] = {
                   "--listen-addr=127.0.0.1:23790",
      .flags = proxy__grpc_flags,
      .flag_count = GRPC_PROXY_FLAGS,
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = proxy__grpc_run},
 };
 

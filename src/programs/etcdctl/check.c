@@ -584,12 +584,14 @@ static const struct command check_commands[] = {
      .summary = "Measures a server's memory usage for a given amount of data",
      .example = "etcdctl check datascale --load=s --auto-compact --auto-defrag",
      FLAGS(datascale_flags),
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = check_datascale_run},
     {.name = "perf",
      .use = "perf [options]",
      .summary = "Measures the write throughput and latency of the cluster",
      .example = "etcdctl check perf --load=m",
      FLAGS(perf_flags),
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = check_perf_run},
 };
 

@@ -60,6 +60,7 @@ static const struct command downgrade_commands[] = {
      .use = "cancel",
      .summary = "Cancels a downgrade",
      .example = "etcdctl downgrade cancel",
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = downgrade_cancel_run},
     {.name = "enable",
      .use = "enable <TARGET_VERSION>",

@@ -289,6 +289,7 @@ static const struct command lease_commands[] = {
      .use = "list",
      .summary = "Lists the leases",
      .example = "etcdctl lease list",
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = lease_list_run},
     {.name = "revoke",
      .use = "revoke <leaseID>",

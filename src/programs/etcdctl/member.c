@@ -257,6 +257,7 @@ static const struct command member_commands[] = {
                   "log entries not yet\n"
                   "applied. The last line is the failure tolerance: how many more voters may fail.",
      FLAGS(member_list_flags),
+     .surplus = COMMAND_SURPLUS_WARNED,
      .run = member_list_run},
     {.name = "promote",
      .use = "promote <memberID>",

@@ -90,6 +90,7 @@ const struct command ctl__migrate_command = {
     .long_text = migrate_long,
     FLAGS(migrate_flags),
     .check_args = migrate_args,
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = migrate_command_run,
     .is_hidden = true, /* 3.6 has none: its suggestions stay what they are */
 };

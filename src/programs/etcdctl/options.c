@@ -15,5 +15,6 @@ const struct command ctl__options_command = {
     .use = "options",
     .summary = "Lists the global flags",
     .example = "etcdctl options",
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = options_run,
 };

@@ -14,5 +14,6 @@ const struct command ctl__version_command = {
     .use = "version",
     .summary = "Prints the version of this program",
     .example = "etcdctl version",
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = version_run,
 };

@@ -250,6 +250,10 @@ static const char *parse_ask(const struct watch_run *run, const char *const *wor
         keys[key_count++] = pflag_arg(flags, i);
     }
     take_keys(keys, key_count, out);
+    if (key_count > 2) {
+        command_warn_of_surplus(keys + 1, key_count - 1, &run->ctl->err);
+        ctl__flush(run->ctl);
+    }
     if (program != NULL) {
         size_t program_len = count - at - 1;
         const char **argv = arena_alloc(&run->ctl->arena, (program_len + 1) * sizeof(*argv));
@@ -352,6 +356,8 @@ static void command_line(struct watch_run *run, struct slice line)
     } else if (strcmp(words[0], "watch") == 0) {
         watch_line(run, line, words, count);
     } else if (strcmp(words[0], "progress") == 0) {
+        command_warn_of_surplus(words + 1, count - 1, &ctl->err);
+        ctl__flush(ctl);
         client_watcher_progress(run->watcher);
     } else {
         bad_line(ctl, "Invalid command ", line, "only support watch");
@@ -453,7 +459,10 @@ static int watch_command_run(const struct command_call *call)
         buf_fini(&why);
         return code;
     }
-    if (!is_interactive) {
+    if (is_interactive) {
+        command_warn_of_surplus(pflag_args(call->flags), pflag_narg(call->flags), &ctl->err);
+        ctl__flush(ctl);
+    } else {
         wrong = parse_ask(&run, call->raw_args, call->raw_count, call->flags, &ask);
         if (wrong != NULL) {
             return ctl__fail(ctl, CTL_BAD_ARGS, "%s", wrong);

@@ -54,5 +54,6 @@ const struct command utl__defrag_command = {
     .example = "etcdutl defrag --data-dir /var/lib/etcd",
     FLAGS(defrag_flags),
     .check_args = utl__needs_data_dir,
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = defrag_run,
 };

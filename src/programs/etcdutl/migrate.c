@@ -264,5 +264,6 @@ const struct command utl__migrate_command = {
     .long_text = migrate_long,
     FLAGS(migrate_flags),
     .check_args = migrate_args,
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = migrate_run,
 };

@@ -13,5 +13,6 @@ const struct command utl__version_command = {
     .use = "version",
     .summary = "Prints the version of this program",
     .example = "etcdutl version",
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = version_run,
 };

@@ -25,7 +25,7 @@ def normal(text):
     text = re.sub(r"(with ID |^)[0-9a-f]+( to cluster|\[unstarted)", r"\1ID\2", text, flags=re.M)  # made of the time
     text = re.sub(r'(CLUSTER=")([^"]+)', lambda m: m[1] + ",".join(sorted(m[2].split(","))), text)  # stands by id
     text = re.sub(r"read tcp [0-9.:]+->", "read tcp ", text)
-    return text
+    return re.sub(r"Warning: ignoring the unexpected argument .*\n", "", text)  # upstream ignores it silently
 
 
 def call(binary, words, stdin=None, env=None):
