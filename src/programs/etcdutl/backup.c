@@ -58,5 +58,6 @@ const struct command utl__backup_command = {
                  "--force-new-cluster",
     FLAGS(backup_flags),
     .check_args = needs_both_dirs,
+    .surplus = COMMAND_SURPLUS_WARNED,
     .run = backup_command_run,
 };

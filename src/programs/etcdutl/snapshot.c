@@ -128,6 +128,7 @@ static const struct command snapshot_commands[] = {
 const struct command utl__snapshot_command = {
     .name = "snapshot",
     .use = "snapshot <subcommand>",
+    .surplus = COMMAND_SURPLUS_REFUSED,
     .summary = "Manages snapshots",
     CHILDREN(snapshot_commands),
 };

@@ -392,5 +392,6 @@ const struct command utl__verify_command = {
     .long_text = "Prints one line per problem, and exits with status 1 if there is any.",
     FLAGS(verify_flags),
     .check_args = utl__needs_data_dir,
+    .surplus = COMMAND_SURPLUS_REFUSED,
     .run = verify_run,
 };

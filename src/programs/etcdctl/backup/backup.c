@@ -93,6 +93,7 @@ const struct command ctl__backup_command = {
     .group = GROUP_STORED,
     .is_extra = true,
     .use = "backup <subcommand>",
+    .surplus = COMMAND_SURPLUS_REFUSED,
     .summary = "Manages continuous backups for point-in-time recovery",
     CHILDREN(backup_commands),
 };
