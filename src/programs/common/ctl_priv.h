@@ -100,9 +100,10 @@ struct ctl_rpc {
     mono_ns deadline;
     struct arena *arena; /* of the request and the reply; NULL: the run's */
     /* Out. */
-    void *reply;       /* in the arena; NULL on failure */
-    uint32_t status;   /* an enum grpc_status */
-    const char *error; /* as clientv3 shows it; in the arena */
+    void *reply;         /* in the arena; NULL on failure */
+    uint32_t status;     /* an enum grpc_status */
+    const char *error;   /* as clientv3 shows it; in the arena */
+    bool is_login_error; /* ctl__ask() could not log in, and did not make the call */
 };
 
 /* When a command that starts now has to end. */
@@ -140,6 +141,8 @@ int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char 
 /* Asks one endpoint alone, within --command-timeout. rpc->reply stays NULL when it did not answer;
  * an exit code other than CTL_OK ends the command. */
 int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);
+/* For a command that asks several endpoints: its exit code after this call, given the one so far. */
+int ctl__ask_exit_code(int code, const struct ctl_rpc *rpc);
 /* The same with a StatusRequest; the reply is a StatusResponse. */
 int ctl__ask_status(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc);
 

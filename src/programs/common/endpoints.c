@@ -25,7 +25,7 @@ static int list_endpoints(struct ctl *ctl, const struct command_call *call, cons
     int code = ctl__connect(ctl);
     struct ctl_rpc rpc;
     if (code != CTL_OK) {
-        return code;
+        return CTL_ERROR; /* Compatibility: with --cluster, a failed login is no CTL_BAD_CONNECTION. */
     }
     if (!ctl__member_list(ctl, ctl->client, false, &rpc)) {
         return ctl__fail(ctl, CTL_ERROR,
@@ -55,6 +55,7 @@ int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char 
         /* Compatibility: arguments are ignored, as by etcdctl, but not silently. */
         buf_printf(&ctl->err, "Warning: \"%s\" is ignored: use --endpoints to select the members\n",
                    pflag_arg(call->flags, 0));
+        ctl__flush(ctl);
     }
     return code == CTL_OK ? list_endpoints(ctl, call, endpoints, count) : code;
 }
@@ -86,11 +87,21 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
         ctl__call(ctl, client, rpc);
     } else if (is_unserved(status) || strstr(error, "not supported for learner") != NULL) {
         rpc->error = error; /* the other endpoints are still asked */
+        rpc->is_login_error = true;
     } else {
         code = ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error); /* a wrong password, say */
     }
     client_free(&client);
     return code;
+}
+
+int ctl__ask_exit_code(int code, const struct ctl_rpc *rpc)
+{
+    /* Compatibility: upstream exits at the first failed login, so that status wins. */
+    if (rpc->is_login_error) {
+        return CTL_BAD_CONNECTION;
+    }
+    return code == CTL_OK && rpc->reply == NULL ? CTL_ERROR : code;
 }
 
 int ctl__ask_status(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)

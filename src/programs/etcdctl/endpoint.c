@@ -217,9 +217,11 @@ static int status_run(const struct command_call *call)
     struct print_status *list = arena_zalloc(&ctl->arena, (count + 1) * sizeof(*list));
     struct seen *seen = arena_alloc(&ctl->arena, (count + 1) * sizeof(*seen));
     size_t answered = 0;
+    int outcome = CTL_OK;
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
         struct ctl_rpc rpc;
         code = ctl__ask_status(ctl, endpoints[i], &rpc);
+        outcome = ctl__ask_exit_code(outcome, &rpc);
         const Etcdserverpb__StatusResponse *status = rpc.reply;
         if (status != NULL) {
             seen[answered] = (struct seen){endpoints[i],
@@ -235,10 +237,7 @@ static int status_run(const struct command_call *call)
         warn_of_clusters(ctl, seen, answered);
         code = ctl__shown(ctl, print_status(&ctl->printer, list, answered));
     }
-    if (code == CTL_OK && answered < count) {
-        code = CTL_ERROR;
-    }
-    return code;
+    return code == CTL_OK ? outcome : code;
 }
 
 static int hashkv_run(const struct command_call *call)
@@ -250,11 +249,13 @@ static int hashkv_run(const struct command_call *call)
     struct print_hashkv *list = arena_zalloc(&ctl->arena, (count + 1) * sizeof(*list));
     const char *last_error = NULL;
     size_t answered = 0;
+    int outcome = CTL_OK;
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
         Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
         request.revision = pflag_i64(call->flags, "rev");
         struct ctl_rpc rpc = {.method = METHOD_HASH_KV, .request = &request};
         code = ctl__ask(ctl, endpoints[i], &rpc);
+        outcome = ctl__ask_exit_code(outcome, &rpc);
         if (rpc.reply != NULL) {
             list[answered++] = (struct print_hashkv){endpoints[i], rpc.reply};
         } else if (code == CTL_OK) {
@@ -268,7 +269,7 @@ static int hashkv_run(const struct command_call *call)
         code = ctl__shown(ctl, print_hashkv(&ctl->printer, list, answered));
     }
     if (code == CTL_OK && last_error != NULL) {
-        code = ctl__fail_text(ctl, CTL_ERROR, slice_str(last_error));
+        code = ctl__fail_text(ctl, outcome, slice_str(last_error));
     }
     return code;
 }

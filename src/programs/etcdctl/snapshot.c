@@ -137,9 +137,14 @@ static int snapshot_save_run(const struct command_call *call)
     }
     ctl->options.on_connection = on_connection;
     ctl->options.connection_ctx = ctl;
-    code = ctl__connect(ctl);
+    code = ctl__new_client(ctl, ctl->options.endpoints, 1, &ctl->client);
     if (code != CTL_OK) {
         return code;
+    }
+    const char *error = NULL;
+    if (ctl__log_in(ctl, ctl->client, &error) != GRPC_OK) {
+        return ctl__fail(ctl, CTL_INTERRUPTED, "%s",
+                         error); /* upstream's status for any failed save */
     }
     bool is_limited = pflag_changed(call->flags, "command-timeout");
     return save(ctl, pflag_arg(call->flags, 0), is_limited ? ctl__deadline(ctl) : UINT64_MAX);
@@ -195,6 +200,7 @@ const struct command ctl__snapshot_command = {
     .name = "snapshot",
     .group = GROUP_CLUSTER,
     .use = "snapshot <subcommand>",
+    .surplus = COMMAND_SURPLUS_REFUSED,
     .summary = "Manages snapshots",
     CHILDREN(snapshot_commands),
 };

@@ -200,13 +200,27 @@ def a_member_that_is_up_is_reported_beside_one_that_is_down():
     for words, line in ((("endpoint", "status"), f"{here}, "), (("endpoint", "health"), f"{here} is healthy"),
                         (("endpoint", "hashkv"), f"{here}, "), (("defrag",), f"Finished defragmenting etcd member[{here}]")):
         status, out, err = ctl(up, *both, *words, check=False)
-        equal((status, len(out.splitlines())), (1, 1), f"{words}: {out}{err}")
+        equal((status, len(out.splitlines())), (1 if "health" in words else 2, 1), f"{words}: {out}{err}")
         contains(out, line)
         contains(err, down.url)
     equal(len(ctl(up, *both, "member", "list")[1].splitlines()), 3)
     equal(ctl(up, *both, "alarm", "list")[1], "")
     refused(up, "--user", "root:bad", "endpoint", "status", says="invalid user ID or password", status=2)
     cluster.stop()
+
+
+@test
+def a_failed_login_has_the_exit_status_of_upstream():
+    upstream = official("3.7") + "/etcdctl"
+    up, down = Server(flags=["--bcrypt-cost=4"]).start(), Server()
+    with_users(up)
+    lines = ["get a", "move-leader 1", "member list", f"snapshot save {up.dir}/s.db"]
+    lines += [line + flag for line in ("endpoint status", "endpoint health", "endpoint hashkv", "defrag") for flag in ("", " --cluster")]
+    for server, flags in ((down, "--user=root:pw --dial-timeout=100ms --command-timeout=100ms"), (up, "--user=root:bad")):
+        for line in lines:
+            ours, theirs = (ctl(server, *flags.split(), *line.split(), binary=binary, check=False)[0] for binary in (None, upstream))
+            equal(ours, theirs, f"{flags} {line}")
+    up.stop()
 
 
 @test
