@@ -95,6 +95,7 @@ int main(int argc, char **argv, char **environment)
         .ctx = &member,
         .write = write_stream,
         .read = read_stdin,
+        .has_piped_input = posix_tty_has_piped_input,
         .open_input = posix_tty_open_input,
         .read_input = posix_tty_read_input,
         .close_input = posix_tty_close_input,

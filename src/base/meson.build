@@ -20,6 +20,7 @@ base_lib = static_library('base', files(
   'metrics.c',
   'password.c',
   'planted.c',
+  'text/password_line.c',
   'text/redact.c',
   'slab.c',
   'text/url.c',

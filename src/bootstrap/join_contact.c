@@ -1,6 +1,7 @@
 #include "bootstrap/join_contact.h"
 
 #include "base/mem.h"
+#include "base/text/password_line.h"
 #include "bootstrap/bootstrap.h"
 #include "net/client/grpc_client.h"
 
@@ -300,13 +301,16 @@ FALLIBLE join_read_password(const struct config *config, struct disk *disk, stru
     const char *path = config->join_password_file;
     struct buf text = {0};
     enum err err = disk_read_file(disk, path, PASSWORD_FILE_MAX, &text, why);
+    if (err == ERR_OK && password_line(&text, why) != ERR_OK) {
+        err = errf(why, ERR_INVALID, "%s must contain one line of text: the password, in UTF-8",
+                   path);
+    }
     size_t len = text.len;
     len -= len > 0 && text.data[len - 1] == '\n';
     len -= len > 0 && len < text.len && text.data[len - 1] == '\r';
     if (err == ERR_OK && len == 0) {
         err = errf(why, ERR_INVALID, "%s is empty", path);
-    } else if (err == ERR_OK &&
-               (memchr(text.data, '\n', len) != NULL || memchr(text.data, 0, len) != NULL)) {
+    } else if (err == ERR_OK && memchr(text.data, '\n', len) != NULL) {
         err = errf(why, ERR_INVALID, "%s must contain one line of text: the password", path);
     } else if (err == ERR_OK) {
         *out = arena_strndup(arena, (const char *)text.data, len);

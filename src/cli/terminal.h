@@ -33,6 +33,9 @@ struct terminal {
     void (*write)(void *ctx, enum terminal_stream stream, struct slice data);
     /* Up to `len` bytes of standard input; 0 at its end. May block. */
     size_t (*read)(void *ctx, void *data, size_t len);
+    /* Waits up to `timeout_ms`, and returns true if read() would not block. Always false if standard
+     * input is a terminal, where further lines are meant for the shell. NULL: read() never blocks. */
+    bool (*has_piped_input)(int timeout_ms);
     /* Input that may be a pipe and whose read errors matter; env/posix/posix_tty.h describes the four
      * functions. Only `import` needs them. */
     enum err (*open_input)(const char *path, int *handle_out, struct errbuf *why);

@@ -2,6 +2,8 @@
  * then the signal takes its usual course. */
 #include "env/posix/posix_tty.h"
 
+#include "base/text/password_line.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -13,11 +15,14 @@
 
 size_t posix_tty_read(void *data, size_t len)
 {
-    ssize_t got = 0;
-    do {
-        got = read(STDIN_FILENO, data, len);
-    } while (got < 0 && errno == EINTR);
-    return got < 0 ? 0 : (size_t)got;
+    size_t count = 0;
+    return posix_tty_read_input(STDIN_FILENO, data, len, &count, NULL) == ERR_OK ? count : 0;
+}
+
+bool posix_tty_has_piped_input(int timeout_ms)
+{
+    struct pollfd readable = {.fd = STDIN_FILENO, .events = POLLIN};
+    return isatty(STDIN_FILENO) != 1 && TEMP_FAILURE_RETRY(poll(&readable, 1, timeout_ms)) > 0;
 }
 
 FALLIBLE posix_tty_open_input(const char *path, int *handle_out, struct errbuf *why)
@@ -142,7 +147,10 @@ static FALLIBLE read_line(struct buf *out, struct errbuf *why)
     if (out->len > 0 && out->data[out->len - 1] == '\r') {
         out->len--;
     }
-    return ERR_OK;
+    if (password_has_mark(buf_slice(out))) {
+        fputs(PASSWORD_MARK_DROPPED, stderr);
+    }
+    return password_line(out, why);
 }
 
 enum err posix_tty_read_password(struct buf *out, struct errbuf *why)

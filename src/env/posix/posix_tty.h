@@ -6,6 +6,8 @@
 
 /* Up to `len` bytes of standard input, as many as there are; 0 at its end. Blocks. */
 size_t posix_tty_read(void *data, size_t len);
+/* Returns true if standard input is no terminal, and has data or ends within `timeout_ms`. */
+bool posix_tty_has_piped_input(int timeout_ms);
 
 /* Opens a file or a pipe for sequential reading. A NULL path means standard input. */
 FALLIBLE posix_tty_open_input(const char *path, int *handle_out, struct errbuf *why);
@@ -20,6 +22,7 @@ void posix_tty_close_input(int handle);
 bool posix_tty_ask(const char *question, struct buf *answer);
 
 /* One line of standard input, without its newline, typed without echo where that is a terminal.
+ * The line passes through password_line(), and a byte order mark is reported on standard error.
  * ERR_IO when standard input cannot be read. */
 FALLIBLE posix_tty_read_password(struct buf *out, struct errbuf *why);
 

@@ -112,6 +112,19 @@ enum err ctl__read_line(struct ctl *ctl, size_t limit, struct buf *out)
     }
 }
 
+void ctl__read_rest(struct ctl *ctl, size_t limit, uint64_t wait_ns)
+{
+    bool (*has_input)(int) = ctl->terminal->has_piped_input;
+    mono_ns end = env_now_mono(ctl->env) + wait_ns;
+    while (ctl->in.len < limit) {
+        mono_ns now = env_now_mono(ctl->env);
+        int timeout_ms = now < end ? (int)((end - now) / NS_PER_MS) : 0;
+        if ((has_input != NULL && !has_input(timeout_ms)) || !read_more(ctl)) {
+            return;
+        }
+    }
+}
+
 /* Everything up to the end of standard input; a value over what any server takes is read on, so
  * that the server's own words refuse it, but not without bound. */
 #define STDIN_MAX ((size_t)1 << 30)

@@ -59,6 +59,9 @@ int ctl__fail_buf(struct ctl *ctl, int code, struct buf *why);
 /* The next line of standard input with its newline, appended. ERR_EOF when it ends before one;
  * ERR_TOO_LARGE over `limit` bytes. */
 FALLIBLE ctl__read_line(struct ctl *ctl, size_t limit, struct buf *out);
+/* Reads the rest of standard input into ctl->in, unless it is a terminal. It stops early at `limit`
+ * bytes, or after `wait_ns` if the writer keeps a pipe open. */
+void ctl__read_rest(struct ctl *ctl, size_t limit, uint64_t wait_ns);
 /* From now on, SIGINT and SIGTERM set the returned flag instead of ending the program. */
 const bool *ctl__catch_interrupt(struct ctl *ctl);
 void ctl__sleep(struct ctl *ctl, uint64_t ns);

@@ -132,7 +132,8 @@ static void read_compares(struct txn_reader *reader, struct messages *out)
     struct buf why = {0};
     while (next_line(reader, &line)) {
         Etcdserverpb__Compare *compare = NULL;
-        int code = txn_parse_compare(&reader->ctl->arena, line, &compare, &why);
+        int code = txn_parse_compare(&reader->ctl->arena, line, &compare, &reader->ctl->err, &why);
+        ctl__flush(reader->ctl);
         if (code != CTL_OK) {
             fail(reader, code, buf_slice(&why));
         } else {
@@ -162,6 +163,39 @@ static void read_ops(struct txn_reader *reader, struct messages *out)
         messages_push(&ctl->arena, out, op);
     }
     buf_fini(&why);
+}
+
+/* A program may keep the pipe open while it waits for the result, which works with upstream. So the
+ * wait for the end of the input is bounded, and so is its length, for `yes ''`. */
+#define REST_WAIT_NS NS_PER_SEC
+#define REST_MAX ((size_t)1 << 20)
+
+/* Upstream ignores the input after the third part. One empty line too many moves the requests into
+ * the wrong part and drops the last ones, so that must not commit. */
+static void check_end(struct txn_reader *reader)
+{
+    struct ctl *ctl = reader->ctl;
+    if (reader->code != CTL_OK) {
+        return;
+    }
+    ctl__read_rest(ctl, REST_MAX, REST_WAIT_NS);
+    for (struct slice rest = buf_slice(&ctl->in); rest.len > 0;) {
+        struct slice line;
+        rest = slice_split(rest, '\n', &line);
+        if (txn_parse_is_statement(line)) {
+            struct buf why = {0};
+            buf_append_str(&why, "nothing was committed: the input continues after the third "
+                                 "empty line, which ends the transaction: ");
+            buf_append_slice(&why, goscan_trim(line));
+            reader->code = ctl__fail_buf(ctl, CTL_INVALID_INPUT, &why);
+            return;
+        }
+    }
+    if (goscan_trim(buf_slice(&ctl->in)).len > 0) {
+        buf_append_str(&ctl->err, "Warning: ignoring the input after the third empty line, which "
+                                  "ends the transaction\n");
+        ctl__flush(ctl);
+    }
 }
 
 static int commit(struct ctl *ctl, const Etcdserverpb__TxnRequest *txn)
@@ -196,6 +230,7 @@ static int txn_run(const struct command_call *call)
     read_ops(&reader, &success);
     prompt(&reader, "failure requests (get, put, del):");
     read_ops(&reader, &failure);
+    check_end(&reader);
     buf_fini(&reader.line);
     if (reader.code != CTL_OK) {
         return reader.code;

@@ -1,4 +1,6 @@
 /* The command `etcdctl user`. */
+#include "base/text/password_line.h"
+#include "programs/common/input/goscan.h"
 #include "programs/etcdctl/commands.h"
 
 #include "codec/json/json.h"
@@ -63,17 +65,31 @@ static int ask_once(struct ctl *ctl, const char *prompt, char **out)
 
 /* Reads the first line of standard input; blanks belong to the password, unlike in etcdctl, which ends it
  * at the first one. Compatibility: an empty input is an empty password. */
-static int password_line(struct ctl *ctl, char **out)
+static int read_new_password(struct ctl *ctl, char **out)
 {
     struct buf line = {0};
-    enum err err = ctl__read_line(ctl, PASSWORD_LINE_MAX, &line);
-    if (err == ERR_EOF) {
-        buf_append_slice(&line, buf_slice(&ctl->in)); /* a last line without a newline */
+    struct errbuf why = {{0}};
+    if (ctl__read_line(ctl, PASSWORD_LINE_MAX, &line) == ERR_TOO_LARGE) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "the password is too long");
+    }
+    /* What was read beyond the line, or a last line without a newline. */
+    buf_append_slice(&line, buf_slice(&ctl->in));
+    if (password_has_mark(buf_slice(&line))) {
+        buf_append_str(&ctl->err, PASSWORD_MARK_DROPPED);
+    }
+    if (password_line(&line, &why) != ERR_OK) {
+        buf_fini(&line);
+        return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
     }
     const char *text = buf_cstr(&line);
-    *out = arena_strndup(&ctl->arena, text, strcspn(text, "\r\n"));
+    size_t len = strcspn(text, "\r\n");
+    *out = arena_strndup(&ctl->arena, text, len);
+    if (goscan_trim(slice_str(text + len)).len > 0) {
+        buf_append_str(&ctl->err,
+                       "Warning: ignoring the input after the first line, which is the password\n");
+    }
     buf_fini(&line);
-    return err == ERR_TOO_LARGE ? ctl__fail(ctl, CTL_BAD_ARGS, "the password is too long") : CTL_OK;
+    return CTL_OK;
 }
 
 /* Asked for twice, or with --interactive=false read from standard input. */
@@ -82,7 +98,7 @@ static int new_password(const struct command_call *call, const char *user, char 
     struct ctl *ctl = ctl_of(call);
     char *again = NULL;
     if (!pflag_bool(call->flags, "interactive")) {
-        return password_line(ctl, out);
+        return read_new_password(ctl, out);
     }
     int code = ask_once(ctl, arena_printf(&ctl->arena, "Password of %s: ", user), out);
     if (code == CTL_OK && (*out)[0] == 0) {
@@ -120,7 +136,9 @@ static int user_add_run(const struct command_call *call)
     options.no_password = pflag_bool(call->flags, "no-password");
     char *colon = strchr(request.name, ':');
     if (options.no_password) {
-        colon = NULL;
+        buf_append_str(&ctl->err, given[0] == 0
+                                      ? ""
+                                      : "Warning: --no-password overrides --new-user-password\n");
     } else if (given[0] != 0) {
         request.password = arena_strndup(&ctl->arena, given, strlen(given));
     } else if (colon == NULL) {
@@ -130,6 +148,11 @@ static int user_add_run(const struct command_call *call)
         request.password = colon + 1;
         code = request.name[0] == 0 ? ctl__fail(ctl, CTL_BAD_ARGS, "empty user name is not allowed")
                                     : CTL_OK;
+    }
+    /* An argument is taken byte for byte, as in --password, so "$(cat file)" works for both. */
+    if (code == CTL_OK && password_has_mark(slice_str(request.password))) {
+        buf_append_str(&ctl->err, "Warning: the password begins with an invisible byte order mark, "
+                                  "which is stored as part of it\n");
     }
     return code != CTL_OK
                ? code

@@ -262,7 +262,7 @@ def the_join_password_comes_from_a_file_or_a_pipe():
     path = os.path.join(scratch("password"), "password")
 
     def write_password(text: str) -> None:
-        with open(path, "w", encoding="ascii", newline="") as file:
+        with open(path, "w", encoding="utf-8", newline="") as file:
             file.write(text)
 
     first = cluster_with_root()
@@ -272,6 +272,7 @@ def the_join_password_comes_from_a_file_or_a_pipe():
         contains(text, "cannot use --join-password-file")
         contains(text, "no such file or directory")
     for text, error in (("\n", "is empty"), (f"{MARKER}\nmore\n", "one line"), (MARKER * 10000, "larger than"),
+                        ("p\0w\0", "in UTF-8"),
                         (f"{MARKER}x\n", "authentication failed")):
         write_password(text)
         outputs[error] = output_of(*second.command())
@@ -283,7 +284,7 @@ def the_join_password_comes_from_a_file_or_a_pipe():
     os.unlink(path)
     os.mkfifo(path)
     contains(output_of(*second.command(), "--check-config"), "The configuration is valid.")
-    threading.Thread(target=write_password, args=(MARKER + "\r\n",), daemon=True).start()
+    threading.Thread(target=write_password, args=(f"\ufeff{MARKER}\r\n",), daemon=True).start()
     second.start()
     second.restart()  # the pipe has no writer now, and a member with data does not open it
     no_marker({**outputs, **written(second)})

@@ -47,6 +47,7 @@ struct compare_text {
     struct buf key;
     struct slice op;
     struct buf value;
+    struct slice rest; /* of the line, after the value */
 };
 
 /* Scans as far as it goes; false when it is not all there. */
@@ -65,6 +66,7 @@ static bool scan_compare(struct slice rest, struct compare_text *text)
     buf_reset(&quoted);
     if (goscan_quoted(&rest, &quoted) == ERR_OK) {
         buf_append_slice(&text->value, buf_slice(&quoted));
+        text->rest = goscan_trim(rest);
         is_whole = true;
     }
 out:
@@ -154,8 +156,31 @@ static int compare_of(struct arena *arena, struct slice line, const struct compa
     return CTL_OK;
 }
 
+/* Upstream ignores whatever follows the value. That is harmless for a comment or a separator.
+ * Anything else may be a second condition, or the rest of a value with an unescaped quote. */
+static int check_rest(struct slice line, struct slice rest, struct buf *warning, struct buf *why)
+{
+    static const char separators[] = ";,)& \t";
+    struct slice text = rest;
+    while (text.len > 0 && memchr(separators, text.data[0], sizeof(separators) - 1) != NULL) {
+        text = slice_skip(text, 1);
+    }
+    if (text.len > 0 && text.data[0] != '#' && !slice_starts(text, SLICE("//"))) {
+        refuse(why, "malformed comparison: ", line);
+        buf_append_str(why, " (unexpected text after the value; write one comparison per line, and "
+                            "escape quotes inside a value as \\\")");
+        return CTL_INVALID_INPUT;
+    }
+    if (rest.len > 0) {
+        buf_append_str(warning, "Warning: ignoring ");
+        go_quote(rest, warning);
+        buf_append_str(warning, " after a comparison\n");
+    }
+    return CTL_OK;
+}
+
 int txn_parse_compare(struct arena *arena, struct slice line, Etcdserverpb__Compare **out,
-                      struct buf *why)
+                      struct buf *warning, struct buf *why)
 {
     struct compare_text text = {0};
     struct slice rest = slice_split(line, '(', &text.target);
@@ -166,6 +191,7 @@ int txn_parse_compare(struct arena *arena, struct slice line, Etcdserverpb__Comp
     int code = CTL_INVALID_INPUT;
     if (scan_compare(rest, &text)) {
         code = compare_of(arena, line, &text, compare, why);
+        code = code == CTL_OK ? check_rest(line, text.rest, warning, why) : code;
         *out = compare;
     } else if (has_curly_quote(line)) {
         code = refuse_curly_quote(why, line);
@@ -333,4 +359,19 @@ int txn_parse_op(struct arena *arena, struct slice line, const struct kv_input *
     buf_fini(&ignored);
     *out = op;
     return code;
+}
+
+bool txn_parse_is_statement(struct slice line)
+{
+    struct slice word;
+    if (goscan_word(&line, &word) != ERR_OK || word.data[0] == '#') {
+        return false;
+    }
+    for (size_t i = 0; i < ARRAY_LEN(op_commands); i++) {
+        /* Requests may be abbreviated, like commands. */
+        if (slice_starts(slice_str(op_commands[i].name), word)) {
+            return true;
+        }
+    }
+    return memchr(word.data, '(', word.len) != NULL;
 }

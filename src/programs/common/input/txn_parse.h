@@ -20,9 +20,9 @@
 #define TXN_LINE_MAX ((size_t)16 * 1024 * 1024)
 
 /* CTL_OK, or the exit code with a sentence appended to *why. `line` has no white space at its
- * ends. */
+ * ends. A comment or a separator after a comparison appends to *warning; other text there is an error. */
 int txn_parse_compare(struct arena *arena, struct slice line, Etcdserverpb__Compare **out,
-                      struct buf *why);
+                      struct buf *warning, struct buf *why);
 int txn_parse_op(struct arena *arena, struct slice line, const struct kv_input *input,
                  Etcdserverpb__RequestOp **out, struct buf *warning, struct buf *why);
 
@@ -30,5 +30,8 @@ int txn_parse_op(struct arena *arena, struct slice line, const struct kv_input *
  * CTL_INVALID_INPUT on a bad escape, a quote without an end, or a typographic one. */
 int txn_parse_words(struct arena *arena, struct slice line, const char ***words_out,
                     size_t *count_out, struct buf *why);
+
+/* Returns true if the line begins like a request or a comparison, valid or not. */
+bool txn_parse_is_statement(struct slice line);
 
 #endif

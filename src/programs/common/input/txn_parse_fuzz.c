@@ -63,9 +63,9 @@ static void check_compare(struct arena *arena, struct slice line)
     Etcdserverpb__Compare *again = NULL;
     struct buf why = {0};
     struct buf text = {0};
-    if (txn_parse_compare(arena, line, &compare, &why) == CTL_OK) {
+    if (txn_parse_compare(arena, line, &compare, &why, &why) == CTL_OK) {
         write_compare(compare, &text);
-        int code = txn_parse_compare(arena, buf_slice(&text), &again, &why);
+        int code = txn_parse_compare(arena, buf_slice(&text), &again, &why, &why);
         ASSERT(code == CTL_OK);
         ASSERT(slice_eq(pb_encode_arena(compare, arena), pb_encode_arena(again, arena)));
     } else {

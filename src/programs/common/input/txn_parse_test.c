@@ -36,7 +36,7 @@ static void read_all(void *ctx, struct buf *out)
 static int compare(struct fixture *f, const char *line, Etcdserverpb__Compare **out)
 {
     buf_reset(&f->why);
-    return txn_parse_compare(&f->arena, slice_str(line), out, &f->why);
+    return txn_parse_compare(&f->arena, slice_str(line), out, &f->warning, &f->why);
 }
 
 static int op(struct fixture *f, const char *line, Etcdserverpb__RequestOp **out)
@@ -66,7 +66,7 @@ TEST(txn_parse, compares_of_every_target_and_operator)
         {"c(\"k\") < \"-3\"", 1, 2, -3},
         {"create(\"k\") != \"9223372036854775807\"", 1, 3, INT64_MAX},
         {"m(\"k\") = \"+7\"", 2, 0, 7},
-        {"mod(\"k\")   =\t\"1\" and the rest does not matter", 2, 0, 1},
+        {"mod(\"k\")   =\t\"1\" # a comment", 2, 0, 1},
         {"mod( \"k\") = \"1\"", 2, 0, 1},
         {"mod(`k`) = `1`", 2, 0, 1},
         {"lease(\"k\") = \"0\"", 4, 0, 0},
