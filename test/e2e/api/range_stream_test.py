@@ -128,6 +128,19 @@ def a_stream_that_is_left_holds_nothing_back():
 
 
 @test
+def a_stream_outlives_the_compaction_of_its_revision():
+    """Upstream fails the next message."""
+    request = range_request(b"k", b"l")
+    want = [row for field, row in parse(client.kv("Range", request)[2]) if field == 2]
+    call = Client(ours).channel.unary_stream("/etcdserverpb.KV/RangeStream")(request, timeout=60)
+    got = [dict(parse(next(call)))[1]]
+    deleted = client.kv("DeleteRange", range_request(b"k05", b"l"))[2]
+    ctl(ours, "compact", "--physical", str(dict(parse(dict(parse(deleted))[1]))[3]))
+    got += [dict(parse(part))[1] for part in call]
+    equal([row for part in got for field, row in parse(part) if field == 2] == want, True)
+
+
+@test
 def a_stream_takes_the_right_to_read():
     server = Server().start()
     for words in ("put k v", "user add root:root", "user grant-role root root", "auth enable"):

@@ -293,6 +293,23 @@ def progress_comes_after_the_events_it_speaks_of():
     server.stop()
 
 
+@test
+def a_catch_up_is_divided_between_revisions_with_or_without_fragments():
+    """Upstream sends all of this in one response, or in fragments of one."""
+    server = Server().start()
+    client = Client(server)
+    for i in range(10):
+        equal(client.kv("Put", put_request(b"k%d" % i, b"x" * (1 << 20)))[0], "OK")
+    for fragment in (False, True):
+        stream = Stream(server)
+        stream.send(create_request(b"k", b"l", start=1, fragment=fragment))
+        stream.next()
+        equal([(len(response.events), response.fragment) for response in (stream.next() for _ in range(10))], [(1, False)] * 10)
+        stream.close()
+    client.close()
+    server.stop()
+
+
 @script
 def fragments(both):
     """One revision whose events, with what was there before, take 5.5 MB."""
