@@ -43,6 +43,7 @@ class Command(NamedTuple):
     path: tuple[str, ...]
     usage: str  # what follows its name in the usage line
     is_group: bool
+    reads_input: bool = False  # according to its help
 
     def __str__(self):
         return " ".join([self.program, *self.path])
@@ -60,7 +61,7 @@ def walk(program, *path):
     lists = re.findall(r"^(?:Available Commands:|COMMANDS:|\w[\w -]* commands|Commands [\w ]*)\n((?: +\S.*\n)+)", text, re.M)
     children = re.findall(r"^ +([\w-]+)", "".join(lists), re.M) if is_group else []
     usage = re.search(r"^(?:Usage|USAGE):\n +(.*)", text, re.M)[1].split(" ", len(path) + 1)[len(path) + 1:]
-    yield Command(program, path, "".join(usage), bool(children))
+    yield Command(program, path, "".join(usage), bool(children), not children and bool(re.search(r"standard\s+input|stdin", text)))
     for child in children:
         if child != "help":
             yield from walk(program, *path, child)
@@ -84,22 +85,19 @@ def arguments(command):
 class Outcome(NamedTuple):
     status: int | None  # None: it was stopped, because it had connected or warned
     errors: str  # standard error, without log lines
-    has_read_input: bool  # beyond the one line of a prompt, which leaves the rest to the next reader
 
 
 def attempt(command, words):
     """Runs the command in an empty directory until it exits, warns, or connects to an endpoint that never responds."""
     directory = scratch("command")
-    with socket.create_server(("127.0.0.1", 0)) as endpoint, open(f"{directory}/in", "w+b", buffering=0) as stdin:
-        stdin.write(b"line\nmore\n")
-        stdin.seek(0)
+    with socket.create_server(("127.0.0.1", 0)) as endpoint:
         address = f"127.0.0.1:{endpoint.getsockname()[1]}"
         line = [*command.path, *words]
         if command.program == "v2":
             line[:0] = [f"--endpoints=http://{address}", "--no-sync"]
         elif command.program != "etcdutl" and command.path != ("completion",):
             line.insert(len(command.path), f"--endpoints={address}")
-        process = subprocess.Popen(**invocation(command.program, line), stdin=stdin, stdout=subprocess.DEVNULL,
+        process = subprocess.Popen(**invocation(command.program, line), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                                    stderr=subprocess.PIPE, cwd=directory, bufsize=0)
         process.expect_exit(*range(256))  # The callers judge it.
         errors, status = b"", None
@@ -116,7 +114,7 @@ def attempt(command, words):
         process.kill()
         process.wait()
         process.stderr.close()
-        return Outcome(status, re.sub(r"(?m)^(\{|\d{4}-).*\n", "", errors.decode()), stdin.tell() > len("line\n"))
+        return Outcome(status, re.sub(r"(?m)^(\{|\d{4}-).*\n", "", errors.decode()))
 
 
 @test
@@ -165,6 +163,8 @@ def fed(server, words, stdin):
     return done.returncode, done.stderr.decode(errors="replace")
 
 
+# These take all of standard input as one value or file, or read commands until it ends.
+WHOLE_INPUTS = {"etcdctl put", "etcdctl watch", "etcdctl snapshot restore", "etcdutl snapshot restore"}
 # For each command that parses standard input: its arguments, and a complete input.
 PARSED_INPUTS = {
     "etcdctl txn": [([], b"\nput k v\n\n\n")],
@@ -177,10 +177,8 @@ PARSED_INPUTS = {
 
 @test
 def trailing_input_is_rejected_or_named_in_a_warning():
-    tools = [command for command in COMMANDS if not command.is_group and command.program != "etcd"]  # proxies keep running
-    readers = {str(command) for command in tools if attempt(command, arguments(command) or []).has_read_input}
-    contains(readers, "etcdctl txn")
-    equal(sorted(readers - set(PARSED_INPUTS)), [], "commands that read standard input, and have no case here")
+    readers = {str(command) for command in COMMANDS if command.reads_input} - WHOLE_INPUTS
+    equal(readers, set(PARSED_INPUTS), "commands that read standard input")
     server = Server(flags=["--bcrypt-cost=4"]).start()
     for name, cases in PARSED_INPUTS.items():
         for words, text in cases:
