@@ -20,7 +20,8 @@ def the_core_tests_pass():
     print("#", *sorted(name for name in os.listdir(f"{root}/conda-meta") if name.startswith(("openssl", "libnghttp2", "libuv"))))
     for name in LIBRARIES:
         os.symlink(f"{root}/lib/{name}", f"{libraries}/{name}")
-    env = {"LD_LIBRARY_PATH": libraries}
+    os.symlink(f"{root}/bin/openssl", f"{libraries}/openssl")  # Debian's program fails with these libraries.
+    env = {"LD_LIBRARY_PATH": libraries, "PATH": f"{libraries}:{os.environ['PATH']}"}
     server = Server(env=env).start()
     with open(f"/proc/{server.process.pid}/maps", encoding="utf-8") as maps:
         loaded = maps.read()
