@@ -89,9 +89,16 @@ static bool has_unix_endpoint(const struct config_strings *endpoints)
     return false;
 }
 
+/* The peer URLs of the other members are not known yet; they are assumed to be like this member's. */
 static bool dials_unix_sockets(const struct config *config)
 {
-    return has_unix_endpoint(&config->join) || has_unix_endpoint(&config->discovery_endpoints) ||
+    for (size_t i = 0; i < config->listen_peer_urls.count; i++) {
+        if (is_unix(config->listen_peer_urls.items[i].text)) {
+            return true;
+        }
+    }
+    return strstr(config->initial_cluster, "=unix") != NULL || has_unix_endpoint(&config->join) ||
+           has_unix_endpoint(&config->discovery_endpoints) ||
            is_unix(config->distributed_tracing_address);
 }
 

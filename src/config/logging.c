@@ -33,6 +33,7 @@ struct output {
     struct file *file;
     const char *path;
     uint64_t size;
+    bool must_reopen;
     struct rotation rotation;
     struct logging *logging;
     struct log_compressor *compressor; /* NULL without rotation.compress */
@@ -273,9 +274,30 @@ static void cut_part(struct output *output)
     }
 }
 
+/* The sandbox denies a directory that was replaced after startup. The lines then stay in the old file. */
+static void reopen(struct output *output)
+{
+    struct file *old = output->file;
+    struct errbuf why = {""};
+    output->must_reopen = false;
+    output->file = NULL;
+    if (open_file(output, &why) == ERR_PERM && output->file == NULL && old != NULL) {
+        output->file = old;
+        LOG_ERROR(&output->logging->options.warnings,
+                  "cannot reopen a log file; writing to the previous one", log_error(why.text),
+                  log_str("remedy", "check its permissions; if its directory was replaced, restart "
+                                    "the member so that the sandbox allows the new one"));
+        return;
+    }
+    file_close(&old);
+}
+
 static enum err write_line(struct output *output, struct slice line)
 {
     const struct logging_options *options = &output->logging->options;
+    if (output->must_reopen) {
+        reopen(output);
+    }
     bool is_over = output->rotation.on && output->size + line.len > output->rotation.size_max;
     if (is_over && output->file != NULL) {
         TRY(rotate(output, options->clock(options->clock_ctx)));
@@ -724,6 +746,6 @@ void logging_write(struct logging *logging, struct slice lines)
 void logging_reopen(struct logging *logging)
 {
     for (size_t i = 0; i < logging->output_count; i++) {
-        file_close(&logging->outputs[i].file);
+        logging->outputs[i].must_reopen = true;
     }
 }

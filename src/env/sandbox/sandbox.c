@@ -144,7 +144,8 @@ static void log_result(struct sandbox *sandbox, const struct log *log)
     LOG_INFO(log, "entered the sandbox", log_str("mode", mode_names[sandbox->mode]),
              log_strs("mechanisms", active, active_count),
              log_str("writable", is_active[LANDLOCK] ? buf_cstr(&writable) : "/"),
-             log_str("kept-capabilities", sandbox__capability_names(&sandbox->arena)));
+             log_str("kept-capabilities",
+                     is_active[CAPABILITIES] ? sandbox__capability_names(&sandbox->arena) : "all"));
     buf_fini(&writable);
 }
 

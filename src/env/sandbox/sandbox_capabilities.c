@@ -2,6 +2,7 @@
 #include "env/sandbox/sandbox_priv.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/capability.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -67,13 +68,41 @@ static unsigned long first_unprivileged_port(void)
     return strtoul(text, NULL, 10);
 }
 
+/* Opens only files and directories, because opening a pipe or a device has effects. A missing path is not denied. */
+static bool is_denied(const char *path)
+{
+    struct stat info;
+    if (stat(path, &info) != 0) {
+        return errno == EACCES;
+    }
+    if (!S_ISREG(info.st_mode) && !S_ISDIR(info.st_mode)) {
+        return false;
+    }
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return errno == EACCES;
+    }
+    close(fd);
+    return false;
+}
+
+/* A new WAL syncs the parent of its directory. */
+static bool is_parent_denied(const char *directory)
+{
+    char *parent = mem_printf("%s/..", directory);
+    bool result = is_denied(parent);
+    mem_free(parent);
+    return result;
+}
+
 /* A path may lead through another user's private directory. The caller has no effective capabilities. */
 static bool reaches_all_paths(const struct sandbox *sandbox)
 {
     struct stat info;
     LIST_FOR_EACH (&sandbox->requests, node) {
         const struct sandbox_request *request = CONTAINER_OF(node, struct sandbox_request, link);
-        if (stat(request->path, &info) != 0 && errno == EACCES) {
+        if (is_denied(request->path) ||
+            (request->access == SANDBOX_DIRECTORY && is_parent_denied(request->path))) {
             return false;
         }
     }
@@ -120,6 +149,7 @@ FALLIBLE sandbox__drop_capabilities(const struct sandbox *sandbox, struct errbuf
     if ((held.permitted | held.inheritable) == 0) {
         return ERR_OK;
     }
+    TRY(sandbox__check_traced_path(sandbox, why));
     TRY(set_capabilities(0, held.permitted, why));
     uint64_t needed = needed_capabilities(sandbox, held.effective);
     if (set_capabilities(needed, needed, why) != ERR_OK) {
@@ -137,10 +167,9 @@ const char *sandbox__capability_names(struct arena *arena)
     }
     for (size_t i = 0; i < ARRAY_LEN(keepable); i++) {
         if ((held.permitted & CAP_BIT(keepable[i].number)) != 0) {
-            held.permitted &= ~CAP_BIT(keepable[i].number);
             names =
                 arena_printf(arena, "%s%s%s", names, names[0] == 0 ? "" : ",", keepable[i].name);
         }
     }
-    return held.permitted == 0 ? names : "all that it started with";
+    return names;
 }

@@ -82,6 +82,11 @@ static long try_signal(const char *path)
     return kill(getppid(), 0);
 }
 
+static long try_signal_owner(const char *path)
+{
+    return fcntl(-1, F_SETOWN, 0);
+}
+
 static long try_packet_socket(const char *path)
 {
     return closing(socket(AF_PACKET, -1, 0));
@@ -101,6 +106,7 @@ static const struct attempt {
     {"chmod", try_chmod, 0},
     {"symlink", try_symlink, 0},
     {"signal", try_signal, 0},
+    {"signal-owner", try_signal_owner, 0},
     {"packet-socket", try_packet_socket, 0},
     {"bpf", NULL, SYS_bpf},
     {"execveat", NULL, SYS_execveat},

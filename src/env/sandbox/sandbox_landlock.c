@@ -119,8 +119,23 @@ static FALLIBLE enforce(const struct sandbox *sandbox, int ruleset, uint64_t han
     return ERR_OK;
 }
 
+/* Rules that confine nothing must not count as active. */
+static FALLIBLE check_grants(const struct sandbox *sandbox, struct errbuf *why)
+{
+    LIST_FOR_EACH (&sandbox->grants, node) {
+        const struct grant *grant = CONTAINER_OF(node, struct grant, link);
+        if ((rights_of[grant->kind] & WRITE_FILE) != 0 && strcmp(grant->path, "/") == 0) {
+            return errf(why, ERR_INVALID,
+                        "data, logs or core dumps go to the root directory, which makes every file "
+                        "writable; give them a directory of their own");
+        }
+    }
+    return sandbox__check_traced_path(sandbox, why);
+}
+
 FALLIBLE sandbox__restrict_files(const struct sandbox *sandbox, struct errbuf *why)
 {
+    TRY(check_grants(sandbox, why));
     long abi = usable_abi();
     if (abi < 0) {
         return errf(why, ERR_IO, "the kernel or the container does not offer Landlock: %s",

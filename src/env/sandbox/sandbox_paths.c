@@ -36,6 +36,7 @@ static const char *const system_paths[] = {
     "/etc/nsswitch.conf",
     "/etc/passwd",
     "/etc/pki/ca-trust",
+    "/etc/pki/tls/cacert.pem",
     "/etc/pki/tls/certs",
     "/etc/pki/tls/openssl.cnf",
     "/etc/services",
@@ -141,6 +142,9 @@ static void allow_contents(struct sandbox *sandbox, const char *path, unsigned d
 static bool can_be_created_later(struct sandbox *sandbox, const char *path)
 {
     char real[PATH_MAX];
+    if (strstr(path, "/..") != NULL) {
+        return false;
+    }
     while (realpath(path, real) == NULL) {
         const char *parent = parent_of(sandbox, path);
         if (errno != ENOENT || strcmp(parent, path) == 0) {
@@ -198,7 +202,9 @@ static void allow_core_dumps(struct sandbox *sandbox)
     }
     if (pattern[0] != '|' && pattern[0] != '@') {
         const char *fixed = copy(sandbox, pattern, strcspn(pattern, "%\n"));
-        grant(sandbox, GRANT_LOG, parent_of(sandbox, arena_printf(&sandbox->arena, "%sx", fixed)));
+        const char *directory = parent_of(sandbox, arena_printf(&sandbox->arena, "%sx", fixed));
+        grant(sandbox, GRANT_LOG, directory);
+        note_owner(sandbox, directory);
     }
 }
 
@@ -218,11 +224,16 @@ static void allow_sanitizer_reports(struct sandbox *sandbox)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* Whether a directory is "/" or directly below it. Links such as /lib and /var/run must not open all of it. */
-static bool is_near_root(const char *directory)
+/* Links such as /lib and /var/run must not open all of the directory that holds them. */
+static bool is_shared_directory(const char *directory)
 {
+    static const char *const shared[] = {"/", "/dev", "/etc", "/home", "/run", "/var"};
     char real[PATH_MAX];
-    return realpath(directory, real) == NULL || strchr(real + 1, '/') == NULL;
+    bool is_shared = realpath(directory, real) == NULL;
+    for (size_t i = 0; i < ARRAY_LEN(shared) && !is_shared; i++) {
+        is_shared = strcmp(real, shared[i]) == 0;
+    }
+    return is_shared;
 }
 
 /* Grants the directory of each symbolic link on the way, because a swapped link usually points to a new sibling of its
@@ -238,7 +249,7 @@ static const char *allow_link_directories(struct sandbox *sandbox, const char *p
             at++;
             continue;
         }
-        if (!is_near_root(parent_of(sandbox, prefix))) {
+        if (!is_shared_directory(parent_of(sandbox, prefix))) {
             grant(sandbox, GRANT_READ, parent_of(sandbox, prefix));
         }
         path = arena_printf(&sandbox->arena, "%s%s", target, path + at);
@@ -267,21 +278,51 @@ static void allow_system_files(struct sandbox *sandbox)
     for (size_t i = 0; i < ARRAY_LEN(resolver_files); i++) {
         const char *file = allow_link_directories(sandbox, resolver_files[i]);
         const char *directory = parent_of(sandbox, file);
-        grant(sandbox, GRANT_READ, is_near_root(directory) ? file : directory);
+        grant(sandbox, GRANT_READ, is_shared_directory(directory) ? file : directory);
+    }
+}
+
+/* The environment names paths, too. */
+static void note_variables(struct sandbox *sandbox)
+{
+    const char *manager = getenv("NOTIFY_SOCKET");
+    if (manager != NULL && manager[0] == '/') {
+        sandbox_allow(sandbox, SANDBOX_READ, manager); /* Its directories must be searchable. */
+        note_owner(sandbox, manager);
     }
     for (size_t i = 0; i < ARRAY_LEN(path_variables); i++) {
         for (const char *at = getenv(path_variables[i]); at != NULL && *at != 0;) {
             size_t len = strcspn(at, ":");
-            grant(sandbox, GRANT_READ, copy(sandbox, at, len));
+            sandbox_allow(sandbox, SANDBOX_READ, copy(sandbox, at, len));
             at += len + (at[len] == ':');
         }
     }
 }
 
+/* A path such as /proc/1/fd/1, the output of a container, is open only to a process that may trace its owner. */
+static bool leads_through_other_process(struct sandbox *sandbox, const char *path)
+{
+    static const char prefix[] = "/proc/";
+    for (unsigned i = 0; path != NULL && i < LINKS_MAX; i++) {
+        long owner = strncmp(path, prefix, strlen(prefix)) == 0
+                         ? strtol(path + strlen(prefix), NULL, 10)
+                         : 0;
+        if (owner > 0 && owner != getpid()) {
+            return true;
+        }
+        path = link_target(sandbox, path);
+    }
+    return false;
+}
+
 FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
 {
+    note_variables(sandbox);
     LIST_FOR_EACH (&sandbox->requests, node) {
         const struct sandbox_request *request = CONTAINER_OF(node, struct sandbox_request, link);
+        if (leads_through_other_process(sandbox, request->path)) {
+            sandbox->traced_path = request->path;
+        }
         switch (request->access) {
         case SANDBOX_DIRECTORY:
             TRY(allow_directory(sandbox, request->path, why));
@@ -311,4 +352,12 @@ FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
         allow_system_files(sandbox);
     }
     return ERR_OK;
+}
+
+FALLIBLE sandbox__check_traced_path(const struct sandbox *sandbox, struct errbuf *why)
+{
+    return sandbox->traced_path == NULL
+               ? ERR_OK
+               : errf(why, ERR_INVALID, "it would deny %s, which belongs to another process",
+                      sandbox->traced_path);
 }

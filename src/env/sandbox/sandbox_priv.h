@@ -39,9 +39,14 @@ struct sandbox {
     bool has_foreign_files; /* The process writes where owner and mode alone would not let it. */
     bool has_keys;
     bool has_logs;
+    /* A path through another process, which Landlock or fewer capabilities would close; or NULL. */
+    const char *traced_path;
 };
 
 FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why);
+
+/* Fails if sandbox->traced_path is set. */
+FALLIBLE sandbox__check_traced_path(const struct sandbox *sandbox, struct errbuf *why);
 
 /* Each applies one mechanism to the calling thread, or says why it is unavailable. */
 FALLIBLE sandbox__drop_capabilities(const struct sandbox *sandbox, struct errbuf *why);

@@ -31,7 +31,7 @@
 
 static const char *const unconditional[] = {
     /* descriptors */
-    "close close_range dup dup2 dup3 fcntl flock lseek _llseek pipe pipe2 splice eventfd2 "
+    "close close_range dup dup2 dup3 flock lseek _llseek pipe pipe2 splice eventfd2 "
     "memfd_create",
     "read readv pread64 preadv preadv2 write writev pwrite64 pwritev pwritev2",
     "fadvise64 fallocate fdatasync fsync ftruncate readahead sync_file_range sync_file_range2",
@@ -74,6 +74,13 @@ static const unsigned long ioctl_requests[] = {
 #else
     0x802c542a, /* TCGETS2 */
 #endif
+};
+
+/* F_SETOWN is missing, because it would let the process signal any other. */
+static const int fcntl_commands[] = {
+    F_ADD_SEALS,  F_DUPFD,     F_DUPFD_CLOEXEC, F_GETFD,      F_GETFL,      F_GETLK,
+    F_GETPIPE_SZ, F_GET_SEALS, F_OFD_GETLK,     F_OFD_SETLK,  F_OFD_SETLKW, F_SETFD,
+    F_SETFL,      F_SETLK,     F_SETLKW,        F_SETPIPE_SZ,
 };
 
 struct filter {
@@ -163,6 +170,9 @@ static void add_rules(struct filter *filter, const struct sandbox *sandbox)
     }
     for (size_t i = 0; i < ARRAY_LEN(ioctl_requests); i++) {
         allow_if(filter, "ioctl", 1, INT_BITS, ioctl_requests[i]);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(fcntl_commands); i++) {
+        allow_if(filter, "fcntl", 1, INT_BITS, (uint64_t)fcntl_commands[i]);
     }
     allow_open(filter, "open", 1);
     allow_open(filter, "openat", 2);

@@ -89,7 +89,8 @@ def no_thread_starts_a_program_or_changes_the_host():
                       '--log-rotation-config-json={"compress":true}')
     wait_until(lambda: {"etcd", "log", "log-gzip", "audit", "wal", "backend", "io-1", "pool-hash", "failpoints"} <=
                {thread for thread, _ in server.attempt("exec", "/bin/true")}, "a thread of each kind")
-    for name in ("exec", "execveat", "fork", "signal", "packet-socket", "bpf", "io-uring", "module", "mount", "setns", "unshare"):
+    for name in ("exec", "execveat", "fork", "signal", "signal-owner", "packet-socket", "bpf", "io-uring",
+                 "module", "mount", "setns", "unshare"):
         equal(server.outcomes(name, "/bin/true"), {errno.ENOSYS}, name)
     ctl(server, "put", "key", "after")
     server.stop()
@@ -211,7 +212,8 @@ def parts_of_the_data_directory_may_be_links_to_other_disks():
 
 @test
 def the_wal_directory_may_be_anywhere():
-    for place in ("{outside}/new/wal", "{outside}", "{outside}/", "{data}/member/wal", "{data}/elsewhere/wal", "relative"):
+    for place in ("{outside}/new/wal", "{outside}", "{outside}/", "{data}/member/wal", "{data}/elsewhere/wal", "relative",
+                  "{data}/new/../../beside"):
         server = Server()
         server.flags = ["--wal-dir", place.format(outside=scratch("wal"), data=server.data_dir)]
         server.start()
@@ -220,6 +222,32 @@ def the_wal_directory_may_be_anywhere():
         server.restart(signal.SIGKILL)
         equal(ctl(server, "get", "key", "--print-value-only")[1], "value\n", place)
         server.stop()
+
+
+@test
+def audit_records_stay_in_the_old_file_if_its_directory_is_replaced():
+    need_landlock()
+    logs = os.path.join(scratch("audit"), "logs")
+    os.mkdir(logs)
+    server = Server(flags=[f"--audit-log={logs}/audit.log"]).start()
+    os.rename(logs, logs + ".old")
+    os.mkdir(logs)
+    server.process.send_signal(signal.SIGHUP)
+    wait_until(lambda: "cannot reopen a log file" in server.logged(), server.logged)
+    ctl(server, "put", "audited", "value")
+    server.stop()
+    with open(f"{logs}.old/audit.log", encoding="utf-8") as log:
+        contains(log.read(), "audited")
+
+
+@test
+def a_path_through_another_process_costs_landlock_and_not_the_start():
+    with open(os.path.join(scratch("audit"), "output"), "w+", encoding="utf-8") as output:
+        server = Server(flags=[f"--audit-log=/proc/{os.getpid()}/fd/{output.fileno()}"]).start()
+        equal(active_mechanisms(server) - {"capabilities"}, {"no_new_privs", "seccomp"})
+        ctl(server, "put", "audited", "value")
+        server.stop()
+        contains(output.read(), "audited")
 
 
 def start_under_filter(server, calls, action):
@@ -280,6 +308,21 @@ def root_keeps_only_the_capabilities_that_it_needs():
     equal(capabilities_of(server.start()), (CAP_DAC_OVERRIDE | CAP_FOWNER) & held)
     ctl(server, "put", "key", "value")
     server.stop()
+
+    parent = scratch("home")
+    os.chown(parent, NOBODY, NOBODY)
+    os.chmod(parent, 0o711)
+    server = Server(flags=[f"--wal-dir={parent}/wal"]).start()
+    equal(capabilities_of(server), reading)
+    server.stop()
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"{parent}/notify")
+        manager.settimeout(60)
+        os.chown(f"{parent}/notify", NOBODY, NOBODY)
+        server = Server(env={"NOTIFY_SOCKET": f"{parent}/notify"}).start()
+        equal(manager.recv(100), b"READY=1")
+        server.stop()
 
     authority = Authority()
     shown = authority.sign("server", "IP:127.0.0.1")
