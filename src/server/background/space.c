@@ -19,9 +19,10 @@
  * Every second it is looked whether there is room again. Then the reserves are made up, and when
  * the alarm has been disarmed, everything goes on; nothing has to be restarted.
  *
- * The operator disarms it, or, with --nospace-disarm-threshold-percent, the member itself, its own
- * alarm only, in the order of the list: so one at a time, and none while an earlier member still
- * lacks space, which keeps all from writing anyway. */
+ * The operator disarms it, or, with --nospace-disarm-threshold-percent, the member itself, in the
+ * order of the list: so one at a time, and none while an earlier member still lacks space, which
+ * keeps all from writing anyway. A removal or a restore leaves alarms without a member; any member
+ * that has space disarms those. */
 #include "server/background/duties.h"
 
 #include "server/background/replicas.h"
@@ -87,16 +88,25 @@ static bool is_low(const struct space *space)
            (space->is_snapshot_short && space->wal != WAL_SPACE_TIGHT);
 }
 
-/* The member whose NOSPACE alarm is disarmed next; 0: no such alarm is raised. */
-static uint64_t first_raised(const struct server *server)
+/* The member list is complete only when the log has been replayed, which publishing proves. */
+static bool is_orphaned(const struct server *server, uint64_t owner)
+{
+    return server->has_published && !server__runs_as_replica(server) &&
+           member_set_find(server->machine->members, owner) == NULL;
+}
+
+/* Returns true if this member may disarm the first NOSPACE alarm of the list, and its owner. */
+static bool is_next_to_disarm(const struct server *server, uint64_t *owner_out)
 {
     for (size_t i = 0; i < alarms_count(server->machine->alarms); i++) {
         struct alarm alarm = alarms_at(server->machine->alarms, i);
         if (alarm.type == ALARM_NOSPACE) {
-            return alarm.member_id;
+            *owner_out = alarm.member_id;
+            return alarm.member_id == server->machine->member_id ||
+                   is_orphaned(server, alarm.member_id);
         }
     }
-    return 0;
+    return false;
 }
 
 /* The quota looks at the whole file, so that has to be smaller, too: at least half of what is above
@@ -111,16 +121,16 @@ static bool is_below_mark(const struct server *server, uint64_t *in_use_out)
     return stats.size_in_use < mark && stats.size < mark + (quota - mark) / 2;
 }
 
-static void disarm(struct server *server, uint64_t in_use)
+static void disarm(struct server *server, uint64_t owner, uint64_t in_use)
 {
     Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
     alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
-    alarm.memberid = server->machine->member_id;
+    alarm.memberid = owner;
     alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
     struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &alarm);
     server->duties->space->disarmed_at = loop_now(server->loop);
     LOG_INFO(&server->log, "space is available again; disarming the NOSPACE alarm",
-             log_str("alarm", "NOSPACE"), log_hex("from", server->machine->member_id),
+             log_str("alarm", "NOSPACE"), log_hex("from", owner),
              log_u64("db-size-in-use-bytes", in_use),
              log_u64("threshold-percent", server->config->nospace_disarm_threshold_percent));
     node_propose(server->node, payload, false);
@@ -134,16 +144,19 @@ static void mind_mark(struct server *server)
     const struct config *config = server->config;
     uint64_t in_use = 0;
     int64_t delay = config->backend_shrink_delay_ns > 0 ? config->backend_shrink_delay_ns : 0;
-    bool is_waiting = config->nospace_disarm_threshold_percent > 0 && is_raised(server);
+    uint64_t owner = 0;
+    bool is_next = is_next_to_disarm(server, &owner);
+    bool is_waiting =
+        config->nospace_disarm_threshold_percent > 0 && (is_next || is_raised(server));
     backend_set_shrink(server->machine->backend, (uint64_t)delay, is_waiting);
     mono_ns patience = (mono_ns)config_request_timeout_ns(config);
     bool is_proposed = server->duties->space->disarmed_at > 0 &&
                        loop_now(server->loop) - server->duties->space->disarmed_at < patience;
     if (!is_waiting || is_proposed || is_low(server->duties->space) || server->is_stopping ||
-        first_raised(server) != server->machine->member_id || !is_below_mark(server, &in_use)) {
+        !is_next || !is_below_mark(server, &in_use)) {
         return;
     }
-    disarm(server, in_use);
+    disarm(server, owner, in_use);
 }
 
 /* Proposes the alarm again when it was lost with a leader, or proposes to disarm it. */
