@@ -309,6 +309,10 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
     if (writes) {
         backend_begin(machine->backend);
     }
+    if (writes && !machine->has_repaired_members && member_set_count(machine->members) > 0) {
+        machine->has_repaired_members = true;
+        machine__repair_member_rows(machine);
+    }
     if (entry->type != RAFT_ENTRY_NORMAL) {
         mono_ns began = env_now_mono(machine->options.env);
         enum status status = machine__apply_conf_change(machine, entry, writes);

@@ -107,6 +107,7 @@ static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapsho
     machine->conf_state =
         PLANTED(install_keeps_members) ? machine->conf_state : snapshot->conf_state;
     machine->applied = snapshot->index;
+    machine->has_repaired_members = false;
     TRY(machine__serve(machine, why));
     apply_set_term(machine->apply, term);
     machine->applied_term = snapshot->term;

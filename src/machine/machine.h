@@ -127,6 +127,7 @@ struct machine {
     raft_index exempt_index;
     struct list rejected; /* struct rejected_addition, oldest first */
     size_t rejected_count;
+    bool has_repaired_members;  /* since the database was opened or installed */
     member_id unstated_learner; /* the last one accepted from an entry that states no limit */
 
     /* The entry under way, if it takes more than one step: nothing of it can be seen, and its rows

@@ -95,4 +95,8 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
 enum status machine__apply_revoke_permission(struct machine *machine, const void *message,
                                              struct arena *arena, struct slice *reply_out);
 
+/* Makes the database list exactly the members in memory. The restore of etcd 3.4 leaves those of the old cluster there,
+ * and upstream 3.6 and later would count them as voters. The database must have exactly the applied entries. */
+void machine__repair_member_rows(struct machine *machine);
+
 #endif

@@ -419,6 +419,59 @@ static bool repeats_rejected_learner(const struct machine *machine, const struct
             (!writes && database_has_voter(machine, old->id)));
 }
 
+/* ---- repair of the database's member list ------------------------------------------------------ */
+
+struct stale_rows {
+    const struct machine *machine;
+    struct arena *arena;
+    struct buf ids;
+};
+
+static bool note_stale_row(void *ctx, struct slice key, struct slice row)
+{
+    struct stale_rows *stale = ctx;
+    const struct machine *machine = stale->machine;
+    member_id id = 0;
+    if (slice_hex_to_u64(key, &id) == ERR_OK && member_set_find(machine->members, id) == NULL &&
+        !raft_id_set_has(&machine->conf_state.voters, id) &&
+        !raft_id_set_has(&machine->conf_state.learners, id)) {
+        LOG_WARN(&machine->options.log,
+                 "deleting a former member from the database; it is not in the Raft configuration",
+                 log_hex("member-id", id),
+                 log_str("member", arena_strndup(stale->arena, (const char *)row.data, row.len)));
+        buf_append(&stale->ids, &id, sizeof(id));
+    }
+    return true;
+}
+
+void machine__repair_member_rows(struct machine *machine)
+{
+    struct stale_rows stale = {.machine = machine, .arena = &machine->scratch};
+    char key[24];
+    struct slice row;
+    backend_scan(machine->backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, note_stale_row,
+                 &stale);
+    for (size_t at = 0; at < stale.ids.len; at += sizeof(member_id)) {
+        member_id id;
+        memcpy(&id, stale.ids.data + at, sizeof(id));
+        backend_delete(machine->backend, BUCKET_MEMBERS, member_key(id, key));
+    }
+    buf_fini(&stale.ids);
+    for (size_t i = 0; i < member_set_count(machine->members); i++) {
+        const struct member *member = member_set_at(machine->members, i);
+        /* A restore with the old token gives a member the ID that it had before its removal. */
+        if (backend_get(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(member->id, key),
+                        &row)) {
+            backend_delete(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(member->id, key));
+        }
+        /* Upstream 3.5 before 3.5.20 did not store promotions. */
+        if (member->is_learner ? !database_knows(machine, member->id)
+                               : !database_has_voter(machine, member->id)) {
+            member_rows_put(machine, member);
+        }
+    }
+}
+
 /* ---- entries --------------------------------------------------------------------------------- */
 
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,

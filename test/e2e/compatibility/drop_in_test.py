@@ -5,7 +5,8 @@ import os
 import socket
 import subprocess
 
-from harness import ETCD, ETCDCTL, ROOT, Server, contains, ctl, equal, free_port, if_official, run, scratch, test
+from harness import ETCD, ETCDCTL, ROOT, Server, contains, ctl, equal, free_port, if_official, run, scratch, test, which
+from datadir import db_path, rows
 
 SERVERS = [ETCD] + if_official("3.7")
 CLIENTS = [ETCDCTL] + if_official("3.7", "etcdctl")
@@ -148,6 +149,26 @@ def a_directory_without_snap_files_and_first_wal_segment_starts():
     server.flags = ["--enable-v2"]
     equal(len(ctl(server.restart(), "member", "list")[1].splitlines()), 1)
     server.stop()
+
+
+@test
+def former_members_of_a_restore_by_3_4_do_not_reach_upstream():
+    old = Server(binary=which("etcd"), flags=["--initial-cluster-token=former"]).start()
+    ctl(old, "put", "a", "kept")
+    snapshot = f"{old.dir}/snapshot.db"
+    ctl(old, "snapshot", "save", snapshot, binary=which("etcdctl"))
+    old.stop()
+    server = Server(binary=which("etcd"))
+    ctl(old, "snapshot", "restore", snapshot, "--data-dir", server.data_dir, f"--initial-cluster=default={server.peer_url}",
+        f"--initial-advertise-peer-urls={server.peer_url}", binary=which("etcdctl"))
+    server.start().stop()
+    equal(len(rows(db_path(server), "members")), 2, "3.4 keeps the former member")
+    for server.binary in SERVERS:
+        server.start()
+        equal(len(ctl(server, "member", "list")[1].splitlines()), 1)
+        equal(ctl(server, "get", "a", "--print-value-only")[1], "kept\n")
+        server.stop()
+        equal(len(rows(db_path(server), "members")), 1)
 
 
 @test
