@@ -13,6 +13,7 @@
 #include "config/config.h"
 #include "raft/confchange.h"
 #include "state/membership/member.h"
+#include "state/v2store/v2store.h"
 #include "storage/snap.h"
 #include "storage/wal/wal.h"
 
@@ -23,6 +24,7 @@ struct forced {
     raft_id self;
     struct raft_id_set members; /* as of the last entry, learners too */
     struct raft_id_set voters;
+    bool is_removed; /* this member, from its cluster */
     struct raft_entry entries[RAFT_MEMBERS_MAX + 2];
     size_t count;
     struct wal_write write;
@@ -49,8 +51,37 @@ static void note_change(struct forced *forced, const struct raft_conf_change *ch
         } else if (single->type == RAFT_CONF_REMOVE_NODE) {
             raft_id_set_remove(&forced->voters, id);
             raft_id_set_remove(&forced->members, id);
+            /* Raft refuses to remove the last voter. */
+            forced->is_removed |= id == forced->self && forced->voters.count > 0;
         }
     }
+}
+
+/* The boot reports a snapshot that cannot be read. */
+static bool is_removed_in(const struct snap *snap, raft_id id)
+{
+    struct v2store *store = v2store_new(id);
+    struct member_set *members = member_set_new(0);
+    struct errbuf why;
+    bool is_removed = snap->data.len > 0 && v2store_recover(store, snap->data, &why) == ERR_OK &&
+                      member_set_read_v2(members, store, &why) == ERR_OK &&
+                      member_set_is_removed(members, id);
+    member_set_free(&members);
+    v2store_free(&store);
+    return is_removed;
+}
+
+/* A removed ID can never be a member again, so the data needs another one. */
+static FALLIBLE refuse_removed(const struct config *config, struct errbuf *why)
+{
+    bool has_wal_dir = config->wal_dir[0] != '\0';
+    return errf(why, ERR_INVALID,
+                "--force-new-cluster cannot use the ID of a member that was removed from its "
+                "cluster. Keep the data directory, which is unchanged. Copy it under a new ID with "
+                "`etcdutl backup --data-dir %s%s%s --backup-dir NEW`, and start with "
+                "--force-new-cluster --data-dir NEW%s",
+                config->data_dir, has_wal_dir ? " --wal-dir " : "", config->wal_dir,
+                has_wal_dir ? " and without --wal-dir" : "");
 }
 
 /* Finds the members as they are once the whole log is applied. */
@@ -179,6 +210,9 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     }
     forced->self = metadata.node_id;
     TRY(find_members(forced, snap, why));
+    if (forced->is_removed || is_removed_in(snap, forced->self)) {
+        return refuse_removed(forced->options->config, why);
+    }
     make_entries(forced, last);
     if (forced->count > 0) {
         write_entries(forced);

@@ -20,7 +20,7 @@ struct new_cluster_options {
 };
 
 /* Removes every other member by entries at the end of the log, before it is opened to run. `snap` is
- * all zero without a snapshot. ERR_CORRUPT, or from the disk. */
+ * all zero without a snapshot. ERR_INVALID: this member was removed. ERR_CORRUPT, or from the disk. */
 FALLIBLE new_cluster_force(const struct new_cluster_options *options, const struct snap *snap,
                            struct errbuf *why);
 

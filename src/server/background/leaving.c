@@ -131,7 +131,14 @@ static void ask_next_member(struct server *server)
 static void on_leave(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
-    if (server->duties->leaving->successor != RAFT_NONE && !server__is_rolled_back(server)) {
+    bool is_listed = member_set_find(server->machine->members, server->machine->member_id) != NULL;
+    /* A replay of the log connects to the peers from before --force-new-cluster, which may have removed this member.
+     * Once it is a cluster of its own, their report does not apply. */
+    if (is_listed && server->has_published && machine_is_alone(server->machine)) {
+        server->duties->leaving->is_on = false;
+    } else if (server->config->force_new_cluster && !server->has_published) {
+        timer_start(server->loop, timer, loop_now(server->loop) + LEAVE_NS);
+    } else if (server->duties->leaving->successor != RAFT_NONE && !server__is_rolled_back(server)) {
         await_dial(server);
     } else if (server->config->join.count > 0 && server->config->join_replace &&
                !server->has_published && !server__is_rolled_back(server)) {

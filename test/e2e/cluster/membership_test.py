@@ -4,10 +4,11 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import threading
 import time
 
-from harness import RECENT, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, wait_until
+from harness import BUILD, RECENT, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, wait_until
 from cluster import Cluster, Load, added, same_state, status, wait_for_log
 from pbtiny import Client, put_request
 from peer_gate import PeerGate
@@ -395,6 +396,37 @@ def a_learner_that_is_left_alone_is_forced_to_be_a_cluster():
     equal([(one["name"], one["peerURLs"], one.get("isLearner", False)) for one in listed],
           [("learner", [learner.peer_url], False)])
     learner.stop()
+
+
+@test
+def a_removed_member_that_is_forced_serves_or_names_a_remedy_that_works():
+    for knows in (True, False):
+        cluster = Cluster(3, flags=[LAX]).start()
+        leader = cluster.leader()
+        removed = cluster.others(leader)[0]
+        member_id = status(removed)["id"]
+        ctl(removed, "put", "a", "kept")
+        if not knows:
+            removed.stop()
+        ctl(leader, "member", "remove", f"{member_id:x}")
+        if knows:
+            equal(removed.process.wait(STOP_SECONDS), 0)
+        removed.flags, logged = ["--force-new-cluster"], len(removed.logged())
+        try:
+            removed.start()  # The others still run, and tell it that it was removed.
+        except AssertionError:
+            equal((knows, removed.process.returncode), (True, 1), removed.logged()[-3000:])
+            removed.data_dir += "-new"
+            remedy = re.search("`(etcdutl .*) NEW`", removed.logged()[logged:])[1].split()
+            subprocess.run([f"{BUILD}/{remedy[0]}", *remedy[1:], removed.data_dir], capture_output=True, check=True)
+            removed.start()
+        for removed.flags in (["--force-new-cluster"], []):
+            removed.restart()
+            time.sleep(1.2)  # A removed member exits after a second.
+            equal(ctl(removed, "get", "a", "--print-value-only")[1], "kept\n")
+            ctl(removed, "put", "b", "accepted")
+        assert "must be removed" not in removed.logged()[logged:]
+        cluster.stop()
 
 
 run()
