@@ -218,3 +218,12 @@ const char *config__host_name(struct disk *disk, struct arena *arena)
     }
     return err == ERR_OK && len > 0 ? arena_strndup(arena, name, len) : NULL;
 }
+
+const char *config_given_peer_host(const struct config *config, bool *is_default_listen_out)
+{
+    const struct url_list *urls = &config->initial_advertise_peer_urls;
+    *is_default_listen_out = !config__given(config, "listen-peer-urls");
+    bool is_given = config__given(config, "initial-advertise-peer-urls") && urls->count > 0;
+    return is_given && !has_placeholder(urls) && !is_unix(&urls->items[0]) ? urls->items[0].hostname
+                                                                           : NULL;
+}
