@@ -105,6 +105,47 @@ static FALLIBLE host_from_database(const struct config *config, struct env *env,
     return own_host_resolve(env, arena, url.hostname, out, why);
 }
 
+/* Returns the address that replaces the recorded one, or NULL. It is that of --initial-advertise-peer-urls, if the
+ * recorded one is gone or the member would otherwise not listen where it advertises. */
+static const char *find_new_host(const struct config *config, struct env *env, struct arena *arena,
+                                 const char *recorded)
+{
+    struct errbuf why;
+    const char *host = NULL;
+    bool is_default_listen = false;
+    const char *given = config_given_peer_host(config, &is_default_listen);
+    if (given == NULL) {
+        return NULL;
+    }
+    /* A name may resolve to several addresses of this host, the recorded one among them. */
+    bool is_moved = (is_default_listen && ip_parse(slice_str(given), NULL) != 0) ||
+                    !is_local_address(env, recorded);
+    bool is_found = is_moved && own_host_resolve(env, arena, given, &host, &why) == ERR_OK &&
+                    strcmp(host, recorded) != 0 &&
+                    (config_is_loopback(recorded) || !config_is_loopback(host));
+    return is_found ? host : NULL;
+}
+
+static FALLIBLE use_recorded_host(struct config *config, struct env *env, struct arena *arena,
+                                  const char *recorded, struct errbuf *why)
+{
+    struct log log = config_log(config);
+    const char *host = find_new_host(config, env, arena, recorded);
+    if (host != NULL) {
+        LOG_INFO(&log, "this member's address has changed", log_str("from", recorded),
+                 log_str("to", host));
+        TRY(config_set_host(config, host, why));
+        return own_host_save(config, env->disk, host, why);
+    }
+    if (config_needs_host(config) && !is_local_address(env, recorded)) {
+        LOG_WARN(&log, "this member's recorded address is not an address of this host",
+                 log_str("host", recorded),
+                 log_str("remedy", "if the address has changed, run `etcdctl member update`, and "
+                                   "start with the new peer URL in --initial-advertise-peer-urls"));
+    }
+    return config_set_host(config, recorded, why);
+}
+
 FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *why)
 {
     struct log log = config_log(config);
@@ -122,7 +163,7 @@ FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *
     const char *path = arena_printf(&arena, "%s/" CONFIG_HOST_FILE, config_member_dir(config));
     if (disk_read_file(env->disk, path, HOST_LEN_MAX, &recorded, NULL) == ERR_OK &&
         ip_parse(buf_slice(&recorded), NULL) != 0) {
-        err = config_set_host(config, buf_cstr(&recorded), why);
+        err = use_recorded_host(config, env, &arena, buf_cstr(&recorded), why);
     } else if (joins && config_needs_host(config)) {
         if (host_from_database(config, env, &arena, &host, &reason) == ERR_OK) {
             err = config_set_host(config, host, why);

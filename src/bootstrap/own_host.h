@@ -11,8 +11,9 @@
 FALLIBLE own_host_save(const struct config *config, struct disk *disk, const char *host,
                        struct errbuf *why);
 
-/* Gives a member that has a WAL its recorded address, with or without --join. A restored data directory has no
- * such record: with --join, the member's peer URL in the database replaces it.
+/* Gives a member that has a WAL its recorded address, with or without --join. A new address in
+ * --initial-advertise-peer-urls replaces the record. A restored data directory has no such record: with --join, the
+ * member's peer URL in the database replaces it.
  *
  * ERR_INVALID: other hosts cannot reach the URLs in the flags */
 FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *why);

@@ -171,6 +171,27 @@ def members_keep_their_address_without_join_and_after_a_restore() -> None:
 
 
 @test
+def a_joined_member_changes_its_address() -> None:
+    first = founder().start()
+    second = Joiner(1, first)
+    one_becomes_three(first, [second])
+    joining = second.words
+    # First the old address stays on the host, then it is gone.
+    for address, gone in (("10.99.0.102", None), ("10.99.0.103", "10.99.0.102")):
+        second.url, second.peer_url = f"http://{address}:2379", f"http://{address}:2380"
+        ctl(first, "member", "update", members(first)["m2"][0], f"--peer-urls={second.peer_url}")
+        second.stop()
+        for change in [("add", f"{address}/32")] + ([("del", f"{gone}/32")] if gone else []):
+            subprocess.run([*network().inside(1), "ip", "addr", *change, "dev", "eth0"], check=True)
+        for second.words in ([*joining, f"--initial-advertise-peer-urls={second.peer_url}"], joining):
+            second.restart()
+            has_the_data(second)
+            equal(members(second)["m2"][3:5], [second.peer_url, second.url])
+    stop(first, second)
+    subprocess.run([*network().inside(1), "ip", "addr", "del", "10.99.0.103/32", "dev", "eth0"], check=True)
+
+
+@test
 def members_on_one_machine_join_over_loopback() -> None:
     first = Server(name="m1").start()
     joiners = [Local(name, first) for name in ("m2", "m3")]
