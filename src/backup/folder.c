@@ -1,5 +1,6 @@
 #include "backup/folder.h"
 
+#include "backup/horizon.h"
 #include "backup/snapshot.h"
 
 #include <inttypes.h>
@@ -375,7 +376,7 @@ bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *s
                        int64_t *first_out, int64_t *last_out)
 {
     const struct backup_file *next = snapshot_behind(folder, span->last);
-    if (next != NULL && is_of_older_times(folder, span)) {
+    if (next != NULL && is_of_older_times(folder, span) && backup_horizon_covers(folder, next)) {
         return false;
     }
     /* Releases without timelines continued in the same directory after a revision bump. */

@@ -20,6 +20,7 @@ struct replay {
     struct changefile_point told; /* the last point that the callback got */
     int64_t first_ms;             /* the time of the first such point */
     int64_t verified;             /* the checksums of all changes up to this revision were right */
+    bool is_past;                 /* a change after the wanted revision has been read */
     bool has_end_time;            /* the last record had a time */
     struct backup_findings *findings;
 };
@@ -114,6 +115,10 @@ static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
     put_be64(key, (uint64_t)id);
     TRY(batch_bucket(&r->batch, BUCKET_LEASE, &leases));
     enum err err = bolt_get(leases, slice_of(key, sizeof(key)), &existing);
+    /* A later lease is left out: whether its record is read depends on how the files were merged. */
+    if (err == ERR_NOT_FOUND && r->is_past) {
+        return ERR_OK;
+    }
     if (err == ERR_NOT_FOUND && ttl_s == 0) {
         buf_append(&r->findings->guessed_leases, &id, sizeof(id));
     } else if (err == ERR_OK && ttl_s != 0 && ttl_in(existing) == BACKUP_LEASE_TTL_S) {
@@ -143,8 +148,8 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
 {
     uint8_t name[TOMBSTONE_LEN];
     struct kv_row row;
-    if (record->revision.main > r->options->revision ||
-        revision_cmp(record->revision, r->last) <= 0) {
+    r->is_past = record->revision.main > r->options->revision;
+    if (r->is_past || revision_cmp(record->revision, r->last) <= 0) {
         return ERR_OK;
     }
     /* Each write that changes something makes one revision. */

@@ -23,7 +23,6 @@ struct backup_snapshot_info {
     int64_t compact_revision; /* 0: the store was never compacted */
     uint64_t index;           /* of the last Raft entry that it contains; 0: not known */
     struct backup_auth auth;
-    bool has_alarms;
 };
 
 /* Reads a database with or without a digest, which is not checked. ERR_CORRUPT: it is not an etcd database. */
@@ -34,11 +33,13 @@ FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
  * that the revisions in between never existed. An unreadable snapshot gives false. */
 bool backup_snapshot_is_bumped_after(struct disk *disk, const char *path, int64_t revision);
 
-/* Writes file->timeline and file->ms into unused bytes of the first page, and updates the digest. A restore from
+/* Writes file->timeline, file->ms and the horizon into unused bytes of the first page, and updates the digest. A restore from
  * standard input has no file names, and needs this label to keep timelines apart. */
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
-                               struct errbuf *why);
+                               struct backup_horizon horizon, struct errbuf *why);
 /* Sets out->timeline and out->ms from the first bytes of a snapshot, if it has a label. */
 void backup_snapshot_read_label(struct slice head, struct backup_file *out);
+/* The result is not known if the snapshot is unreadable, or its label has no horizon. */
+struct backup_horizon backup_snapshot_read_horizon(struct disk *disk, const char *path);
 
 #endif

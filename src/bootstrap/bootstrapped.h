@@ -14,6 +14,10 @@ struct log;
 struct member_set;
 struct peers;
 
+/* This empty file in the member directory marks a restore from a continuous backup. Until such a member has seen a new
+ * term, it makes the same check, which finds the members of an earlier restore with exactly the same inputs. */
+#define FOUNDER_RESTORED_FILE "restored"
+
 struct founder_check_options {
     struct loop *loop;
     struct disk *disk;

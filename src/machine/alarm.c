@@ -31,7 +31,7 @@ void alarm_encode(struct alarm alarm, struct buf *out)
     buf_append(out, raw, (size_t)(at - raw));
 }
 
-static FALLIBLE alarm_decode(struct slice in, struct alarm *out)
+FALLIBLE alarm_decode(struct slice in, struct alarm *out)
 {
     struct pbwire_iter it = pbwire_iter_init(in);
     struct pbwire_field field;

@@ -39,5 +39,6 @@ const char *alarm_type_name(int32_t type);
 
 /* AlarmMember on the wire and on disk: appended. */
 void alarm_encode(struct alarm alarm, struct buf *out);
+FALLIBLE alarm_decode(struct slice in, struct alarm *out);
 
 #endif

@@ -6,21 +6,23 @@
  *   4. with a backup's folder: the changes after the snapshot are written there, and it is compacted as the cluster was
  *   5. one transaction there: members replaced, consistent index and term set to the log's end, and, if asked
  *      for, the revision bumped
- *   6. the database gets its name
+ *   6. with a restore ID: the log is replaced, because its IDs depend on the data
+ *   7. the database gets its name
  *
  * The log comes first because servers take a directory without one for new, and would found an empty cluster in
  * what a restore has left that was cut short. */
 #include "offline/restore.h"
 
 #include "backup/finish.h"
-#include "backup/snapshot.h"
-#include "base/digest.h"
 #include "base/mem.h"
 #include "base/text/url.h"
+#include "bootstrap/bootstrapped.h"
 #include "bootstrap/founding.h"
 #include "codec/proto/raftpb.h"
 #include "config/config.h"
+#include "machine/alarm.h"
 #include "machine/machine.h"
+#include "offline/snapshot_file.h"
 #include "state/membership/member.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
@@ -31,11 +33,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define COPY_STEP ((size_t)1 << 20)
 #define RESTORE_TERM 1
 #define SHORT_LOG_BYTES ((uint64_t)64 << 10)
-/* What is behind the pages is a digest when the size says so: pages are multiples of 512 bytes. */
-#define DIGEST_REMAINDER (SHA256_LEN)
+#define FIRST_SEGMENT "0000000000000000-0000000000000000.wal"
 
 struct restore {
     const struct restore_options *options;
@@ -46,6 +46,7 @@ struct restore {
     const char *db_path;
     const char *temporary;
     const char *wal_dir;
+    struct url_map map; /* --initial-cluster */
     struct member_set *members;
     struct raft_conf_state conf_state;
     uint64_t cluster_id;
@@ -55,10 +56,12 @@ struct restore {
 
 /* ---- who is in the new cluster -------------------------------------------------------------- */
 
-static FALLIBLE add_members(struct restore *r, const struct url_map *map)
+static FALLIBLE add_members(struct restore *r, const char *token)
 {
     struct founding founding;
-    TRY(founding_init(&founding, map, r->options->initial_cluster_token, r->options->name, r->why));
+    TRY(founding_init(&founding, &r->map, token, r->options->name, r->why));
+    member_set_free(&r->members);
+    r->conf_state = (struct raft_conf_state){0};
     r->members = founding.members;
     r->cluster_id = founding.cluster_id;
     r->member_id = founding.self;
@@ -85,7 +88,6 @@ static void log_members(const struct restore *r)
 static FALLIBLE found_cluster(struct restore *r)
 {
     struct url_list advertised;
-    struct url_map map;
     TRY(url_list_parse(&r->arena, slice_str(r->options->peer_urls), &advertised, r->why));
     struct config_founding founding = {
         .arena = &r->arena,
@@ -95,8 +97,29 @@ static FALLIBLE found_cluster(struct restore *r)
         .resolver = r->options->env->resolver,
         .log = r->options->log,
     };
-    TRY(config_check_founding(&founding, &map, r->why));
-    return add_members(r, &map);
+    TRY(config_check_founding(&founding, &r->map, r->why));
+    return add_members(r, r->options->initial_cluster_token);
+}
+
+/* Derives the IDs again, from the restored data (offline/restore_id.h). */
+static FALLIBLE identify(struct restore *r, struct bolt_tx *tx)
+{
+    const struct restore_options *options = r->options;
+    struct restore_id *id = options->id;
+    uint64_t state = 0;
+    TRY(restore_id_hash_state(tx, &state));
+    if (options->repeats_id && state != id->state) {
+        return errf(r->why, ERR_INVALID,
+                    "the restored data differs from that of the host that printed this "
+                    "--restore-id; use all arguments that it printed, and a copy of the same "
+                    "backup files");
+    }
+    id->state = state;
+    if (!options->repeats_id && r->map.count == 1) {
+        id->generation = env_random_u64(options->env);
+    }
+    return add_members(r, arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,
+                                       options->initial_cluster_token, id->generation, state));
 }
 
 /* ---- the directory -------------------------------------------------------------------------- */
@@ -127,87 +150,21 @@ static FALLIBLE check_folders(struct restore *r)
 
 /* ---- the database --------------------------------------------------------------------------- */
 
-/* Go's %v of a digest. */
-static const char *digest_text(struct restore *r, const uint8_t digest[SHA256_LEN])
-{
-    struct buf text = {0};
-    for (size_t i = 0; i < SHA256_LEN; i++) {
-        buf_printf(&text, "%s%u", i == 0 ? "[" : " ", digest[i]);
-    }
-    buf_append_byte(&text, ']');
-    const char *copy = arena_strndup(&r->arena, (const char *)text.data, text.len);
-    buf_fini(&text);
-    return copy;
-}
-
-static FALLIBLE copy_bytes(struct restore *r, struct file *source, struct file *target,
-                           uint64_t size, uint8_t digest_out[SHA256_LEN])
-{
-    struct sha256 *sha = sha256_new();
-    uint8_t *data = mem_alloc(COPY_STEP);
-    enum err err = ERR_OK;
-    for (uint64_t at = 0; at < size && err == ERR_OK; at += COPY_STEP) {
-        size_t len = size - at < COPY_STEP ? (size_t)(size - at) : COPY_STEP;
-        err = file_pread_all(source, data, len, at, r->why);
-        if (err == ERR_OK) {
-            sha256_update(sha, data, len);
-            err = file_pwrite(target, data, len, at, r->why);
-            if (r->options->progress != NULL) {
-                r->options->progress(r->options->ctx, at + len, size);
-            }
-        }
-    }
-    sha256_final(sha, digest_out);
-    mem_free(data);
-    sha256_free(&sha);
-    return err;
-}
-
-static FALLIBLE check_digest(struct restore *r, struct file *source, uint64_t size,
-                             const uint8_t got[SHA256_LEN])
-{
-    uint8_t want[SHA256_LEN];
-    TRY(file_pread_all(source, want, sizeof(want), size, r->why));
-    if (memcmp(want, got, sizeof(want)) != 0) {
-        return errf(r->why, ERR_CORRUPT, "expected sha256 %s, got %s", digest_text(r, want),
-                    digest_text(r, got));
-    }
-    return ERR_OK;
-}
-
-static FALLIBLE copy_file(struct restore *r, struct file *source)
-{
-    uint64_t size = 0;
-    uint8_t digest[SHA256_LEN];
-    struct file *target = NULL;
-    bool checks = !r->options->skip_hash_check;
-    TRY(file_size(source, &size, r->why));
-    bool has_digest = size % 512 == DIGEST_REMAINDER;
-    if (!has_digest && checks) {
-        return errf(r->why, ERR_INVALID, "snapshot missing hash but --skip-hash-check=false");
-    }
-    size -= has_digest ? SHA256_LEN : 0;
-    TRY(disk_open(r->disk, r->temporary, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &target,
-                  r->why));
-    enum err err = copy_bytes(r, source, target, size, digest);
-    file_close(&target);
-    TRY(err);
-    return has_digest && checks ? check_digest(r, source, size, digest) : ERR_OK;
-}
-
 static FALLIBLE copy_database(struct restore *r)
 {
-    struct file *source = NULL;
-    enum err err = disk_open(r->disk, r->options->snapshot_path, FILE_READ, &source, r->why);
-    if (err == ERR_NOT_FOUND) {
-        return errf(r->why, err, "open %s: no such file or directory", r->options->snapshot_path);
-    }
-    TRY(err);
-    err = copy_file(r, source);
-    file_close(&source);
-    if ((err == ERR_CORRUPT || err == ERR_INVALID) && r->options->chain != NULL) {
-        r->options->folder->unreadable = r->options->chain->snapshot;
-        err_wrap(r->why, err, "%s", r->options->snapshot_path);
+    const struct restore_options *options = r->options;
+    const struct snapshot_copy copy = {.disk = r->disk,
+                                       .source = options->snapshot_path,
+                                       .target = r->temporary,
+                                       .skip_hash_check = options->skip_hash_check,
+                                       .progress = options->progress,
+                                       .ctx = options->ctx};
+    enum err err = snapshot_file_copy(&copy, r->why);
+    if ((err == ERR_CORRUPT || err == ERR_INVALID) && options->chain != NULL) {
+        options->folder->unreadable = options->chain->snapshot;
+        if (strstr(r->why->text, options->snapshot_path) == NULL) {
+            err_wrap(r->why, err, "%s", options->snapshot_path);
+        }
     }
     return err;
 }
@@ -265,17 +222,17 @@ static FALLIBLE add_changes(struct restore *r)
     };
     const struct backup_rows rows = {
         .disk = r->disk, .database = r->temporary, .seed = env_random_u64(options->env)};
-    struct backup_snapshot_info info;
     if (options->chain == NULL) {
         return ERR_OK;
-    }
-    TRY(backup_snapshot_read_info(r->disk, r->temporary, &info, r->why));
-    if (options->had_alarms != NULL) {
-        *options->had_alarms = info.has_alarms;
     }
     TRY(backup_replay_run(&replay, options->findings, r->why));
     int64_t compact_revision =
         options->mark_compacted ? options->revision : options->findings->compact_revision;
+    if (options->repeats_id && options->id->compact_revision <= options->revision) {
+        compact_revision = options->id->compact_revision;
+    } else if (options->id != NULL) {
+        options->id->compact_revision = compact_revision;
+    }
     TRY(backup_compact(&rows, compact_revision, r->why));
     return backup_keep_attached(&rows, &options->findings->guessed_leases, r->why);
 }
@@ -375,17 +332,48 @@ static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt
     return bolt_put(meta, SLICE("scheduledCompactRev"), revision_encode(bumped, false, name));
 }
 
+static FALLIBLE list_alarms(struct bolt_tx *tx, struct buf *out)
+{
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    enum err err =
+        bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_ALARM)), &bucket);
+    if (err == ERR_OK) {
+        bolt_cursor_init(&cursor, bucket);
+        err = bolt_cursor_first(&cursor, &item);
+    }
+    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
+        struct alarm alarm;
+        if (alarm_decode(item.key, &alarm) == ERR_OK) {
+            buf_printf(out, "%s%s of member %" PRIx64, out->len == 0 ? "" : ", ",
+                       alarm_type_name(alarm.type), alarm.member_id);
+        }
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
 {
     struct bolt_bucket *meta = NULL;
     TRY(bolt_bucket_ensure(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_META)), &meta));
+    if (r->options->report != NULL) {
+        r->options->report->member_count = r->map.count;
+        TRY(list_alarms(tx, &r->options->report->alarms));
+    }
     if (r->options->chain != NULL) {
         struct bolt_bucket *alarms = NULL;
         TRY(fresh_bucket(tx, backend_bucket_name(BUCKET_ALARM), &alarms));
     }
+    if (r->options->revision_bump > 0) {
+        TRY(bump_revision(r, tx, meta));
+    }
+    if (r->options->id != NULL) {
+        TRY(identify(r, tx));
+    }
+    log_members(r);
     TRY(put_members(r, tx));
-    TRY(put_meta(r, meta));
-    return r->options->revision_bump > 0 ? bump_revision(r, tx, meta) : ERR_OK;
+    return put_meta(r, meta);
 }
 
 static FALLIBLE change_database(struct restore *r)
@@ -490,12 +478,12 @@ static FALLIBLE append_snapshot(struct restore *r, struct wal *wal)
     return err;
 }
 
-static FALLIBLE make_log(struct restore *r)
+static FALLIBLE make_log(struct restore *r, const char *dir, bool is_short)
 {
     struct raftpb_metadata metadata = {.node_id = r->member_id, .cluster_id = r->cluster_id};
-    uint64_t segment_bytes = r->options->is_temporary ? SHORT_LOG_BYTES : 0;
+    uint64_t segment_bytes = is_short ? SHORT_LOG_BYTES : 0;
     struct wal_config config = {.env = r->options->env,
-                                .dir = r->wal_dir,
+                                .dir = dir,
                                 .segment_bytes = segment_bytes,
                                 .unsafe_no_fsync = r->options->is_temporary};
     struct wal_contents contents = {0};
@@ -503,7 +491,7 @@ static FALLIBLE make_log(struct restore *r)
     struct buf bytes = {0};
     raftpb_metadata_put(buf_extend(&bytes, raftpb_metadata_size(&metadata)), &metadata);
     /* wal_open() extends a short segment, and would read all the zeros of a full-sized one. */
-    enum err err = wal_create(r->disk, r->wal_dir, buf_slice(&bytes), SHORT_LOG_BYTES, r->why);
+    enum err err = wal_create(r->disk, dir, buf_slice(&bytes), SHORT_LOG_BYTES, r->why);
     buf_fini(&bytes);
     if (err == ERR_OK) {
         err = wal_open(&config, (struct wal_position){0}, &wal, &contents, r->why);
@@ -517,16 +505,33 @@ static FALLIBLE make_log(struct restore *r)
     return err;
 }
 
+/* One rename replaces the only segment, so the directory is never without a log. */
+static FALLIBLE replace_log(struct restore *r)
+{
+    const char *dir = arena_printf(&r->arena, "%s/final", r->wal_dir);
+    TRY(make_log(r, dir, false));
+    TRY(disk_rename(r->disk, arena_printf(&r->arena, "%s/" FIRST_SEGMENT, dir),
+                    arena_printf(&r->arena, "%s/" FIRST_SEGMENT, r->wal_dir), r->why));
+    disk_remove_tree(r->disk, dir);
+    return disk_sync_dir(r->disk, r->wal_dir, r->why);
+}
+
 /* ---- all of it ------------------------------------------------------------------------------ */
 
 static FALLIBLE make_directory(struct restore *r)
 {
     TRY(disk_mkdir_all(r->disk, r->snap_dir, 0700, r->why));
-    TRY(make_log(r));
+    TRY(make_log(r, r->wal_dir, r->options->is_temporary || r->options->id != NULL));
     TRY(copy_database(r));
     TRY(add_changes(r));
-    log_members(r);
     TRY(change_database(r));
+    if (r->options->id != NULL) {
+        const char *dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
+        TRY(replace_log(r));
+        TRY(disk_write_file(r->disk, arena_printf(&r->arena, "%s/" FOUNDER_RESTORED_FILE, dir),
+                            SLICE(""), r->why));
+        TRY(disk_sync_dir(r->disk, dir, r->why));
+    }
     TRY(write_times(r));
     TRY(disk_rename(r->disk, r->temporary, r->db_path, r->why));
     return disk_sync_dir(r->disk, r->snap_dir, r->why);
@@ -558,6 +563,7 @@ static void log_paths(const struct restore *r, const char *message)
 FALLIBLE restore_run(const struct restore_options *options, struct errbuf *why)
 {
     struct restore r = {.options = options, .disk = options->env->disk, .why = why};
+    ASSERT(options->id != NULL || !options->repeats_id);
     arena_init(&r.arena);
     r.snap_dir = arena_printf(&r.arena, "%s/member/snap", options->data_dir);
     r.db_path = arena_printf(&r.arena, "%s/db", r.snap_dir);

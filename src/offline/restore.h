@@ -16,7 +16,16 @@
 #include "backup/replay.h"
 #include "base/log.h"
 #include "env/env.h"
+#include "offline/restore_id.h"
 #include "state/timeline.h"
+
+/* The caller zeroes this, and frees `alarms`. */
+struct restore_report {
+    size_t member_count;
+    /* The snapshot's alarms, as text. With a chain they are cleared. Otherwise they stay, as on the members that
+     * upstream's etcdutl restores from the same file. */
+    struct buf alarms;
+};
 
 struct restore_options {
     struct env *env;
@@ -28,11 +37,13 @@ struct restore_options {
     int64_t revision; /* at most chain->last */
     /* With a chain: gets what the replay found, with only those guessed leases that have keys. */
     struct backup_findings *findings;
-    /* Set if the snapshot had alarms. With a chain they are cleared: they belong to members that no longer exist,
-     * and NOSPACE would block all writes. May be NULL. */
-    bool *had_alarms;
-    const char *data_dir; /* must be missing or empty */
-    const char *wal_dir;  /* NULL: in data_dir; else must be missing */
+    /* With a chain: the IDs depend on this, and on the data. The caller sets the generation, and receives the compact
+     * revision and the state. NULL: the IDs are those that upstream's etcdutl gives. */
+    struct restore_id *id;
+    bool repeats_id; /* `id` is complete, and the restore fails unless it gives that state. */
+    struct restore_report *report; /* may be NULL */
+    const char *data_dir;          /* must be missing or empty */
+    const char *wal_dir;           /* NULL: in data_dir; else must be missing */
     const char *name;
     const char *peer_urls; /* of this member, with commas between them */
     const char *initial_cluster;

@@ -1,5 +1,6 @@
 #include "programs/backup_service/snapshots.h"
 
+#include "backup/horizon.h"
 #include "backup/store.h"
 #include "client/client_rpc.h"
 #include "client/download.h"
@@ -126,7 +127,8 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
         file->ms = next_second;
     }
     TRY(bolt_check_file(disk, snapshots->part, why));
-    TRY(backup_snapshot_label(disk, snapshots->part, file, why));
+    TRY(backup_snapshot_label(disk, snapshots->part, file,
+                              backup_horizon_read(disk, snapshots->backup->options.path), why));
     buf_printf(&path, "%s/", snapshots->backup->options.path);
     backup_file_name(file, &path);
     enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);

@@ -1,6 +1,7 @@
 #include "programs/common/restore_point.h"
 
 #include "backup/latest.h"
+#include "backup/lineage.h"
 #include "backup/lookup.h"
 #include "programs/common/input/time_text.h"
 
@@ -131,6 +132,63 @@ static void warn_if_files_are_lost(struct ctl *ctl, const struct restore_point *
     }
 }
 
+void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    uint64_t origin = 0;
+    if (backup_lineage_is_broken(folder, &origin)) {
+        buf_printf(
+            &ctl->err,
+            "Warning: timeline %s began with an empty or unrelated cluster. The earlier data "
+            "is only in older timelines, and a restore requires --timeline.\n",
+            backup_timeline_text(origin, id));
+    }
+}
+
+static void list_choices(struct backup_folder *folder, struct buf *out)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    uint64_t selected = folder->timeline;
+    buf_append_str(out, "The backup has these timelines:\n");
+    for (bool has = backup_folder_select_first(folder); has;
+         has = backup_folder_select_next(folder)) {
+        struct backup_span first;
+        if (!backup_span_behind(folder, -1, &first)) {
+            continue;
+        }
+        struct backup_span last = first;
+        while (backup_span_behind(folder, last.last, &last)) {
+        }
+        buf_printf(out, "  --timeline=%s  revisions %" PRId64 " to %" PRId64 ", from ",
+                   backup_timeline_text(folder->timeline, id), first.first->last, last.last);
+        time_text_print(first.first->ms, out);
+        buf_append_str(out, " to ");
+        time_text_print(last.last_ms, out);
+        buf_append_byte(out, '\n');
+    }
+    backup_folder_select(folder, selected);
+}
+
+/* Hosts that have lost their disks bootstrap an empty cluster, and the backup service follows it. */
+static FALLIBLE check_lineage(struct ctl *ctl, struct backup_folder *folder, struct errbuf *why)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    uint64_t origin = 0;
+    if (!backup_lineage_is_broken(folder, &origin)) {
+        return ERR_OK;
+    }
+    /* A running service may have merged the file that proves the descent. The caller then starts again. */
+    if (backup_folder_is_outdated(folder)) {
+        return errf(why, ERR_NOT_FOUND, "%s: files were deleted while they were read",
+                    folder->path);
+    }
+    list_choices(folder, &ctl->err);
+    return errf(why, ERR_INVALID,
+                "timeline %s began with an empty or unrelated cluster, and has none of the data "
+                "of the older timelines; choose the one to restore with --timeline",
+                backup_timeline_text(origin, id));
+}
+
 /* ---- the revision ---------------------------------------------------------------------------- */
 
 static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int64_t ms)
@@ -186,11 +244,23 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
         (wish->timeline[0] == '\0' || file.timeline == expected)) {
         if (backup_folder_select(&out->folder, file.timeline)) {
             out->revision = file.last;
+            out->is_covered = true;
             return ERR_OK;
         }
         backup_folder_select(&out->folder, expected);
     }
     TRY(backup_moment_at(&out->folder, out->ms, wish->timeline[0] == '\0', &found, why));
+    /* An idle cluster produces no files, so only the status shows how long its last revision has been current. */
+    const struct changefile_point *covered = &out->status.covered;
+    if (found.next_ms == 0 && out->status.timeline == found.timeline &&
+        covered->revision == found.point.revision && covered->ms > found.point.ms) {
+        found.point.ms = covered->ms < out->ms ? covered->ms : out->ms;
+    }
+    bool is_unchanged =
+        found.next_ms != 0 && !found.is_uncertain && found.next_revision == found.point.revision;
+    out->current_ms = is_unchanged ? out->ms : found.point.ms;
+    out->is_covered =
+        found.next_ms != 0 ? !found.is_uncertain : out->ms < found.point.ms + PRECISION_MS;
     if (found.is_uncertain && wish->needs_exact_time) {
         return refuse_gap(&found, why);
     }
@@ -224,6 +294,9 @@ static FALLIBLE find(struct ctl *ctl, const struct restore_point_wish *wish,
         select_by_revision(ctl, &out->folder, wish->revision);
     }
     TRY(find_chain(out, why));
+    if (wish->needs_lineage && is_any_timeline) {
+        TRY(check_lineage(ctl, &out->folder, why));
+    }
     if (out->revision == INT64_MAX) {
         out->revision = out->chain.last;
         if (is_any_timeline) {

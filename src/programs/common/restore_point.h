@@ -13,6 +13,8 @@ struct restore_point_wish {
     int64_t revision;      /* 0: the newest */
     const char *time;      /* instead of a revision, as people write it; "": none */
     bool needs_exact_time; /* A time at which the service was not recording is an error. */
+    /* Without `timeline`, one that began with an empty or unrelated cluster is an error. */
+    bool needs_lineage;
 };
 
 struct restore_point {
@@ -20,7 +22,10 @@ struct restore_point {
     struct backup_status status; /* zero if the directory has no status.json */
     struct backup_chain chain;   /* leads to `revision` */
     int64_t revision;
-    int64_t ms;       /* the time that was asked for; 0: none was */
+    int64_t ms; /* the time that was asked for; 0: none was */
+    /* The last time up to `ms` at which the backup shows the revision to have been current; 0: no time was asked for. */
+    int64_t current_ms;
+    bool is_covered;  /* The service was recording at `ms`. */
     bool is_past_end; /* The time is well after the last one that the backup records. */
 };
 
@@ -29,6 +34,8 @@ struct restore_point {
  * and ERR_INVALID for an invalid or ambiguous time or timeline. */
 FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wish,
                             struct restore_point *out, struct errbuf *why);
+/* Warns if the selected timeline began with an empty or unrelated cluster. */
+void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder);
 /* Only opens the directory and selects the timeline. */
 FALLIBLE restore_point_open_timeline(struct ctl *ctl, const struct restore_point_wish *wish,
                                      struct restore_point *out, struct errbuf *why);

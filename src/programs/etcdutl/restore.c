@@ -13,13 +13,16 @@
 /* A warning lists at most this many leases. */
 #define LEASES_SHOWN 10
 
-const char utl__restore_long[] = "With --from, the newest snapshot before the wanted revision or "
-                                 "time is restored, followed by the\n"
-                                 "changes after it. Users and roles are those of that snapshot, "
-                                 "and alarms are cleared. Keys keep\n"
-                                 "their leases; a lease whose TTL was not recorded gets one hour, "
-                                 "with a warning. Keys of the v2 API\n"
-                                 "are not restored.";
+const char utl__restore_long[] =
+    "With --from, the newest snapshot before the wanted revision or "
+    "time is restored, followed by the\n"
+    "changes after it. Users and roles are those of that snapshot, "
+    "and alarms are cleared. Keys keep\n"
+    "their leases; a lease whose TTL was not recorded gets one hour, "
+    "with a warning. Keys of the v2 API\n"
+    "are not restored. The cluster gets new IDs that depend on the restored data, so members that\n"
+    "were restored to different points refuse each other. Restore one member first: it prints the\n"
+    "arguments for the others.";
 
 const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory to create (default: <name>.etcd)", NULL},
@@ -46,12 +49,16 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"timeline", 0, PFLAG_NONEMPTY, "",
      "with --from: ID of the timeline to restore. Each restore of the cluster starts a new "
      "timeline in the backup; etcdctl backup list shows them (default: the newest that covers the "
-     "time or revision)",
+     "time or revision; required if that one began with an empty or unrelated cluster)",
      NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},
     {"to-time", 0, PFLAG_TIME, "",
      "with --from: the point in time to restore, such as '2026-12-23 10:41' or '2 hours ago'",
+     NULL},
+    {"restore-id", 0, PFLAG_NONEMPTY, "",
+     "with --from: the value that the restore of the first member printed. The restore then gives "
+     "the same data and cluster ID, or fails",
      NULL},
 };
 
@@ -72,13 +79,43 @@ static int fail(const struct restore_options *options, struct ctl *ctl, const st
 
 static void show_restored(struct ctl *ctl, const struct restore_point *moment, int64_t written_ms)
 {
-    int64_t ms = moment->ms != 0 ? moment->ms : written_ms;
+    int64_t ms = moment->current_ms != 0 ? moment->current_ms : written_ms;
     buf_printf(&ctl->out, "Restored revision %" PRId64, moment->revision);
     if (ms != 0) {
-        buf_append_str(&ctl->out, moment->ms != 0 ? ", current at " : ", written by ");
+        buf_append_str(&ctl->out, moment->current_ms != 0 ? ", current at " : ", written by ");
         time_text_print(ms, &ctl->out);
     }
     buf_append_str(&ctl->out, ".\n");
+}
+
+static void print_shell_word(const char *word, struct buf *out)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/";
+    const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
+    buf_append_str(out, quote);
+    for (; *word != '\0'; word++) {
+        buf_append_slice(out, *word == '\'' ? SLICE("'\\''") : slice_of(word, 1));
+    }
+    buf_append_str(out, quote);
+}
+
+static void show_arguments(struct ctl *ctl, const struct restore_options *options)
+{
+    char timeline[BACKUP_TIMELINE_LEN + 1];
+    struct buf *out = &ctl->out;
+    buf_printf(out,
+               "Restore the other members with the same --initial-cluster and these arguments:\n"
+               "--timeline=%s --to-revision=%" PRId64,
+               backup_timeline_text(options->folder->timeline, timeline), options->revision);
+    if (options->revision_bump > 0) {
+        buf_printf(out, " --bump-revision=%" PRIu64 " --mark-compacted", options->revision_bump);
+    }
+    buf_append_str(out, " --initial-cluster-token=");
+    print_shell_word(options->initial_cluster_token, out);
+    buf_append_str(out, " --restore-id=");
+    restore_id_print(options->id, out);
+    buf_append_byte(out, '\n');
 }
 
 static void warn_of_leases(struct ctl *ctl, const struct buf *leases)
@@ -116,13 +153,44 @@ static int64_t bump_base(const struct restore_point *moment, uint64_t bump)
     return is_far ? highest.last : moment->revision;
 }
 
+static struct restore_id new_id(const struct restore_point *moment, uint64_t bump)
+{
+    const struct backup_folder *folder = &moment->folder;
+    ASSERT(folder->all_count > 0);
+    return (struct restore_id){.snapshot_revision = moment->chain.snapshot->last,
+                               .snapshot_s = moment->chain.snapshot->ms / 1000,
+                               .bump_base = bump > 0 ? bump_base(moment, bump) : 0,
+                               .generation = folder->all[folder->all_count - 1].timeline};
+}
+
+/* Snapshots differ in users, roles and leases. If the first host's is missing here, another may give the same state. */
+static void use_snapshot_of(const struct restore_id *id, struct restore_point *moment)
+{
+    struct backup_folder *folder = &moment->folder;
+    for (size_t i = 0; i < folder->count && id->snapshot_revision <= moment->revision; i++) {
+        const struct backup_file *file = &folder->files[i];
+        struct backup_chain chain;
+        if (file->is_snapshot && file->last == id->snapshot_revision &&
+            file->ms / 1000 == id->snapshot_s) {
+            backup_chain_on(folder, file->last, moment->revision, &chain);
+            chain.snapshot = file;
+            moment->chain = chain.last >= moment->revision ? chain : moment->chain;
+        }
+    }
+}
+
 static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
                                const struct restore_options *common, struct errbuf *why)
 {
     struct restore_options options = *common;
     struct backup_findings findings = {0};
-    struct timeline times = {.discarded_from_ms = moment->ms};
-    bool had_alarms = false;
+    struct timeline times = {.discarded_from_ms =
+                                 moment->is_covered ? moment->ms : moment->current_ms};
+    struct restore_report report = {0};
+    struct restore_id id = common->repeats_id ? *common->id : new_id(moment, common->revision_bump);
+    if (common->repeats_id) {
+        use_snapshot_of(&id, moment);
+    }
     /* A compaction after the last write is in no change file. */
     if (moment->status.timeline == moment->folder.timeline &&
         moment->status.covered.revision == moment->revision) {
@@ -131,28 +199,35 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
     options.folder = &moment->folder;
     options.chain = &moment->chain;
     options.revision = moment->revision;
-    options.bump_base = bump_base(moment, options.revision_bump);
+    options.bump_base = id.bump_base;
+    options.id = &id;
     options.findings = &findings;
-    options.had_alarms = &had_alarms;
+    options.report = &report;
     options.snapshot_path = backup_folder_path(&moment->folder, moment->chain.snapshot);
     options.times = &times;
     enum err err = restore_run(&options, why);
     progress_end(options.ctx);
     if (err == ERR_OK) {
         warn_of_leases(ctl, &findings.guessed_leases);
-        buf_append_str(&ctl->err,
-                       had_alarms ? "Warning: the snapshot had active alarms, which were cleared.\n"
-                                  : "");
+        if (report.alarms.len > 0) {
+            buf_printf(&ctl->err,
+                       "Warning: the snapshot had active alarms, which were cleared: %s.\n",
+                       buf_cstr(&report.alarms));
+        }
         buf_append_str(&ctl->err,
                        moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
         show_restored(ctl, moment, findings.written_ms);
+        if (report.member_count > 1 && !options.repeats_id) {
+            show_arguments(ctl, &options);
+        }
     }
+    buf_fini(&report.alarms);
     buf_fini(&findings.guessed_leases);
     timeline_fini(&times);
     return err;
 }
 
-/* The newest timeline may be that of a member that came back empty. */
+/* The newest timeline may be that of a restore to the wrong point. */
 static void mention_older_timelines(struct ctl *ctl, const struct restore_point_wish *wish,
                                     const struct backup_folder *folder)
 {
@@ -172,7 +247,8 @@ static int restore_folder(struct ctl *ctl, const struct command_call *call, cons
     const struct restore_point_wish wish = {.directory = dir,
                                             .timeline = pflag_str(call->flags, "timeline"),
                                             .revision = pflag_i64(call->flags, "to-revision"),
-                                            .time = pflag_str(call->flags, "to-time")};
+                                            .time = pflag_str(call->flags, "to-time"),
+                                            .needs_lineage = true};
     struct errbuf why = {{0}};
     struct restore_point moment;
     enum err err = ERR_OK;
@@ -228,8 +304,19 @@ static int restore_file(struct ctl *ctl, const struct command_call *call,
                         struct restore_options *options)
 {
     struct errbuf why = {{0}};
+    struct restore_report report = {0};
     options->snapshot_path = pflag_arg(call->flags, 0);
-    return restore_run(options, &why) == ERR_OK ? CTL_OK : fail(options, ctl, &why);
+    options->report = &report;
+    int code = restore_run(options, &why) == ERR_OK ? CTL_OK : fail(options, ctl, &why);
+    if (code == CTL_OK && report.alarms.len > 0) {
+        buf_printf(&ctl->err,
+                   "Warning: the snapshot has active alarms: %s. The restored cluster rejects "
+                   "writes until you run `etcdctl alarm disarm`.\n",
+                   buf_cstr(&report.alarms));
+    }
+    options->report = NULL;
+    buf_fini(&report.alarms);
+    return code;
 }
 
 static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
@@ -248,6 +335,12 @@ static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
     }
     if (!has_folder && pflag_changed(flags, "timeline")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --from");
+    }
+    if (pflag_changed(flags, "restore-id") &&
+        (!has_revision || !pflag_changed(flags, "timeline"))) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "--restore-id needs --from, and the --timeline and --to-revision that "
+                         "were printed with it");
     }
     if ((has_revision && has_time) || pflag_i64(flags, "to-revision") < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
@@ -270,7 +363,16 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
+    struct restore_id id;
+    bool repeats_id = pflag_changed(flags, "restore-id");
+    if (repeats_id && !restore_id_parse(slice_str(pflag_str(flags, "restore-id")), &id)) {
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "invalid --restore-id; copy it from the output of the first member's restore");
+    }
     struct restore_options options = {
+        .id = repeats_id ? &id : NULL,
+        .repeats_id = repeats_id,
         .env = ctl->env,
         .log = &ctl->log,
         .data_dir = data_dir[0] != '\0'

@@ -3,6 +3,7 @@
 
 #include "base/text/gotext.h"
 #include "cli/humanize.h"
+#include "offline/snapshot_file.h"
 #include "programs/common/output/table.h"
 #include "programs/etcdutl/dbstatus.h"
 
@@ -85,7 +86,9 @@ int utl__status(struct ctl *ctl, const struct command_call *call, bool with_vers
     if (pflag_narg(call->flags) != 1) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "snapshot status requires exactly one argument");
     }
-    if (dbstatus_read(ctl->env->disk, pflag_arg(call->flags, 0), &status, &why) != ERR_OK) {
+    const char *path = pflag_arg(call->flags, 0);
+    if (snapshot_file_check(ctl->env->disk, path, &why) != ERR_OK ||
+        dbstatus_read(ctl->env->disk, path, &status, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
     return show_status(ctl, &status, with_version);

@@ -9,6 +9,7 @@
 struct runtime {
     bool is_started;
     struct member_set *founders; /* of a new cluster, until the start */
+    bool is_restored;            /* `founders` are those of a restore that has not run yet */
     struct founder_check *founder_check;
     mono_ns heartbeat_at; /* when this leader sent its last; 0: none yet */
 

@@ -196,6 +196,17 @@ static void has_founded_before(void *ctx)
         ctx, "the cluster records that this member has run before, but its WAL is empty");
 }
 
+static void has_run_since_restore(void *ctx)
+{
+    const struct server *server = ctx;
+    fatal(
+        "member %llx has already been bootstrapped: a running member comes from an earlier restore "
+        "with the same arguments, and would overwrite the restored data. Restore all members again "
+        "with a new --initial-cluster-token. If only this member has lost its data, remove it from "
+        "the cluster and add it as a new member",
+        (unsigned long long)server->machine->member_id);
+}
+
 /* One who founds a cluster with others takes part in nothing before they have been asked. */
 static void ask_founders(struct server *server)
 {
@@ -208,7 +219,9 @@ static void ask_founders(struct server *server)
             .log = &server->log,
             .member_id = server->machine->member_id,
             .allowed = may_found,
-            .objected = server->config->join.count > 0 ? has_founded_before : NULL,
+            .objected = server->runtime->is_restored     ? has_run_since_restore
+                        : server->config->join.count > 0 ? has_founded_before
+                                                         : NULL,
             .ctx = server,
         };
         server->runtime->founder_check = founder_check_begin(&options, server->runtime->founders);

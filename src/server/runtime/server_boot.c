@@ -15,6 +15,7 @@
 
 #include "base/knob.h"
 #include "base/planted.h"
+#include "bootstrap/bootstrapped.h"
 #include "bootstrap/founding.h"
 #include "bootstrap/join_record.h"
 #include "bootstrap/new_cluster.h"
@@ -596,6 +597,26 @@ static FALLIBLE advance_snapshot(struct boot *boot)
     return ERR_OK;
 }
 
+/* A restore writes term 1, and every election raises it. */
+static void note_unused_restore(struct boot *boot)
+{
+    struct server *server = boot->server;
+    const struct member_set *members = server->machine->members;
+    char *path = mem_printf("%s/" FOUNDER_RESTORED_FILE, config_member_dir(boot->config));
+    server->runtime->is_restored = boot->has_snap && boot->contents.hard_state.term == 1 &&
+                                   boot->contents.entry_count == 0 && disk_exists(boot->disk, path);
+    mem_free(path);
+    if (!server->runtime->is_restored) {
+        return;
+    }
+    ASSERT(server->runtime->founders == NULL);
+    server->runtime->founders = member_set_new(server->machine->cluster_id);
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        enum err err = member_set_add(server->runtime->founders, member_set_at(members, i));
+        ASSERT(err == ERR_OK);
+    }
+}
+
 static FALLIBLE boot_member(struct boot *boot)
 {
     struct raft *raft = NULL;
@@ -651,6 +672,7 @@ static FALLIBLE boot_member(struct boot *boot)
         /* The log is to know it, too: a snapshot counts only up to the commit index there. */
         wal_defer_state(boot->wal, &status.hard_state);
     }
+    note_unused_restore(boot);
     struct node_options options = {
         .loop = boot->server->loop,
         .raft = raft,

@@ -10,7 +10,7 @@ import urllib.request
 from harness import (BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, run, scratch, test,
                      wait_until)
 import backup_files
-from backups import WAIT_SECONDS, Backup, Clock, backup_ctl, flip_byte, read_status, restore_into, spans
+from backups import WAIT_SECONDS, Backup, Clock, backup_ctl, flip_byte, keep_ids, read_status, restore_into, spans
 from datadir import db_path, first, must, serving
 from grpc_proxy import Proxy
 from pbtiny import Client, message, put_request
@@ -21,6 +21,7 @@ def restore(server, folder, *args):
     server.stop()
     done = restore_into(server, folder, *args)
     equal(done.returncode, 0, done.stderr)
+    keep_ids(server)
     server.start()
 
 

@@ -7,6 +7,13 @@ state that the cluster has had, and checks the directory and the off-site copy a
 2. If `verify` or `status` succeeds, a restore works. The service repairs a broken chain.
 3. The off-site copy has what the service reports as uploaded, and eventually everything.
 4. A time selects the state of that time, and a wrong clock expires nothing.
+5. Without --timeline, a restore never yields the data of a cluster that was bootstrapped in place of another.
+
+The second model restores three hosts, always with the same token, and checks that:
+
+6. A restore needs --timeline exactly if guarantee 5 requires that.
+7. The printed arguments give another host the same data and cluster, even after the backup has moved on.
+8. An old member, or one that was restored to another point, neither joins nor serves.
 
 ETCDC_SEED=N runs one seed, and ETCDC_SEEDS=FIRST-LAST a range. The seed also selects the server.
 """
@@ -19,8 +26,10 @@ import gzip
 import os
 import random
 import re
+import shlex
 import shutil
 import signal
+import subprocess
 import tempfile
 import time
 import traceback
@@ -28,14 +37,17 @@ import zlib
 from concurrent import futures
 from pathlib import Path
 
-from harness import ETCD, Server, contains, equal, if_official, pick_seed, run, scratch, test
-from backups import (Backup, Clock, backup_ctl, clock_library, flip_byte, read_status, restore_into, seconds_of,
-                     spans)
+from harness import BUILD, ETCD, Server, contains, ctl, equal, if_official, pick_seed, run, scratch, test
+from backups import (Backup, Clock, backup_ctl, clock_library, flip_byte, keep_ids, read_status, restore_into,
+                     seconds_of, spans)
+import cluster as members
 from datadir import db_path, first, long_form, must, note, rows
 from pbtiny import Client, delete_request, message, op, parse, put_request, range_request, txn_request
 
 CI_SEEDS = (1, 2, 8, 9, 22)  # 8 and 9 use upstream servers
 STEPS = 8
+HOSTS_CI_SEEDS = (1, 2, 3)
+CHOOSE = "choose the one to restore with --timeline"
 PARALLEL = 5
 KEYS = (b"a", b"b", b"c")
 VALUES = (b"0", b"1")
@@ -92,6 +104,7 @@ class Cluster:
         self.dice = dice
         self.server = Server(binary=binary)
         self.token = "first"
+        self.family = 0  # A bootstrap starts a family of histories, and a restore continues one. Values end with it.
         self.client = None
         self.had = set()
         self.recent = []  # the states since the service last caught up, in the current history
@@ -120,7 +133,7 @@ class Cluster:
     def write(self):
         dice = self.dice
         key, other = dice.sample(KEYS, 2)
-        value, lease, kind = dice.choice(VALUES), dice.randint(1, 2), dice.randrange(10)
+        value, lease, kind = b"%s/%d" % (dice.choice(VALUES), self.family), dice.randint(1, 2), dice.randrange(10)
         if kind < 4:
             self.call("KV/Put", put_request(key, value))
         elif kind < 6:
@@ -139,7 +152,7 @@ class Cluster:
 
     def put(self):
         """Makes a revision, the same way in every history."""
-        self.call("KV/Put", put_request(KEYS[0], VALUES[0]))
+        self.call("KV/Put", put_request(KEYS[0], b"%s/%d" % (VALUES[0], self.family)))
         self.observe()
 
     def compact_revision(self):
@@ -203,6 +216,9 @@ class Model:
         self.is_bumped = False
         self.was_behind = False  # the clock has had a negative offset
         self.mark = None
+        self.families = collections.defaultdict(set)  # by timeline; a gap can hide a bootstrap
+        self.family_of = {}  # by timeline and state
+        self.bootstraps = 0
 
     def log(self, text):
         self.trace.append(text)
@@ -288,8 +304,11 @@ class Model:
             self.local.may_have_gaps = self.offsite.may_have_gaps = True
         is_whole = is_continued and not is_overtaken and not self.may_branch
         promises = [Promise(timeline, state, None) for state in (cluster.recent if is_whole else [cluster.state])]
+        self.families[timeline].add(cluster.family)
+        self.family_of.update({(timeline, promise.state): cluster.family for promise in promises})
         if self.mark and is_whole:
             promises.append(Promise(timeline, *self.mark))
+            self.family_of[timeline, self.mark[0]] = cluster.family
         self.local.promises = [] if self.has_expired else self.local.promises + promises
         self.has_expired = self.expires
         self.unsent += promises
@@ -334,13 +353,30 @@ class Model:
             self.data_dirs.append(os.path.dirname(target.data_dir))
         return Restored(state, users, output)
 
+    def restore_unnamed(self, path, timeline, *args, is_piped=False):
+        """Names the timeline only if the restore asks for it, and checks guarantee 5."""
+        restored = self.restore(path, *args, is_piped=is_piped)
+        listed = spans(path)
+        if CHOOSE in restored.output:
+            for name, _, _ in listed:
+                contains(restored.output, f"--timeline={name}")
+            return self.restore(path, f"--timeline={timeline or listed[-1][0]}", *args, is_piped=is_piped)
+        oldest = next((name for name, _, high in listed if high > 1), None)
+        known = [self.families[name] for name, _, _ in listed]
+        if restored.state is not None and oldest and timeline and oldest < timeline and all(len(one) == 1 for one in known):
+            is_readable = not self.local.corrupt and timeline in (name for name, _, _ in listed)
+            assert not is_readable or self.families[oldest] == self.families[timeline], f"unrelated data: {restored.output}"
+        return restored
+
     def check_verdicts(self, path):
         """Checks guarantee 2, also before the service has noticed a fault. Returns the newest state."""
         status = read_status(path)
         corrupt = self.local.corrupt_files(path)
         verified, findings, error = backup_ctl("verify", path, check=False)
-        code = backup_ctl("status", path, f"--older-than={MAX_AGE}s", check=False, env=self.clock.env)[0]
-        newest = self.restore(path)
+        code, shown, _ = backup_ctl("status", path, f"--older-than={MAX_AGE}s", check=False, env=self.clock.env)
+        if claim := re.search(r"^current to:.* revision (\d+)$", shown, re.M):
+            assert any(name == status["timeline"] and int(claim[1]) <= high for name, _, high in spans(path)), shown
+        newest = self.restore_unnamed(path, status and status["timeline"])
         if verified == 0 or (code == 0 and not corrupt):
             assert newest.state is not None, f"verify exits with {verified} and status with {code}, but: {newest.output}"
             assert status is None or newest.state.revision >= status["covered"]["revision"], f"{status}: {newest.output}"
@@ -362,8 +398,8 @@ class Model:
         timed = [promise for promise in copy.promises if promise.time and promise.time < time.time()]
         kind = self.sampler.randrange(4)
         if kind < 2 and timed:
-            _, state, when = self.sampler.choice(timed)
-            restored = self.restore(path, f"--to-time=@{when:.3f}", is_piped=is_piped)
+            timeline, state, when = self.sampler.choice(timed)
+            restored = self.restore_unnamed(path, timeline, f"--to-time=@{when:.3f}", is_piped=is_piped)
             equal(restored.state, state, restored.output)
         elif kind == 2 and copy.promises:
             timeline, state, _ = self.sampler.choice(copy.promises)
@@ -382,7 +418,8 @@ class Model:
             # A timeline that began under a clock ahead and continued under one behind seems to end before its predecessor.
             soon = time.strftime("%Y%m%d%H%M%S", time.gmtime(time.time() + MAX_AGE))
             is_last = is_last and not (self.was_behind and self.timeline > soon)
-            newest = self.restore(path, *([] if is_last else [f"--timeline={self.timeline}"]), is_piped=is_piped)
+            newest = (self.restore_unnamed(path, self.timeline, is_piped=is_piped) if is_last else
+                      self.restore(path, f"--timeline={self.timeline}", is_piped=is_piped))
             equal((newest.state, newest.users), (self.cluster.state, users), newest.output)
             if not self.offsite.may_have_gaps:
                 backup_ctl("verify", path)
@@ -485,15 +522,16 @@ class Model:
             return
         timeline, state, _ = copy.promises[-min(back, len(copy.promises))]
         highest = max(high for _, _, high in spans(path))
-        if dice.random() < 0.2:
-            cluster.token += "+"
+        has_new_ids = dice.random() < 0.2
 
         def prepare():
             restored = self.restore(path, f"--timeline={timeline}", f"--to-revision={state.revision}",
-                                    f"--initial-cluster-token={cluster.token}",
                                     *((f"--bump-revision={BUMP}", "--mark-compacted") if is_bumped else ()), server=cluster.server)
             self.log(restored.output.splitlines()[0])
             assert restored.state is not None, restored.output
+            if not has_new_ids:
+                keep_ids(cluster.server, cluster.token)
+            cluster.family = self.family_of[timeline, state]
             return check
 
         def check():
@@ -505,6 +543,8 @@ class Model:
     def step_rebuild(self):
         def prepare():
             self.cluster.token += self.dice.choice(("", "+"))
+            self.bootstraps += 1
+            self.cluster.family = self.bootstraps
             self.cluster.server.data_dir = os.path.join(tempfile.mkdtemp(prefix="rebuilt", dir=self.dir), "data")
             return lambda: equal(self.cluster.state, State(1, ()))
         self.replace_cluster(prepare)
@@ -610,8 +650,134 @@ class Model:
             shutil.rmtree(path, ignore_errors=True)
 
 
-def passes(seed):
-    model = Model(seed)
+class Hosts:
+    """Three hosts that are restored again and again, by an operator who reuses the token and makes mistakes."""
+
+    def __init__(self, seed):
+        self.dice = random.Random(seed)
+        self.trace = []
+        self.cluster = members.Cluster(3, flags=["--heartbeat-interval=20", "--election-timeout=200"])
+        self.service = Backup(self.cluster.endpoints, "--snapshot-interval=500ms")
+        self.keys = {}
+        self.points = []  # (timeline, revision, keys, family)
+        self.times = {}  # by timeline and revision
+        self.family = 0
+        self.old_dirs = {host: [] for host in self.cluster.members}
+        self.names = 0
+
+    def new_dir(self, host):
+        self.names += 1
+        host.data_dir = f"{host.dir}/data{self.names}"
+
+    def lose_all(self):
+        for host in self.cluster.members:
+            host.kill()
+            self.old_dirs[host].append(host.data_dir)
+            self.new_dir(host)
+
+    def write(self, host):
+        """Adds a point to the backup."""
+        self.names += 1
+        key, value = f"key{self.dice.randrange(4)}", str(self.names)
+        ctl(host, "put", key, value)
+        self.keys = {**self.keys, key: value}
+        status = self.service.wait_current()
+        self.points.append((status["timeline"], status["covered"]["revision"], self.keys, self.family))
+        if len(self.points) == 1:  # The service sees this revision before and after the time.
+            self.times[self.points[0][:2]] = time.time()
+            time.sleep(0.002)
+            self.service.wait_current()
+
+    def restore(self, host, *args):
+        self.new_dir(host)
+        done = subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", "--from", self.service.folder, "--data-dir", host.data_dir,
+                               "--name", host.name, *host.flags[:2], "--initial-advertise-peer-urls", host.peer_url, *args],
+                              capture_output=True, text=True, timeout=120, check=False)
+        self.trace.append(f"{host.name}: restore {' '.join(args)}: {done.returncode} {done.stdout}{done.stderr.splitlines()[-1]}")
+        equal(os.path.exists(host.data_dir), done.returncode == 0)
+        return done
+
+    def check_keys(self, hosts):
+        for host in hosts:
+            host.wait_healthy()
+            words = ctl(host, "get", "", "--prefix")[1].split()
+            equal(dict(zip(words[::2], words[1::2])), self.keys, host.name)
+
+    def bootstrap_empty(self):
+        self.trace.append("all hosts bootstrap an empty cluster")
+        self.lose_all()
+        self.cluster.start()
+        self.keys, self.family = {}, self.names
+        if self.dice.random() < 0.5:
+            self.service.wait_current()
+        self.write(self.cluster.members[0])
+
+    def check_choice(self, host):
+        done = self.restore(host)
+        equal((done.returncode, CHOOSE in done.stderr), (0, False) if self.family == 0 else (1, True), done.stderr)
+        for timeline, _, _, _ in self.points if self.family != 0 else []:
+            contains(done.stderr, f"--timeline={timeline}")
+
+    def restore_all(self, mistake):
+        dice = self.dice
+        first_host, second, third = dice.sample(self.cluster.members, 3)
+        self.lose_all()
+        self.check_choice(first_host)
+        # The point of the previous restore is the likeliest, because it would give the same IDs again.
+        timeline, revision, self.keys, self.family = dice.choice(self.points[:1] * len(self.points) + self.points)
+        common = ["--initial-cluster-token=it's restored", *dice.choice(([], [f"--bump-revision={BUMP}", "--mark-compacted"]))]
+        when = dice.choice((None, self.times.get((timeline, revision))))
+        point = [f"--to-time=@{when:.3f}"] if when else [f"--timeline={timeline}", f"--to-revision={revision}"]
+        done = self.restore(first_host, *point, *common)
+        printed = shlex.split(done.stdout.splitlines()[-1])
+        # While the backup is unchanged, the same command works as well.
+        equal(self.restore(second, *dice.choice((printed, [*printed[:2], *common]))).returncode, 0)
+        other = next(point for point in self.points if point[:2] != (timeline, revision))
+        wrong = [f"--timeline={other[0]}", f"--to-revision={other[1]}"]
+        equal(self.restore(third, *printed, *wrong).returncode, 1)
+        if mistake == "old member":
+            third.data_dir = self.old_dirs[third][-1]
+        elif mistake == "other point":
+            equal(self.restore(third, *wrong, *common).returncode, 0)
+        logged = len(third.logged())
+        for host in ([third] if mistake != "late" else []) + [first_host, second]:
+            host.start(wait=False)
+        self.check_keys([first_host, second])
+        if mistake != "late":
+            self.service.wait(lambda: "cluster ID mismatch" in third.logged()[logged:])
+            equal(ctl(third, "get", "key0", "--command-timeout=500ms", check=False)[0], 1, "the outsider serves")
+            third.kill()
+        self.write(first_host)
+        equal(self.restore(third, *printed).returncode, 0)
+        third.start(wait=False)
+        self.check_keys(self.cluster.members)
+        members.same_state(self.cluster.members)
+
+    def run(self):
+        self.cluster.start()
+        self.service.start()
+        self.service.wait_current()
+        for _ in range(3):
+            self.write(self.cluster.members[0])
+        for number, mistake in enumerate([self.dice.choice(("late", "other point")), "old member", "other point"]):
+            if self.dice.random() < (0.7 if number == 1 else 0.2):
+                self.bootstrap_empty()
+            self.trace.append(f"mistake: {mistake}")
+            self.restore_all(mistake)
+
+    def describe(self):
+        return "\n".join([*self.trace, *sorted(os.listdir(self.service.folder)), self.service.said()[-2000:]])
+
+    def close(self):
+        if self.service.process:
+            self.service.stop(signal.SIGKILL)
+        for host in self.cluster.members:
+            host.kill()
+            shutil.rmtree(host.dir)
+
+
+def passes(kind, seed):
+    model = kind(seed)
     try:
         model.run()
         note(f"seed {seed} passed")
@@ -623,18 +789,26 @@ def passes(seed):
         model.close()
 
 
-@test
-def backups_keep_their_guarantees():
+def check_seeds(kind, seeds):
     if os.environ.get("ETCDC_SEED"):
         seeds = [pick_seed()]
     elif os.environ.get("ETCDC_SEEDS"):
         low, high = os.environ["ETCDC_SEEDS"].split("-")
         seeds = range(int(low), int(high) + 1)
-    else:
-        seeds = range(1, 301) if long_form() else CI_SEEDS
-    clock_library()
     with futures.ThreadPoolExecutor(PARALLEL) as pool:
-        equal([seed for seed, has_passed in zip(seeds, pool.map(passes, seeds)) if not has_passed], [], "failed seeds")
+        results = pool.map(functools.partial(passes, kind), seeds)
+        equal([seed for seed, has_passed in zip(seeds, results) if not has_passed], [], "failed seeds")
+
+
+@test
+def backups_keep_their_guarantees():
+    clock_library()
+    check_seeds(Model, range(1, 301) if long_form() else CI_SEEDS)
+
+
+@test
+def restores_on_several_hosts_agree_and_keep_outsiders_out():
+    check_seeds(Hosts, range(1, 61) if long_form() else HOSTS_CI_SEEDS)
 
 
 run()

@@ -8,7 +8,7 @@ import subprocess
 
 from harness import BUILD, ETCDCTL, Server, binaries, contains, ctl, equal, run, scratch, test
 import backup_files
-from backups import (WAIT_SECONDS, Backup, Clock, backup_ctl, fill_up, flip_byte, read_status, restore_into, spans)
+from backups import (WAIT_SECONDS, Backup, Clock, backup_ctl, fill_up, flip_byte, keep_ids, read_status, restore_into, spans)
 from datadir import db_path, first, must, revision, serving
 from grpc_proxy import Proxy
 from mounts import mounted
@@ -20,6 +20,7 @@ def restored(source, *args, server=None):
     server = server or Server()
     done = restore_into(server, source, *args)
     equal(done.returncode, 0, done.stderr)
+    keep_ids(server)
     return server.start(), done.stderr
 
 
@@ -273,6 +274,42 @@ def a_gap_that_hides_a_restore_is_never_filled():
             backup.wait_current()
             backup.stop()
     equal([span[1:] for span in spans(backup.folder)], [(1, 2), (4, 4)])
+    server.stop()
+
+
+@test
+def a_gap_directly_after_a_snapshot_is_shown_and_expired_files_are_none():
+    server = Server().start()
+    offsite = scratch("offsite")
+    backup = Backup(server.url, f"--exec=cp {{}} {offsite}/")
+    put(server, "2")
+    with backup:
+        backup.wait_current("uploaded")
+    put(server, "3", "4", "5")
+    ctl(server, "compact", "--physical", "5")
+    with backup:
+        backup.wait_current("uploaded")
+        backup.stop()
+    for command, folder in (("status", backup.folder), *((one, where) for one in ("list", "verify") for where in (backup.folder, offsite))):
+        status, out, _ = backup_ctl(command, folder, check=False)
+        equal((status, "revisions 3 to 4" in out), (int(command == "verify"), True), f"{command} {folder}: {out}")
+    equal([(gap["first"], gap["last"]) for gap in json.loads(backup_ctl("status", backup.folder, "-w", "json")[1])["missing"]], [(3, 4)])
+    # Retention leaves the first snapshot of the day, without its changes.
+    backup.flags = ("--keep=1ms", "--keep-hourly=0", "--keep-daily=forever", "--snapshot-interval=100ms")
+    with backup:
+        backup.wait_current()
+        put(server, "6", "7")
+        backup.wait(lambda: backup.last() == 7 and not backup.change_files() and len(spans(backup.folder)) > 1)
+        backup.stop()
+    equal(spans(backup.folder)[0][1:], (2, 2))
+    backup_ctl("verify", backup.folder)
+    warnings = [line for line in backup.said().splitlines() if "'forever'" in line]
+    equal(["--keep-hourly" in line for line in warnings], [True])
+    os.unlink(f"{backup.folder}/horizon")  # as in a directory of an earlier release
+    with backup:
+        backup.wait_current()
+        backup.stop()
+    backup_ctl("verify", backup.folder)
     server.stop()
 
 

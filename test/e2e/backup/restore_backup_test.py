@@ -1,18 +1,21 @@
 """`etcdutl snapshot restore --from`: a cluster as it was at a revision or a time, out of a backup's folder."""
 import base64
 import datetime
+import gzip
 import json
+import lzma
 import os
 import random
 import shutil
 import subprocess
 import time
+from pathlib import Path
 
 from harness import BUILD, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
 import backup_files
 import pbtiny
 from cluster import Cluster
-from datadir import check_db, db_path
+from datadir import check_db, db_path, rows
 from backup_files import hash_kv, revision_of, write_something
 from pbtiny import Client, message, parse
 
@@ -95,18 +98,19 @@ def a_time_is_found_and_what_nobody_saw_is_said():
         records.insert(number, backup_files.point(first + number, seconds_ago(second)[0]))
     backup_files.write_file(folder, first, first + 20, records, times=(seconds_ago(900)[0], seconds_ago(700)[0]))
     server.stop()
-    for second, revision, said in ((950, 0, ""), (795, 5, ""), (760, 10, "exact revision"),
-                                   (722, 18, ""), (600, 20, f"revision {first + 20} of ")):
+    # The output has the last time at which the backup saw that revision, which may be before the requested one.
+    for second, seen, revision, said in ((950, 950, 0, ""), (795, 795, 5, ""), (760, 790, 10, "exact revision"),
+                                         (722, 722, 18, ""), (600, 700, 20, f"revision {first + 20} of ")):
         time = seconds_ago(second)[1]
         other, done = restore(folder, "--to-time", time)
-        equal(done.stdout, f"Restored revision {first + revision}, current at {time}.\n")
+        equal(done.stdout, f"Restored revision {first + revision}, current at {seconds_ago(seen)[1]}.\n")
         contains(done.stderr, said)
         equal("The backup" in done.stderr, bool(said), done.stderr)
     equal(ctl(started(other), "get", "k", "--print-value-only")[1], "19\n")
     equal(ctl(other, "get", "k", "--at", seconds_ago(795)[1], "--print-value-only")[1], "4\n")
     for _ in range(2):  # The restore has discarded what came later, which a restart does not forget.
-        equal(ctl(other, "get", "k", "--at", time, "--print-value-only")[1], "19\n")
-        contains(ctl(other, "get", "k", "--at", seconds_ago(300)[1], check=False)[2], "restored from a backup")
+        equal(ctl(other, "get", "k", "--at", seconds_ago(700)[1], "--print-value-only")[1], "19\n")
+        contains(ctl(other, "get", "k", "--at", seconds_ago(650)[1], check=False)[2], "restored from a backup")
         equal(ctl(other, "get", "k", "--at", "now", "--print-value-only")[1], "19\n")
         other.stop()
         other.start()
@@ -127,15 +131,27 @@ def three_members_restore_the_same_folder_far_above():
     server.stop()
     cluster = Cluster(3)
     members = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
-    for member in cluster.members:
+
+    def restore_member(member):
         subprocess.run([ETCDUTL, "snapshot", "restore", "--from", folder, "--to-revision", str(first + 4), "--data-dir",
                         member.data_dir, "--name", member.name, "--initial-cluster", members, "--initial-advertise-peer-urls",
                         member.peer_url, "--bump-revision", "1000", "--mark-compacted"], capture_output=True, check=True)
+    for member in cluster.members:
+        restore_member(member)
     cluster.start()
     for member in cluster.members:
         reply = json.loads(ctl(member, "get", "", "--prefix", "-w", "json")[1])
         equal((reply["count"], reply["header"]["revision"]), (4, first + 1004))
         contains(ctl(member, "get", "", "--prefix", "--rev", str(first + 4), check=False)[2], "has been compacted")
+    # The backup has not recorded this cluster, so the same restore gives the same IDs. The old member must not win.
+    again, stopped, old = cluster.members
+    ctl(old, "put", "bad", "write")
+    again.stop()
+    stopped.stop()
+    shutil.rmtree(again.data_dir)
+    restore_member(again)
+    equal(again.start(wait=False).process.wait(60), 1)
+    contains(again.logged(), "with a new --initial-cluster-token")
     cluster.stop()
 
 
@@ -280,17 +296,65 @@ def no_server_starts_from_a_restore_that_was_killed():
     for binary in binaries():
         server = Server(binary=binary)
         path = os.path.join(scratch("large"), "snapshot.db")
-        with open(path, "wb") as file:
-            file.truncate((4 << 30) + 32)
+        os.mkfifo(path)  # The restore waits for its writer.
         process = subprocess.Popen([ETCDUTL, "snapshot", "restore", path, "--data-dir", server.data_dir], stderr=subprocess.DEVNULL)
-        while not os.path.exists(os.path.join(server.data_dir, "member/snap/db.tmp.restore")):
-            equal(process.poll(), None)
-            time.sleep(0.001)
-        process.kill()
-        process.wait()
+        with open(path, "wb"):
+            process.kill()
+            process.wait()
         server.start(wait=False)
         equal(server.process.wait(60) != 0, True)
         server.stop()
+
+
+def restore_file(server, path, *args, data=None):
+    return subprocess.run([ETCDUTL, "snapshot", "restore", path, "--data-dir", server.data_dir, "--initial-cluster",
+                           f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url, *args],
+                          input=data, capture_output=True, check=False)
+
+
+@test
+def a_snapshot_may_be_a_pipe_and_other_input_is_named():
+    server = Server().start()
+    ctl(server, "put", "k", stdin="x" * 1_200_000)  # more than one read
+    path = os.path.join(scratch("snapshot"), "s.db")
+    ctl(server, "snapshot", "save", path)
+    server.stop()
+    whole = Path(path).read_bytes()
+    for data, args in ((whole, ()), (whole, ("--skip-hash-check",)), (whole[:-32], ("--skip-hash-check",))):
+        other = Server()
+        equal(restore_file(other, "/dev/stdin", *args, data=data).returncode, 0)
+        equal(rows(db_path(other), "key"), rows(db_path(server), "key"))
+    cuts = [random.Random(pick_seed()).randrange(100, len(whole) - 32), 40, 4096, 8192 + 32, 1 << 20, len(whole) - 33]
+    foreign = whole[:-32].replace(b"key", b"kez")
+    other = Server()
+    for data, said in ((b"", "is empty"), (gzip.compress(whole), "compressed with gzip"), (lzma.compress(whole, preset=0), "with xz"),
+                       (b"<html>" * 1000, "not an etcd snapshot"), (bytes(8192), "not an etcd snapshot"),
+                       (foreign, "not an etcd snapshot"), *((whole[:cut], "is truncated") for cut in cuts)):
+        Path(path).write_bytes(data)
+        for source, args in ((path, ()), (path, ("--skip-hash-check",)), ("/dev/stdin", ("--skip-hash-check",))):
+            done = restore_file(other, source, *args, data=data)
+            equal((done.returncode, os.path.exists(other.data_dir)), (1, False), f"{said} {len(data)} {source} {args}")
+            contains(done.stderr.decode().splitlines()[-1], said)
+        if data is not foreign:
+            contains(subprocess.run([ETCDUTL, "snapshot", "status", path], capture_output=True, text=True, check=False).stderr, said)
+    contains(restore_file(other, "/dev/stdin", data=whole[:-1]).stderr.decode(), "is truncated")
+
+
+@test
+def the_alarm_of_a_former_member_is_reported_and_disarmed():
+    server = Server(flags=["--initial-cluster-token=former"]).start()
+    client = Client(server)
+    former = dict(parse(dict(parse(client.maintenance("Status")[2]))[1]))[2]
+    equal(client.maintenance("Alarm", message(f1=1, f2=former, f3=1))[0], "OK")  # activate NOSPACE
+    client.close()
+    path = os.path.join(scratch("snapshot"), "s.db")
+    ctl(server, "snapshot", "save", path)
+    server.stop()
+    other = Server(flags=["--nospace-disarm-threshold-percent=80"])
+    contains(restore_file(other, path).stderr.decode(), f"NOSPACE of member {former:x}")
+    equal(len(rows(db_path(other), "alarm")), 1, "a member that upstream restores keeps the alarm, so all must")
+    ctl(started(other), "put", "k", "v")
+    other.stop()
 
 
 @test
@@ -298,6 +362,8 @@ def a_wrong_command_line_is_refused():
     for args, said in (((), "snapshot restore requires exactly one argument"),
                        (("a.db", "--from", "b"), "--from, not both"),
                        (("a.db", "--to-revision", "5"), "need --from"),
+                       (("--from", "b", "--restore-id", "1.1.0.0.0.1"), "--restore-id needs"),
+                       (("--from", "b", "--timeline=0", "--to-revision=5", "--restore-id", "1.1.0"), "invalid --restore-id"),
                        (("--from", "b", "--to-revision", "5", "--to-time", "1h"),
                         "--to-time, not both"),
                        (("--from", "b", "--to-revision", "-5"),

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import time
 
-from datadir import rows
+from datadir import db_path, rows
 from harness import BUILD, ETCDCTL, ROOT, ctl, scratch, which
 from pbtiny import parse
 
@@ -77,6 +77,15 @@ def restore_into(server, source, *args, stdin=None):
     return subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", "--from", source, "--data-dir", server.data_dir,
                            "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
                            *args], stdin=stdin, capture_output=True, text=True, timeout=2 * WAIT_SECONDS, check=False)
+
+
+def keep_ids(server, token="etcd-cluster"):
+    """Gives a restored data directory the IDs of a bootstrap with that token, as the restore of a single snapshot does.
+    The cluster ID then does not reveal the restore to the backup service."""
+    database, server.data_dir = db_path(server), server.data_dir + "-same-ids"
+    subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", database, "--skip-hash-check", "--data-dir", server.data_dir,
+                    "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
+                    "--initial-cluster-token", token], capture_output=True, timeout=2 * WAIT_SECONDS, check=True)
 
 
 def fill_up(point):

@@ -1,9 +1,11 @@
 /* `etcdctl backup list` and `backup status`: what there is in a backup's folder. They ask no server. */
 #include "backup/folder.h"
+#include "backup/latest.h"
 #include "backup/status.h"
 #include "cli/humanize.h"
 #include "programs/common/ctl_priv.h"
 #include "programs/common/input/time_text.h"
+#include "programs/common/restore_point.h"
 
 #include "programs/etcdctl/backup/backup_commands.h"
 
@@ -175,6 +177,9 @@ int ctl__backup_list_run(const struct command_call *call)
         list_timeline(ctl, &found, &separator);
     }
     buf_append_str(&ctl->out, is_json ? "]}\n" : "");
+    backup_select_latest(&found.folder, found.status.timeline,
+                         env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
+    restore_point_warn_of_lineage(ctl, &found.folder);
     found_fini(&found);
     return CTL_OK;
 }
@@ -192,29 +197,76 @@ static void show_point(const char *what, struct changefile_point point, struct b
     buf_printf(out, ", revision %" PRId64 "\n", point.revision);
 }
 
-static void show_gaps(struct found *found, struct buf *out)
+/* Appends the gaps of all timelines, as lines or as the elements of a JSON array. The newest timeline stays selected. */
+static void show_gaps(struct found *found, bool is_json, struct buf *out)
 {
-    struct backup_span span = {.last = -1};
-    int64_t first = 0;
-    int64_t last = 0;
-    while (!found->status.deletes_sent && backup_span_behind(&found->folder, span.last, &span)) {
-        if (find_gap(found, &span, &first, &last)) {
-            buf_printf(out, "missing:    revisions %" PRId64 " to %" PRId64 "\n", first, last);
+    struct backup_folder *folder = &found->folder;
+    char id[BACKUP_TIMELINE_LEN + 1];
+    const char *separator = "";
+    for (bool has = !found->status.deletes_sent && backup_folder_select_first(folder); has;
+         has = backup_folder_select_next(folder)) {
+        struct backup_span span = {.last = -1};
+        int64_t first = 0;
+        int64_t last = 0;
+        bool is_older = folder->timeline != found->status.timeline;
+        backup_timeline_text(folder->timeline, id);
+        while (backup_span_behind(folder, span.last, &span)) {
+            if (!find_gap(found, &span, &first, &last)) {
+                continue;
+            }
+            if (is_json) {
+                buf_printf(out,
+                           "%s{\"timeline\":\"%s\",\"first\":%" PRId64 ",\"last\":%" PRId64 "}",
+                           separator, id, first, last);
+            } else {
+                buf_printf(out, "missing:    revisions %" PRId64 " to %" PRId64 "%s%s\n", first,
+                           last, is_older ? " of timeline " : "", is_older ? id : "");
+            }
+            separator = ",";
         }
     }
+}
+
+/* Prints status.json, with one more field if there are gaps. */
+static void json_status(struct found *found, struct buf *out)
+{
+    struct buf gaps = {0};
+    show_gaps(found, true, &gaps);
+    backup_status_write(&found->status, out);
+    if (gaps.len > 0) {
+        ASSERT(memcmp(out->data + out->len - 2, "}\n", 2) == 0);
+        out->len -= 2;
+        buf_printf(out, ",\"missing\":[%s]}\n", buf_cstr(&gaps));
+    }
+    buf_fini(&gaps);
+}
+
+/* The service's report does not hold if the newest files have been lost since. */
+static struct changefile_point find_covered(struct found *found)
+{
+    const struct backup_status *status = &found->status;
+    struct backup_span span = {.last = -1};
+    uint64_t selected = found->folder.timeline;
+    backup_folder_select(&found->folder, status->timeline);
+    while (backup_span_behind(&found->folder, span.last, &span)) {
+    }
+    backup_folder_select(&found->folder, selected);
+    return status->deletes_sent || span.last >= status->covered.revision
+               ? status->covered
+               : (struct changefile_point){.revision = span.last, .ms = span.last_ms};
 }
 
 static void show_status(struct found *found, struct buf *out)
 {
     const struct backup_status *status = &found->status;
     char id[BACKUP_TIMELINE_LEN + 1];
-    show_point("current to: ", status->covered, out);
+    show_point("current to: ", find_covered(found), out);
     show_point("snapshot:   ", status->snapshot, out);
     if (status->has_hook) {
         show_point("uploaded:   ", status->uploaded, out);
     }
     buf_printf(out, "timeline:   %s\n", backup_timeline_text(status->timeline, id));
-    show_gaps(found, out);
+    show_gaps(found, false, out);
     if (status->unsent > 0) {
         buf_printf(out, "unsent:     %" PRIu64 " files\n", status->unsent);
     }
@@ -291,7 +343,7 @@ int ctl__backup_status_run(const struct command_call *call)
         int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
         int64_t limit_ms = pflag_i64(call->flags, "older-than") / (int64_t)NS_PER_MS;
         if (ctl->printer.format == PRINT_JSON) {
-            backup_status_write(&found.status, &ctl->out);
+            json_status(&found, &ctl->out);
         } else {
             show_status(&found, &ctl->out);
         }

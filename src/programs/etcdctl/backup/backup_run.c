@@ -45,7 +45,12 @@ static FALLIBLE read_durations(const struct pflag_set *flags, struct backup_serv
     static const char *const names[] = {"flush-interval", "keep", "keep-hourly", "keep-daily"};
     int64_t ns[ARRAY_LEN(names)];
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        enum err err = time_text_parse_duration(slice_str(pflag_str(flags, names[i])), &ns[i], why);
+        const char *text = pflag_str(flags, names[i]);
+        if (i > 0 && strcmp(text, "forever") == 0) {
+            ns[i] = i == 1 ? 0 : INT64_MAX;
+            continue;
+        }
+        enum err err = time_text_parse_duration(slice_str(text), &ns[i], why);
         if (err != ERR_OK) {
             return err_wrap(why, err, "--%s", names[i]);
         }
@@ -58,6 +63,17 @@ static FALLIBLE read_durations(const struct pflag_set *flags, struct backup_serv
                                         .daily_ms = ns[3] / (int64_t)NS_PER_MS,
                                         .interval_ms = (int64_t)(out->snapshot_ns / NS_PER_MS)};
     return ERR_OK;
+}
+
+/* For --keep, 0 means the opposite. */
+static void warn_of_zero(const struct backup_service_options *options, const char *flag, int64_t ms)
+{
+    if (ms == 0 && options->retention.all_ms != 0) {
+        LOG_WARN(options->log,
+                 "a retention period of 0 deletes these snapshots when they are older than --keep; "
+                 "specify 'forever' to keep them",
+                 log_str("flag", flag));
+    }
 }
 
 static FALLIBLE read_flags(const struct pflag_set *flags, struct backup_service_options *out,
@@ -99,6 +115,8 @@ int ctl__backup_run_run(const struct command_call *call)
     if (read_flags(call->flags, &options, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
     }
+    warn_of_zero(&options, "--keep-hourly", options.retention.hourly_ms);
+    warn_of_zero(&options, "--keep-daily", options.retention.daily_ms);
     if (backup_service_open(ctl->env, ctl->loop, &options, &run.service, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }

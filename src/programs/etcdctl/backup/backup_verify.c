@@ -19,6 +19,7 @@
 #include "backup/status.h"
 #include "codec/proto/pb.h"
 #include "programs/common/output/progress.h"
+#include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 #include "programs/etcdctl/backup/backup_commands.h"
 #include "programs/etcdutl/utl_priv.h"
@@ -364,13 +365,23 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
     return v->folder.timeline == 0 ? check_splices(v, span, why) : ERR_OK;
 }
 
+static void check_gaps(struct verification *v)
+{
+    struct backup_span span = {.last = -1};
+    int64_t first = 0;
+    int64_t last = 0;
+    while (backup_span_behind(&v->folder, span.last, &span)) {
+        if (backup_gap_behind(&v->folder, &span, &first, &last)) {
+            found(v, "revisions %" PRId64 " to %" PRId64 " are missing", first, last);
+        }
+    }
+}
+
 static void check_spans(struct verification *v, bool is_newest)
 {
     struct backup_span span = {0};
     struct backup_span next = {0};
     struct errbuf why = {{0}};
-    int64_t first = 0;
-    int64_t last = 0;
     bool has_more = backup_span_behind(&v->folder, -1, &span);
     v->progress.unit = "revisions";
     /* An older timeline has no snapshot if it was abandoned at its start, or if it has expired. */
@@ -378,9 +389,6 @@ static void check_spans(struct verification *v, bool is_newest)
         found(v, "%s: the directory contains no backup snapshot", v->folder.path);
     }
     for (; has_more; span = next) {
-        if (backup_gap_behind(&v->folder, &span, &first, &last)) {
-            found(v, "revisions %" PRId64 " to %" PRId64 " are missing", first, last);
-        }
         has_more = backup_span_behind(&v->folder, span.last, &next);
         /* An older snapshot without changes behind it is not restored: its digest has been checked. */
         enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
@@ -464,12 +472,14 @@ static void check_listed(struct verification *v, bool is_newest)
     if (v->hash_count > 0) {
         qsort(v->hashes, v->hash_count, sizeof(v->hashes[0]), compare);
     }
-    /* A corrupt file has been reported, and would fail every later step too. */
-    if (v->findings == before) {
+    /* A corrupt file has been reported, and would fail every trial restore too. */
+    bool is_intact = v->findings == before;
+    check_gaps(v);
+    if (is_intact) {
         check_spans(v, is_newest);
         progress_end(&v->progress);
     }
-    if (v->findings == before && is_newest) {
+    if (is_newest) {
         check_status(v);
     }
     if (v->findings == before && is_newest && v->live.revision != 0 && !v->is_live_compared) {
@@ -519,6 +529,7 @@ static int verify(struct verification *v, bool with_cluster)
     backup_select_latest(&v->folder, v->status.timeline,
                          env_now_wall(v->ctl->env) / (int64_t)NS_PER_MS);
     uint64_t newest = v->folder.timeline;
+    restore_point_warn_of_lineage(v->ctl, &v->folder);
     int code = with_cluster ? ask_cluster(v, &v->live) : CTL_OK;
     if (code != CTL_OK) {
         return code;

@@ -1,0 +1,37 @@
+/* The identity of one restore from a continuous backup.
+ *
+ * The hosts of a cluster restore independently, so they can agree only through their inputs. Their member IDs and
+ * the cluster ID are hashes of the token, as in any new cluster, and also of:
+ *
+ *   the state        a hash of the restored data. Members with different data get different cluster IDs, and refuse
+ *                    each other.
+ *   the generation   the newest timeline in the backup. Every cluster that the backup has recorded was restored
+ *                    before its own timeline existed, so its members cannot join. A single member has nobody to
+ *                    agree with, and draws a random number instead.
+ *
+ * A backup that is still being written gives other results later. So the ID also records every choice that the first
+ * host made beyond the timeline and the revision, and --restore-id repeats them on the other hosts.
+ *
+ * Threads: any. */
+#ifndef OFFLINE_RESTORE_ID_H
+#define OFFLINE_RESTORE_ID_H
+
+#include "storage/bolt/bolt.h"
+
+struct restore_id {
+    int64_t snapshot_revision;
+    int64_t snapshot_s; /* the time in the snapshot's name, in seconds since 1970 */
+    int64_t compact_revision;
+    int64_t bump_base;
+    uint64_t generation;
+    uint64_t state;
+};
+
+/* Appends the fields in hexadecimal, separated by dots. */
+void restore_id_print(const struct restore_id *id, struct buf *out);
+bool restore_id_parse(struct slice text, struct restore_id *out);
+
+/* Hashes all that a client can observe of a database: keys and their history, leases, users and roles. */
+FALLIBLE restore_id_hash_state(struct bolt_tx *tx, uint64_t *out);
+
+#endif
