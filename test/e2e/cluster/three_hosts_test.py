@@ -106,7 +106,8 @@ def three_empty_hosts_become_a_cluster():
     m3.type("etcdctl --user root:top-secret get greeting", ["greeting", "hello"])
     m1.type("etcdctl --user root:top-secret endpoint health --cluster 2>&1 | grep -c 'is healthy'", ["3"])
     expire(hosts)
-    type_page(hosts, "docs/runbooks/certificates.md")
+    for _ in range(2):
+        type_page(hosts, "docs/runbooks/certificates.md")
     for host in hosts.values():
         host.machine.stop()
 

@@ -1,4 +1,7 @@
-"""Types the runbooks of docs/runbooks as they stand, on machines that have lost what the page speaks of."""
+"""Types the runbooks of docs/runbooks as they stand, on machines that have lost what the page speaks of.
+
+Each page is typed twice on the same machines, so that the second run meets what the first has left behind. No command is
+retried or delayed for the page: it must wait for itself. Each page ends by comparing the members' hashes."""
 import glob
 import os
 import re
@@ -9,14 +12,15 @@ import urllib.request
 
 from harness import BUILD, ROOT, Skip, alarm_comes, contains, ctl, equal, official, run, scratch, test
 from alone import be_alone, need_to_be_alone
-from cluster import Load, same_state
+from backup_files import cluster_of
+from cluster import Load, same_state, status
 from docs_session import Shell, sessions
 from mounts import fill, mounted
 
 PAGES = os.path.join(ROOT, "docs/runbooks")
 ADDRESSES = {f"m{number}": f"10.0.0.{number}" for number in (1, 2, 3, 4)}
 HEALTHY_SECONDS = 60
-PATIENCE_SECONDS = 60  # for "unhealthy cluster" and a learner that lags, where docs/members.md says: wait
+RUNS = 2
 ROWS = 200
 
 
@@ -46,7 +50,14 @@ class Machine(Shell):
         self.url = f"http://{ADDRESSES[name]}:2379"
         self.port = 2379
         with open(self.state, "w", encoding="utf-8") as file:
-            file.write(f"{settings(name)}export HOME='{folder}'\nexport PATH='{programs}':$PATH\n")
+            file.write(f"{settings(name)}export HOME='{folder}'\nexport PATH='{programs}':'{folder}/bin':$PATH\n")
+
+    def reach(self, backup: "BackupHost") -> None:
+        """Installs an scp that copies from the backup host, in the place of OpenSSH's."""
+        os.makedirs(os.path.join(self.folder, "bin"))
+        with open(os.path.join(self.folder, "bin/scp"), "w", encoding="utf-8") as file:
+            file.write(f'#!/bin/sh\nexec cp -r "{backup.folder}/${{2#10.0.0.9:}}" "$3"\n')
+            os.fchmod(file.fileno(), 0o755)
 
     def serve(self, command: str) -> None:
         """In the place of the one before; whoever types next waits for it."""
@@ -122,6 +133,8 @@ class Machines:
         for machine in self.founders:
             machine.wait_healthy()
         self.backup = BackupHost(os.path.join(folder, "backup"), ids)
+        for machine in self.all.values():
+            machine.reach(self.backup)
         if has_backup:
             self.backup.type("etcdctl backup run --to backup &", [])
         for number in range(ROWS):
@@ -132,25 +145,19 @@ class Machines:
     def running(self) -> list[Machine]:
         return [machine for machine in self.all.values() if machine.server is not None]
 
-    def type(self, page: str) -> None:
-        """Every command of the page where its prompt says; with `each$ ` on m1, m2 and m3."""
-        for name, command, lines in sessions(read(page)):
-            is_server = re.match(r"(\S*/)?etcd( |$)", command)
+    def type(self, page: str, swap: tuple[str, str] | None = None) -> None:
+        """Every command of the page where its prompt says; with `each$ ` on m1, m2 and m3. `swap` exchanges two machines."""
+        text = read(page)
+        if swap:
+            one, other = swap
+            names = {one: other, other: one, ADDRESSES[one]: ADDRESSES[other], ADDRESSES[other]: ADDRESSES[one]}
+            text = re.sub("|".join(map(re.escape, names)), lambda found: names[found[0]], text)
+        for name, command, lines in sessions(text):
             for machine in self.founders if name == "each" else [self.backup if name == "backup" else self.all[name]]:
-                for other in [] if is_server else self.running():
-                    other.wait_healthy()
-                self.type_patiently(machine, command, lines)
-
-    def type_patiently(self, machine: Machine | BackupHost, command: str, lines: list[str]) -> None:
-        end = time.monotonic() + PATIENCE_SECONDS
-        while True:
-            try:
-                machine.type(command, lines)
-                return
-            except AssertionError as difference:
-                if not re.search("unhealthy cluster|in sync with leader", str(difference)) or time.monotonic() > end:
+                try:
+                    machine.type(command, lines)
+                except AssertionError as difference:
                     raise AssertionError(f"on {machine.name}: {difference}") from None
-            time.sleep(0.5)
 
     def check(self, names: list[str]) -> None:
         """These are the cluster, all of them vote, and each has all of the data."""
@@ -162,6 +169,8 @@ class Machines:
             equal(sorted((row[2], row[1], row[5]) for row in rows), [(name, "started", "false") for name in names])
             equal(len(ctl(machine, "get", "row/", "--prefix", "--keys-only")[1].split()), ROWS)
         same_state(running)
+        if self.backup.background:
+            self.type("README.md")
 
     def __enter__(self) -> "Machines":
         return self
@@ -186,46 +195,59 @@ def go_programs(version: str) -> str:
 
 
 @test
+def every_page_ends_by_comparing_hashes() -> None:
+    for page in set(os.listdir(PAGES)) - {"README.md"}:
+        _, command, lines = sessions(read(page))[-1]
+        equal(("endpoint hashkv --cluster --rev" in command, lines), (True, ["3 members agree"]), page)
+
+
+@test
 def a_lost_machine() -> None:
+    """Between the two runs, the repaired m3 replaces m4. So each new member but the first has old data."""
     with Machines(has_backup=True) as machines:
-        machines.all["m3"].kill()
-        machines.type("lost-machine.md")
-        machines.check(["m1", "m2", "m4"])
+        for failed, new, swap in (("m3", "m4", None), ("m4", "m3", ("m3", "m4")), ("m3", "m4", None)):
+            machines.all[failed].kill()
+            machines.type("lost-machine.md", swap)
+            machines.check(["m1", "m2", new])
 
 
 @test
 def a_lost_disk() -> None:
     with Machines(has_backup=True) as machines:
-        machines.all["m3"].lose_all()
-        machines.type("lost-disk.md")
-        machines.check(["m1", "m2", "m3"])
+        for lose in (Machine.lose_all, Machine.kill):
+            lose(machines.all["m3"])
+            machines.type("lost-disk.md")
+            machines.check(["m1", "m2", "m3"])
 
 
 @test
 def a_full_disk() -> None:
     disk = mounted(400 << 20)
     with Machines(disks={"m3": disk}) as machines:
-        os.rename(fill(disk, 0), os.path.join(disk, "application.log"))
-        for _ in range(200):
-            if ctl(machines.founders[0], "put", "big", stdin="x" * 1_000_000, check=False)[0] != 0:
-                break
-        alarm_comes(machines.founders[0])
-        machines.type("full-disk.md")
-        machines.check(["m1", "m2", "m3"])
+        for _ in range(RUNS):
+            os.rename(fill(disk, 0), os.path.join(disk, "application.log"))
+            for _ in range(200):
+                if ctl(machines.founders[0], "put", "big", stdin="x" * 1_000_000, check=False)[0] != 0:
+                    break
+            alarm_comes(machines.founders[0])
+            machines.type("full-disk.md")
+            machines.check(["m1", "m2", "m3"])
 
 
 def a_lost_majority(programs: str) -> None:
-    """The directory that is left was written by that etcd."""
+    """The directory that is left was written by that etcd. After one run it is ours, so only our test repeats the page."""
     with Machines(programs, has_backup=True) as machines:
         left, lost_disk, kept_disk = machines.founders
-        lost_disk.lose_all()
-        kept_disk.kill()
-        left.stop()
-        for machine in machines.founders:
-            machine.type(f"export PATH={BUILD}:$PATH", [])
-        machines.type("lost-majority.md")
-        machines.check(["m1", "m2", "m3"])
-        equal(len(glob.glob(f"{kept_disk.folder}/m3.etcd.old-*/member/snap/db")), 1, "databases moved aside")
+        for runs in range(1, 1 + (RUNS if programs == BUILD else 1)):
+            lost_disk.lose_all()
+            kept_disk.kill()
+            left.stop()
+            for machine in machines.founders:
+                machine.type(f"export PATH={BUILD}:$PATH", [])
+            machines.type("lost-majority.md")
+            machines.check(["m1", "m2", "m3"])
+            equal(len(glob.glob(f"{kept_disk.folder}/m3.etcd.old-*/member/snap/db")), runs, "databases moved aside")
+            equal(len(glob.glob(f"{left.folder}/m1.etcd.copy-*/member/snap/db")), runs, "copies")
 
 
 @test
@@ -257,25 +279,28 @@ def a_lost_majority_of_3_7() -> None:
 def a_lost_cluster() -> None:
     with Machines(has_backup=True) as machines:
         backup = os.path.join(machines.backup.folder, "backup")
-        machines.backup.stop()
         kept_disk, *others = machines.founders
-        kept_disk.kill()
-        for machine in others:
-            machine.lose_all()
-        for machine in machines.founders:
-            shutil.copytree(backup, os.path.join(machine.folder, "backup"))
-        machines.type("lost-cluster.md")
-        machines.check(["m1", "m2", "m3"])
-        equal(len(glob.glob(f"{kept_disk.folder}/m1.etcd.old-*/member/snap/db")), 1, "databases moved aside")
-        equal(len({path.rpartition("_")[2] for path in glob.glob(f"{backup}/*.db")}), 2, "timelines")
+        cluster_ids = set()
+        for runs in range(1, 1 + RUNS):
+            machines.backup.stop()
+            kept_disk.kill()
+            for machine in others:
+                machine.lose_all()
+            machines.type("lost-cluster.md")
+            machines.check(["m1", "m2", "m3"])
+            cluster_ids.add(cluster_of(kept_disk))
+            equal(len(glob.glob(f"{kept_disk.folder}/m1.etcd.old-*/member/snap/db")), runs, "databases moved aside")
+            equal(len({path.rpartition("_")[2] for path in glob.glob(f"{backup}/*.db")}), runs + 1, "timelines")
+        equal(len(cluster_ids), RUNS)
 
 
-def from_go_and_back(version: str) -> None:
+def from_go_and_back(version: str, runs: int = 1) -> None:
     """Under load, whose clients know all members."""
     with Machines(go_programs(version)) as machines:
         load = Load(machines.founders, writers=3)
         before = [machine.program() for machine in machines.founders]
-        machines.type("from-go.md")
+        for _ in range(runs):
+            machines.type("from-go.md")
         load.stop()
         machines.check(["m1", "m2", "m3"])
         equal([machine.program() for machine in machines.founders], before)
@@ -301,16 +326,24 @@ def from_3_6_and_back() -> None:
 
 @test
 def from_3_7_and_back() -> None:
-    from_go_and_back("3.7")
+    from_go_and_back("3.7", RUNS)
 
 
-def one_from_go(version: str) -> None:
+def one_from_go(version: str, runs: int = 1) -> None:
     with Machines(go_programs(version), is_single=True) as machines:
-        load = Load(machines.founders, writers=1)
-        machines.type("one-from-go.md")
-        load.stop()
-        machines.check(["m1", "m2", "m3"])
-        load.check(machines.all["m3"])
+        first = machines.all["m1"]
+        for run_number in range(runs):
+            if run_number > 0:  # The expansion is rolled back.
+                for name in ("m2", "m3"):
+                    first.type(f"until etcdctl member remove {status(machines.all[name])['id']:x} >/dev/null 2>&1; do sleep 1; done", [])
+                    machines.all[name].stop()
+                first.serve("etcd")
+                first.wait_healthy()
+            load = Load(machines.founders, writers=1)
+            machines.type("one-from-go.md")
+            load.stop()
+            machines.check(["m1", "m2", "m3"])
+            load.check(machines.all["m3"])
 
 
 @test
@@ -320,7 +353,7 @@ def one_from_3_4() -> None:
 
 @test
 def one_from_3_7() -> None:
-    one_from_go("3.7")
+    one_from_go("3.7", RUNS)
 
 
 if __name__ == "__main__":

@@ -23,6 +23,8 @@ import urllib.request
 
 # Each matches what a page shows and what may come instead of it.
 DIFFERS = {
+    "restore arguments": r"--timeline=\S+ --to-revision=.* --restore-id=\S+",
+    "restored revision": r"(?<=Restored revision )\d\d+",  # that of a small example is exact
     "timeline": r"\b\d{14}-[0-9a-f]{6}\b",
     "id": r"\b[0-9a-f]{13,20}\b",  # without leading zeros; some are decimal
     "time": r"\b\d{4}-\d\d-\d\d[T ]\d\d:[\d:.]+(?:Z|[+-]\d\d:\d\d)?",
@@ -168,7 +170,7 @@ class Shell:
             got = [line for line in got if RETRIED not in line]
             match = re.fullmatch(pattern, "\n".join(got).rstrip("\n"))
         if match:
-            for kind in ("id", "time"):
+            for kind in ("restore arguments", "id", "time"):
                 shown = re.findall(DIFFERS[kind], "\n".join(lines))
                 real = re.findall(DIFFERS[kind], "\n".join(got))
                 if len(shown) == len(real):
