@@ -235,16 +235,16 @@ def certificates_are_replaced_under_a_running_server():
         shutil.copy(source, target)
     server = SecureServer(authority, used).start()
     connect = ("openssl", "s_client", "-connect", server.url[8:])
-    contains(output(*connect, stdin="Q\n"), "CN = server")
+    contains(output(*connect, stdin="Q\n").replace(" = ", "="), "CN=server")
     follower = authority.sign("follower", HERE)
     other_kind = os.path.join(folder, "other.key")
     output("openssl", "genrsa", "-out", other_kind, "2048")
     for key in (other_kind, follower[1]):  # the certificate does not fit its key for a while
         shutil.copy(key, used[1])
-        contains(output(*connect, stdin="Q\n"), "CN = server")
+        contains(output(*connect, stdin="Q\n").replace(" = ", "="), "CN=server")
         contains(server.logged(), "private key does not match public key")
     shutil.copy(follower[0], used[0])
-    contains(output(*connect, stdin="Q\n"), "CN = follower")
+    contains(output(*connect, stdin="Q\n").replace(" = ", "="), "CN=follower")
     server.stop()
 
 
