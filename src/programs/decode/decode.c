@@ -26,6 +26,12 @@ static bool is_object(const struct node *root)
     return tree_get_string(root, "apiVersion").len > 0 && tree_get_string(root, "kind").len > 0;
 }
 
+static bool is_secret(struct slice key, const struct node *root)
+{
+    return secrets_is_key(key) ||
+           (is_object(root) && slice_eq_str(tree_get_string(root, "kind"), "Secret"));
+}
+
 /* Sets the root, the kind and the comment if the value has one of Kubernetes' encodings. */
 static void parse_tree(struct document *document)
 {
@@ -84,9 +90,7 @@ void decode__parse(struct document *document, struct slice key, struct slice val
         document->comment = "this value may contain a Secret and cannot be parsed";
         result->is_masked = true;
     } else if (root != NULL) {
-        bool is_secret = secrets_is_key(key) ||
-                         (is_object(root) && slice_eq_str(tree_get_string(root, "kind"), "Secret"));
-        result->is_masked = secrets_mask(root, is_secret);
+        result->is_masked = secrets_mask(root, is_secret(key, root));
     }
     if (result->is_masked && result->kind != DECODE_PROTOBUF) {
         result->kind = DECODE_KUBERNETES;
@@ -193,6 +197,13 @@ struct decode_result decode_value(struct slice key, struct slice value,
     struct document document;
     decode__parse(&document, key, value, options);
     decode__write(&document, out);
+    /* The text is complete, so the masks now only mark the entries. */
+    if (options.show_secrets && options.secret_data != NULL && document.root != NULL &&
+        secrets_mask(document.root, is_secret(key, document.root))) {
+        size_t end = options.secret_data->len + DECODE_TEXT_MAX;
+        secrets_write_data(document.root, end, options.secret_data);
+        document.result.is_truncated |= options.secret_data->len > end;
+    }
     decode__fini(&document);
     return document.result;
 }

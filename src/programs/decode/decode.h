@@ -30,6 +30,9 @@ enum decode_kind {
 
 struct decode_options {
     bool show_secrets; /* Do not mask the contents of Kubernetes Secrets. */
+    /* With show_secrets, decode_value() appends the data of Secrets here, without base64 or YAML
+     * escapes, as "NAME (decoded): LINE" for each line. That may be any bytes. NULL: not wanted. */
+    struct buf *secret_data;
 };
 
 struct decode_result {

@@ -75,6 +75,9 @@ bool secrets_is_key(struct slice key);
 bool secrets_is_suspected(struct slice key, struct slice value);
 /* Masks every Secret in the tree, and returns true if that hid anything. */
 bool secrets_mask(struct node *root, bool is_secret);
+/* Appends the masked entries of `data` as decode_options.secret_data describes. It stops soon after
+ * the length of `out` exceeds `end`. */
+void secrets_write_data(const struct node *node, size_t end, struct buf *out);
 /* Gives different masks to the masked nodes whose contents differ between the two trees. */
 void secrets_mark_changes(struct node *old, struct node *new);
 

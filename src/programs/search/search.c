@@ -16,6 +16,7 @@ void search_fini(struct search *search)
 {
     matcher_free(&search->matcher);
     buf_fini(&search->decoded);
+    buf_fini(&search->secret_data);
 }
 
 void search_begin(struct search *search, struct slice key, struct slice value)
@@ -25,20 +26,23 @@ void search_begin(struct search *search, struct slice key, struct slice value)
     search->text = search->rest = SLICE_EMPTY;
     search->next_line = search->options.in_keys ? 0 : 1;
     search->budget = SEARCH_KEY_WORK_MAX;
-    search->is_truncated = false;
+    search->is_truncated = search->is_in_secret_data = false;
+    buf_reset(&search->secret_data);
 }
 
 static void open_value(struct search *search)
 {
-    const struct decode_options options = {.show_secrets = search->options.show_secrets};
+    const struct decode_options options = {
+        .show_secrets = search->options.show_secrets,
+        .secret_data = search->options.is_raw ? NULL : &search->secret_data};
     buf_reset(&search->decoded);
     struct decode_result result =
         decode_value(search->key, search->value, options, &search->decoded);
     bool is_object = result.kind == DECODE_KUBERNETES || result.kind == DECODE_PROTOBUF;
     bool is_decoded = result.is_masked || (is_object && !search->options.is_raw);
     search->text = search->rest = is_decoded ? buf_slice(&search->decoded) : search->value;
-    search->is_truncated = is_decoded && result.is_truncated;
-    search->budget += WORK_PER_BYTE * search->text.len;
+    search->is_truncated = (is_decoded || search->secret_data.len > 0) && result.is_truncated;
+    search->budget += WORK_PER_BYTE * (search->text.len + search->secret_data.len);
 }
 
 /* Returns false after the last line. */
@@ -51,10 +55,16 @@ static bool next_line(struct search *search, struct search_hit *out)
     if (search->next_line++ == 0) {
         return true;
     }
+    if (search->rest.len == 0 && !search->is_in_secret_data) {
+        search->is_in_secret_data = true;
+        search->rest = buf_slice(&search->secret_data);
+    }
     if (search->rest.len == 0) {
         return false;
     }
     search->rest = slice_split(search->rest, '\n', &out->line);
+    /* One binary entry does not make the other lines of a Secret binary. */
+    search->text = search->is_in_secret_data ? out->line : search->text;
     return true;
 }
 

@@ -2,7 +2,7 @@
  *
  * The name counts as line 0, and the lines of the value follow. A Kubernetes object is searched as the
  * YAML of programs/decode/decode.h, so the masked data of a Secret cannot match. Any other value is searched as it
- * is stored.
+ * is stored. With show_secrets, the decoded data of a Secret follows the last line.
  *
  *     search_begin(&search, key, value);
  *     while ((err = search_next(&search, &hit)) == ERR_OK) { ... }
@@ -41,7 +41,9 @@ struct search {
     struct slice key;
     struct slice value;
     struct buf decoded;
-    struct slice text; /* This is the value or its decoded form. */
+    struct buf secret_data;
+    bool is_in_secret_data;
+    struct slice text; /* This is the value, its decoded form, or one line of secret_data. */
     struct slice rest;
     uint64_t next_line;
     uint64_t budget;

@@ -114,5 +114,11 @@ TEST(search, the_data_of_a_secret_matches_only_on_request)
     expect(in(MATCHER_EXTENDED), "^apiVersion: v1$", key, value, "1");
     struct search_options options = in(MATCHER_EXTENDED);
     options.show_secrets = true;
-    expect(options, "aHVudGVy|hunter2", key, value, "3");
+    expect(options, "aHVudGVy", key, value, "3");
+    expect(options, "^password .decoded.: hunter2$", key, value, "5");
+    /* A Secret inside a list, whose entry is a"b and c'd on two lines. */
+    value = SLICE("{\"apiVersion\":\"v1\",\"kind\":\"SecretList\",\"items\":[{\"data\":{\"p\":"
+                  "\"YSJiCmMnZA==\"}}]}");
+    expect(options, "c'd", SLICE("list"), value, "7");
+    expect(in(MATCHER_EXTENDED), "c'd", SLICE("list"), value, "");
 }

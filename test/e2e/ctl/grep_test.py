@@ -162,7 +162,9 @@ def kubernetes_objects_are_decoded_and_secrets_do_not_match():
     equal(grep(server, "--raw", "-E", either)[1], "/registry/configmaps/a/db: binary value matches\n")
     equal(grep(server, "-l", "^kind: Secret$")[1], "/registry/secrets/a/db\n")
     equal(grep(server, "-lE", "--show-secrets", either, "/registry/secrets/")[0], 0)
+    equal(grep(server, "-F", "--show-secrets", "hunter2", "/registry/secrets/")[1], "/registry/secrets/a/db:password (decoded): hunter2\n")
     with Ui(server.url) as ui:
+        equal([len(keys_of(search(ui, pattern="hunter2", show_secrets=shown))) for shown in (False, True)], [1, 2])
         equal([len(keys_of(search(ui, pattern=either, regex=True, show_secrets=shown))) for shown in (False, True)], [1, 2])
     server.stop()
 
