@@ -1,6 +1,7 @@
 /* etcdctl: joins ctl_main(), or with ETCDCTL_API=2 ctl2_main(), to the process. */
 #include "base/digest.h"
 #include "cli/environment.h"
+#include "env/posix/posix_hidden_disk.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
 #include "env/resolver.h"
@@ -61,11 +62,24 @@ static void on_interrupt(void *ctx, struct env *env, void (*interrupt)(int signu
     posix_on_signal(env, SIGTERM, interrupt, arg);
 }
 
-static void on_closed_pipe(void *ctx, struct env *env, void (*closed)(int signum, void *arg),
-                           void *arg)
+static void on_other_signal(void *ctx, struct env *env, void (*handle)(int signum, void *arg),
+                            void *arg)
 {
+    static const int signals[] = {SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM};
     (void)ctx;
-    posix_on_signal(env, SIGPIPE, closed, arg);
+    posix_on_signal(env, SIGPIPE, handle, arg);
+    for (size_t i = 0; i < ARRAY_LEN(signals); i++) {
+        struct sigaction now;
+        /* A signal that is ignored, as under nohup, stays ignored. */
+        if (sigaction(signals[i], NULL, &now) == 0 && now.sa_handler == SIG_DFL) {
+            posix_on_signal(env, signals[i], handle, arg);
+        }
+    }
+}
+
+static bool hide_files(struct env *env, const char *directory)
+{
+    return posix_hidden_disk_select(env->disk, directory);
 }
 
 static bool is_watched(void *ctx)
@@ -107,7 +121,8 @@ int main(int argc, char **argv, char **environment)
         .stop_group = posix_stop_group,
         .exit_text = posix_exit_text,
         .on_interrupt = on_interrupt,
-        .on_closed_pipe = on_closed_pipe,
+        .on_other_signal = on_other_signal,
+        .hide_files = hide_files,
         .is_watched = is_watched,
         .take_keys = take_keys,
         .rows = rows,
@@ -118,9 +133,12 @@ int main(int argc, char **argv, char **environment)
     const char *const *variables = (const char *const *)environment;
     bool is_v2 = strcmp(environment_get(variables, "ETCDCTL_API"), "2") == 0;
     struct env *env = posix_env_new();
+    struct disk *disk = posix_hidden_disk_new();
+    env->disk = disk;
     int code =
         (is_v2 ? ctl2_main : ctl_main)(argc, (const char *const *)argv, variables, env, &terminal);
     posix_env_free(&env);
+    posix_hidden_disk_free(&disk);
     /* A full disk or a closed pipe must not look like success. */
     if (ferror(stdout) != 0 && code == 0) {
         code = 1;

@@ -63,9 +63,13 @@ struct terminal {
      * there are none. */
     void (*on_interrupt)(void *ctx, struct env *env, void (*interrupt)(int signum, void *arg),
                          void *arg);
-    /* This does the same for a write to a closed pipe, which then fails. It may be NULL. */
-    void (*on_closed_pipe)(void *ctx, struct env *env, void (*closed)(int signum, void *arg),
-                           void *arg);
+    /* This does the same for the other common signals that end a process: a hangup, for example, or
+     * a write to a closed pipe, which then fails. It may be NULL. */
+    void (*on_other_signal)(void *ctx, struct env *env, void (*handle)(int signum, void *arg),
+                            void *arg);
+    /* Makes the contents of files in this empty directory vanish with the process, if env->disk
+     * writes them. Returns false if it cannot. It may be NULL. */
+    bool (*hide_files)(struct env *env, const char *directory);
     /* Whether a person reads standard error as it is written. NULL: it is not. */
     bool (*is_watched)(void *ctx);
     /* From now on keys are read one by one as they are typed, and not shown; or as before again.

@@ -12,6 +12,7 @@ env_lib = static_library('env', files(
   'posix/posix_fault.c',
   'posix/posix_files.c',
   'posix/posix_gate.c',
+  'posix/posix_hidden_disk.c',
   'posix/posix_log.c',
   'posix/posix_names.c',
   'posix/posix_net.c',

@@ -10,7 +10,7 @@
 #include <stdatomic.h>
 #include <uv.h>
 
-#define POSIX_SIGNALS_MAX 8
+#define POSIX_SIGNALS_MAX 16
 #define POSIX_POOL_THREADS 4
 /* As glibc's usual default. musl's 128 KiB is too little for the event loop, which the stand-in runs. */
 #define POSIX_STACK_BYTES ((size_t)8 << 20)

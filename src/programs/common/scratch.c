@@ -38,11 +38,18 @@ FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why)
     if (terminal->on_interrupt != NULL && ctl->scratch == NULL) {
         terminal->on_interrupt(terminal->ctx, ctl->env, on_interrupt, ctl);
     }
-    if (terminal->on_closed_pipe != NULL && ctl->scratch == NULL) {
-        terminal->on_closed_pipe(terminal->ctx, ctl->env, remove_and_exit, ctl);
+    if (terminal->on_other_signal != NULL && ctl->scratch == NULL) {
+        terminal->on_other_signal(terminal->ctx, ctl->env, remove_and_exit, ctl);
     }
     ctl->scratch = new_path(ctl, prefix);
     TRY(disk_mkdir(ctl->env->disk, ctl->scratch, 0700, why));
+    if (terminal->hide_files != NULL && !terminal->hide_files(ctl->env, ctl->scratch)) {
+        buf_printf(&ctl->err,
+                   "Warning: cannot use unlinked files, which need /proc. If this command is "
+                   "killed, delete the copy of the database in %s.\n",
+                   ctl->scratch);
+        ctl__flush(ctl);
+    }
     *out = ctl->scratch;
     return ERR_OK;
 }

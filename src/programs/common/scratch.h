@@ -10,7 +10,8 @@
 const char *scratch_parent(const struct ctl *ctl);
 /* Makes a folder in $TMPDIR or /var/tmp: /tmp may be in memory, and databases are large. An interrupt deletes
  * it, too, and ends the program, as soon as the loop turns, unless ctl__catch_interrupt() has been called.
- * A write to a closed pipe always does so. *out lives as long as the run. */
+ * A write to a closed pipe or a hangup always does so. After SIGKILL or a crash, only empty files remain
+ * (env/posix/posix_hidden_disk.h), so files cannot be moved out of it. *out lives as long as the run. */
 FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why);
 /* The same beside another file or folder, which need not be there. An interrupt ends the program at once and leaves it. */
 FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out,

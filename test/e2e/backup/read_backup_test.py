@@ -185,4 +185,25 @@ def an_interrupt_leaves_no_temporary_folder():
         equal(os.listdir(temporary), [])
 
 
+@test
+def no_signal_leaves_data_in_the_temporary_folder():
+    server, folder = Server().start(), scratch("backup")
+    ctl(server, "put", "k", "a password")
+    backup_files.add_snapshot(folder, server)
+    server.stop()
+
+    def sizes(temporary):
+        return [os.lstat(f"{path}/{name}").st_size for path, _, names in os.walk(temporary) for name in names]
+    for signum in (signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGKILL):
+        temporary = scratch("temporary")
+        with subprocess.Popen([ETCDCTL, "ui", "--listen=127.0.0.1:0", "--backup", folder], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                              text=True, env=dict(os.environ, TMPDIR=temporary),
+                              preexec_fn=lambda: [signal.signal(one, signal.SIG_DFL) for one in (signal.SIGHUP, signal.SIGQUIT)]) as process:
+            next(line for line in process.stdout if "http://" in line)
+            equal(set(sizes(temporary)), {0})
+            process.send_signal(signum)
+            equal(process.wait(60), -signum if signum == signal.SIGKILL else 128 + signum)
+        equal(set(sizes(temporary)), {0} if signum == signal.SIGKILL else set())
+
+
 run()
