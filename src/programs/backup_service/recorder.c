@@ -20,6 +20,9 @@
 #define FILE_BYTES_MAX ((uint64_t)16 << 20)  /* of changes, not compressed */
 #define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */
 #define AGAIN_NS NS_PER_SEC
+/* If a change is dated more than a poll interval plus this after the last proof that it did not exist yet, a member
+ * has stalled. The period is then recorded as unobserved, and commands treat it like a gap. */
+#define STALL_MS 1500
 #define LEASES_NS (500 * NS_PER_MS)
 
 /* A finished change file that has to be written. */
@@ -44,10 +47,12 @@ struct recorder {
     struct changefile_origin origin; /* of the next file */
     struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
     struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
-    bool has_compared;               /* a poll has shown since the proof whether the watch lags */
-    uint64_t clock_steps;            /* that the times in the files already reflect */
-    bool is_after_step;              /* for the next time that is written */
-    int64_t latest_ms;               /* of the times in the writer */
+    struct changefile_point
+        proven;           /* The cluster had no newer revision at this time; ms 0: unknown. */
+    bool has_compared;    /* a poll has shown since the proof whether the watch lags */
+    uint64_t clock_steps; /* that the times in the files already reflect */
+    bool is_after_step;   /* for the next time that is written */
+    int64_t latest_ms;    /* of the times in the writer */
     /* The cluster was here, the watch was not yet; revision 0: none. */
     struct changefile_point ahead;
     int64_t ahead_latency_ms;         /* of the poll that returned it */
@@ -163,11 +168,21 @@ static int64_t compacted_by(const struct recorder *recorder, int64_t revision)
     return compacted < revision ? compacted : revision;
 }
 
+static void note_stall(struct recorder *recorder, struct changefile_point point)
+{
+    int64_t window_max_ms = (int64_t)(recorder->backup->poll_ns / NS_PER_MS) + STALL_MS;
+    if (recorder->proven.ms != 0 && point.revision > recorder->proven.revision &&
+        point.ms - recorder->proven.ms > window_max_ms) {
+        recorder->is_after_step = true;
+    }
+}
+
 /* Completes a point that is about to be written. */
 static struct changefile_point stamp(struct recorder *recorder, struct changefile_point point)
 {
     point.compact_revision = compacted_by(recorder, point.revision);
     if (point.ms != 0) {
+        note_stall(recorder, point);
         point.is_after_step = recorder->is_after_step;
         recorder->is_after_step = false;
         recorder->latest_ms = point.ms > recorder->latest_ms ? point.ms : recorder->latest_ms;
@@ -260,10 +275,13 @@ static void reach(struct recorder *recorder, struct changefile_point point, int6
             changefile_writer_point(recorder->writer, stamp(recorder, recorder->arrived));
         }
         changefile_writer_point(recorder->writer, stamp(recorder, point));
+    } else {
+        note_stall(recorder, point);
     }
     recorder->arrived.revision = 0;
     recorder->known = point;
     point.ms -= latency_ms;
+    recorder->proven = point;
     point.compact_revision = compacted_by(recorder, point.revision);
     backup__report(recorder->backup, (struct backup_event){.kind = EVENT_REACHED, .point = &point});
 }
@@ -272,6 +290,12 @@ void recorder_compare(struct recorder *recorder, int64_t revision, int64_t laten
 {
     int64_t now_ms = read_clock(recorder);
     recorder->has_compared = true;
+    /* The response of a stalled member does not show that nothing was written while it waited. */
+    if (latency_ms > STALL_MS && recorder->last == recorder->known.revision &&
+        revision <= recorder->last && now_ms - latency_ms >= recorder->known.ms) {
+        now_ms -= latency_ms;
+        latency_ms = 0;
+    }
     if (revision <= recorder->last) {
         reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms},
               latency_ms);

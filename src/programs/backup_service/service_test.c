@@ -1,5 +1,6 @@
 #include "programs/backup_service/service_fixture.h"
 
+#include "backup/lookup.h"
 #include "programs/backup_service/recorder.h"
 
 #include "unit.h"
@@ -112,6 +113,40 @@ TEST(backup_service, a_second_service_cannot_open_the_directory)
     assert_null(second);
     expect_backup(&rig, 1, 1, 1);
     rig_fini(&rig);
+}
+
+static struct backup_moment moment_at(struct rig *rig, int64_t ms)
+{
+    struct backup_folder folder;
+    struct backup_moment found;
+    struct errbuf why;
+    assert_int_equal(backup_folder_open(rig_disk(rig), RIG_PATH, &folder, &why), ERR_OK);
+    assert_int_equal(backup_moment_at(&folder, ms, true, &found, &why), ERR_OK);
+    backup_folder_fini(&folder);
+    return found;
+}
+
+/* Responses are held back, as by a paused member, for less than any timeout. */
+TEST(backup_service, the_changes_of_a_stalled_member_have_no_exact_time)
+{
+    for (uint64_t stall_ms = 0; stall_ms <= 4000; stall_ms += 4000) {
+        struct rig rig;
+        begin(&rig, 6);
+        struct sim_link *link = sim_net_link(rig.net, RIG_CLUSTER, RIG_SERVICE);
+        link->is_cut = stall_ms > 0;
+        rig_write(&rig, 3);
+        int64_t revision = rig.revision;
+        rig_run(&rig, 1500 * NS_PER_MS);
+        int64_t ms = env_now_wall(rig.hosts[RIG_SERVICE].env) / (int64_t)NS_PER_MS;
+        rig_run(&rig, stall_ms / 2 * NS_PER_MS);
+        link->is_cut = false;
+        rig_write(&rig, 3);
+        rig_catch_up(&rig);
+        struct backup_moment found = moment_at(&rig, ms);
+        assert_int_equal(found.is_uncertain, stall_ms > 0);
+        assert_int_equal(found.point.revision == revision, stall_ms == 0);
+        rig_fini(&rig);
+    }
 }
 
 /* Keeps the member's HashKV jobs from running. */
