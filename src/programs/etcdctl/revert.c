@@ -28,6 +28,12 @@
          "read old values from this continuous backup directory instead of the cluster",           \
          NULL},                                                                                    \
         {"dry-run", 0, PFLAG_BOOL, "false", "print the changes without applying them", NULL},      \
+        {"include-leased",                                                                         \
+         0,                                                                                        \
+         PFLAG_BOOL,                                                                               \
+         "false",                                                                                  \
+         "also change keys whose lease is not the one they had then, such as locks",               \
+         NULL},                                                                                    \
         {"other-cluster",                                                                          \
          0,                                                                                        \
          PFLAG_BOOL,                                                                               \
@@ -50,13 +56,17 @@ static const struct pflag_spec undelete_flags[] = {
 
 static const char revert_long[] =
     "With --prefix, also deletes the keys that were created since. Stops if a key is modified\n"
-    "concurrently; running the command again finishes the work. An existing key keeps its current\n"
+    "concurrently; running the command again finishes the work. A key whose lease is not the one "
+    "it\n"
+    "had then is skipped, unless you pass --include-leased: an existing key then keeps its "
+    "current\n"
     "lease, and a recreated key has none.";
 
 static const char undelete_long[] =
     "Restores deleted keys with their last values, or with --at or --rev the missing keys that\n"
     "existed then. After a compaction, it needs --backup. It overwrites no key, except that\n"
-    "--namespace replaces objects that Kubernetes is still deleting. Restored keys have no lease.";
+    "--namespace replaces objects that Kubernetes is still deleting. Restored keys have no lease,\n"
+    "so --prefix skips keys that had one, unless you pass --include-leased.";
 
 #define SPOOL_MEMORY_MAX ((size_t)8 * 1024 * 1024)
 
@@ -77,6 +87,7 @@ static int read_request(struct restore *restore, const char *command)
     struct undo_request *request = &restore->request;
     bool is_undelete = request->operation == UNDO_UNDELETE;
     request->is_prefix = pflag_bool(flags, "prefix");
+    request->includes_leased = pflag_bool(flags, "include-leased");
     if (!is_undelete && pflag_i64(flags, "rev") <= 0 && !pflag_changed(flags, "at")) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "revert needs --rev or --at to select the revision or time to restore; "
@@ -373,6 +384,9 @@ static void print_remainder(struct restore *restore)
                    outcome->unknown, total);
     }
     buf_printf(err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n", outcome->pending, total);
+    if (outcome->too_large > 0 && outcome->too_large == outcome->pending + outcome->unknown) {
+        return;
+    }
     buf_append_str(err, "Run the command again");
     if (pflag_changed(restore->flags, "at")) {
         /* A relative time would select another revision. */

@@ -221,9 +221,10 @@ static FALLIBLE check_members(const struct json *body, struct errbuf *why)
 {
     static const char *const strings[] = {"operation", "key", "namespace", "etcd_prefix"};
     for (const struct json *member = body->children.first; member != NULL; member = member->next) {
-        bool is_valid = slice_eq_str(member->key, "revision") ||
-                        slice_eq_str(member->key, "time_ms") ||
-                        (slice_eq_str(member->key, "prefix") && member->kind == JSON_BOOL);
+        bool is_valid =
+            slice_eq_str(member->key, "revision") || slice_eq_str(member->key, "time_ms") ||
+            ((slice_eq_str(member->key, "prefix") || slice_eq_str(member->key, "include_leased")) &&
+             member->kind == JSON_BOOL);
         for (size_t i = 0; i < ARRAY_LEN(strings); i++) {
             is_valid |= slice_eq_str(member->key, strings[i]) && member->kind == JSON_STRING;
         }
@@ -244,6 +245,7 @@ static FALLIBLE read_subject(struct slot *slot, const struct json *body, struct 
     const struct json *name = json_get(body, "namespace");
     struct buf bytes = {0};
     wanted->is_prefix = json_bool_or(json_get(body, "prefix"), false);
+    wanted->includes_leased = json_bool_or(json_get(body, "include_leased"), false);
     if ((key == NULL) == (name == NULL) ||
         (name != NULL && (wanted->operation != UNDO_UNDELETE || wanted->is_prefix))) {
         return errf(why, ERR_INVALID,
@@ -349,6 +351,7 @@ static void ui_undo_on_applied(void *ctx)
     buf_printf(&out, "},\"unknown\":%" PRIu64 ",\"not_applied\":%" PRIu64, outcome->unknown,
                outcome->pending);
     if (error != NULL) {
+        buf_printf(&out, ",\"too_large\":%" PRIu64, outcome->too_large);
         buf_append_str(&out, ",\"error\":");
         json_append_string(&out, slice_str(error));
     }

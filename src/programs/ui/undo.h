@@ -8,6 +8,7 @@
  *    "key": BASE64, "prefix": false,       one key, or with "prefix": true all that begin with it
  *    "namespace": "shop",                  instead of "key", only for undelete
  *    "etcd_prefix": "/registry",           optional, with "namespace"
+ *    "include_leased": false,              optional: also change keys whose lease differs
  *    "revision": "123" | "time_ms": N}     the state to restore; optional for undelete. A time is in
  *                                          milliseconds since 1970, and needs etcd.c.
  *
@@ -22,7 +23,7 @@
  *       "more": N,                         changes that the list omits; it has at most 1,000
  *       "warnings": ["Sentence.", ...]}    to be shown before the user confirms
  *
- * "skipped" counts keys that cannot be restored; the warnings give the reasons.
+ * "skipped" counts keys that are left out; the warnings give the reasons.
  *
  * POST /ui/undo/apply needs --write. It writes exactly the previewed plan, once. Each write is
  * guarded, so a key that has changed since the preview stops it. A namespace takes some seconds.
@@ -33,6 +34,7 @@
  *       "unknown": N,                      changes in a transaction whose outcome is unknown
  *       "not_applied": N,
  *       "error": "...",                    only if "complete" is false: preview again to finish
+ *       "too_large": N,                    likewise: those not applied that no retry can write
  *       "warnings": [...]}                 those that the preview did not have
  *
  * Other failures have the gateway's form, {"error", "code", "message"} with an HTTP error status,

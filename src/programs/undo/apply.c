@@ -1,12 +1,14 @@
 /* Applies a plan in passes over its batches:
  *
- * 1. CHECK sends each batch with guards that cannot hold, and with the largest value only. The server
- *    checks permissions and the request size regardless, so these failures precede the first write.
+ * 1. CHECK sends each batch with guards that cannot hold, and without values. The server checks
+ *    permissions regardless, so that failure precedes the first write.
  * 2. WRITE sends the batches with their real guards, and stops at the first conflict. In a namespace,
  *    controllers are expected to interfere, so a conflicting object is decided again instead.
  * 3. VERIFY, for a namespace, reads the objects after the controllers have had time to react.
  *
- * No API reports --max-txn-ops or --max-request-bytes, so a rejected transaction is halved. */
+ * No API reports --max-txn-ops or --max-request-bytes, so a rejected transaction is halved. A
+ * guard makes a transaction larger than the Put that stored the value, so even one change may be too
+ * large. It is left out, because without a guard it could overwrite a concurrent write. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/undo/object_graph.h"
@@ -37,10 +39,10 @@ struct applier {
     struct undo_change batch[BATCH_KEYS_MAX];
     bool is_planned[BATCH_KEYS_MAX]; /* The change counts as pending. */
     size_t count;
-    size_t first;    /* Earlier changes of the batch are complete. */
-    size_t part;     /* the number of changes in the next transaction */
-    size_t part_max; /* what --max-txn-ops allows */
-    size_t largest;  /* the bytes of the plan's largest change; 0 after CHECK has sent it */
+    size_t first;         /* Earlier changes of the batch are complete. */
+    size_t part;          /* the number of changes in the next transaction */
+    size_t part_max;      /* what --max-txn-ops allows */
+    size_t refused_bytes; /* of the smallest change that was too large; SIZE_MAX: none was */
     unsigned conflicts;
     int written_stage; /* of the last write, or -1 */
     mono_ns pause_end;
@@ -114,8 +116,7 @@ static Etcdserverpb__TxnRequest *new_txn(const struct undo *undo, struct arena *
         txn->failure[txn->n_failure++] =
             new_read(arena, change->key, pass == PASS_CHECK || !is_namespace(undo));
         if (pass != PASS_VERIFY && change->action != UNDO_KEEP) {
-            txn->success[txn->n_success++] = new_write(
-                arena, change, pass == PASS_WRITE || bytes_of(change) == applier->largest);
+            txn->success[txn->n_success++] = new_write(arena, change, pass == PASS_WRITE);
         }
     }
     return txn;
@@ -128,10 +129,7 @@ static void complete_part(struct undo *undo)
     struct applier *applier = undo->applier;
     for (size_t i = applier->first; i < applier->first + applier->part; i++) {
         const struct undo_change *change = &applier->batch[i];
-        if (applier->pass == PASS_CHECK && bytes_of(change) == applier->largest &&
-            change->action != UNDO_KEEP) {
-            applier->largest = 0;
-        } else if (applier->pass == PASS_WRITE) {
+        if (applier->pass == PASS_WRITE) {
             undo__count(&undo->outcome.applied, change->action);
             undo->outcome.pending -= applier->is_planned[i];
             applier->written_stage =
@@ -176,7 +174,7 @@ static void verify_object(struct undo *undo, const struct undo_change *change,
 {
     struct kube_object object;
     struct arena arena;
-    if (change->action == UNDO_DELETE ||
+    if (change->action == UNDO_DELETE || bytes_of(change) >= undo->applier->refused_bytes ||
         (current != NULL && !kube_object_is_terminating(current->value))) {
         return;
     }
@@ -224,6 +222,21 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
     }
 }
 
+static void skip_too_large(struct undo *undo, const char *error)
+{
+    struct applier *applier = undo->applier;
+    const struct undo_change *change = &applier->batch[applier->first];
+    if (applier->pass == PASS_WRITE && applier->is_planned[applier->first]) {
+        size_t bytes = bytes_of(change);
+        applier->refused_bytes = bytes < applier->refused_bytes ? bytes : applier->refused_bytes;
+        undo->outcome.too_large++;
+        undo__warn(undo, TOPIC_TOO_LARGE,
+                   "cannot write %s (%zu bytes, from revision %" PRId64 "): %s.",
+                   undo__show(change->key).text, change->value.len, change->from_revision, error);
+    }
+    applier->first++;
+}
+
 static void handle_error(struct undo *undo, const struct client_result *result)
 {
     struct applier *applier = undo->applier;
@@ -236,9 +249,7 @@ static void handle_error(struct undo *undo, const struct client_result *result)
         return;
     }
     if (is_too_large) {
-        undo__fail(undo,
-                   "cannot write %s: %s. Check --max-request-bytes on both the server and etcdctl",
-                   undo__show(applier->batch[applier->first].key).text, result->error);
+        skip_too_large(undo, result->error);
         return;
     }
     /* RESOURCE_EXHAUSTED is no rejection: upstream applies the write that exceeds its quota. */
@@ -332,6 +343,15 @@ static bool end_pass(struct undo *undo)
         return undo__fail(undo, "Kubernetes deleted %" PRIu64 " of the restored objects again",
                           applier->deleted_again);
     }
+    if (undo->outcome.too_large > 0) {
+        return undo__fail(
+            undo,
+            "%" PRIu64 " of the changes cannot be written with a guard against "
+            "concurrent writes, which exceeds the request limit. Raise "
+            "--max-request-bytes on the server and on etcdctl, or read each old value "
+            "with `get --rev` and `put` it",
+            undo->outcome.too_large);
+    }
     return undo__finish(undo);
 }
 
@@ -391,25 +411,14 @@ static bool apply_step(struct undo *undo)
     return false;
 }
 
-static bool note_size(void *ctx, const struct undo_change *change)
-{
-    struct applier *applier = ctx;
-    applier->largest = bytes_of(change) > applier->largest ? bytes_of(change) : applier->largest;
-    return true;
-}
-
 bool undo__apply(struct undo *undo)
 {
-    struct errbuf why;
     struct applier *applier = NEW(struct applier);
     undo->applier = applier;
     arena_init(&applier->arena);
     applier->part_max = BATCH_KEYS_MAX;
     applier->written_stage = -1;
-    enum err err = undo_visit(undo, note_size, applier, &why);
-    if (err != ERR_OK) {
-        return undo__fail_spool(undo, err, &why);
-    }
+    applier->refused_bytes = SIZE_MAX;
     /* A single change is its own check. */
     start_pass(undo, undo->plan.count > 1 ? PASS_CHECK : PASS_WRITE);
     undo->step = apply_step;

@@ -10,10 +10,12 @@
 #include "programs/undo/kube_object.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 /* The search for the version before a Kubernetes deletion steps back this many versions, which
  * usually suffices, and then bisects. */
 #define LINEAR_PROBES 3
+#define LEASE_TEXT_MAX 32
 
 struct key_planner {
     struct sorter *deletions; /* NULL with a revision. An entry's number is the deletion's. */
@@ -36,6 +38,7 @@ struct key_planner {
     int64_t high;
     unsigned probe_count;
     bool has_intact_version;
+    bool has_skipped_lease;
 };
 
 static bool merge_step(struct undo *undo);
@@ -50,6 +53,44 @@ static void set_old(struct key_planner *keys, const struct kv_row *row)
     keys->old.key = buf_slice(&keys->key);
     keys->old.value = buf_slice(&keys->value);
     keys->has_old = true;
+}
+
+/* Returns true if restoring a key could take it from the process that owns it, or make the key of a
+ * former owner permanent. Either row is NULL if the key is absent. Naming a single absent key is
+ * taken as consent: it has no owner. */
+static bool has_other_lease(const struct undo *undo, const struct kv_row *old,
+                            const struct kv_row *current)
+{
+    return !undo->request.includes_leased && (undo->request.is_prefix || current != NULL) &&
+           (old == NULL ? 0 : old->lease) != (current == NULL ? 0 : current->lease);
+}
+
+static const char *describe_lease(const struct kv_row *row, char text[static LEASE_TEXT_MAX])
+{
+    if (row == NULL || row->lease == 0) {
+        return row == NULL ? "absent" : "without a lease";
+    }
+    snprintf(text, LEASE_TEXT_MAX, "on lease %016" PRIx64, (uint64_t)row->lease);
+    return text;
+}
+
+static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row *old,
+                        const struct kv_row *current)
+{
+    char then[LEASE_TEXT_MAX];
+    char now[LEASE_TEXT_MAX];
+    if (!undo->request.is_prefix) {
+        return undo__fail(undo,
+                          "%s was %s and is now %s, so it may belong to another process. To revert "
+                          "it anyway, use --include-leased",
+                          undo__show(key).text, describe_lease(old, then),
+                          describe_lease(current, now));
+    }
+    undo__warn(undo, TOPIC_OTHER_LEASE, "%s is skipped: it was %s and is now %s.",
+               undo__show(key).text, describe_lease(old, then), describe_lease(current, now));
+    undo->summary.skipped++;
+    undo->keys->has_skipped_lease = true;
+    return true;
 }
 
 static bool add_create(struct undo *undo)
@@ -214,6 +255,11 @@ static bool conclude(struct undo *undo)
     if (keys->old_count == 0) {
         return fail_without_old_values(undo);
     }
+    if (keys->has_skipped_lease) {
+        undo__warn(undo, TOPIC_GENERAL,
+                   "Keys with leases are usually locks or registrations of running processes. To "
+                   "change the skipped ones too, use --include-leased.");
+    }
     if (keys->first_deletion != keys->last_deletion) {
         undo__warn(undo, TOPIC_GENERAL,
                    "These keys were deleted at different revisions, from %" PRId64 " to %" PRId64
@@ -248,6 +294,10 @@ static bool plan_undelete(struct undo *undo, const struct kv_row *current)
         undo->summary.unchanged++;
         return true;
     }
+    if (has_other_lease(undo, &keys->old, NULL)) {
+        keys->has_old = false;
+        return skip_leased(undo, keys->old.key, &keys->old, NULL);
+    }
     if (!kube_object_is_terminating(keys->old.value)) {
         return add_create(undo);
     }
@@ -263,6 +313,12 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
     struct key_planner *keys = undo->keys;
     struct undo_change change = undo__change(&keys->old, current);
     keys->has_old = false;
+    /* A single key is written even if it has the value, as a put would do. */
+    bool is_unchanged =
+        undo->request.is_prefix && current != NULL && slice_eq(current->value, change.value);
+    if (has_other_lease(undo, &keys->old, current) && !is_unchanged) {
+        return skip_leased(undo, change.key, &keys->old, current);
+    }
     if (current != NULL && current->lease != 0 && keys->old.lease == 0) {
         undo__warn(undo, TOPIC_NEW_LEASE,
                    "%s is reverted to a value that had no lease, but stays attached to its current "
@@ -270,8 +326,7 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
                    ". To keep the key from expiring, put it again without --lease.",
                    undo__show(change.key).text, (uint64_t)current->lease);
     }
-    /* A single key is written even if it has the value, as a put would do. */
-    if (undo->request.is_prefix && current != NULL && slice_eq(current->value, change.value)) {
+    if (is_unchanged) {
         undo->summary.unchanged++;
         return true;
     }
@@ -302,6 +357,9 @@ static bool merge_step(struct undo *undo)
     }
     if (!keys->has_old && (current == NULL || !is_revert || keys->old_count == 0)) {
         return conclude(undo);
+    }
+    if (is_revert && has_other_lease(undo, NULL, current)) {
+        return skip_leased(undo, current->key, NULL, current);
     }
     return !is_revert || undo__add(undo, &(struct undo_change){
                                              .action = UNDO_DELETE,

@@ -53,6 +53,8 @@ static void summarize_warnings(struct undo *undo)
     static const char *const rest[TOPIC_COUNT] = {
         [TOPIC_LEASE] = "keys are restored without their leases",
         [TOPIC_NEW_LEASE] = "keys keep a lease that they did not have",
+        [TOPIC_OTHER_LEASE] = "keys are skipped because of their leases",
+        [TOPIC_TOO_LARGE] = "keys exceed the request limit",
         [TOPIC_TERMINATING] = "objects were being deleted",
         [TOPIC_LOST] = "keys cannot be restored",
         [TOPIC_RECREATED] = "objects were recreated and are kept",

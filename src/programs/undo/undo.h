@@ -2,7 +2,7 @@
  *
  * Planning only reads. It compares the old values in the source, which is the cluster's history or a
  * backup, with the target cluster at one revision, and records the changes with their values. The
- * plan therefore survives a compaction. Applying first has the server check permissions and sizes,
+ * plan therefore survives a compaction. Applying first has the server check permissions,
  * and then writes transactions in which each key is guarded by the revision that the plan saw. A
  * plan that fits into one transaction is atomic; a namespace's plan never is.
  *
@@ -43,6 +43,9 @@ struct undo_request {
     /* The state to restore, which UNDO_REVERT requires. 0 selects the last value of each deleted
      * key, or the revision before the namespace's deletion began. */
     int64_t revision;
+    /* A lease marks a key as owned by a running process, such as the holder of a lock. Unless this
+     * is set, a key is skipped if its lease is not the one that it had in the restored state. */
+    bool includes_leased;
 };
 
 struct undo_options {
@@ -82,8 +85,9 @@ struct undo_summary {
 
 struct undo_outcome {
     struct undo_counts applied;
-    uint64_t unknown; /* changes in a transaction whose outcome is unknown */
-    uint64_t pending; /* changes that were certainly not applied */
+    uint64_t unknown;   /* changes in a transaction whose outcome is unknown */
+    uint64_t pending;   /* changes that were certainly not applied */
+    uint64_t too_large; /* those of them that exceed the request limit, so a retry cannot help */
     bool was_interrupted;
 };
 

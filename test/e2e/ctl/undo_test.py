@@ -155,14 +155,28 @@ def a_conflict_or_an_interrupt_is_reported_exactly_and_a_second_run_finishes():
 
 
 @test
-def a_value_that_is_too_large_or_a_missing_permission_is_found_before_the_first_write():
+def values_near_the_request_limit_do_not_block_the_other_keys():
+    for binary in (ETCD, *if_official("3.7")):
+        server = Server(binary=binary, flags=["--max-request-bytes=8192"]).start()
+        small = {f"app/{name}": "v" for name in "acz"}
+        put_all(server, small.items())
+        put(server, "app/b", "x" * 8160)
+        put(server, "app/d", "x" * 8155)
+        delete_at = delete(server, "app/", True)
+        for applied in (3, 0):
+            error = refused(server, "undelete", "app/", "--prefix")
+            for part in ("cannot write app/b", "cannot write app/d", f"Applied: {applied} created", "Not applied: 2 of"):
+                contains(error, part)
+            equal(("Run the command" in error, state(server)), (False, small), error)
+        contains(refused(server, "revert", "app/b", f"--rev={delete_at - 1}"), "--max-request-bytes")
+        server.stop()
+
+
+@test
+def a_missing_permission_is_found_before_the_first_write():
     server = Server().start()
-    put_all(server, [(f"app/{i:03}", "v") for i in range(200)] + [("app/z", "x" * 9000)])
-    before = delete(server, "app/", True)
-    server.flags = ["--max-request-bytes=8192"]
-    server.restart()
-    contains(refused(server, "undelete", "app/", "--prefix"), "cannot write app/z")
-    equal(revision(server), before)
+    put_all(server, [(f"app/{i:03}", "v") for i in range(200)] + [("app/z", "x")])
+    delete(server, "app/", True)
     server.flags = ["--bcrypt-cost=4"]
     server.restart()
     for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app", "user grant-role app app",
@@ -207,12 +221,49 @@ def a_lost_lease_is_announced_and_a_kept_one_is_not():
     equal(rows(server)["app/leader"]["lease"], lease)
     call(server, "lease/revoke", ID=lease)
     warning = "Warning: app/leader had a lease and is restored without it, so it will not expire.\n"
-    equal(ctl(server, "undelete", "app/", "--prefix", "--dry-run")[2], warning)
+    equal(ctl(server, "undelete", "app/", "--prefix", "--dry-run", "--include-leased")[2], warning)
     equal(ctl(server, "undelete", "app/leader"), (0, "OK\n", warning))
     permanent, lease = revision(server), call(server, "lease/grant", TTL="600")["ID"]
     put(server, "app/leader", "a", lease=lease)
     for words in (("app/", "--prefix", "--dry-run"), ("app/", "--prefix"), ("app/leader",)):
-        contains(ctl(server, "revert", *words, f"--rev={permanent}")[2], f"lease {int(lease):016x}")
+        contains(ctl(server, "revert", *words, "--include-leased", f"--rev={permanent}")[2], f"lease {int(lease):016x}")
+    server.stop()
+
+
+@test
+def a_key_whose_lease_has_changed_is_left_alone():
+    """There is one key for each pair of a former and a present state."""
+    server = Server().start()
+    leases = {"none": "0", **{name: call(server, "lease/grant", TTL="600")["ID"] for name in ("one", "two")}}
+    pairs = [(then, now) for then in ("absent", *leases) for now in ("absent", *leases)]
+
+    def write(side, value):
+        delete(server, "app/", True)
+        for pair in pairs:
+            if pair[side] != "absent":
+                put(server, "app/" + "-".join(pair), value, lease=leases[pair[side]])
+        return revision(server)
+
+    def owned():
+        return {key: (state(server)[key], row.get("lease", "0")) for key, row in rows(server).items()}
+    good = f"--rev={write(0, 'old')}"
+    write(1, "new")
+    before = owned()
+    differing = [f"app/{then}-{now}" for then, now in pairs if leases.get(then, "0") != leases.get(now, "0")]
+    contains(refused(server, "revert", "app/one-two", good), "--include-leased")
+    with Ui(server.url) as ui:
+        request = {"operation": "revert", "key": b64("app/"), "prefix": True, "revision": good[6:]}
+        equal([ui.ask("/ui/undo/preview", request | {"include_leased": flag})[1]["counts"]["skipped"] for flag in (False, True)],
+              [len(differing), 0])
+    contains(ctl(server, "undelete", "app/", "--prefix", good)[1], "1 created, 0 updated, 0 deleted, 9 unchanged, 2 skipped")
+    _, out, warnings = ctl(server, "revert", "app/", "--prefix", good)
+    contains(out, f"{len(differing)} skipped")
+    for key in differing:
+        contains(warnings, f"{key} is skipped")
+    equal(owned(), {key: before[key] for key in differing if key in before} | {"app/none-absent": ("old", "0")}
+          | {f"app/{name}-{name}": ("old", lease) for name, lease in leases.items()})
+    ctl(server, "revert", "app/", "--prefix", good, "--include-leased")
+    equal(state(server), {f"app/{then}-{now}": "old" for then, now in pairs if then != "absent"})
     server.stop()
 
 

@@ -11,7 +11,7 @@ import { firstRevision, get } from './store.js';
 /** @typedef {{create: number, update: number, delete: number}} Counts */
 /** @typedef {{action: keyof Counts, key: string, from_revision: string, current_revision: string, loses_lease: boolean}} Planned */
 /** @typedef {{plan?: string, revision: string, counts: Counts & {unchanged: number, skipped: number}, changes: Planned[], more: number, warnings: string[]}} Preview */
-/** @typedef {{complete: boolean, applied: Counts, unknown: number, not_applied: number, error?: string, warnings: string[]}} Applied */
+/** @typedef {{complete: boolean, applied: Counts, unknown: number, not_applied: number, too_large?: number, error?: string, warnings: string[]}} Applied */
 /** @typedef {{operation: 'undelete' | 'revert', scope: 'key' | 'prefix' | 'namespace', key: Bytes, revision?: number}} UndoTarget */
 
 const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -82,9 +82,11 @@ export class UndoDialog {
     this.moment = h('input', { type: 'text', name: 'moment', autocomplete: 'off', value: target.revision || '', placeholder: '42, 10m or 2026-01-31 14:05' });
     this.etcdPrefix = h('input', { type: 'text', name: 'etcd-prefix', autocomplete: 'off', spellcheck: 'false', value: '/registry' });
     this.etcdPrefixField = labelled('--etcd-prefix of the API server', this.etcdPrefix);
+    this.leased = h('input', { type: 'checkbox' });
     this.fields = h('fieldset', { class: 'fields', input: () => this.discard() },
       labelled('Operation', this.operation), labelled('Scope', this.scope), labelled('Name', this.name),
-      labelled('Revision, time or age', this.moment), this.etcdPrefixField);
+      labelled('Revision, time or age', this.moment), this.etcdPrefixField,
+      h('label', {}, this.leased, ' Also keys whose lease has changed (--include-leased)'));
     this.result = h('div', { 'aria-live': 'polite' });
     this.actions = h('div', { class: 'actions' });
     this.dialog = openDialog(h('form', {
@@ -119,7 +121,7 @@ export class UndoDialog {
   request() {
     const scope = this.scope.value;
     const target = scope === 'namespace' ? { namespace: this.name.value.trim(), etcd_prefix: this.etcdPrefix.value }
-      : { key: toBase64(requireKey(this.name.value)), prefix: scope === 'prefix' };
+      : { key: toBase64(requireKey(this.name.value)), prefix: scope === 'prefix', include_leased: this.leased.checked };
     return { operation: this.operation.value, ...target, ...parseMoment(this.moment.value.trim()) };
   }
 
@@ -158,7 +160,8 @@ export class UndoDialog {
       replace(this.result,
         !result.complete && errorBox(`The change is incomplete: ${result.error}`),
         h('p', {}, `${count(applied.create)} created, ${count(applied.update)} updated, ${count(applied.delete)} deleted`,
-          result.complete ? '.' : `; ${count(result.not_applied)} not applied, ${count(result.unknown)} with an unknown outcome. Preview again to finish.`),
+          result.complete ? '.' : `; ${count(result.not_applied)} not applied, ${count(result.unknown)} with an unknown outcome.`,
+          !result.complete && (!result.too_large || result.not_applied + result.unknown > result.too_large) && ' Preview again to finish.'),
         warningNodes(result.warnings));
       if (result.complete && isSingleKey && result.warnings.length === 0) {
         this.dialog.close();
