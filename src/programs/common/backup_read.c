@@ -3,6 +3,7 @@
 #include "backup/extract.h"
 #include "client/client_rpc.h"
 #include "offline/restore.h"
+#include "programs/common/input/time_text.h"
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 
@@ -72,6 +73,22 @@ static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *moment, con
     return ERR_OK;
 }
 
+/* The temporary member has the last revision at every later time, but the cluster may have moved on. */
+static void warn_if_past_end(struct ctl *ctl, const struct backup_span *last)
+{
+    const char *time = reading_of(ctl)->wanted.time;
+    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+    int64_t ms = 0;
+    struct errbuf why;
+    if (time != NULL && time[0] != '\0' &&
+        time_text_parse(slice_str(time), now_ms, &ms, &why) == ERR_OK &&
+        ms >= last->last_ms + TIMELINE_STEP_MS) {
+        buf_printf(&ctl->err, "The backup ends with revision %" PRId64 " of ", last->last);
+        time_text_print(last->last_ms, &ctl->err);
+        buf_append_str(&ctl->err, ".\n");
+    }
+}
+
 /* Extracts every span of the timeline into one database. The hourly and daily snapshots before the first change file
  * are left out: each would have to be read completely, for no history. */
 static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, const char *database,
@@ -105,6 +122,9 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
             if (reading_of(ctl)->wanted.origin != NULL) {
                 reading_of(ctl)->wanted.origin->before_gap = span.last;
             }
+        }
+        if (!has_more) {
+            warn_if_past_end(ctl, &span);
         }
     }
     return ERR_OK;

@@ -8,8 +8,8 @@
 
 /* File names have a precision of one second. */
 #define PRECISION_MS 1000
-/* A running service writes a change to its directory within this time. */
-#define LAG_MS 5000
+/* A time this soon after the backup's last one is within the precision of file names and of polls. */
+#define LAG_MS 2000
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
 

@@ -120,6 +120,8 @@ static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_
     code = ctl__connect(ctl);
     code = code == CTL_OK ? read_source_revision(ctl, flags, &fixed->revision) : code;
     code = code == CTL_OK ? confirm_revision(ctl, &fixed->revision) : code;
+    /* A backup may not cover the time. The terminal has reported that, but the browser would not. */
+    fixed->at = ctl->source != NULL ? "" : fixed->at;
     client_free(&ctl->client);
     return code;
 }

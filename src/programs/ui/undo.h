@@ -43,7 +43,7 @@
  *
  * With `etcdctl ui --at`, `--rev` or `--backup`, GET /ui/info has "write": false and
  *
- *   "fixed": {"revision": "123", "at": "TEXT of --at, or empty", "backup": "DIRECTORY, or empty"}
+ *   "fixed": {"revision": "123", "at": "TEXT of --at; empty with a backup", "backup": "DIRECTORY, or empty"}
  *
  * and the server reads that revision for each Range request that names none; the header of such a
  * response has the fixed revision. The web UI must then not apply watch events after that revision.

@@ -164,6 +164,8 @@ def times_are_those_of_the_backup():
     status, _, said = etcdctl("get", "k", "--at", "1h", "--backup", folder)
     equal(status, 1)
     contains(said, "older than")
+    for command in ("get", "history"):
+        contains(etcdctl(command, "k", "--at", "10s", "--backup", folder)[2], "The backup ends with revision")
 
 
 @test
