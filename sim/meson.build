@@ -55,6 +55,7 @@ if cmocka_dep.found()
     ['forks', files('forks_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_database', files('slow_database_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_network', files('slow_network_test.c', 'cluster_fixture.c'), sim_dep],
+    ['times', files('times_test.c', 'cluster_fixture.c'), [sim_dep, undo_dep]],
     ['three_members', files('three_members_test.c'), sim_dep],
   ]
   if get_option('planted') and get_option('b_sanitize') == 'none' # sanitizers would take minutes for a day

@@ -108,6 +108,8 @@
     /* The order of a client's writes: sim/write_order_test.c finds these. */                      \
     X(stale_served_late, "under overload, stale proposals are served after newer ones")            \
     X(forward_unstamped, "a forwarded proposal is appended in any term and in any order")          \
+    /* The times of revisions: sim/times_test.c finds this. */                                     \
+    X(times_unconfirmed, "a member with a leader takes its own revision for the cluster's")        \
     /* Watches and clients. */                                                                     \
     X(progress_early, "a progress notification overtakes events")                                  \
     X(watch_header_ahead, "a partial batch of events names the current revision")                  \

@@ -6,12 +6,15 @@
 #define POINTS_MIN 1024
 /* An hour ago a second is as good as exact, a day ago half a minute. */
 #define AGE_PARTS 3600
-/* A loop that is busy notes a point late. */
-#define DISTANCE_MIN_MS 5000
+/* Replaces TIMELINE_WINDOW_MS after an unverified point. Backups record points less regularly. */
+#define UNVERIFIED_WINDOW_MS 5000
 #define MAGIC UINT64_C(0x31656d6974637465) /* "etctime1" */
 /* A record with one of these in place of a revision is an end of the discarded period. */
 #define DISCARDED_FROM INT64_MIN
 #define DISCARDED_UNTIL (INT64_MIN + 1)
+/* A record whose time is this plus confirmed_ms verifies the point in the next record. Older releases
+ * take it for a point from a clock that was far ahead, which the next one supersedes. */
+#define CONFIRMED_BASE (INT64_C(1) << 62)
 
 void timeline_fini(struct timeline *timeline)
 {
@@ -19,9 +22,16 @@ void timeline_fini(struct timeline *timeline)
     *timeline = (struct timeline){0};
 }
 
-int64_t timeline_distance_max(int64_t age_ms)
+int64_t timeline_confirmed(struct timeline_point point)
 {
-    return DISTANCE_MIN_MS + age_ms / AGE_PARTS;
+    return point.confirmed_ms != 0 ? point.confirmed_ms : point.ms;
+}
+
+bool timeline_is_known(struct timeline_point before, struct timeline_point after, int64_t now_ms)
+{
+    int64_t window_max_ms = before.confirmed_ms != 0 ? TIMELINE_WINDOW_MS : UNVERIFIED_WINDOW_MS;
+    int64_t age_ms = now_ms > after.ms ? now_ms - after.ms : 0;
+    return after.ms - timeline_confirmed(before) <= window_max_ms + age_ms / AGE_PARTS;
 }
 
 /* Drops each point whose neighbours are close to each other for their age. */
@@ -136,6 +146,10 @@ void timeline_write_head(uint64_t cluster_id, struct buf *out)
 
 void timeline_write(struct timeline_point point, struct buf *out)
 {
+    if (point.confirmed_ms != 0) {
+        write_record((uint64_t)(CONFIRMED_BASE + point.confirmed_ms), (uint64_t)point.revision,
+                     out);
+    }
     write_record((uint64_t)point.ms, (uint64_t)point.revision, out);
 }
 
@@ -152,6 +166,8 @@ void timeline_write_discarded(const struct timeline *timeline, struct buf *out)
 size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slice file)
 {
     size_t at = TIMELINE_RECORD_LEN;
+    size_t good = at; /* excludes a confirmation whose point is torn */
+    struct timeline_point confirmation = {0};
     if (file.len < at || !is_whole(file.data) || get_le64(file.data) != MAGIC ||
         get_le64(file.data + 8) != cluster_id) {
         return 0;
@@ -162,14 +178,24 @@ size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slic
         if (point.ms < 0 || (point.revision < 0 && point.revision > DISCARDED_UNTIL)) {
             break;
         }
+        at += TIMELINE_RECORD_LEN;
+        if (point.ms >= CONFIRMED_BASE) {
+            confirmation = point;
+            confirmation.ms -= CONFIRMED_BASE;
+            continue;
+        }
         if (point.revision == DISCARDED_FROM) {
             timeline->discarded_from_ms = point.ms;
         } else if (point.revision == DISCARDED_UNTIL) {
             timeline->discarded_until_ms = point.ms;
         } else {
+            bool is_verified =
+                confirmation.revision == point.revision && confirmation.ms <= point.ms;
+            point.confirmed_ms = is_verified ? confirmation.ms : 0;
             timeline_add(timeline, point);
         }
-        at += TIMELINE_RECORD_LEN;
+        confirmation = (struct timeline_point){0};
+        good = at;
     }
-    return at;
+    return good;
 }

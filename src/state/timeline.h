@@ -1,12 +1,12 @@
-/* Which revision was current when: points in time, each with the revision that the store had then.
+/* Which revision was current when: points in time, each with the revision that a member had then.
  *
- * Between two points with the same revision nothing was written. Between others the revision rose at
- * some unknown moment. While there are writes, two points are a second apart; older ones are thinned
- * out, so that their distance grows with their age up to timeline_distance_max(). Points that are
- * farther apart enclose a time that nobody observed, because the member was down, for example: what
- * was current in between is not known.
+ * A member may lag, so a point is two bounds on the cluster's revision: it was at least `revision`
+ * at `ms`, and at most `revision` at `confirmed_ms`. The revisions between two points were therefore
+ * written between the first one's `confirmed_ms` and the second one's `ms`. Their time counts as
+ * known if that window is short (timeline_is_known()). It is long after a stall or a downtime.
  *
- * After ten years with a write in each second there are 83,000 points. They take 2 MiB.
+ * During writes there are up to two points per second. Older ones are thinned out, so that their
+ * distance grows with their age. After ten years of writes, there are about 90,000.
  *
  * Ownership: owns its points.
  * Threads:   one at a time. */
@@ -15,12 +15,17 @@
 
 #include "base/bytes.h"
 
-/* Distance of new points while there are writes. */
+/* A member confirms its revision this often. */
 #define TIMELINE_STEP_MS 1000
+/* The longest window of a recent write whose time counts as known: one step, and as much again for
+ * the round trip of a confirmation and a busy loop. Beyond it, commands fail and name the revisions. */
+#define TIMELINE_WINDOW_MS 2000
 
 struct timeline_point {
     int64_t ms; /* since 1970-01-01T00:00:00Z */
     int64_t revision;
+    /* Not after `ms`. 0: the point is unverified, because it is from a backup or an older release. */
+    int64_t confirmed_ms;
 };
 
 /* In the order of time; revisions never fall. */
@@ -48,8 +53,10 @@ void timeline_compact(struct timeline *timeline, int64_t revision);
 size_t timeline_at(const struct timeline *timeline, int64_t ms);
 size_t timeline_below(const struct timeline *timeline, int64_t revision);
 
-/* Largest distance in ms of two points of this age between which the revision counts as known. */
-int64_t timeline_distance_max(int64_t age_ms);
+/* Returns the start of the window after a point. An unverified point is taken at its word. */
+int64_t timeline_confirmed(struct timeline_point point);
+/* Returns true if the time of the writes between two consecutive points counts as known. */
+bool timeline_is_known(struct timeline_point before, struct timeline_point after, int64_t now_ms);
 
 /* ---- in a file: docs/formats/times.md -------------------------------------------------------- */
 
@@ -57,6 +64,7 @@ int64_t timeline_distance_max(int64_t age_ms);
 
 /* The first record of a file, of the cluster with this id. */
 void timeline_write_head(uint64_t cluster_id, struct buf *out);
+/* Writes one record, or two for a verified point. */
 void timeline_write(struct timeline_point point, struct buf *out);
 /* Writes the ends of the discarded period that are known. */
 void timeline_write_discarded(const struct timeline *timeline, struct buf *out);

@@ -76,15 +76,16 @@ TEST(timeline, stays_small_and_close_for_its_age)
     struct timeline timeline = {0};
     int64_t end = 40 * DAY_MS;
     for (int64_t ms = 1000; ms <= end; ms += 1000) {
-        add(&timeline, ms, ms / 1000);
+        timeline_add(&timeline, (struct timeline_point){
+                                    .ms = ms, .revision = ms / 1000, .confirmed_ms = ms - 500});
     }
     assert_true(timeline.cap <= 131072);
     assert_int_equal(timeline.points[0].ms, 1000);
     assert_int_equal(timeline.points[timeline.count - 1].ms, end);
     for (size_t i = 1; i < timeline.count; i++) {
         const struct timeline_point *point = &timeline.points[i];
-        int64_t distance = point->ms - point[-1].ms;
-        assert_true(distance > 0 && distance <= timeline_distance_max(end - point->ms));
+        assert_true(point->ms > point[-1].ms);
+        assert_true(timeline_is_known(point[-1], point[0], end));
     }
     timeline_fini(&timeline);
 }
@@ -107,5 +108,44 @@ TEST(timeline, a_file_is_read_up_to_the_first_torn_record)
     file.data[2 * TIMELINE_RECORD_LEN + 3] ^= 1;
     assert_int_equal(timeline_read(&read, 42, buf_slice(&file)), 2 * TIMELINE_RECORD_LEN);
     timeline_fini(&read);
+    buf_fini(&file);
+}
+
+TEST(timeline, a_confirmation_belongs_to_the_next_point_only)
+{
+    struct timeline read = {0};
+    struct buf file = {0};
+    timeline_write_head(42, &file);
+    timeline_write((struct timeline_point){.ms = 5000, .revision = 1, .confirmed_ms = 4200}, &file);
+    timeline_write((struct timeline_point){.ms = 6000, .revision = 2}, &file);
+    assert_int_equal(timeline_read(&read, 42, buf_slice(&file)), file.len);
+    assert_int_equal(read.count, 2);
+    assert_int_equal(read.points[0].confirmed_ms, 4200);
+    assert_int_equal(read.points[1].confirmed_ms, 0);
+    timeline_fini(&read);
+    /* The point is torn, so its confirmation is cut off too. */
+    assert_int_equal(timeline_read(&read, 42, slice_of(file.data, 3 * TIMELINE_RECORD_LEN - 1)),
+                     TIMELINE_RECORD_LEN);
+    assert_int_equal(read.count, 0);
+    buf_fini(&file);
+}
+
+/* An older release adds each record as a point. */
+TEST(timeline, older_releases_read_the_same_points)
+{
+    struct timeline old = {0};
+    struct buf file = {0};
+    for (int64_t i = 1; i <= 3; i++) {
+        timeline_write((struct timeline_point){.ms = i * 5000, .revision = i, .confirmed_ms = 1},
+                       &file);
+    }
+    for (size_t at = 0; at < file.len; at += TIMELINE_RECORD_LEN) {
+        add(&old, (int64_t)get_le64(file.data + at), (int64_t)get_le64(file.data + at + 8));
+    }
+    assert_int_equal(old.count, 3);
+    for (size_t i = 0; i < old.count; i++) {
+        assert_int_equal(old.points[i].ms, old.points[i].revision * 5000);
+    }
+    timeline_fini(&old);
     buf_fini(&file);
 }

@@ -1,7 +1,8 @@
 #include "programs/common/revision_times.h"
 
+#include "programs/common/changes.h"
 #include "programs/common/input/time_text.h"
-#include "programs/undo/time_point.h"
+#include "programs/undo/time_poll.h"
 #include "programs/undo/undo.h"
 
 /* More than any server keeps: a timeline after ten years has a tenth of them. */
@@ -12,24 +13,21 @@ static int64_t clock_ms(const struct ctl *ctl)
     return env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
 }
 
-/* *out is NULL where the server does not know the call. */
-static int ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
-               const Etcdcpb__PointsResponse **out)
+static void revision_times_on_done(void *is_done)
 {
-    struct ctl_rpc rpc = {
-        .method = METHOD_POINTS, .request = request, .deadline = ctl__deadline(ctl)};
-    *out = NULL;
-    if (ctl__call(ctl, ctl->client, &rpc)) {
-        const Etcdcpb__PointsResponse *reply = rpc.reply;
-        if (reply->n_times == 0 || reply->n_times != reply->n_revisions) {
-            return ctl__fail(ctl, CTL_ERROR,
-                             "the server returned a malformed list of revision timestamps");
-        }
-        *out = reply;
-    } else if (rpc.status != GRPC_UNIMPLEMENTED) {
-        return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
-    }
-    return CTL_OK;
+    *(bool *)is_done = true;
+}
+
+/* The caller frees the poll. */
+static struct time_poll *ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
+                             const char *only)
+{
+    const struct undo_store store = changes_store(ctl, ctl->client);
+    bool is_done = false;
+    struct time_poll *poll =
+        time_poll_start(&store, request, only, revision_times_on_done, &is_done);
+    ctl__wait(ctl, &is_done);
+    return poll;
 }
 
 /* ---- the revision of a time -------------------------------------------------------------------- */
@@ -44,95 +42,147 @@ static const char *print_after(struct ctl *ctl, int64_t ms)
     return copy;
 }
 
-static int choose(struct ctl *ctl, const Etcdcpb__PointsResponse *reply, int64_t ms, int64_t *out)
+static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
+                  const struct time_point *found)
 {
-    size_t at = 0;
-    enum time_point_result result = time_point_find(reply, ms, &at);
-    ASSERT(result != TIME_POINT_MALFORMED); /* ask() has checked that. */
-    if (result == TIME_POINT_TOO_OLD) {
+    const Etcdcpb__PointsResponse *reply = polled->replies[found->source];
+    if (found->result == TIME_POINT_TOO_OLD) {
         return ctl__fail(ctl, CTL_ERROR,
                          "the requested time is before the start of the available history: the "
                          "oldest time available is '%s'%s",
                          print_after(ctl, reply->earliest),
                          ctl->source == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
     }
-    if (result == TIME_POINT_DISCARDED) {
+    if (found->result == TIME_POINT_DISCARDED) {
         return ctl__fail(ctl, CTL_ERROR,
                          "the cluster was restored from a backup, and has no history between '%s' "
                          "and '%s'. For that period, " UNDO_BACKUP_HINT,
                          print_after(ctl, reply->discarded_from),
                          print_after(ctl, reply->discarded_until));
     }
-    if (result == TIME_POINT_GAP) {
+    if (found->result == TIME_POINT_CONFLICT) {
         return ctl__fail(ctl, CTL_ERROR,
-                         "cannot map the requested time to a revision: the server was down at that "
-                         "time, between revision %lld at '%s' and revision %lld at '%s'. Specify a "
-                         "revision, or use another member's endpoint",
-                         (long long)reply->revisions[at], print_after(ctl, reply->times[at]),
-                         (long long)reply->revisions[at + 1],
-                         print_after(ctl, reply->times[at + 1]));
+                         "cannot map the requested time to a revision: %s and %s contradict each "
+                         "other, so their clocks differed or they are not in one cluster. Specify "
+                         "a revision, or pass only the endpoints whose clocks were right",
+                         polled->endpoints[found->source], polled->endpoints[found->rival]);
     }
-    *out = reply->revisions[at];
+    return ctl__fail(
+        ctl, CTL_ERROR,
+        "cannot map the requested time to a revision: %s, between revision %lld at '%s' and "
+        "revision %lld at '%s'. Specify a revision%s",
+        ctl->source != NULL ? "the backup has a gap at that time"
+                            : arena_printf(&ctl->arena, "%s was down or lagging at that time",
+                                           polled->endpoints[found->source]),
+        (long long)found->before.revision, print_after(ctl, found->before.ms),
+        (long long)found->after.revision, print_after(ctl, found->after.ms),
+        ctl->source != NULL ? "" : ", or pass the endpoints of all members");
+}
+
+static int choose(struct ctl *ctl, const struct time_poll_result *polled, int64_t ms, int64_t *out)
+{
+    struct time_point found = time_point_find(polled->replies, polled->count, ms);
+    if (found.result != TIME_POINT_FOUND) {
+        return refuse(ctl, polled, &found);
+    }
+    if (!found.is_verified && ctl->source == NULL) {
+        buf_printf(&ctl->err, "Warning: " TIME_POINT_UNVERIFIED "\n", found.before.revision);
+    }
+    *out = found.before.revision;
     return CTL_OK;
 }
 
 int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out)
 {
-    const Etcdcpb__PointsResponse *reply = NULL;
     struct errbuf why;
     int64_t ms = 0;
     if (time_text_parse(slice_str(text), clock_ms(ctl), &ms, &why) != ERR_OK) {
         return ctl__fail_text(ctl, CTL_BAD_ARGS, slice_str(why.text));
     }
     const Etcdcpb__PointsRequest request = time_point_request(ms);
-    int code = ask(ctl, &request, &reply);
-    if (code == CTL_OK && reply == NULL) {
-        return ctl__fail(ctl, CTL_BAD_FEATURE,
-                         "cannot look up a time, because this server records no timestamps for "
-                         "revisions: use %s, or --backup",
-                         instead);
-    }
-    return code == CTL_OK ? choose(ctl, reply, ms, out) : code;
+    struct time_poll *poll = ask(ctl, &request, NULL);
+    const struct time_poll_result *polled = time_poll_result(poll);
+    int code = polled->is_unsupported
+                   ? ctl__fail(ctl, CTL_BAD_FEATURE,
+                               "cannot look up a time, because this server records no timestamps "
+                               "for revisions: use %s, or --backup",
+                               instead)
+               : polled->error != NULL ? ctl__fail_text(ctl, CTL_ERROR, slice_str(polled->error))
+                                       : choose(ctl, polled, ms, out);
+    time_poll_free(&poll);
+    return code;
 }
 
 /* ---- the times of all revisions ------------------------------------------------------------------ */
 
-int revision_times_load(struct ctl *ctl, struct revision_times *out)
+/* Adds the first page of a member's points, and requests the others from the same member. */
+static int load_member(struct ctl *ctl, const char *endpoint, const Etcdcpb__PointsResponse *reply,
+                       struct member_times *out)
 {
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
-    const Etcdcpb__PointsResponse *reply = NULL;
+    struct time_poll *poll = NULL;
     size_t count = 0;
-    *out = (struct revision_times){0};
-    do {
-        int code = ask(ctl, &request, &reply);
-        if (code != CTL_OK || reply == NULL) {
-            return code;
-        }
+    while (reply != NULL) {
         for (size_t i = 0; i < reply->n_times; i++) {
-            timeline_add(&out->timeline, (struct timeline_point){.ms = reply->times[i],
-                                                                 .revision = reply->revisions[i]});
+            timeline_add(&out->timeline, time_point_get(reply, i));
         }
-        /* The next page begins with the last point of this one. */
-        request.revision = reply->revisions[reply->n_times - 1] + 1;
         out->now = reply->now;
         count += reply->n_times;
-    } while (reply->more && reply->n_times > 1 && count < POINTS_MAX);
-    return CTL_OK;
+        /* The next page begins with the last point of this one. */
+        request.revision = reply->revisions[reply->n_times - 1] + 1;
+        bool has_more = reply->more && reply->n_times > 1 && count < POINTS_MAX;
+        time_poll_free(&poll);
+        if (!has_more) {
+            return CTL_OK;
+        }
+        poll = ask(ctl, &request, endpoint);
+        reply = time_poll_result(poll)->replies[0];
+    }
+    int code = ctl__fail_text(ctl, CTL_ERROR, slice_str(time_poll_result(poll)->error));
+    time_poll_free(&poll);
+    return code;
+}
+
+int revision_times_load(struct ctl *ctl, struct revision_times *out)
+{
+    const Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
+    struct time_poll *poll = ask(ctl, &request, NULL);
+    const struct time_poll_result *polled = time_poll_result(poll);
+    int code = polled->error == NULL || polled->is_unsupported
+                   ? CTL_OK
+                   : ctl__fail_text(ctl, CTL_ERROR, slice_str(polled->error));
+    out->members = arena_zalloc(&ctl->arena, polled->count * sizeof(out->members[0]));
+    out->count = 0;
+    for (size_t i = 0; i < polled->count && code == CTL_OK; i++) {
+        if (polled->replies[i] != NULL) {
+            code = load_member(ctl, polled->endpoints[i], polled->replies[i],
+                               &out->members[out->count++]);
+        }
+    }
+    time_poll_free(&poll);
+    return code;
 }
 
 bool revision_times_of(const struct revision_times *times, int64_t revision, int64_t *ms_out)
 {
-    const struct timeline *timeline = &times->timeline;
-    size_t before = timeline_below(timeline, revision);
-    if (before + 1 >= timeline->count || timeline->points[before].revision >= revision) {
-        return false;
+    int64_t earliest_ms = INT64_MAX;
+    bool is_known = false;
+    for (size_t i = 0; i < times->count; i++) {
+        const struct timeline *timeline = &times->members[i].timeline;
+        size_t at = timeline_below(timeline, revision);
+        if (at + 1 < timeline->count && timeline->points[at].revision < revision) {
+            const struct timeline_point *before = &timeline->points[at];
+            is_known = is_known || timeline_is_known(before[0], before[1], times->members[i].now);
+            earliest_ms = before[1].ms < earliest_ms ? before[1].ms : earliest_ms;
+        }
     }
-    const struct timeline_point *point = &timeline->points[before + 1];
-    *ms_out = point->ms;
-    return point->ms - point[-1].ms <= timeline_distance_max(times->now - point->ms);
+    *ms_out = is_known ? earliest_ms : *ms_out;
+    return is_known;
 }
 
 void revision_times_fini(struct revision_times *times)
 {
-    timeline_fini(&times->timeline);
+    for (size_t i = 0; i < times->count; i++) {
+        timeline_fini(&times->members[i].timeline);
+    }
 }

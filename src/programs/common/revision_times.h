@@ -10,17 +10,21 @@
 #include "state/timeline.h"
 
 /* The revision that was current at a time as people write it (programs/common/input/time_text.h). `instead` is the flag that
- * takes a revision, for servers that know no times. Needs a client. */
+ * takes a revision, for servers that know no times. It asks every endpoint of the client. */
 int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out);
 
-/* When each retained revision came. */
+/* When each retained revision came, according to each member that has responded. */
+struct member_times {
+    struct timeline timeline;
+    int64_t now; /* the member's clock, in ms since 1970 */
+};
 struct revision_times {
-    struct timeline timeline; /* no points: the server knows no times */
-    int64_t now;              /* the server's clock, in ms since 1970 */
+    struct member_times *members; /* in the run's arena */
+    size_t count;                 /* 0: the servers know no times */
 };
 int revision_times_load(struct ctl *ctl, struct revision_times *out);
-/* False: not known. The time is a second late at most, for older revisions up to
- * timeline_distance_max(). */
+/* Returns false if no member knows the time. Otherwise it is the earliest one, which is late by no
+ * more than timeline_is_known() allows. */
 bool revision_times_of(const struct revision_times *times, int64_t revision, int64_t *ms_out);
 void revision_times_fini(struct revision_times *times);
 

@@ -96,7 +96,7 @@ static void end_line(struct buf *out)
 
 static bool has_times(const struct history *history)
 {
-    return history->times.timeline.count > 0;
+    return history->times.count > 0;
 }
 
 static void show_time(const struct history *history, int64_t revision, struct buf *out)

@@ -2,7 +2,7 @@
 
 #include "base/digest.h"
 #include "codec/json/json.h"
-#include "programs/undo/time_point.h"
+#include "programs/undo/time_poll.h"
 #include "programs/undo/undo.h"
 
 #include <inttypes.h>
@@ -28,7 +28,8 @@ struct slot {
     bool is_applying;
     struct undo_request wanted;
     int64_t time_ms; /* 0: the request has no time */
-    struct client_rpc *points;
+    struct time_poll *points;
+    const char *time_warning; /* NULL: there is none, or it has been sent */
     struct undo *undo;
 };
 
@@ -42,7 +43,7 @@ struct ui_undo {
 static void release(struct slot *slot)
 {
     ASSERT(slot->request == NULL);
-    client_rpc_abort(&slot->points);
+    time_poll_free(&slot->points);
     undo_free(&slot->undo);
     arena_fini(&slot->arena);
     *slot = (struct slot){.owner = slot->owner};
@@ -64,9 +65,11 @@ static void reject(struct slot *slot, enum grpc_status status, const char *text)
 static void respond(struct slot *slot, struct buf *json)
 {
     struct http_request *request = slot->request;
-    const char *text = NULL;
+    const char *text =
+        slot->time_warning != NULL ? slot->time_warning : undo_take_warning(slot->undo);
+    slot->time_warning = NULL;
     buf_append_str(json, ",\"warnings\":[");
-    for (size_t i = 0; (text = undo_take_warning(slot->undo)) != NULL; i++) {
+    for (size_t i = 0; text != NULL; i++, text = undo_take_warning(slot->undo)) {
         buf_append_str(json, i == 0 ? "" : ",");
         json_append_string(json, slice_str(text));
     }
@@ -140,13 +143,17 @@ static void ui_undo_on_plan(void *ctx)
     }
 }
 
+static struct undo_store store_of(const struct ui *ui)
+{
+    return (struct undo_store){.env = ui->options.env,
+                               .loop = ui->options.loop,
+                               .client = ui->client,
+                               .timeout_ns = ui->options.timeout_ns};
+}
+
 static void start_plan(struct slot *slot)
 {
-    const struct ui *ui = slot->owner->ui;
-    const struct undo_store store = {.env = ui->options.env,
-                                     .loop = ui->options.loop,
-                                     .client = ui->client,
-                                     .timeout_ns = ui->options.timeout_ns};
+    const struct undo_store store = store_of(slot->owner->ui);
     const struct undo_options options = {.source = store,
                                          .target = store,
                                          .spool = {.env = store.env, .memory_max = PLAN_BYTES_MAX}};
@@ -159,27 +166,32 @@ static void start_plan(struct slot *slot)
     undo_plan(slot->undo, ui_undo_on_plan, slot);
 }
 
-static void ui_undo_on_points(void *ctx, const struct client_result *result, void *reply)
+static void ui_undo_on_points(void *ctx)
 {
     struct slot *slot = ctx;
-    const Etcdcpb__PointsResponse *points = reply;
-    size_t at = 0;
-    slot->points = NULL;
-    if (points == NULL) {
+    const struct time_poll_result *polled = time_poll_result(slot->points);
+    if (polled->error != NULL) {
         reject(slot, GRPC_FAILED_PRECONDITION,
-               result->status == GRPC_UNIMPLEMENTED
+               polled->is_unsupported
                    ? "this server does not record revision times (only etcd.c does): enter a "
                      "revision, or use etcdctl with --at and --backup"
-                   : result->error);
+                   : polled->error);
         return;
     }
-    switch (time_point_find(points, slot->time_ms, &at)) {
+    struct time_point found = time_point_find(polled->replies, polled->count, slot->time_ms);
+    switch (found.result) {
     case TIME_POINT_FOUND:
-        slot->wanted.revision = points->revisions[at];
+        slot->wanted.revision = found.before.revision;
+        if (!found.is_verified) {
+            slot->time_warning =
+                arena_printf(&slot->arena, TIME_POINT_UNVERIFIED, found.before.revision);
+        }
         start_plan(slot);
         return;
-    case TIME_POINT_MALFORMED:
-        reject(slot, GRPC_INTERNAL, "the server returned a malformed list of revision timestamps");
+    case TIME_POINT_CONFLICT:
+        reject(slot, GRPC_FAILED_PRECONDITION,
+               "the members contradict each other about that time, so their clocks differed: enter "
+               "a revision");
         return;
     case TIME_POINT_TOO_OLD:
         reject(slot, GRPC_OUT_OF_RANGE,
@@ -190,11 +202,12 @@ static void ui_undo_on_points(void *ctx, const struct client_result *result, voi
                "a restore has discarded the history of that time: " UNDO_BACKUP_HINT);
         return;
     case TIME_POINT_GAP:
-        reject(slot, GRPC_FAILED_PRECONDITION,
-               arena_printf(&slot->arena,
-                            "the server was down at that time, between revisions %" PRId64
-                            " and %" PRId64 ": enter a revision",
-                            points->revisions[at], points->revisions[at + 1]));
+        reject(
+            slot, GRPC_FAILED_PRECONDITION,
+            arena_printf(&slot->arena,
+                         "the server was down or lagging at that time, between revisions %" PRId64
+                         " and %" PRId64 ": enter a revision",
+                         found.before.revision, found.after.revision));
         return;
     }
 }
@@ -333,9 +346,8 @@ static void serve_preview(struct ui_undo *undo, struct http_request *request,
         return;
     }
     const Etcdcpb__PointsRequest points = time_point_request(slot->time_ms);
-    const struct undo_store store = {.env = ui->options.env, .timeout_ns = ui->options.timeout_ns};
-    slot->points = client_rpc_start(ui->client, METHOD_POINTS, &points, undo_store_deadline(&store),
-                                    ui_undo_on_points, slot);
+    const struct undo_store store = store_of(ui);
+    slot->points = time_poll_start(&store, &points, NULL, ui_undo_on_points, slot);
 }
 
 /* ---- apply ------------------------------------------------------------------------------------ */

@@ -7,6 +7,7 @@ undo_lib = static_library('undo', files(
   'plan_keys.c',
   'plan_namespace.c',
   'time_point.c',
+  'time_poll.c',
   'undo.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
@@ -15,6 +16,7 @@ undo_dep = declare_dependency(link_with: undo_lib, dependencies: [client_dep, de
 units += [
   ['kube_object', files('kube_object_test.c'), undo_dep],
   ['object_graph', files('object_graph_test.c'), undo_dep],
+  ['time_point', files('time_point_test.c'), undo_dep],
 ]
 
 fuzzers += [

@@ -1,34 +1,126 @@
 #include "programs/undo/time_point.h"
 
-#include "state/timeline.h"
+/* The points of the next few seconds show a confirmation, and a clock that differs. */
+#define POINTS_WANTED 16
+/* Clocks that differ by less are within the precision of the result. */
+#define SKEW_MAX_MS 1000
 
 Etcdcpb__PointsRequest time_point_request(int64_t ms)
 {
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
     request.time = ms > 0 ? ms : 1;
-    request.limit = 2;
+    request.limit = POINTS_WANTED;
     return request;
 }
 
-enum time_point_result time_point_find(const Etcdcpb__PointsResponse *reply, int64_t ms,
-                                       size_t *index_out)
+bool time_point_is_valid(const Etcdcpb__PointsResponse *reply)
+{
+    bool is_valid = reply->n_times > 0 && reply->n_times == reply->n_revisions &&
+                    (reply->n_confirmed == 0 || reply->n_confirmed == reply->n_times);
+    for (size_t i = 0; is_valid && i < reply->n_times; i++) {
+        struct timeline_point point = time_point_get(reply, i);
+        is_valid = point.confirmed_ms >= 0 && point.ms >= point.confirmed_ms &&
+                   point.revision >= 0 && point.revision < INT64_MAX;
+    }
+    return is_valid;
+}
+
+struct timeline_point time_point_get(const Etcdcpb__PointsResponse *reply, size_t index)
+{
+    ASSERT(index < reply->n_times);
+    return (struct timeline_point){.ms = reply->times[index],
+                                   .revision = reply->revisions[index],
+                                   .confirmed_ms =
+                                       reply->n_confirmed > 0 ? reply->confirmed[index] : 0};
+}
+
+static struct time_point find_in(const Etcdcpb__PointsResponse *reply, int64_t ms)
 {
     size_t at = 0;
-    if (reply->n_times == 0 || reply->n_times != reply->n_revisions) {
-        return TIME_POINT_MALFORMED;
-    }
     while (at + 1 < reply->n_times && reply->times[at + 1] <= ms) {
         at++;
     }
-    *index_out = at;
-    if (reply->times[at] > ms || reply->revisions[at] < reply->compact_revision) {
-        return TIME_POINT_TOO_OLD;
+    struct time_point found = {.result = TIME_POINT_TOO_OLD, .before = time_point_get(reply, at)};
+    if (found.before.ms > ms) {
+        return found;
     }
-    if (ms - TIMELINE_STEP_MS > reply->discarded_from && ms < reply->discarded_until) {
-        return TIME_POINT_DISCARDED;
+    /* Later points of the same revision confirm it for longer. */
+    while (at + 1 < reply->n_times && reply->revisions[at + 1] == found.before.revision) {
+        at++;
     }
-    bool is_gap = at + 1 < reply->n_times && reply->revisions[at + 1] != reply->revisions[at] &&
-                  reply->times[at + 1] - reply->times[at] >
-                      timeline_distance_max(reply->now - reply->times[at + 1]);
-    return is_gap ? TIME_POINT_GAP : TIME_POINT_FOUND;
+    struct timeline_point last = time_point_get(reply, at);
+    bool is_known = timeline_confirmed(last) >= ms || (at + 1 == reply->n_times && !reply->more);
+    if (!is_known) {
+        found.after = at + 1 < reply->n_times ? time_point_get(reply, at + 1) : last;
+        is_known = at + 1 < reply->n_times && timeline_is_known(last, found.after, reply->now);
+    }
+    bool is_discarded =
+        ms - TIMELINE_STEP_MS > reply->discarded_from && ms < reply->discarded_until;
+    found.is_verified = last.confirmed_ms != 0;
+    found.result = found.before.revision < reply->compact_revision ? TIME_POINT_TOO_OLD
+                   : is_discarded                                  ? TIME_POINT_DISCARDED
+                   : is_known                                      ? TIME_POINT_FOUND
+                                                                   : TIME_POINT_GAP;
+    return found;
+}
+
+/* Returns true if `a` had a revision well before `b` proved that no member had it. That
+ * matters only if they also disagree about the time `ms`. */
+static bool contradicts(const Etcdcpb__PointsResponse *a, const Etcdcpb__PointsResponse *b,
+                        int64_t ms)
+{
+    if (a->header != NULL && b->header != NULL && a->header->cluster_id != b->header->cluster_id) {
+        return true;
+    }
+    if (find_in(a, ms).before.revision == find_in(b, ms).before.revision) {
+        return false;
+    }
+    for (size_t i = 0; i < a->n_times && i < POINTS_WANTED; i++) {
+        for (size_t j = 0; j < b->n_confirmed && j < POINTS_WANTED; j++) {
+            if (a->revisions[i] > b->revisions[j] && b->confirmed[j] - a->times[i] > SKEW_MAX_MS) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static bool is_better(const struct time_point *a, const struct time_point *b)
+{
+    if (a->result != b->result) {
+        return a->result < b->result;
+    }
+    return a->result == TIME_POINT_TOO_OLD ? a->before.ms < b->before.ms
+                                           : a->before.revision > b->before.revision;
+}
+
+struct time_point time_point_find(const Etcdcpb__PointsResponse *const *replies, size_t count,
+                                  int64_t ms)
+{
+    struct time_point best = {.source = count};
+    struct timeline_point newest = {0}; /* that any member had applied by then */
+    bool is_verified = false;
+    for (size_t i = 0; i < count; i++) {
+        if (replies[i] == NULL) {
+            continue;
+        }
+        for (size_t j = 0; j < count; j++) {
+            if (j != i && replies[j] != NULL && contradicts(replies[i], replies[j], ms)) {
+                return (struct time_point){.result = TIME_POINT_CONFLICT, .source = i, .rival = j};
+            }
+        }
+        struct time_point found = find_in(replies[i], ms);
+        found.source = i;
+        if (found.before.ms <= ms && found.before.revision > newest.revision) {
+            newest = found.before;
+        }
+        is_verified = is_verified || (found.result == TIME_POINT_FOUND && found.is_verified);
+        best = best.source == count || is_better(&found, &best) ? found : best;
+    }
+    ASSERT(best.source < count);
+    best.is_verified = is_verified;
+    if (best.result == TIME_POINT_FOUND) {
+        best.before = newest;
+    }
+    return best;
 }

@@ -360,6 +360,8 @@ bool server_space_allows(const struct server *server, enum request_kind kind, ui
 
 /* ---- which revision was current when: timekeeper.c -------------------------------------------- */
 
+/* Takes the response to a read index. Returns false if it was not requested here. */
+bool timekeeper_read_index(struct server *server, raft_index index, struct slice context);
 /* REQUEST_TIMES */
 void server__times(struct server *server, struct server_request *request);
 

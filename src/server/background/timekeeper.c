@@ -1,12 +1,16 @@
-/* Notes which revision was current when, for clients that ask for the state as of a time.
+/* Records which revision was current when, for clients that ask for the state as of a time.
  *
- * Each member keeps its own notes, by its own clock, in memory and in the file member/times
- * (docs/formats/times.md). They are no part of the replicated data. While something is written, one
- * point a second is noted (state/timeline.h); a Put itself costs one comparison a turn.
+ * Each member keeps its own points (state/timeline.h), by its own clock, in memory and in the file
+ * member/times (docs/formats/times.md). They are not replicated.
  *
- * A point says that the member had all that the cluster had committed. After a start, the loss of a
- * leader or the arrival of another member's database, nothing is noted until a read index has
- * confirmed that the member is up to date. What was written meanwhile has no known time.
+ * A member that is paused, cut off or slow applies writes late, and cannot tell that from heartbeats,
+ * which may have waited in a socket. Only a round trip proves that it is up to date. So it requests a
+ * read index every second: once it has applied that index, no member can have had a higher revision
+ * at the time of the request. A revision gets a point only if such a confirmation is recent, so a
+ * stall leaves a gap between two points, which clients of every release recognize.
+ *
+ * The requests bypass the queue of reads, where a client's read would wait for their round trip.
+ * They are sent at whole seconds of the wall clock, so that all members sample the same moments.
  *
  * The file is a log of points. It is written anew once half of it is compacted or thinned out, and
  * after a failure. It is not synced: after a power cut its end may be missing, which a start finds
@@ -16,17 +20,19 @@
  * Failure:   points that cannot be written are kept in memory; the first failure is logged. */
 #include "server/background/duties.h"
 
+#include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "state/timeline.h"
 
 #include "etcdc.pb-c.h"
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
-/* A file of fewer records is not worth being written anew. */
-#define RECORDS_MIN 4096
+/* A file of fewer points is not worth being written anew. */
+#define POINTS_MIN 4096
 #define POINTS_PER_REPLY 10000
-#define RETRY_NS NS_PER_SEC
-/* Distance of points while nothing is written: a crash makes so much unknown at most. */
+/* A read index has the context: be64 keeper->id, be64 the time of the request in ms. */
+#define CONTEXT_LEN 16
+/* While nothing is written, a point is saved this often: a crash makes so much unknown at most. */
 #define QUIET_NS (60 * NS_PER_SEC)
 /* After a failure the whole file is written: on a full disk not with each point. */
 #define FAILURE_NS (60 * NS_PER_SEC)
@@ -34,19 +40,20 @@
 struct timekeeper {
     struct server *server;
     struct timeline timeline;
-    struct timer timer; /* runs for a second after a point: what changes meanwhile waits for it */
-    mono_ns noted_at;   /* when the last point was noted */
-    int64_t seen;       /* the revision in the last turn */
-    const struct mvcc *mvcc; /* whose revision that was */
+    struct timer timer;      /* expires at the next whole second */
+    const struct mvcc *mvcc; /* another one has come with a snapshot */
+    int64_t seen;            /* its revision in the last turn */
+    int64_t seen_ms;         /* when this member applied that revision */
     int64_t compacted;       /* up to here points are forgotten */
+    mono_ns saved_at;        /* when a point was last queued for the file */
+    bool is_last_unsaved;    /* The last point only extends a quiet period, and is not queued. */
 
-    /* Whether the member has all that is committed. */
-    bool is_current;
-    bool is_asking;
-    mono_ns asked_at;
-    mono_ns leader_since; /* under which it was found out */
-    struct arena arena;
-    struct server_request request;
+    int64_t confirmed_ms; /* At this time no member had a revision above `seen`; 0: unknown. */
+    bool is_alone;        /* It was confirmed as the only member, which needs no more proof. */
+    uint64_t id;          /* tells responses to this process from those to an earlier one */
+    mono_ns leader_since; /* of the leader that was asked last */
+    raft_index index;     /* The read index that has to be applied next, ... */
+    int64_t index_ms;     /* ... and when it was requested; 0: there is none. */
 
     /* The file. */
     char *path;
@@ -123,9 +130,9 @@ static void write_pending(struct timekeeper *keeper)
         buf_reset(&keeper->pending); /* the timeline has these points */
         return;
     }
-    uint64_t records = keeper->size / TIMELINE_RECORD_LEN;
+    uint64_t points = keeper->size / (2 * TIMELINE_RECORD_LEN);
     keeper->is_rewrite =
-        keeper->file == NULL || records > 2 * (uint64_t)keeper->timeline.count + RECORDS_MIN;
+        keeper->file == NULL || points > 2 * (uint64_t)keeper->timeline.count + POINTS_MIN;
     buf_reset(&keeper->writing);
     if (keeper->is_rewrite) {
         write_all(keeper, &keeper->writing);
@@ -192,22 +199,68 @@ static void read_file(struct timekeeper *keeper)
 
 /* ---- points ---------------------------------------------------------------------------------- */
 
-static void note(struct timekeeper *keeper, int64_t ms, int64_t revision)
-{
-    struct timeline_point point = {.ms = ms, .revision = revision};
-    keeper->noted_at = loop_now(keeper->server->loop);
-    if (keeper->timeline.discarded_from_ms != 0 && keeper->timeline.discarded_until_ms == 0) {
-        keeper->timeline.discarded_until_ms = ms;
-        timeline_write_discarded(&keeper->timeline, &keeper->pending);
-    }
-    timeline_add(&keeper->timeline, point);
-    timeline_write(point, &keeper->pending);
-}
-
 static const struct timeline_point *last_of(const struct timekeeper *keeper)
 {
     const struct timeline *timeline = &keeper->timeline;
     return timeline->count == 0 ? NULL : &timeline->points[timeline->count - 1];
+}
+
+static bool has_point_of_seen(const struct timekeeper *keeper)
+{
+    const struct timeline_point *last = last_of(keeper);
+    return last != NULL && last->revision == keeper->seen;
+}
+
+/* Returns the point of the revision that was seen last, given the latest confirmation. */
+static struct timeline_point point_at(const struct timekeeper *keeper, int64_t ms,
+                                      int64_t confirmed_ms)
+{
+    return (struct timeline_point){
+        .ms = ms, .revision = keeper->seen, .confirmed_ms = confirmed_ms < ms ? confirmed_ms : ms};
+}
+
+static void save_last(struct timekeeper *keeper)
+{
+    if (keeper->is_last_unsaved) {
+        keeper->is_last_unsaved = false;
+        keeper->saved_at = loop_now(keeper->server->loop);
+        timeline_write(*last_of(keeper), &keeper->pending);
+    }
+}
+
+static void add_point(struct timekeeper *keeper, int64_t ms)
+{
+    struct timeline *timeline = &keeper->timeline;
+    const struct timeline_point *last = last_of(keeper);
+    bool is_extension = timeline->count > 1 && last[-1].revision == keeper->seen && last->ms <= ms;
+    if (timeline->discarded_from_ms != 0 && timeline->discarded_until_ms == 0) {
+        timeline->discarded_until_ms = ms;
+        timeline_write_discarded(timeline, &keeper->pending);
+    }
+    if (!is_extension) {
+        save_last(keeper);
+    }
+    timeline_add(timeline, point_at(keeper, ms, keeper->confirmed_ms));
+    keeper->is_last_unsaved = true;
+    if (!is_extension || loop_now(keeper->server->loop) - keeper->saved_at >= QUIET_NS) {
+        save_last(keeper);
+    }
+}
+
+/* Adds what is known about the revision that was seen last: when it came, and until when it stayed. */
+static void record(struct timekeeper *keeper)
+{
+    if (keeper->confirmed_ms <= 0 || keeper->seen_ms - keeper->confirmed_ms > TIMELINE_WINDOW_MS) {
+        return;
+    }
+    if (!has_point_of_seen(keeper)) {
+        add_point(keeper, keeper->seen_ms);
+    }
+    if (keeper->confirmed_ms >= keeper->seen_ms &&
+        keeper->confirmed_ms != last_of(keeper)->confirmed_ms) {
+        add_point(keeper, keeper->confirmed_ms);
+    }
+    write_pending(keeper);
 }
 
 static void forget_compacted(struct timekeeper *keeper)
@@ -219,91 +272,118 @@ static void forget_compacted(struct timekeeper *keeper)
     }
 }
 
-static void wait_a_second(struct timekeeper *keeper)
+/* ---- confirmations --------------------------------------------------------------------------- */
+
+/* Reads the wall clock, and forgets the times that are in its future because it was set back. */
+static int64_t read_clock(struct timekeeper *keeper)
 {
-    struct loop *loop = keeper->server->loop;
-    timer_start(loop, &keeper->timer, loop_now(loop) + TIMELINE_STEP_MS * NS_PER_MS);
+    int64_t now = now_ms(keeper);
+    keeper->seen_ms = keeper->seen_ms < now ? keeper->seen_ms : now;
+    keeper->confirmed_ms = keeper->confirmed_ms <= now ? keeper->confirmed_ms : 0;
+    keeper->index_ms = keeper->index_ms <= now ? keeper->index_ms : 0;
+    return now;
 }
 
-static void on_second(struct timer *timer)
+static bool is_only_member(const struct server *server)
+{
+    return server->is_leader && member_set_count(server->machine->members) == 1;
+}
+
+static bool needs_no_proof(const struct timekeeper *keeper)
+{
+    return keeper->is_alone || (PLANTED(times_unconfirmed) && keeper->confirmed_ms != 0 &&
+                                keeper->server->leader != RAFT_NONE);
+}
+
+static void request_confirmation(struct timekeeper *keeper)
+{
+    struct server *server = keeper->server;
+    uint8_t context[CONTEXT_LEN];
+    int64_t now = read_clock(keeper);
+    if (needs_no_proof(keeper)) {
+        keeper->confirmed_ms = now;
+        record(keeper);
+    } else if (server->leader != RAFT_NONE) {
+        keeper->leader_since = server->leader_since;
+        put_be64(context, keeper->id);
+        put_be64(context + 8, (uint64_t)now);
+        node_read_index(server->node, slice_of(context, sizeof(context)));
+        server__kick(server);
+    }
+}
+
+/* The first write after a quiet second gets its point immediately, and the others share one. */
+static void see_revision(struct timekeeper *keeper, int64_t revision)
+{
+    int64_t now = read_clock(keeper);
+    bool was_quiet = now - keeper->seen_ms >= TIMELINE_STEP_MS;
+    if (was_quiet && needs_no_proof(keeper)) {
+        keeper->confirmed_ms = now - 1 - (int64_t)(loop_turn_ns(keeper->server->loop) / NS_PER_MS);
+    }
+    if (was_quiet) {
+        forget_compacted(keeper);
+        record(keeper);
+    }
+    keeper->seen = revision;
+    keeper->seen_ms = now;
+    keeper->confirmed_ms = needs_no_proof(keeper) ? now : keeper->confirmed_ms;
+    if (was_quiet) {
+        record(keeper);
+    }
+}
+
+static void observe(struct timekeeper *keeper)
+{
+    struct server *server = keeper->server;
+    const struct mvcc *mvcc = server->machine->mvcc;
+    if (keeper->mvcc != mvcc) {
+        /* The new database need not continue the history that was confirmed. */
+        keeper->mvcc = mvcc;
+        keeper->seen = keeper->confirmed_ms = keeper->index_ms = 0;
+        keeper->is_alone = false;
+        keeper->leader_since = 0;
+    }
+    keeper->is_alone = keeper->is_alone && is_only_member(server);
+    if (mvcc_revision(mvcc) != keeper->seen) {
+        see_revision(keeper, mvcc_revision(mvcc));
+    }
+    if (keeper->index_ms == 0 || keeper->index > server->machine->applied) {
+        return;
+    }
+    (void)read_clock(keeper);
+    if (keeper->index_ms > keeper->confirmed_ms && !comparison_has_doubt(server)) {
+        keeper->confirmed_ms = keeper->index_ms;
+        keeper->is_alone = is_only_member(server);
+        forget_compacted(keeper);
+        record(keeper);
+    }
+    keeper->index_ms = 0;
+}
+
+bool timekeeper_read_index(struct server *server, raft_index index, struct slice context)
+{
+    struct timekeeper *keeper = server->duties->timekeeper;
+    if (context.len != CONTEXT_LEN) {
+        return false;
+    }
+    /* An index that is still awaited is lower, and so will be reached first. */
+    if (keeper != NULL && !server->is_stopping && get_be64(context.data) == keeper->id &&
+        keeper->index_ms == 0) {
+        int64_t ms = (int64_t)get_be64(context.data + 8);
+        keeper->index = index;
+        keeper->index_ms = ms > 0 ? ms : 0;
+        observe(keeper);
+    }
+    return true;
+}
+
+static void timekeeper_on_second(struct timer *timer)
 {
     struct timekeeper *keeper = CONTAINER_OF(timer, struct timekeeper, timer);
-    const struct timeline_point *last = last_of(keeper);
+    (void)read_clock(keeper);
     forget_compacted(keeper);
-    if (keeper->is_current && (last == NULL || last->revision != keeper->seen)) {
-        note(keeper, now_ms(keeper), keeper->seen);
-        wait_a_second(keeper);
-        write_pending(keeper);
-    }
-}
-
-/* Notes the first change after a quiet time with two points: the old revision until it came, and the
- * new one. */
-static void note_change(struct timekeeper *keeper, int64_t revision)
-{
-    const struct timeline_point *last = last_of(keeper);
-    int64_t now = now_ms(keeper);
-    int64_t before = now - 1 - (int64_t)(loop_turn_ns(keeper->server->loop) / NS_PER_MS);
-    if (last == NULL || before - last->ms > TIMELINE_STEP_MS) {
-        note(keeper, before, keeper->seen);
-    }
-    note(keeper, now, revision);
-    wait_a_second(keeper);
-    write_pending(keeper);
-}
-
-/* ---- is the member up to date? --------------------------------------------------------------- */
-
-static void on_confirmed(struct server_request *request)
-{
-    struct timekeeper *keeper = CONTAINER_OF(request, struct timekeeper, request);
-    struct server *server = keeper->server;
-    keeper->is_asking = false;
-    arena_reset(&keeper->arena);
-    if (request->status != STATUS_OK || server->is_stopping ||
-        server->leader_since != keeper->leader_since) {
-        return;
-    }
-    keeper->is_current = true;
-    keeper->mvcc = server->machine->mvcc;
-    keeper->seen = mvcc_revision(keeper->mvcc);
-    forget_compacted(keeper);
-    note(keeper, now_ms(keeper), keeper->seen);
-    write_pending(keeper);
-}
-
-static void ask(struct timekeeper *keeper)
-{
-    struct server *server = keeper->server;
-    mono_ns now = loop_now(server->loop);
-    if (keeper->is_asking || server->leader == RAFT_NONE ||
-        (keeper->asked_at != 0 && now - keeper->asked_at < RETRY_NS &&
-         keeper->leader_since == server->leader_since)) {
-        return;
-    }
-    keeper->is_asking = true;
-    keeper->asked_at = now;
-    keeper->leader_since = server->leader_since;
-    keeper->request = (struct server_request){
-        .who = {.is_member = true},
-        .kind = REQUEST_AUTH_STATUS,
-        .message = pb_new(&keeper->arena, &etcdserverpb__auth_status_request__descriptor),
-        .arena = &keeper->arena,
-        .started = now,
-        .done = on_confirmed,
-    };
-    server_submit(server, &keeper->request);
-}
-
-/* Notes until when this member was up to date for sure. A leader that is cut off steps down after an
- * election timeout, and a follower without a leader notices it after up to two. */
-static void note_lost(struct timekeeper *keeper)
-{
-    const struct timeline_point *last = last_of(keeper);
-    int64_t ms = now_ms(keeper) - 2 * (int64_t)(server__election_ns(keeper->server) / NS_PER_MS);
-    if (last != NULL && last->revision == keeper->seen && last->ms < ms) {
-        note(keeper, ms, keeper->seen);
-    }
+    record(keeper);
+    request_confirmation(keeper);
 }
 
 static void turn(struct server *server)
@@ -312,27 +392,17 @@ static void turn(struct server *server)
     if (keeper == NULL || server->is_stopping) {
         return;
     }
-    const struct mvcc *mvcc = server->machine->mvcc;
-    if (keeper->is_current && keeper->mvcc != mvcc) {
-        keeper->is_current = false; /* another member's database */
-    } else if (keeper->is_current &&
-               (server->leader == RAFT_NONE || server->leader_since != keeper->leader_since)) {
-        note_lost(keeper);
-        keeper->is_current = false;
+    observe(keeper);
+    if (!keeper->is_alone && keeper->leader_since != server->leader_since) {
+        request_confirmation(keeper);
     }
-    if (!keeper->is_current) {
-        ask(keeper);
-        return;
-    }
-    int64_t revision = mvcc_revision(mvcc);
-    if (revision != keeper->seen) {
-        if (!timer_running(&keeper->timer)) {
-            note_change(keeper, revision);
-        }
-        keeper->seen = revision;
-    } else if (loop_now(server->loop) - keeper->noted_at >= QUIET_NS) {
-        note(keeper, now_ms(keeper), revision);
-        write_pending(keeper);
+    /* An idle single member is not woken up every second. */
+    mono_ns now = loop_now(server->loop);
+    if (!timer_running(&keeper->timer) &&
+        (!keeper->is_alone || !has_point_of_seen(keeper) || now - keeper->saved_at >= QUIET_NS)) {
+        int64_t wait_ms = TIMELINE_STEP_MS - now_ms(keeper) % TIMELINE_STEP_MS;
+        mono_ns from = env_now_mono(server->options.env);
+        timer_start(server->loop, &keeper->timer, from + (uint64_t)wait_ms * NS_PER_MS);
     }
 }
 
@@ -348,6 +418,29 @@ static int64_t earliest(const struct timekeeper *keeper, int64_t compacted)
         }
     }
     return now_ms(keeper);
+}
+
+static void append_point(Etcdcpb__PointsResponse *out, struct timeline_point point)
+{
+    out->times[out->n_times++] = point.ms;
+    out->revisions[out->n_revisions++] = point.revision;
+    out->confirmed[out->n_confirmed++] = point.confirmed_ms;
+}
+
+/* The request has waited for a read index, so it confirms the present revision as of its arrival. */
+static void append_present(const struct timekeeper *keeper, const struct server_request *request,
+                           Etcdcpb__PointsResponse *out)
+{
+    const struct timeline_point *last = last_of(keeper);
+    uint64_t age_ns = env_now_mono(keeper->server->options.env) - request->started;
+    int64_t confirmed_ms = out->now - (int64_t)(age_ns / NS_PER_MS);
+    struct timeline_point present = point_at(keeper, out->now, confirmed_ms);
+    present.revision = out->header->revision;
+    if (present.revision == keeper->seen && !has_point_of_seen(keeper) &&
+        keeper->seen_ms < out->now && (last == NULL || last->ms < keeper->seen_ms)) {
+        append_point(out, point_at(keeper, keeper->seen_ms, confirmed_ms));
+    }
+    append_point(out, present);
 }
 
 void server__times(struct server *server, struct server_request *request)
@@ -379,17 +472,15 @@ void server__times(struct server *server, struct server_request *request)
         out->discarded_until =
             timeline->discarded_until_ms != 0 ? timeline->discarded_until_ms : out->now;
     }
-    out->times = arena_alloc(arena, (count + 1) * sizeof(int64_t));
-    out->revisions = arena_alloc(arena, (count + 1) * sizeof(int64_t));
+    out->times = arena_alloc(arena, (count + 2) * sizeof(int64_t));
+    out->revisions = arena_alloc(arena, (count + 2) * sizeof(int64_t));
+    out->confirmed = arena_alloc(arena, (count + 2) * sizeof(int64_t));
     for (size_t i = 0; i < count; i++) {
-        out->times[i] = timeline->points[from + i].ms;
-        out->revisions[i] = timeline->points[from + i].revision;
+        append_point(out, timeline->points[from + i]);
     }
     if (!out->more) {
-        out->times[count] = out->now;
-        out->revisions[count++] = header.revision;
+        append_present(keeper, request, out);
     }
-    out->n_times = out->n_revisions = count;
     request->reply = pb_encode_arena(out, arena);
     server__finish(server, request, STATUS_OK);
 }
@@ -404,8 +495,8 @@ static void start(struct server *server)
     keeper->path = mem_printf("%s/times", folder);
     keeper->temporary = mem_printf("%s/times.tmp", folder);
     keeper->job = (struct job){.run = write_run, .done = write_done};
-    arena_init(&keeper->arena);
-    timer_init(&keeper->timer, on_second);
+    keeper->id = id_generator_next(&server->ids);
+    timer_init(&keeper->timer, timekeeper_on_second);
     read_file(keeper);
     server->duties->timekeeper = keeper;
 }
@@ -414,10 +505,11 @@ static void stop(struct server *server)
 {
     struct timekeeper *keeper = server->duties->timekeeper;
     timer_stop(server->loop, &keeper->timer);
-    if (keeper->is_current) {
-        note(keeper, now_ms(keeper), keeper->seen);
-        write_pending(keeper);
-    }
+    int64_t now = read_clock(keeper);
+    keeper->confirmed_ms = keeper->is_alone ? now : keeper->confirmed_ms;
+    record(keeper);
+    save_last(keeper);
+    write_pending(keeper);
 }
 
 static void free_timekeeper(struct server *server)
@@ -431,7 +523,6 @@ static void free_timekeeper(struct server *server)
     timeline_fini(&keeper->timeline);
     buf_fini(&keeper->pending);
     buf_fini(&keeper->writing);
-    arena_fini(&keeper->arena);
     mem_free(keeper->path);
     mem_free(keeper->temporary);
     mem_free(keeper);

@@ -78,7 +78,7 @@ void server__begin_reads(struct server *server)
 void server__on_read_index(void *ctx, raft_index index, struct slice context)
 {
     struct server *server = ctx;
-    if (server->requests->hooks.takes_read_index(server, context)) {
+    if (server->requests->hooks.takes_read_index(server, index, context)) {
         return;
     }
     if (!read_attempts_match(&server->requests->read_attempts, context)) {

@@ -29,7 +29,7 @@ struct request_hooks {
     /* Proposes a change of the membership, finishes it, or moves it to REQUEST_PROMOTING. */
     void (*change_members)(struct server *server, struct server_request *request);
     /* Returns true if a read index with this context was requested by somebody else. */
-    bool (*takes_read_index)(struct server *server, struct slice context);
+    bool (*takes_read_index)(struct server *server, raft_index index, struct slice context);
     /* Returns true if no read may use `index`. `commit` was the commit index at the request. */
     bool (*rejects_read_index)(struct server *server, raft_id leader, raft_index index,
                                raft_index commit);

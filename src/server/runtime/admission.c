@@ -32,11 +32,16 @@ static enum status admit_write(struct server *server, struct server_request *req
     return status;
 }
 
+static bool takes_read_index(struct server *server, raft_index index, struct slice context)
+{
+    return timekeeper_read_index(server, index, context) || lease_desk_read_index(server, context);
+}
+
 const struct request_hooks server__request_hooks = {
     .is_fenced = server_is_fenced,
     .admit_write = admit_write,
     .change_members = server__change_members,
-    .takes_read_index = lease_desk_read_index,
+    .takes_read_index = takes_read_index,
     .rejects_read_index = divergence_rejects_read_index,
     .holds_reads = comparison_holds_reads,
     .run_read = server__run_read,

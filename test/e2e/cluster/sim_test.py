@@ -15,7 +15,8 @@ SEEDS = int(os.environ.get("SIM_SEEDS", 5000 if long_form() else 300))
 # The seeded simulations sim/NAME_test.c, whose default seeds are among the unit tests: their test, and its seeds in the long form.
 SIMULATIONS = {"bootstrap": ("there_is_one_cluster", 5000), "corruption": ("a_flipped_bit", 5000),
                "identity": ("reused_names", 5000), "operator": ("no_automatic_action", 5000),
-               "replay": ("a_replay_with_any_other_flags", 500), "write_order": ("an_abandoned_write", 500)}
+               "replay": ("a_replay_with_any_other_flags", 500), "write_order": ("an_abandoned_write", 500),
+               "times": ("a_member_gives_the_revision", 500)}
 BUG_SEEDS = 2000
 
 

@@ -4,10 +4,11 @@ import datetime
 import json
 import re
 import shutil
+import signal
 import subprocess
 import time
 
-from harness import BUILD, Server, binaries, contains, ctl, equal, run, test
+from harness import BUILD, ETCDCTL, Server, binaries, contains, ctl, equal, run, test
 from cluster import Cluster
 
 STEP = 1.2  # seconds: a server notes one point a second
@@ -129,19 +130,31 @@ def a_restored_backup_has_no_times_from_before() -> None:
 
 
 @test
-def a_member_says_when_it_was_away() -> None:
-    """It may be away for 5 s without a gap in what it knows."""
-    cluster = Cluster(3).start()
-    away, there = cluster.members[2], cluster.members[0]
-    first = put(away, "a", "one")
-    away.stop()
-    time.sleep(3)
+def a_member_that_was_down_or_paused_says_so_and_the_others_are_used() -> None:
+    cluster = Cluster(5).start()
+    there = cluster.leader()
+    down, paused = cluster.others(there)[:2]
+    first = put(down, "a", "one")
+    time.sleep(STEP)
+    down.stop()
+    paused.pause()
     missed = put(there, "a", "two")
-    time.sleep(3)
-    away.start()
-    equal(value_at(there, "a", missed), "two")
-    equal(value_at(away, "a", first), "one")
-    contains(refused(away, "get", "a", "--at", missed), "was down")
+    time.sleep(2 * STEP)
+    ctl(there, "put", "a", "three")
+    paused.process.send_signal(signal.SIGCONT)
+    urls = ",".join(member.url for member in (paused, down, there))
+
+    def through_all(*args: str) -> str:
+        return subprocess.run([ETCDCTL, "--endpoints", urls, *args], check=True, capture_output=True, text=True).stdout
+    equal(through_all("get", "a", "--at", missed), "a\ntwo\n")
+    down.start()
+    for member in (down, paused):
+        equal(value_at(member, "a", first), "one")
+        contains(refused(member, "revert", "a", "--at", missed), "was down or lagging")
+        equal("time" in json.loads(ctl(member, "history", "a", "-w", "json")[1].splitlines()[1]), False)
+    assert first < json.loads(through_all("history", "a", "-w", "json").splitlines()[1])["time"] <= missed
+    through_all("revert", "a", "--at", missed)
+    equal(ctl(there, "get", "a")[1], "a\ntwo\n")
     cluster.stop()
 
 

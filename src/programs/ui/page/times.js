@@ -1,7 +1,7 @@
 /** The times of revisions. etcd.c records them; upstream etcd does not, so they are unknown there. */
 import { call, Refusal, UNIMPLEMENTED } from './api.js';
 
-/** @typedef {{times?: string[], revisions?: string[], now?: string}} PointsAnswer revisions[i] was current at times[i] */
+/** @typedef {{times?: string[], revisions?: string[], confirmed?: string[], now?: string}} PointsAnswer revisions[i] was current at times[i] */
 /** @typedef {{after: number, last: number, time: Date | null}} Span the revisions in (after, last] share a time */
 
 const POINTS = 200;
@@ -14,10 +14,10 @@ let isUnsupported = false;
 let queue = Promise.resolve();
 
 /**
- * Two points that are farther apart enclose a downtime, as in timeline_distance_max() of src/state/timeline.c.
- * @param {number} age in ms @returns {number}
+ * A longer window encloses a downtime or a stall, as in timeline_is_known() of src/state/timeline.c.
+ * @param {boolean} isVerified @param {number} age in ms @returns {number}
  */
-const distanceMax = (age) => 5000 + age / 3600;
+const windowMax = (isVerified, age) => (isVerified ? 2000 : 5000) + age / 3600;
 
 /** @param {number} revision */
 async function readSpans(revision) {
@@ -33,9 +33,10 @@ async function readSpans(revision) {
 function addSpans(answer) {
   const times = (answer.times ?? []).map(Number);
   const revisions = (answer.revisions ?? []).map(Number);
+  const confirmed = (answer.confirmed ?? []).map(Number);
   spans = spans.slice(-SPANS_MAX);
   for (let i = 1; i < times.length; i++) {
-    const isExact = times[i] - times[i - 1] <= distanceMax(Number(answer.now) - times[i]);
+    const isExact = times[i] - (confirmed[i - 1] || times[i - 1]) <= windowMax(confirmed[i - 1] > 0, Number(answer.now) - times[i]);
     if (revisions[i] > revisions[i - 1]) {
       spans.push({ after: revisions[i - 1], last: revisions[i], time: isExact ? new Date(times[i]) : null });
     }

@@ -1,0 +1,125 @@
+#include "programs/undo/time_poll.h"
+
+/* After a response, the other endpoints get this long, so that one that is down does not cost the
+ * whole timeout. A slower one is left out, which cannot make the result less exact than documented.
+ * If the responses so far do not know the time, the poll waits for all endpoints. */
+#define GRACE_NS (500 * NS_PER_MS)
+
+struct poll_call {
+    struct time_poll *poll;
+    struct client_rpc *rpc;
+};
+
+struct time_poll {
+    struct loop *loop;
+    struct arena arena;
+    struct time_poll_result result;
+    struct poll_call *calls;
+    size_t waiting;
+    int64_t time_ms; /* of the request; 0: it asks for a revision */
+    bool has_reply;
+    struct timer end;
+    void (*done)(void *ctx);
+    void *ctx;
+};
+
+static void abort_calls(struct time_poll *poll)
+{
+    for (size_t i = 0; i < poll->result.count; i++) {
+        client_rpc_abort(&poll->calls[i].rpc);
+    }
+}
+
+static void time_poll_on_end(struct timer *timer)
+{
+    struct time_poll *poll = CONTAINER_OF(timer, struct time_poll, end);
+    abort_calls(poll);
+    if (poll->has_reply) {
+        poll->result.error = NULL;
+        poll->result.is_unsupported = false;
+    }
+    poll->done(poll->ctx);
+}
+
+static bool is_sufficient(const struct time_poll *poll)
+{
+    const struct time_poll_result *result = &poll->result;
+    if (poll->time_ms == 0) {
+        return poll->has_reply || result->is_unsupported;
+    }
+    if (!poll->has_reply) {
+        return false;
+    }
+    struct time_point found = time_point_find(result->replies, result->count, poll->time_ms);
+    return found.result <= TIME_POINT_DISCARDED ||
+           (found.result == TIME_POINT_FOUND && found.is_verified);
+}
+
+static void time_poll_on_reply(void *ctx, const struct client_result *result, void *reply)
+{
+    struct poll_call *call = ctx;
+    struct time_poll *poll = call->poll;
+    void *copy = NULL;
+    call->rpc = NULL;
+    if (reply == NULL) {
+        poll->result.error = arena_printf(&poll->arena, "%s", result->error);
+        poll->result.is_unsupported |= result->status == GRPC_UNIMPLEMENTED;
+    } else if (time_point_is_valid(reply) &&
+               client_rpc_decode(&poll->arena, METHOD_POINTS, pb_encode_arena(reply, &poll->arena),
+                                 &copy, NULL) == ERR_OK) {
+        poll->result.replies[call - poll->calls] = copy;
+        poll->has_reply = true;
+    } else {
+        poll->result.error = "the server returned a malformed list of revision timestamps";
+    }
+    if (--poll->waiting == 0) {
+        timer_start(poll->loop, &poll->end, 0);
+    } else if (!timer_running(&poll->end) && is_sufficient(poll)) {
+        timer_start(poll->loop, &poll->end, loop_now(poll->loop) + GRACE_NS);
+    }
+}
+
+struct time_poll *time_poll_start(const struct undo_store *store,
+                                  const Etcdcpb__PointsRequest *request, const char *only,
+                                  void (*done)(void *ctx), void *ctx)
+{
+    struct time_poll *poll = NEW(struct time_poll);
+    struct time_poll_result *result = &poll->result;
+    size_t count = only != NULL ? 1 : client_endpoint_count(store->client);
+    ASSERT(count > 0);
+    *poll = (struct time_poll){
+        .loop = store->loop, .waiting = count, .time_ms = request->time, .done = done, .ctx = ctx};
+    arena_init(&poll->arena);
+    timer_init(&poll->end, time_poll_on_end);
+    result->count = count;
+    result->endpoints = arena_zalloc(&poll->arena, count * sizeof(const char *));
+    result->replies = arena_zalloc(&poll->arena, count * sizeof(Etcdcpb__PointsResponse *));
+    poll->calls = arena_zalloc(&poll->arena, count * sizeof(poll->calls[0]));
+    for (size_t i = 0; i < count; i++) {
+        const char *endpoint = only != NULL ? only : client_endpoint_text(store->client, i);
+        struct buf encoded = {0};
+        pb_encode(request, &encoded);
+        result->endpoints[i] = arena_printf(&poll->arena, "%s", endpoint);
+        poll->calls[i].poll = poll;
+        poll->calls[i].rpc = client_rpc_start_encoded(
+            store->client, client_endpoint(store->client, slice_str(endpoint)), METHOD_POINTS,
+            &encoded, undo_store_deadline(store), time_poll_on_reply, &poll->calls[i]);
+    }
+    return poll;
+}
+
+void time_poll_free(struct time_poll **poll)
+{
+    if (*poll != NULL) {
+        abort_calls(*poll);
+        timer_stop((*poll)->loop, &(*poll)->end);
+        arena_fini(&(*poll)->arena);
+        mem_free(*poll);
+        *poll = NULL;
+    }
+}
+
+const struct time_poll_result *time_poll_result(const struct time_poll *poll)
+{
+    return &poll->result;
+}
