@@ -140,7 +140,8 @@ def revert_brings_a_value_back_and_keeps_the_lease(server: Server) -> None:
     lease = out(server, "lease", "grant", "600").split()[1]
     ctl(server, "put", "key", "old\nvalue")
     ctl(server, "put", "key", "new", "--lease", lease)
-    equal(out(server, "revert", "key", "--rev=2"), "OK\n")
+    contains(refused(server, "revert", "key", "--rev=2"), "--include-leased")
+    equal(out(server, "revert", "key", "--rev=2", "--include-leased"), "OK\n")
     kv = json.loads(out(server, "get", "key", "-w", "json"))["kvs"][0]
     equal((out(server, "get", "key", "--print-value-only"), kv["version"], f"{kv['lease']:016x}"),
           ("old\nvalue\n", 3, lease))
