@@ -134,8 +134,9 @@ def a_member_that_was_down_or_paused_says_so_and_the_others_are_used() -> None:
     cluster = Cluster(5).start()
     there = cluster.leader()
     down, paused = cluster.others(there)[:2]
-    first = put(down, "a", "one")
-    time.sleep(STEP)
+    put(there, "a", "one")
+    first = iso(time.time())  # Every follower has applied the write by now.
+    time.sleep(2)
     down.stop()
     paused.pause()
     missed = put(there, "a", "two")
