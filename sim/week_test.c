@@ -218,6 +218,8 @@ TEST(week, needs_no_hand)
 {
     unsigned days = test_is_long() ? 7 : 1;
     struct week week = {.sim = sim_new(1), .pause_ns = USUAL_PAUSE_NS};
+    /* Like the heartbeats, the confirmations of times would take most of the run. */
+    assert_true(knobs_set(&(struct knobs){.confirm_every_ms = 30000}));
     boot_all(&week);
     week.host = sim_host_new(week.sim, "client");
     sim_boot(week.host, client_main, &week);

@@ -32,6 +32,8 @@
 #define POINTS_PER_REPLY 10000
 /* A read index has the context: be64 keeper->id, be64 the time of the request in ms. */
 #define CONTEXT_LEN 16
+/* A simulation of days confirms less often, to save time. */
+#define CONFIRM_EVERY_MS ((int64_t)KNOB(confirm_every_ms, TIMELINE_STEP_MS))
 /* While nothing is written, a point is saved this often: a crash makes so much unknown at most. */
 #define QUIET_NS (60 * NS_PER_SEC)
 /* After a failure the whole file is written: on a full disk not with each point. */
@@ -400,7 +402,7 @@ static void turn(struct server *server)
     mono_ns now = loop_now(server->loop);
     if (!timer_running(&keeper->timer) &&
         (!keeper->is_alone || !has_point_of_seen(keeper) || now - keeper->saved_at >= QUIET_NS)) {
-        int64_t wait_ms = TIMELINE_STEP_MS - now_ms(keeper) % TIMELINE_STEP_MS;
+        int64_t wait_ms = CONFIRM_EVERY_MS - now_ms(keeper) % CONFIRM_EVERY_MS;
         mono_ns from = env_now_mono(server->options.env);
         timer_start(server->loop, &keeper->timer, from + (uint64_t)wait_ms * NS_PER_MS);
     }
