@@ -96,7 +96,7 @@ static void end_line(struct buf *out)
 
 static bool has_times(const struct history *history)
 {
-    return history->times.timeline.count > 0;
+    return history->times.count > 0;
 }
 
 static void show_time(const struct history *history, int64_t revision, struct buf *out)
@@ -351,6 +351,7 @@ static int history_run(const struct command_call *call)
         backup_read_want(
             ctl, &(struct backup_read){.flags = call->flags,
                                        .range = backup_read_range(ctl, key, history.is_prefix),
+                                       .time = pflag_str(call->flags, "at"),
                                        .with_history = true});
         code = pager_open(ctl, call);
     }
