@@ -81,8 +81,14 @@ static struct family *family_get(struct metrics *m, enum metric_kind kind, const
                                  const char *help)
 {
     size_t at = 0;
-    while (at < m->count && strcmp(m->families[at]->name, name) < 0) {
-        at++;
+    size_t end = m->count;
+    while (at < end) {
+        size_t middle = (at + end) / 2;
+        if (strcmp(m->families[middle]->name, name) < 0) {
+            at = middle + 1;
+        } else {
+            end = middle;
+        }
     }
     if (at < m->count && strcmp(m->families[at]->name, name) == 0) {
         ASSERT(m->families[at]->kind == kind);
