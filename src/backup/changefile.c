@@ -307,11 +307,11 @@ static FALLIBLE fill_text(struct changefile_reader *reader, struct errbuf *why)
 /* Bytes from `text_at` on; false: more are needed. */
 static bool has_record(const struct changefile_reader *reader, struct slice *out, enum err *err)
 {
-    const uint8_t *end = reader->text.data + reader->text.len;
     uint64_t len = 0;
     if (reader->text_at == reader->text.len) {
         return false;
     }
+    const uint8_t *end = reader->text.data + reader->text.len;
     const uint8_t *at = pbwire_get_varint(reader->text.data + reader->text_at, end, &len, err);
     if (at == NULL) {
         *err = *err == ERR_EOF ? ERR_OK : ERR_CORRUPT;
