@@ -41,7 +41,10 @@ const char *config__key(const struct config_row *row)
 /* The row itself, or the one of an older name that was given in its place. */
 static const struct config_row *typed_row(const struct config *config, const struct config_row *row)
 {
-    for (size_t i = 0; i < config__row_count && !config__given(config, row->name); i++) {
+    if (config__given(config, row->name)) {
+        return row;
+    }
+    for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *older = &config__rows[i];
         bool is_older = older->successor != NULL && strcmp(older->successor, row->name) == 0;
         if (is_older && config->priv->origins[i] != CONFIG_ORIGIN_NONE) {
