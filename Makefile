@@ -74,7 +74,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
-        e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz bench bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
         bench-conditions bench-kubernetes bench-replicas bench-instructions cover cover-build clean deps deps-test deb dist image
 
 help: ## this list
@@ -224,10 +224,13 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 fuzz-build: deps
 	@tools/setup fuzz
 	$(call configure,fuzz,CC=clang)
-	@$(NINJA) -C build/fuzz
+	@$(NINJA) -C build/fuzz fuzzers
 
-fuzz: fuzz-build ## every fuzz target for TIME seconds; F=wal for one: make fuzz F=wal TIME=60
+fuzz: fuzz-build ## every fuzz target for TIME seconds, or TIME=forever; F=wal for one: make fuzz F=wal TIME=60
 	@tools/fuzz-all $(TIME) $(F)
+
+fuzz-pack: fuzz-build ## minimize what the fuzzers have found into corpus/; F=wal for one
+	@tools/fuzz-all pack $(F)
 
 bench: deps ## all micro-benchmarks; B=bolt for one; B=list names them
 	$(call configure,bench)

@@ -17,10 +17,12 @@ if cmocka_dep.found()
 endif
 
 if get_option('fuzz')
+  fuzz_programs = []
   foreach fuzzer : fuzzers
-    executable(fuzzer[0] + '_fuzz', fuzzer[1], include_directories: inc, dependencies: fuzzer[2],
-      link_args: '-fsanitize=fuzzer')
+    fuzz_programs += executable(fuzzer[0] + '_fuzz', fuzzer[1], include_directories: inc,
+      dependencies: fuzzer[2], link_args: '-fsanitize=fuzzer')
   endforeach
+  alias_target('fuzzers', fuzz_programs)
 elif not get_option('tests').disabled()
   # Without libFuzzer each target becomes a program that replays its corpus.
   replay_main = static_library('replay_main', files('replay_main.c'), include_directories: inc)
@@ -31,6 +33,8 @@ elif not get_option('tests').disabled()
       protocol: 'tap', suite: 'corpus', timeout: 300)
   endforeach
 endif
+
+test('corpus_size', find_program('../tools/fuzz-all'), args: 'check', protocol: 'tap', suite: 'corpus')
 
 if get_option('benches')
   foreach bench : benches
