@@ -1,10 +1,13 @@
 # Simulated worlds in which whole programs run: only for tests.
-if cmocka_dep.found()
+if not get_option('tests').disabled() or get_option('fuzz')
   sim_lib = static_library('sim', files('host_disk.c', 'sim.c', 'sim_member.c'),
     include_directories: inc, dependencies: [proto_dep])
   sim_dep = declare_dependency(link_with: sim_lib, include_directories: include_directories('.'),
     dependencies: [embed_dep, client_dep])
+  subdir('fuzz')
+endif
 
+if cmocka_dep.found()
   world_lib = static_library('world', files(
     'check_lease.c',
     'check_raft.c',
