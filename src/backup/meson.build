@@ -35,5 +35,6 @@ units += [
 ]
 
 fuzzers += [
+  ['backup_status', files('status_fuzz.c'), backup_dep],
   ['changefile', files('changefile_fuzz.c'), backup_dep],
 ]

@@ -75,4 +75,6 @@ units += [
   ['sim_net', files('sim/sim_net_test.c'), env_dep],
 ]
 
+fuzzers += [['dns', files('posix/posix_resolver_fuzz.c'), env_dep]]
+
 benches += [['executor', files('executor_bench.c'), env_dep]]

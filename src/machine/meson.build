@@ -43,3 +43,5 @@ units += [
 ]
 
 benches += [['apply', files('apply_bench.c', '../storage/backend/manual_env.c'), machine_dep]]
+
+fuzzers += [['index_file', files('index_file_fuzz.c', '../storage/backend/manual_env.c'), machine_dep]]

@@ -23,4 +23,5 @@ units += [
 
 fuzzers += [
   ['peer_codec', files('peer_codec_fuzz.c'), peer_dep],
+  ['peer_snapshot', files('peer_snapshot_fuzz.c', 'peer_fixture.c'), peer_dep],
 ]

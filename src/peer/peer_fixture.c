@@ -5,8 +5,6 @@
 #include "env/sim/sim_net.h"
 #include "peer/peers_priv.h"
 
-#include "unit.h"
-
 #define STEP_NS (100 * NS_PER_US)
 
 static const char *const urls[PEER_HOSTS] = {"http://10.0.0.1:2380", "http://10.0.0.2:2380"};
@@ -43,7 +41,7 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
 static void on_removed(void *ctx)
 {
     struct peer_host *host = ctx;
-    assert_false(host->was_told_removed);
+    ASSERT(!host->was_told_removed);
     host->was_told_removed = true;
 }
 
@@ -75,7 +73,7 @@ static void server_start(struct peer_host *host)
                                    .early_body_max = PEERS_BODY_MAX,
                                    .ctx = host};
     host->server = http_server_new(host->env, host->loop, &options);
-    assert_int_equal(http_server_listen(host->server, host->name, "2380", NULL, NULL), ERR_OK);
+    ASSERT(http_server_listen(host->server, host->name, "2380", NULL, NULL) == ERR_OK);
 }
 
 static void on_stopped(void *ctx)
@@ -89,11 +87,11 @@ static void server_stop(struct peer_host *host)
     http_server_stop(host->server, loop_now(host->loop), on_stopped, &is_stopped);
     unsigned turns = 0;
     while (!is_stopped) {
-        assert_true(turns++ < 100);
+        ASSERT(turns++ < 100);
         sim_env_advance(host->env, 1);
         loop_turn(host->loop, false);
     }
-    assert_true(is_stopped);
+    ASSERT(is_stopped);
     http_server_free(&host->server);
 }
 

@@ -369,7 +369,7 @@ static void break_off(struct peer_arrival *arrival)
 {
     static const char why[] = "the sender disconnected during the transfer";
     struct loop *loop = arrival->peers->options.loop;
-    if (arrival->id == 0 || arrival->taken < PEER_SNAPSHOT_KEPT_MIN) {
+    if (arrival->id == 0 || arrival->taken < arrival->peers->snapshot_kept_min) {
         refuse(arrival, 400, why);
     } else {
         answer(arrival, 400, why);

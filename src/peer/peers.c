@@ -555,6 +555,7 @@ struct peers *peers_new(const struct peers_options *options)
     list_init(&peers->inbound);
     list_init(&peers->snapshots);
     list_init(&peers->arrivals);
+    peers->snapshot_kept_min = PEER_SNAPSHOT_KEPT_MIN;
     task_init(&peers->tell_task, on_tell);
     task_init(&peers->bury_task, on_bury);
     return peers;

@@ -139,6 +139,7 @@ struct peers {
     struct list snapshots; /* on their way out */
     struct list arrivals;  /* snapshots that come */
     unsigned arrival_count;
+    uint64_t snapshot_kept_min; /* PEER_SNAPSHOT_KEPT_MIN, unless a test lowers it */
     bool is_stopped;
     bool was_removed;
     raft_id mistaken_for;

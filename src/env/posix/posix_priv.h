@@ -116,6 +116,16 @@ void posix__net_flush(struct posix_net *net);
 void posix__dials_start(struct posix_net *net);
 void posix__net_fini(struct posix_net *net);
 
+/* posix_resolver.c: the parsers of DNS responses. Further names of an address are ignored. */
+#define POSIX_NAMES_MAX 256
+struct arena;
+struct resolved;
+struct srv_records;
+FALLIBLE posix__read_srv(struct arena *arena, const uint8_t *bytes, int len,
+                         struct srv_records *out);
+/* Appends to `out`, which has room for POSIX_NAMES_MAX. */
+void posix__read_names(struct arena *arena, const uint8_t *bytes, int len, struct resolved *out);
+
 /* Closes what posix_process.c has made. */
 void posix__process_fini(struct posix_env *env);
 

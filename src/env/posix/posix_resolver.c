@@ -109,8 +109,8 @@ static bool read_record(struct arena *arena, const struct answer *answer,
     return true;
 }
 
-static FALLIBLE read_answer(struct arena *arena, const uint8_t *bytes, int len,
-                            struct srv_records *out)
+FALLIBLE posix__read_srv(struct arena *arena, const uint8_t *bytes, int len,
+                         struct srv_records *out)
 {
     struct answer answer;
     TRY(answer_open(&answer, bytes, len));
@@ -158,7 +158,7 @@ static FALLIBLE lookup_srv(struct arena *arena, const char *service, const char 
     }
     uint8_t *bytes = mem_alloc(ANSWER_MAX);
     int len = ask(name, ns_t_srv, true, bytes, &err);
-    err = err == ERR_OK ? read_answer(arena, bytes, len, out) : err;
+    err = err == ERR_OK ? posix__read_srv(arena, bytes, len, out) : err;
     mem_free(bytes);
     if (err != ERR_OK) {
         return errf(why, err, "lookup %s: %s", name,
@@ -248,12 +248,9 @@ static FALLIBLE all_addresses(struct arena *arena, const char *host, unsigned *p
 
 /* ---- names of an address --------------------------------------------------------------------- */
 
-/* Both lists end a search: hostile records are many. */
-#define NAMES_MAX 256
-
 static void add_name(struct arena *arena, const char *name, struct resolved *out)
 {
-    if (out->count < NAMES_MAX) {
+    if (out->count < POSIX_NAMES_MAX) {
         out->items[out->count++] = arena_strndup(arena, name, strlen(name));
     }
 }
@@ -301,7 +298,7 @@ static void reverse_name(const struct addrinfo *address, struct buf *out)
     buf_append_str(out, "ip6.arpa");
 }
 
-static void read_pointers(struct arena *arena, const uint8_t *bytes, int len, struct resolved *out)
+void posix__read_names(struct arena *arena, const uint8_t *bytes, int len, struct resolved *out)
 {
     struct answer answer;
     struct dns_record record;
@@ -325,7 +322,7 @@ static FALLIBLE all_names(struct arena *arena, const char *address, struct resol
     char text[NI_MAXHOST];
     enum err err;
     TRY(find_host(address, &found, why));
-    *out = (struct resolved){.items = arena_alloc(arena, NAMES_MAX * sizeof(out->items[0]))};
+    *out = (struct resolved){.items = arena_alloc(arena, POSIX_NAMES_MAX * sizeof(out->items[0]))};
     err = address_text(address, found, text, why);
     if (err == ERR_OK) {
         read_hosts_file(arena, text, out);
@@ -335,7 +332,7 @@ static FALLIBLE all_names(struct arena *arena, const char *address, struct resol
         reverse_name(found, &name);
         int len = ask(buf_cstr(&name), ns_t_ptr, false, bytes, &err);
         if (err == ERR_OK) {
-            read_pointers(arena, bytes, len, out);
+            posix__read_names(arena, bytes, len, out);
         }
         mem_free(bytes);
         buf_fini(&name);
