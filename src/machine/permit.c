@@ -97,7 +97,9 @@ void machine__need_delete(struct asker *asker, const void *message)
     }
 }
 
-static void need_ops(struct asker *asker, Etcdserverpb__RequestOp *const *ops, size_t count)
+/* Appends the addresses of nested transactions to `nested`. */
+static void need_ops(struct asker *asker, Etcdserverpb__RequestOp *const *ops, size_t count,
+                     struct buf *nested)
 {
     for (size_t i = 0; i < count && asker->status == STATUS_OK; i++) {
         const Etcdserverpb__RequestOp *op = ops[i];
@@ -108,20 +110,32 @@ static void need_ops(struct asker *asker, Etcdserverpb__RequestOp *const *ops, s
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
             machine__need_delete(asker, op->request_delete_range);
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
-            machine__need_txn(asker, op->request_txn);
+            buf_append(nested, &op->request_txn, sizeof(op->request_txn));
         }
     }
 }
 
-/* Both branches: which one is done says something about the keys compared. */
+/* Both branches: which one is done says something about the keys compared.
+ *
+ * It does not recurse, because an entry that upstream etcd has proposed may be nested to any depth. The order of the
+ * checks does not matter: all that can fail after the first one give the same status. */
 void machine__need_txn(struct asker *asker, const void *message)
 {
     const Etcdserverpb__TxnRequest *txn = message;
-    for (size_t i = 0; i < txn->n_compare; i++) {
-        need(asker, AUTH_READ, txn->compare[i]->key, txn->compare[i]->range_end);
+    struct buf nested = {0};
+    for (;;) {
+        for (size_t i = 0; i < txn->n_compare; i++) {
+            need(asker, AUTH_READ, txn->compare[i]->key, txn->compare[i]->range_end);
+        }
+        need_ops(asker, txn->success, txn->n_success, &nested);
+        need_ops(asker, txn->failure, txn->n_failure, &nested);
+        if (nested.len == 0) {
+            break;
+        }
+        nested.len -= sizeof(txn);
+        memcpy(&txn, nested.data + nested.len, sizeof(txn));
     }
-    need_ops(asker, txn->success, txn->n_success);
-    need_ops(asker, txn->failure, txn->n_failure);
+    buf_fini(&nested);
 }
 
 /* ---- leases, users and roles ------------------------------------------------------------------ */

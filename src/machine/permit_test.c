@@ -215,3 +215,42 @@ TEST(permit, a_transaction_takes_the_rights_of_all_of_its_branches)
     backend_close(&machine.backend);
     mem_free(path);
 }
+
+/* Upstream etcd accepts such a request, so the log of a mixed or migrated cluster may hold it. */
+TEST(permit, checks_an_entry_of_any_depth)
+{
+    struct manual_env manual;
+    struct errbuf why;
+    struct machine machine = {0};
+    struct tree *tree = NEW(struct tree);
+    char *path = mem_printf("%s/db", test_dir());
+    manual_env_init(&manual, NULL);
+    const struct backend_options options = {.env = &manual.env, .path = path, .no_sync = true};
+    assert_int_equal(backend_open(&options, &machine.backend, &why), ERR_OK);
+    assert_int_equal(auth_open(machine.backend, &machine.auth, &why), ERR_OK);
+    backend_begin(machine.backend);
+    add_user(machine.auth);
+    arena_init(&tree->arena);
+    Etcdserverpb__TxnRequest *outermost = make(tree, &etcdserverpb__txn_request__descriptor);
+    Etcdserverpb__TxnRequest *txn = outermost;
+    for (unsigned depth = 0; depth < 200000; depth++) {
+        txn->success = arena_alloc(&tree->arena, sizeof(*txn->success));
+        txn->success[txn->n_success++] = make(tree, &etcdserverpb__request_op__descriptor);
+        txn->success[0]->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+        txn->success[0]->request_txn = make(tree, &etcdserverpb__txn_request__descriptor);
+        txn = txn->success[0]->request_txn;
+    }
+    const struct identity who = {.user = SLICE("u"), .auth_revision = auth_revision(machine.auth)};
+    assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, outermost), STATUS_OK);
+    Etcdserverpb__Compare *compare = make(tree, &etcdserverpb__compare__descriptor);
+    compare->key = pb_binary(SLICE("z"));
+    txn->compare = &compare;
+    txn->n_compare = 1;
+    assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, outermost), STATUS_PERMISSION_DENIED);
+    backend_end(machine.backend, 1, 1);
+    arena_fini(&tree->arena);
+    mem_free(tree);
+    auth_close(&machine.auth);
+    backend_close(&machine.backend);
+    mem_free(path);
+}
