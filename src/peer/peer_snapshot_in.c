@@ -364,17 +364,19 @@ static void on_kept(struct timer *timer)
            "timed out waiting for the sending member to resume the interrupted snapshot transfer");
 }
 
-/* The connection is gone; the sender may come back with another. */
-static void break_off(struct peer_arrival *arrival)
+/* The connection is gone; the sender may come back with another. Returns false if the arrival is given up, which may
+ * have freed it. */
+static bool break_off(struct peer_arrival *arrival)
 {
     static const char why[] = "the sender disconnected during the transfer";
     struct loop *loop = arrival->peers->options.loop;
     if (arrival->id == 0 || arrival->taken < arrival->peers->snapshot_kept_min) {
         refuse(arrival, 400, why);
-    } else {
-        answer(arrival, 400, why);
-        timer_start(loop, &arrival->keep_timer, loop_now(loop) + PEER_SNAPSHOT_KEPT_NS);
+        return false;
     }
+    answer(arrival, 400, why);
+    timer_start(loop, &arrival->keep_timer, loop_now(loop) + PEER_SNAPSHOT_KEPT_NS);
+    return true;
 }
 
 static void on_gone(struct http_request *request, bool gone, void *ctx)
@@ -418,10 +420,8 @@ static struct peer_arrival *broken_off(struct peers *peers, struct http_request 
         if (arrival->id != id || arrival->is_over || arrival->is_last) {
             continue;
         }
-        if (arrival->request != NULL) {
-            break_off(arrival); /* its end has not been heard of here */
-        }
-        return arrival->is_over ? NULL : arrival;
+        /* This member may not have noticed yet that the connection is gone. */
+        return arrival->request == NULL || break_off(arrival) ? arrival : NULL;
     }
     return NULL;
 }
