@@ -171,8 +171,8 @@ bool keyindex_restore(struct keyindex *index, struct slice key, struct revision 
 bool keyindex_write_image(const struct keyindex *index, struct buf *last, size_t enough,
                           struct buf *out);
 /* Adds the keys of a part; the parts in their order, to an index that got nothing else.
- * ERR_CORRUPT: then it is good for keyindex_free() only. */
-FALLIBLE keyindex_read_image(struct keyindex *index, struct slice part);
+ * ERR_CORRUPT, also for a revision after `newest`: then it is good for keyindex_free() only. */
+FALLIBLE keyindex_read_image(struct keyindex *index, struct slice part, int64_t newest);
 
 struct keyindex_stats {
     uint64_t keys_live;  /* etcd_debugging_mvcc_keys_total */

@@ -367,7 +367,7 @@ static void do_image(struct world *world, size_t enough)
     while (has_more) {
         buf_reset(&part);
         has_more = keyindex_write_image(world->index, &last, enough, &part);
-        ASSERT(keyindex_read_image(index, buf_slice(&part)) == ERR_OK);
+        ASSERT(keyindex_read_image(index, buf_slice(&part), REVISION_MAIN_MAX) == ERR_OK);
     }
     buf_fini(&last);
     buf_fini(&part);

@@ -63,7 +63,7 @@ static bool is_behind_all(const struct keyindex *index, struct slice key)
 }
 
 /* Below is what keyindex_restore() takes for granted. */
-static FALLIBLE read_record(struct keyindex *index, struct reader *reader)
+static FALLIBLE read_record(struct keyindex *index, struct reader *reader, int64_t newest)
 {
     struct slice key = reader_bytes(reader, reader_varint(reader));
     uint64_t create = reader_varint(reader);
@@ -78,8 +78,8 @@ static FALLIBLE read_record(struct keyindex *index, struct reader *reader)
         uint64_t sub = reader_varint(reader);
         uint64_t row_len = reader_varint(reader);
         bool is_newest = count == 1;
-        if (reader->err != ERR_OK || more > (uint64_t)(REVISION_MAIN_MAX - rev.main) ||
-            sub >= UINT32_MAX || row_len > UINT32_MAX || (more == 0 && sub <= rev.sub)) {
+        if (reader->err != ERR_OK || more > (uint64_t)(newest - rev.main) || sub >= UINT32_MAX ||
+            row_len > UINT32_MAX || (more == 0 && sub <= rev.sub)) {
             return ERR_CORRUPT;
         }
         rev = (struct revision){.main = rev.main + (int64_t)more, .sub = (uint32_t)sub};
@@ -99,11 +99,12 @@ static FALLIBLE read_record(struct keyindex *index, struct reader *reader)
     return ERR_OK;
 }
 
-FALLIBLE keyindex_read_image(struct keyindex *index, struct slice part)
+FALLIBLE keyindex_read_image(struct keyindex *index, struct slice part, int64_t newest)
 {
+    ASSERT(newest >= 0 && newest <= REVISION_MAIN_MAX);
     struct reader reader = reader_init(part);
     while (reader_left(&reader) > 0) {
-        TRY(read_record(index, &reader));
+        TRY(read_record(index, &reader, newest));
     }
     return reader_finish(&reader);
 }

@@ -183,7 +183,7 @@ TEST(keyindex, damaged_images_do_no_harm)
     for (size_t bit = 0; bit < 8 * image.len; bit++) {
         image.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
         index = keyindex_new();
-        if (keyindex_read_image(index, buf_slice(&image)) == ERR_OK) {
+        if (keyindex_read_image(index, buf_slice(&image), REVISION_MAIN_MAX) == ERR_OK) {
             keyindex_check(index);
         } else {
             refused++;
@@ -194,7 +194,7 @@ TEST(keyindex, damaged_images_do_no_harm)
     assert_true(refused > image.len);
     for (size_t len = 1; len < image.len; len++) {
         index = keyindex_new();
-        enum err ignored = keyindex_read_image(index, slice_of(image.data, len));
+        enum err ignored = keyindex_read_image(index, slice_of(image.data, len), REVISION_MAIN_MAX);
         UNUSED(ignored);
         keyindex_free(&index);
     }

@@ -211,7 +211,7 @@ FALLIBLE mvcc_read_image(struct mvcc *store, struct slice part, int64_t revision
 {
     store->loading.last = (struct revision){.main = revision, .sub = UINT32_MAX - 1};
     store->loading.has_leases = true; /* perhaps */
-    return keyindex_read_image(store->index, part);
+    return keyindex_read_image(store->index, part, revision);
 }
 
 FALLIBLE mvcc_load(struct mvcc *store, size_t rows_max, struct errbuf *why)
