@@ -87,6 +87,7 @@ struct testbed_http {
     bool is_complete;
     bool may_be_pipelined; /* the server may have seen more than one request */
     bool is_over;          /* complete, or the connection is closed */
+    bool is_head;
     struct buf output;
     struct sock *sock;
 };

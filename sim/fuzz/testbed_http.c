@@ -47,8 +47,9 @@ static void http_on_readable(struct sock *sock, void *ctx)
         return;
     }
     err = http1_answer_feed(http->answer, input, &why);
-    /* The input may contain a second request, whose response follows. */
-    bool has_more = err == ERR_INVALID && memmem(bytes + 1, len - 1, "HTTP/1.", 7) != NULL;
+    /* The response to a second request may follow. A HEAD request that cannot be parsed gets a body, as in Go. */
+    bool has_more = err == ERR_INVALID && (memmem(bytes + 1, len - 1, "HTTP/1.", 7) != NULL ||
+                                           (http->is_head && http->status >= 400));
     if (err != ERR_OK && err != ERR_AGAIN && err != ERR_TOO_LARGE && !has_more) {
         testbed_fail("malformed response (%s): %.*s", why.text, (int)len, (const char *)bytes);
     }
@@ -116,9 +117,10 @@ struct testbed_http *testbed_http(struct testbed *bed, unsigned at, const char *
     }
     sim_enter(bed->client);
     struct testbed_http *http = NEW(struct testbed_http);
+    http->is_head = slice_starts(method, SLICE("HEAD"));
     const struct http1_answer_options options = {.head_max = 1 << 20,
                                                  .field_max = 100,
-                                                 .is_head = slice_starts(method, SLICE("HEAD ")),
+                                                 .is_head = http->is_head,
                                                  .on_head = http_on_head,
                                                  .on_body = http_on_piece,
                                                  .ctx = http};
