@@ -356,6 +356,9 @@ static const uint8_t *pass_over(const struct gojson *scan, const uint8_t *at, co
 /* Goes on until the value is whole or the text ends. */
 static enum err run(struct gojson *scan, struct slice text, struct errbuf *why)
 {
+    if (text.len == 0) {
+        return ERR_OK; /* its data may be NULL */
+    }
     const uint8_t *end = text.data + text.len;
     const uint8_t *at = text.data + scan->looked;
     enum err err = ERR_OK;
