@@ -149,8 +149,7 @@ void testbed_http_check_json(const struct testbed_http *http)
 {
     struct slice type;
     struct slice rest = buf_slice(&http->body);
-    if (!http->is_complete || rest.len == 0 ||
-        !http1_answer_field(http->answer, "Content-Type", &type) ||
+    if (!http->is_complete || !http1_answer_field(http->answer, "Content-Type", &type) ||
         !slice_starts(type, SLICE("application/json"))) {
         return;
     }
