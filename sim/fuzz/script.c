@@ -30,10 +30,14 @@ struct slice script_word(struct slice *line)
 static void repeat(struct script *script, size_t from, uint64_t count, struct buf *out)
 {
     size_t len = out->len - from;
-    for (; count > 1 && len > 0 && script->repeated_bytes + len <= REPEATED_BYTES_MAX; count--) {
-        uint8_t *copy = buf_extend(out, len);
-        memcpy(copy, out->data + from, len);
-        script->repeated_bytes += len;
+    uint64_t allowed = len == 0 ? 0 : (REPEATED_BYTES_MAX - script->repeated_bytes) / len;
+    size_t more = count == 0 ? 0 : len * (count - 1 < allowed ? count - 1 : allowed);
+    script->repeated_bytes += more;
+    for (; more > 0; len *= 2) {
+        size_t part = len < more ? len : more;
+        uint8_t *copy = buf_extend(out, part);
+        memcpy(copy, out->data + from, part);
+        more -= part;
     }
 }
 
@@ -148,7 +152,8 @@ void script_encode(struct script *script, const ProtobufCMessageDescriptor *type
 #define NUMBERS "0 0 1 1 2 3 4 -1 100 2147483648 9223372036854775807 -9223372036854775808"
 #define MEMBERS "$1 $2 $3 $n $n 0 7"
 #define LEASES "1 1 2 2 3 $l 0 -1"
-#define NAMES "root root u u r r \\00 m1 m2 m3 n*300 "
+#define USERS "u u u u root root \\00 n*300"
+#define ROLES "r r r r root x"
 #define URLS                                                                                       \
     "http://10.0.0.1:2380 http://10.0.0.2:2380 http://10.0.0.2:2380 http://10.0.0.3:2380 "         \
     "http://10.0.0.$i:2380 https://m4:1 http://localhost:2380 unix://a:1 http://[::1]:2 x"
@@ -165,9 +170,9 @@ static const struct {
     {"password", true, "p p p q p*80"},
     {"URLs", true, URLS},
     {"version", true, "3.6 3.6.0 3.5 3.7 3.8 4.0 x"},
-    {"name", true, NAMES "l l e e"},
-    {"user", true, NAMES},
-    {"role", true, NAMES},
+    {"name", true, "l l e e l/ m1 m3 \\00 n*300"},
+    {"user", true, USERS},
+    {"role", true, ROLES},
     {"", true, "v v w $i x*200 x*2000 x*70000 \\00"},
     {"rev", false, "0 0 1 2 $r $r $r-1 $r-1 $r-3 $r+1 $e $e -1 9223372036854775807"},
     {"lease", false, LEASES},
@@ -204,6 +209,9 @@ static const char *choices_for(const ProtobufCMessageDescriptor *type,
     if (strcmp(field->name, "ID") == 0) {
         return strstr(type->name, "Lease") != NULL ? LEASES : MEMBERS;
     }
+    if (strcmp(field->name, "name") == 0 && strstr(type->name, ".Auth") != NULL) {
+        return strstr(type->name, ".AuthRole") != NULL ? ROLES : USERS;
+    }
     size_t row = 0;
     while (values[row].has_bytes != has_bytes(field) ||
            strstr(field->name, values[row].name) == NULL) {
@@ -238,8 +246,8 @@ static void draw_fields(struct sim_rng *rng, const ProtobufCMessageDescriptor *t
     }
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &type->fields[i];
-        bool is_likely = i == 0 || strcmp(field->name, "key") == 0;
-        bool is_set = sim_rng_chance(rng, is_likely ? 95 : i < 3 ? 60 : 20);
+        bool is_likely = i == 0 || strstr("key role password perm", field->name) != NULL;
+        bool is_set = sim_rng_chance(rng, is_likely ? 90 : i < 3 ? 60 : 20);
         for (; is_set;
              is_set = field->label == PROTOBUF_C_LABEL_REPEATED && sim_rng_chance(rng, 30)) {
             draw_field(rng, type, field, depth, out);
