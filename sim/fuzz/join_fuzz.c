@@ -248,8 +248,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     script_set(&mock->script, 'c', "193");
     script_set(&mock->script, 'n', "9");
     script_set(&mock->script, 'i', "4");
-    for (char id = '1'; id <= '3'; id++) {
-        script_set(&mock->script, id, "%c", id);
+    for (int id = 1; id <= 3; id++) {
+        script_set(&mock->script, (char)('0' + id), "%d", id);
     }
     struct slice line = find_line(mock, SLICE("mode"), 0);
     script_word(&line);

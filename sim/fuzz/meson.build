@@ -3,9 +3,9 @@ testbed_lib = static_library('testbed', files(
   '../check_state.c',
   '../history.c',
   '../../src/storage/backend/manual_env.c',
+  'replayer.c',
   'testbed.c',
   'testbed_http.c',
-  'testbed_replay.c',
 ), include_directories: [inc, include_directories('..')], dependencies: [proto_dep], build_by_default: false)
 # Whole, because it replaces functions of libraries.
 testbed_dep = declare_dependency(link_whole: testbed_lib, dependencies: sim_dep)
@@ -21,6 +21,7 @@ script_lib = static_library('script', files('script.c'), include_directories: in
 script_dep = declare_dependency(link_whole: script_lib, link_args: untraced)
 
 fuzzers += [
+  ['entries', files('entries_fuzz.c'), [testbed_dep, script_dep]],
   ['gateway', files('gateway_fuzz.c'), testbed_dep],
   ['join', files('join_fuzz.c'), [testbed_dep, script_dep]],
   ['member_files', files('member_files_fuzz.c'), testbed_dep],

@@ -169,11 +169,15 @@ static const struct {
     {"hashedPassword", true, "x JDJhJDA0JA== AAAA"},
     {"password", true, "p p p q p*80"},
     {"URLs", true, URLS},
-    {"version", true, "3.6 3.6.0 3.5 3.7 3.8 4.0 x"},
+    {"Method", true, "PUT PUT POST DELETE QGET SYNC GET"},
+    {"Path", true,
+     "/1/a /1/a /1/d /1/d/b /1 / /0/version /0/members/1/attributes /0/members /2/enabled /1/.."},
+    {"ver", true, "3.6 3.6.0 3.5 3.7 3.8 4.0 x"},
     {"name", true, "l l e e l/ m1 m3 \\00 n*300"},
     {"user", true, USERS},
     {"role", true, ROLES},
     {"", true, "v v w $i x*200 x*2000 x*70000 \\00"},
+    {"auth_revision", false, "0 1 2 3 4 5 6 9 99"},
     {"rev", false, "0 0 1 2 $r $r $r-1 $r-1 $r-3 $r+1 $e $e -1 9223372036854775807"},
     {"lease", false, LEASES},
     {"TTL", false, "1 2 5 60 60 400 0 -1 9000000000 9000000001"},
@@ -246,7 +250,8 @@ static void draw_fields(struct sim_rng *rng, const ProtobufCMessageDescriptor *t
     }
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &type->fields[i];
-        bool is_likely = i == 0 || strstr("key role password perm", field->name) != NULL;
+        bool is_likely =
+            i == 0 || strstr("key role password perm Path Method", field->name) != NULL;
         bool is_set = sim_rng_chance(rng, is_likely ? 90 : i < 3 ? 60 : 20);
         for (; is_set;
              is_set = field->label == PROTOBUF_C_LABEL_REPEATED && sim_rng_chance(rng, 30)) {

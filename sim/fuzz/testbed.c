@@ -1,6 +1,8 @@
 #include "testbed.h"
 
 #include "base/digest.h"
+#include "replayer.h"
+#include "storage/wal/wal.h"
 
 #include <crypt.h>
 #include <stdio.h>
@@ -287,6 +289,33 @@ struct testbed *testbed_new(void)
     return bed;
 }
 
+/* Returns false if the WAL on `disk` does not have all entries. */
+static bool replay(struct testbed *bed, struct disk *disk, struct machine *original)
+{
+    struct wal_contents wal = {0};
+    struct replayer replayer;
+    struct errbuf why;
+    if (wal_read(disk, "/data/member/wal", (struct wal_position){0}, &wal, &why) != ERR_OK ||
+        wal.entry_count < original->applied) {
+        wal_contents_fini(&wal);
+        return false;
+    }
+    struct disk *empty = sim_disk_new();
+    replayer_open(&replayer, empty, original->member_id, original->cluster_id);
+    for (size_t i = 0; i < original->applied; i++) {
+        replayer_apply(&replayer, &wal.entries[i],
+                       1); /* in the smallest steps, unlike the original */
+    }
+    check_state_look(bed->state, "the replay", replayer.machine, CHECK_STATE_DATABASE);
+    if (v2store_index(replayer.machine->v2) != v2store_index(original->v2)) {
+        verdict_fail(&bed->verdict, "the v2 store has another index in the replay");
+    }
+    replayer_close(&replayer);
+    sim_disk_free(&empty);
+    wal_contents_fini(&wal);
+    return true;
+}
+
 static void replay_first_member(struct testbed *bed)
 {
     struct server *server = testbed_server(bed, 0);
@@ -294,8 +323,7 @@ static void replay_first_member(struct testbed *bed)
         server->machine->applied < backend_consistent_index(server->machine->backend)) {
         return;
     }
-    bool is_replayed =
-        testbed_replay(bed, sim_host_disk(bed->members[0].sim.host), server->machine);
+    bool is_replayed = replay(bed, sim_host_disk(bed->members[0].sim.host), server->machine);
     /* Only a snapshot from another member leaves a gap in the WAL. */
     ASSERT(is_replayed || bed->members[1].has_started || bed->members[2].has_started);
     if (bed->verdict.is_bad) {

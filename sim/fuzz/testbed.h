@@ -73,10 +73,6 @@ void testbed_run(struct testbed *bed, uint64_t ns, const bool *is_done);
 /* Checks properties 1 to 3. */
 void testbed_check(struct testbed *bed, enum check_state_depth depth);
 
-/* testbed_replay.c: applies the WAL on `disk` to an empty database, and compares the result with `original`. Returns
- * false if the WAL does not have all entries. */
-bool testbed_replay(struct testbed *bed, struct disk *disk, struct machine *original);
-
 /* ---- HTTP/1.1 (testbed_http.c) --------------------------------------------------------------- */
 
 /* It lives as long as the testbed. */
