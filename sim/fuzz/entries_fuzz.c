@@ -145,6 +145,8 @@ static bool run_script(struct sim_host *host, void *ctx)
     run->disks[1] = sim_disk_new();
     replayer_open(&run->steady, run->disks[0], 1, 193);
     replayer_open(&run->restarting, run->disks[1], 1, 193);
+    /* No cluster begins without a voter. */
+    apply_line(run, SLICE("change"), SLICE("0 1 {\"id\":1,\"peerURLs\":[\"http://m1:1\"]}"));
     for (struct slice rest = run->text; rest.len > 0 && run->count < ENTRIES_MAX;) {
         struct slice line;
         rest = slice_split(rest, '\n', &line);

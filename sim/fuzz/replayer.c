@@ -60,7 +60,7 @@ void replayer_open(struct replayer *replayer, struct disk *disk, member_id id, u
         .member_dir = "",
         .compact_batch_limit = 7,
         .compact_sleep_ms = 1,
-        .unstated_learner_limit = 1,
+        .unstated_learner_limit = RAFT_MEMBERS_MAX, /* sim/replay_test.c covers lower ones */
         .hooks = {.conf_change = replay_conf_change,
                   .published = ignore_published,
                   .versions = ignore_versions,
