@@ -408,7 +408,7 @@ size_t script_mutate(const struct script_grammar *grammar, uint8_t *data, size_t
     return size;
 }
 
-/* Inserts some consecutive lines of the other script. */
+/* Inserts a few consecutive lines of the other script. More would make all inputs long and slow. */
 size_t LLVMFuzzerCustomCrossOver(const uint8_t *data, size_t size, const uint8_t *other,
                                  size_t other_size, uint8_t *out, size_t size_max, unsigned seed)
 {
@@ -418,7 +418,12 @@ size_t LLVMFuzzerCustomCrossOver(const uint8_t *data, size_t size, const uint8_t
     size_t at = pick_line(&rng, slice_of(data, size));
     struct slice part = slice_of(other, other_size);
     part = slice_skip(part, pick_line(&rng, part));
-    part.len = pick_line(&rng, part);
+    struct slice rest = part;
+    for (uint64_t lines = 1 + sim_rng_below(&rng, 4); lines > 0; lines--) {
+        struct slice line;
+        rest = slice_split(rest, '\n', &line);
+    }
+    part.len -= rest.len;
     buf_append(&text, data, at);
     buf_append_slice(&text, part);
     buf_append_slice(&text, slice_skip(slice_of(data, size), at));
