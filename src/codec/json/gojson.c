@@ -353,8 +353,11 @@ static const uint8_t *pass_over(const struct gojson *scan, const uint8_t *at, co
     return at;
 }
 
+/* Windows puts it before UTF-8. */
+#define BYTE_ORDER_MARK SLICE("\xef\xbb\xbf")
+
 /* Goes on until the value is whole or the text ends. */
-static enum err run(struct gojson *scan, struct slice text, struct errbuf *why)
+static enum err run(struct gojson *scan, struct slice text, bool is_last, struct errbuf *why)
 {
     if (text.len == 0) {
         return ERR_OK; /* its data may be NULL */
@@ -367,9 +370,13 @@ static enum err run(struct gojson *scan, struct slice text, struct errbuf *why)
         if (at == end) {
             break;
         }
-        if (!scan->has_begun && end - at >= 3 && memcmp(at, "\xef\xbb\xbf", 3) == 0) {
-            at += 3; /* the byte order mark that Windows puts before UTF-8 */
+        struct slice rest = slice_of(at, (size_t)(end - at));
+        if (!scan->has_begun && slice_starts(rest, BYTE_ORDER_MARK)) {
+            at += BYTE_ORDER_MARK.len;
             continue;
+        }
+        if (!scan->has_begun && !is_last && slice_starts(BYTE_ORDER_MARK, rest)) {
+            break; /* the next piece may complete it */
         }
         if (!scan->has_begun) {
             scan->has_begun = true;
@@ -396,7 +403,7 @@ FALLIBLE gojson_continue(struct gojson *scan, struct slice *text, bool is_last, 
                          struct errbuf *why)
 {
     ASSERT(scan->looked <= text->len);
-    enum err err = run(scan, *text, why);
+    enum err err = run(scan, *text, is_last, why);
     if (err != ERR_OK) {
         gojson_init(scan);
         return err;
@@ -404,7 +411,8 @@ FALLIBLE gojson_continue(struct gojson *scan, struct slice *text, bool is_last, 
     bool is_whole =
         scan->state == STATE_DONE || (is_last && scan->depth == 0 && may_number_end(scan->state));
     if (!is_whole) {
-        return scan->has_begun ? errf(why, ERR_AGAIN, "unexpected EOF") : errf(why, ERR_EOF, "EOF");
+        return scan->has_begun || scan->looked < text->len ? errf(why, ERR_AGAIN, "unexpected EOF")
+                                                           : errf(why, ERR_EOF, "EOF");
     }
     *out = slice_of(text->data + scan->start, scan->looked - scan->start);
     *text = slice_skip(*text, scan->looked);
