@@ -36,7 +36,8 @@ struct entry {
     unsigned key;
     bool is_delete;
     struct cell now;
-    struct cell before; /* as of the revision before */
+    struct cell before;   /* as of the revision before */
+    bool is_compacted_at; /* its revision has been that of a compaction */
 };
 
 struct seen { /* a watcher, as the model knows it */
@@ -129,10 +130,11 @@ static void check_row(const struct mvcc_row *row, const struct cell *cell, unsig
 }
 
 /* Compaction at a revision keeps of each key only the newest row, as etcd's does (their hashes are
- * compared): what a transaction itself has replaced may be gone at exactly that revision. */
+ * compared): what a transaction itself has replaced may be gone at exactly that revision. A window
+ * that was read then may be delivered after the next compaction. */
 static bool may_be_gone(const struct model *m, const struct entry *entry)
 {
-    if (entry->rev.main != m->compact) {
+    if (!entry->is_compacted_at) {
         return false;
     }
     for (const struct entry *later = entry + 1; later < m->log + m->log_count; later++) {
@@ -431,6 +433,9 @@ static void do_compact(struct model *m, uint8_t a, uint8_t b)
     if (revision > m->compact && revision > 0) {
         watch_world_compact(&m->world, revision);
         m->compact = revision;
+        for (size_t i = 0; i < m->log_count; i++) {
+            m->log[i].is_compacted_at |= m->log[i].rev.main == revision;
+        }
     }
     for (unsigned i = 0; i < b % 8 && !watch_hub_is_looking(m->world.hub); i++) {
         mvcc_compact_step(m->world.store);
