@@ -262,7 +262,7 @@ bench-growth: deps-test release ## how cost grows, compared with upstream etcd; 
 cover-build: deps-test
 	@tools/setup cover
 	$(call configure,cover,CC=clang)
-	@mkdir -p -m 1777 build/cover/profiles
+	@mkdir -p build/cover/profiles && chmod 1777 build/cover/profiles
 	@$(NINJA) -C build/cover
 
 # Counting slows the programs down, so a test with a time limit may fail; the report is written anyway.
