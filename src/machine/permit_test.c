@@ -246,7 +246,8 @@ TEST(permit, checks_an_entry_of_any_depth)
     compare->key = pb_binary(SLICE("z"));
     txn->compare = &compare;
     txn->n_compare = 1;
-    assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, outermost), STATUS_PERMISSION_DENIED);
+    assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, outermost),
+                     STATUS_PERMISSION_DENIED);
     backend_end(machine.backend, 1, 1);
     arena_fini(&tree->arena);
     mem_free(tree);
