@@ -103,7 +103,7 @@ static uint8_t *put_control(uint8_t *at, uint8_t c)
 uint8_t *log_json_put(uint8_t *at, struct slice text)
 {
     const uint8_t *from = text.data;
-    const uint8_t *end = from + text.len;
+    const uint8_t *end = text.len == 0 ? from : from + text.len; /* `from` may be NULL */
     *at++ = '"';
     while (from < end) {
         uint8_t c = *from;
