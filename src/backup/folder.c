@@ -1,6 +1,5 @@
 #include "backup/folder.h"
 
-#include "backup/horizon.h"
 #include "backup/snapshot.h"
 
 #include <inttypes.h>
@@ -372,11 +371,43 @@ static bool is_of_older_times(const struct backup_folder *folder, const struct b
     return true;
 }
 
+/* Returns true if a snapshot of the span `later` records a gap after the revision. */
+static bool is_labeled_gap(struct backup_folder *folder, int64_t revision,
+                           const struct backup_span *later)
+{
+    const struct backup_file *end = folder->files + folder->count;
+    for (const struct backup_file *file = later->first; file < end && file->last <= later->last;
+         file++) {
+        if (file->is_snapshot &&
+            backup_snapshot_read_notes(folder->disk, backup_folder_path(folder, file)).gap_after ==
+                revision) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* For a span without change files. Like any other gap, this one ends when the revisions after it expire. */
+static bool has_recorded_gap(struct backup_folder *folder, struct backup_span span)
+{
+    struct backup_span later;
+    while (backup_span_behind(folder, span.last, &later)) {
+        if (!is_labeled_gap(folder, span.last, &later)) {
+            return false;
+        }
+        if (!is_of_older_times(folder, &later)) {
+            break;
+        }
+        span = later;
+    }
+    return true;
+}
+
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out)
 {
     const struct backup_file *next = snapshot_behind(folder, span->last);
-    if (next != NULL && is_of_older_times(folder, span) && backup_horizon_covers(folder, next)) {
+    if (next != NULL && is_of_older_times(folder, span) && !has_recorded_gap(folder, *span)) {
         return false;
     }
     /* Releases without timelines continued in the same directory after a revision bump. */

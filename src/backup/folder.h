@@ -52,13 +52,6 @@ bool backup_file_parse(const char *name, struct backup_file *out);
 /* Compares everything that the name holds. */
 bool backup_file_is_same(const struct backup_file *a, const struct backup_file *b);
 
-/* backup/horizon.h */
-struct backup_horizon {
-    bool is_known;
-    uint64_t timeline;
-    int64_t revision;
-};
-
 struct backup_folder {
     struct disk *disk;
     const char *path;
@@ -69,7 +62,6 @@ struct backup_folder {
     size_t count;
     /* A reader that fails sets this to the file that it could not read, so that the caller can try without it. */
     const struct backup_file *unreadable;
-    struct backup_horizon horizon; /* read on demand, after the listing */
     struct arena arena;
 };
 
@@ -137,8 +129,8 @@ struct backup_span {
 /* The first one that begins behind this revision; false: there is none. Begin with -1, go on with `last`. */
 bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out);
 /* Returns true if revisions are missing after a span: the cluster compacted them before they were recorded, or a
- * file was lost. Retention leaves the snapshots before its horizon without change files; that is not a gap, and neither is a
- * revision bump. */
+ * file was lost. Retention leaves old snapshots without any change files; that is a gap only if the label of a later
+ * snapshot says so. A revision bump is no gap. */
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out);
 

@@ -12,22 +12,22 @@ struct samples {
     struct {
         struct revision revision;
         uint64_t hash;
+        bool is_shared;  /* with the timeline that is being searched */
     } puts[SAMPLES_MAX]; /* in the order of their revisions */
     size_t count;
-    bool is_found; /* An older timeline has one of them. */
+    bool is_contradicted; /* That timeline has another write at the revision of a sample. */
 };
 
 typedef enum err keys_fn(struct bolt_bucket *keys, struct samples *samples);
 
 /* Calls `fn` with the bucket `key` of a snapshot. */
-static FALLIBLE with_keys(struct backup_folder *folder, const struct backup_file *snapshot,
-                          keys_fn *fn, struct samples *samples)
+static FALLIBLE with_keys(struct disk *disk, const char *path, keys_fn *fn, struct samples *samples)
 {
     const struct bolt_options options = {.read_only = true};
     struct bolt *db = NULL;
     struct bolt_bucket *keys = NULL;
     struct errbuf why;
-    TRY(bolt_open(folder->disk, backup_folder_path(folder, snapshot), &options, &db, &why));
+    TRY(bolt_open(disk, path, &options, &db, &why));
     struct bolt_tx *tx = bolt_read_begin(db);
     enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys);
     err = err == ERR_OK ? fn(keys, samples) : err;
@@ -54,14 +54,22 @@ static enum err take_samples(struct bolt_bucket *keys, struct samples *samples)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+static void compare(struct samples *samples, size_t index, struct slice row)
+{
+    bool is_same = hash64(0, row) == samples->puts[index].hash;
+    samples->puts[index].is_shared |= is_same;
+    samples->is_contradicted |= !is_same;
+}
+
 static enum err search_snapshot(struct bolt_bucket *keys, struct samples *samples)
 {
-    for (size_t i = 0; i < samples->count && !samples->is_found; i++) {
+    for (size_t i = 0; i < samples->count; i++) {
         uint8_t name[TOMBSTONE_LEN];
         struct slice row;
-        samples->is_found = bolt_get(keys, revision_encode(samples->puts[i].revision, false, name),
-                                     &row) == ERR_OK &&
-                            hash64(0, row) == samples->puts[i].hash;
+        if (bolt_get(keys, revision_encode(samples->puts[i].revision, false, name), &row) ==
+            ERR_OK) {
+            compare(samples, i, row);
+        }
     }
     return ERR_OK;
 }
@@ -81,55 +89,86 @@ static void search_changes(struct backup_folder *folder, const struct backup_fil
             ERR_OK) {
         return;
     }
-    while (!samples->is_found && next < samples->count &&
-           changefile_reader_next(reader, &record, &why) == ERR_OK) {
+    while (next < samples->count && changefile_reader_next(reader, &record, &why) == ERR_OK) {
         for (; record.kind == CHANGEFILE_CHANGE && next < samples->count &&
                revision_cmp(samples->puts[next].revision, record.revision) <= 0;
              next++) {
-            /* A row contains its own revision. */
-            samples->is_found |= hash64(0, record.row) == samples->puts[next].hash;
+            /* A change file has every write of its revisions, and a row contains its own revision. */
+            compare(samples, next, record.row);
         }
     }
     changefile_reader_free(&reader);
 }
 
-/* Samples the first readable snapshot of the selected timeline. Returns false if it has none. */
-static bool sample_timeline(struct backup_folder *folder, struct samples *out)
+/* Returns the number of samples that the selected timeline shares. */
+static size_t search_timeline(struct backup_folder *folder, struct samples *samples)
 {
-    *out = (struct samples){0};
-    for (size_t i = 0; i < folder->count; i++) {
-        if (folder->files[i].is_snapshot &&
-            with_keys(folder, &folder->files[i], take_samples, out) == ERR_OK) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Searches the files before the selected timeline, newest first. Returns the one that has a sample, or NULL. */
-static const struct backup_file *find_ancestor(struct backup_folder *folder,
-                                               struct samples *samples)
-{
-    for (const struct backup_file *file = folder->files;
-         file != folder->all && samples->count > 0;) {
-        file--;
+    size_t shared = 0;
+    samples->is_contradicted = false;
+    for (size_t i = 0; i < folder->count && samples->count > 0; i++) {
+        const struct backup_file *file = &folder->files[i];
         if (file->is_snapshot) {
-            (void)!with_keys(folder, file, search_snapshot, samples);
+            (void)!with_keys(folder->disk, backup_folder_path(folder, file), search_snapshot,
+                             samples);
         } else {
             search_changes(folder, file, samples);
         }
-        if (samples->is_found) {
-            return file;
-        }
     }
-    return NULL;
+    for (size_t i = 0; i < samples->count; i++) {
+        shared += samples->puts[i].is_shared;
+        samples->puts[i].is_shared = false;
+    }
+    return shared;
 }
 
-/* Returns true if a timeline before the selected one can restore a write. An empty store has revision 1. */
-static bool has_older_data(const struct backup_folder *folder)
+enum evidence {
+    EVIDENCE_UNREADABLE,
+    EVIDENCE_NONE,
+    EVIDENCE_PARENT,
+    EVIDENCE_UNRELATED,
+};
+
+/* Compares a snapshot with the timelines before its own. Only EVIDENCE_PARENT sets *parent_out. Changes the selection. */
+static enum evidence find_parent(struct backup_folder *folder, uint64_t timeline, const char *path,
+                                 uint64_t *parent_out)
+{
+    struct backup_snapshot_info info;
+    struct samples samples = {0};
+    struct errbuf why;
+    size_t most = 0;
+    if (backup_snapshot_read_info(folder->disk, path, &info, &why) != ERR_OK ||
+        with_keys(folder->disk, path, take_samples, &samples) != ERR_OK) {
+        return EVIDENCE_UNREADABLE;
+    }
+    if (info.restored_from != 0 && info.restored_from < timeline &&
+        backup_folder_select(folder, info.restored_from)) {
+        *parent_out = info.restored_from;
+        return EVIDENCE_PARENT;
+    }
+    /* A snapshot that was never compacted would still have the writes that it had inherited. */
+    bool is_refuted = info.compact_revision == 0;
+    for (bool has = backup_folder_select_first(folder); has && folder->timeline < timeline;
+         has = backup_folder_select_next(folder)) {
+        size_t shared = search_timeline(folder, &samples);
+        bool is_behind = info.revision < backup_folder_last(folder);
+        bool has_forked = samples.is_contradicted || (shared > 0 && is_behind);
+        is_refuted = is_refuted || has_forked;
+        if (shared > 0 && shared >= most && (info.is_restored || !has_forked)) {
+            most = shared;
+            *parent_out = folder->timeline;
+        }
+    }
+    return most > 0                          ? EVIDENCE_PARENT
+           : is_refuted && !info.is_restored ? EVIDENCE_UNRELATED
+                                             : EVIDENCE_NONE;
+}
+
+/* Returns true if a timeline before this one can restore a write. An empty store has revision 1. */
+static bool has_older_data(const struct backup_folder *folder, uint64_t timeline)
 {
     const struct backup_file *snapshot = NULL;
-    for (const struct backup_file *file = folder->all; file != folder->files; file++) {
+    for (size_t i = 0; i < folder->all_count && folder->all[i].timeline < timeline; i++) {
+        const struct backup_file *file = &folder->all[i];
         snapshot = file->is_snapshot ? file : snapshot;
         if (snapshot != NULL && snapshot->timeline == file->timeline && file->last > 1) {
             return true;
@@ -138,21 +177,80 @@ static bool has_older_data(const struct backup_folder *folder)
     return false;
 }
 
+/* Returns the first decision in the labels of a timeline. */
+static struct backup_notes read_decision(struct backup_folder *folder, uint64_t timeline)
+{
+    for (size_t i = 0; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        if (file->is_snapshot && file->timeline == timeline) {
+            struct backup_notes notes =
+                backup_snapshot_read_notes(folder->disk, backup_folder_path(folder, file));
+            if (notes.descent != DESCENT_UNKNOWN && notes.origin <= timeline) {
+                return (struct backup_notes){.descent = notes.descent, .origin = notes.origin};
+            }
+        }
+    }
+    return (struct backup_notes){0};
+}
+
+/* Uses the first readable snapshot of a timeline. */
+static enum evidence examine(struct backup_folder *folder, uint64_t timeline, uint64_t *parent_out)
+{
+    enum evidence evidence = EVIDENCE_UNREADABLE;
+    for (size_t i = 0; i < folder->all_count && evidence == EVIDENCE_UNREADABLE; i++) {
+        const struct backup_file *file = &folder->all[i];
+        if (file->is_snapshot && file->timeline == timeline) {
+            evidence = find_parent(folder, timeline, backup_folder_path(folder, file), parent_out);
+        }
+    }
+    return evidence;
+}
+
+/* Follows a timeline back to its origin. Changes the selection. */
+static struct backup_notes trace(struct backup_folder *folder, uint64_t timeline)
+{
+    while (has_older_data(folder, timeline)) {
+        const struct backup_notes notes = read_decision(folder, timeline);
+        uint64_t parent = notes.origin;
+        if (notes.descent == DESCENT_UNRELATED && has_older_data(folder, notes.origin)) {
+            return notes;
+        }
+        /* The origin is examined too: an off-site copy can have older timelines, from other directories. */
+        if (notes.descent == DESCENT_UNKNOWN || notes.origin == timeline) {
+            enum evidence evidence = examine(folder, timeline, &parent);
+            if (evidence == EVIDENCE_UNRELATED) {
+                return (struct backup_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
+            }
+            if (evidence != EVIDENCE_PARENT) {
+                break;
+            }
+        }
+        ASSERT(parent < timeline);
+        timeline = parent;
+    }
+    return (struct backup_notes){.descent = DESCENT_CONTINUES, .origin = timeline};
+}
+
 bool backup_lineage_is_broken(struct backup_folder *folder, uint64_t *origin_out)
 {
     uint64_t selected = folder->timeline;
-    struct samples samples;
-    bool is_broken = false;
-    /* A selected timeline without a readable snapshot cannot be restored, which its reader reports. */
-    while (!is_broken && has_older_data(folder) && sample_timeline(folder, &samples)) {
-        const struct backup_file *ancestor = find_ancestor(folder, &samples);
-        is_broken = ancestor == NULL;
-        if (is_broken) {
-            *origin_out = folder->timeline;
-        } else {
-            backup_folder_select(folder, ancestor->timeline);
-        }
-    }
+    const struct backup_notes notes = trace(folder, selected);
     backup_folder_select(folder, selected);
-    return is_broken;
+    *origin_out = notes.origin;
+    return notes.descent == DESCENT_UNRELATED;
+}
+
+struct backup_notes backup_lineage_decide(struct backup_folder *folder, uint64_t timeline,
+                                          const char *path)
+{
+    uint64_t parent = 0;
+    if (backup_folder_select(folder, timeline) && backup_folder_newest_snapshot(folder) != NULL) {
+        return read_decision(folder, timeline);
+    }
+    if (!has_older_data(folder, timeline)) {
+        return (struct backup_notes){0};
+    }
+    return find_parent(folder, timeline, path, &parent) == EVIDENCE_PARENT
+               ? trace(folder, parent)
+               : (struct backup_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
 }

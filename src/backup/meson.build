@@ -4,7 +4,6 @@ backup_lib = static_library('backup', files(
   'extract.c',
   'finish.c',
   'folder.c',
-  'horizon.c',
   'joining.c',
   'latest.c',
   'lineage.c',

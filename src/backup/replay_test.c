@@ -360,7 +360,7 @@ TEST(backup_split, gives_back_the_files_of_a_folder)
     put_snapshot(7);
     labeled.timeline = backup_timeline_new(DAY, 5, 0);
     assert_int_equal(
-        backup_snapshot_label(posix_disk(), unlabeled, &labeled, (struct backup_horizon){0}, NULL),
+        backup_snapshot_label(posix_disk(), unlabeled, &labeled, (struct backup_notes){0}, NULL),
         ERR_OK);
     assert_int_equal(backup_snapshot_copy(posix_disk(), unlabeled, NULL, NULL), ERR_OK);
     buf_reset(&name);

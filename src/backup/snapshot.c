@@ -11,9 +11,9 @@
 /* A meta page uses its first 80 bytes, and the smallest page has 1,024. */
 #define LABEL_AT 512
 #define LABEL_MAGIC "etcd.c backup 1"
-/* The timeline and the time are followed by the horizon: a byte that is 1 if it is known, its timeline and its revision. */
-#define LABEL_HORIZON (sizeof(LABEL_MAGIC) + 16)
-#define LABEL_LEN (LABEL_HORIZON + 17)
+/* The timeline and the time are followed by the notes: a byte for the descent, the origin, and the gap. */
+#define LABEL_NOTES (sizeof(LABEL_MAGIC) + 16)
+#define LABEL_LEN (LABEL_NOTES + 17)
 #define LABEL_MS_MAX ((uint64_t)INT64_MAX / 1000000)
 
 /* ---- digests --------------------------------------------------------------------------------- */
@@ -97,15 +97,15 @@ FALLIBLE backup_snapshot_copy(struct disk *disk, const char *source, const char 
 /* ---- labels ---------------------------------------------------------------------------------- */
 
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
-                               struct backup_horizon horizon, struct errbuf *why)
+                               struct backup_notes notes, struct errbuf *why)
 {
     uint8_t label[LABEL_LEN] = LABEL_MAGIC;
     struct pass pass = {.label = label};
     put_be64(label + sizeof(LABEL_MAGIC), file->timeline);
     put_be64(label + sizeof(LABEL_MAGIC) + 8, (uint64_t)file->ms);
-    label[LABEL_HORIZON] = horizon.is_known;
-    put_be64(label + LABEL_HORIZON + 1, horizon.timeline);
-    put_be64(label + LABEL_HORIZON + 9, (uint64_t)horizon.revision);
+    label[LABEL_NOTES] = (uint8_t)notes.descent;
+    put_be64(label + LABEL_NOTES + 1, notes.origin);
+    put_be64(label + LABEL_NOTES + 9, (uint64_t)notes.gap_after);
     TRY(disk_open(disk, path, FILE_READ | FILE_WRITE, &pass.source, why));
     enum err err = read_checked(&pass, why);
     err = err == ERR_OK ? file_pwrite(pass.source, label, LABEL_LEN, LABEL_AT, why) : err;
@@ -128,20 +128,21 @@ void backup_snapshot_read_label(struct slice head, struct backup_file *out)
     out->ms = ms <= LABEL_MS_MAX ? (int64_t)ms : 0;
 }
 
-struct backup_horizon backup_snapshot_read_horizon(struct disk *disk, const char *path)
+struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *path)
 {
     uint8_t label[LABEL_LEN];
     struct file *file = NULL;
-    struct backup_horizon horizon = {0};
+    struct backup_notes notes = {0};
     if (disk_open(disk, path, FILE_READ, &file, NULL) == ERR_OK &&
         file_pread_all(file, label, LABEL_LEN, LABEL_AT, NULL) == ERR_OK &&
-        memcmp(label, LABEL_MAGIC, sizeof(LABEL_MAGIC)) == 0 && label[LABEL_HORIZON] == 1) {
-        horizon.is_known = true;
-        horizon.timeline = get_be64(label + LABEL_HORIZON + 1);
-        horizon.revision = (int64_t)get_be64(label + LABEL_HORIZON + 9);
+        memcmp(label, LABEL_MAGIC, sizeof(LABEL_MAGIC)) == 0 &&
+        label[LABEL_NOTES] <= DESCENT_UNRELATED) {
+        notes.descent = (enum backup_descent)label[LABEL_NOTES];
+        notes.origin = get_be64(label + LABEL_NOTES + 1);
+        notes.gap_after = (int64_t)get_be64(label + LABEL_NOTES + 9);
     }
     file_close(&file);
-    return horizon;
+    return notes;
 }
 
 /* ---- contents -------------------------------------------------------------------------------- */
@@ -191,6 +192,10 @@ static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
     raise_to(&out->revision, value);
     TRY(get(tx, BUCKET_META, "consistent_index", &value));
     out->index = value.len >= 8 ? get_be64(value.data) : 0;
+    TRY(get(tx, BUCKET_META, BACKUP_RESTORED_KEY, &value));
+    out->restored_from = value.len == 8 ? get_be64(value.data) : 0;
+    /* Each revision takes a Raft entry, unless a restore has begun a new log. */
+    out->is_restored = value.len == 8 || (out->index != 0 && out->index < (uint64_t)out->revision);
     TRY(get(tx, BUCKET_AUTH, "authRevision", &value));
     out->auth.revision = value.len == 8 ? get_be64(value.data) : 0;
     TRY(get(tx, BUCKET_AUTH, "authEnabled", &value));

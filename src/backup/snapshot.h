@@ -23,7 +23,12 @@ struct backup_snapshot_info {
     int64_t compact_revision; /* 0: the store was never compacted */
     uint64_t index;           /* of the last Raft entry that it contains; 0: not known */
     struct backup_auth auth;
+    bool is_restored;       /* The cluster certainly began with a restore. False proves nothing. */
+    uint64_t restored_from; /* the timeline in BACKUP_RESTORED_KEY; 0: there is none */
 };
+
+/* A restore from a backup writes its timeline under this key of the bucket `meta`, big-endian. */
+#define BACKUP_RESTORED_KEY "restoredTimeline"
 
 /* Reads a database with or without a digest, which is not checked. ERR_CORRUPT: it is not an etcd database. */
 FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
@@ -33,13 +38,28 @@ FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
  * that the revisions in between never existed. An unreadable snapshot gives false. */
 bool backup_snapshot_is_bumped_after(struct disk *disk, const char *path, int64_t revision);
 
-/* Writes file->timeline, file->ms and the horizon into unused bytes of the first page, and updates the digest. A restore from
- * standard input has no file names, and needs this label to keep timelines apart. */
+/* backup/lineage.h. The values are stored. */
+enum backup_descent {
+    DESCENT_UNKNOWN = 0,
+    DESCENT_CONTINUES =
+        1, /* `origin` had no older timeline with data, or nothing spoke against descent from it */
+    DESCENT_UNRELATED = 2, /* `origin` does not continue the timelines before it */
+};
+
+/* What the service knew when it stored a snapshot, and the remaining files may no longer show. All zero: nothing. */
+struct backup_notes {
+    enum backup_descent descent;
+    uint64_t origin;   /* the snapshot's timeline, or its oldest ancestor */
+    int64_t gap_after; /* The changes after this revision were lost; 0: none were. */
+};
+
+/* Writes file->timeline, file->ms and the notes into unused bytes of the first page, and updates the digest. A restore
+ * from standard input has no file names, and needs this label to keep timelines apart. */
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
-                               struct backup_horizon horizon, struct errbuf *why);
+                               struct backup_notes notes, struct errbuf *why);
 /* Sets out->timeline and out->ms from the first bytes of a snapshot, if it has a label. */
 void backup_snapshot_read_label(struct slice head, struct backup_file *out);
-/* The result is not known if the snapshot is unreadable, or its label has no horizon. */
-struct backup_horizon backup_snapshot_read_horizon(struct disk *disk, const char *path);
+/* The result is all zero if the snapshot is unreadable, or is from a release without notes. */
+struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *path);
 
 #endif

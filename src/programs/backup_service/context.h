@@ -64,7 +64,7 @@ enum backup_event_kind {
     EVENT_GAP,            /* revision: the changes after it were compacted */
     /* From the snapshots. */
     EVENT_SNAPSHOT_BEGUN,
-    EVENT_SNAPSHOT_STORED, /* file, info */
+    EVENT_SNAPSHOT_STORED, /* file, info; revision: the gap_after in its label */
     EVENT_HASH_RECEIVED,   /* hash */
     /* From the probes. */
     EVENT_AUTH_CHANGED, /* The cluster's users or roles differ from the newest snapshot's. */
@@ -120,6 +120,8 @@ struct backup {
     /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist
      * yet. 0: it exists. */
     int64_t needed;
+    /* The changes after this revision are lost, and no snapshot's label says so yet. 0: there is no such gap. */
+    int64_t gap_after;
     uint64_t connects; /* counts the watches that the cluster has created */
     uint64_t timelines_started;
 

@@ -186,9 +186,11 @@ static void on_snapshot_stored(struct backup_service *service, const struct back
     struct backup *backup = &service->backup;
     if (event->file->timeline == backup->status.timeline) {
         adopt_snapshot(backup, event->file, event->info);
+        backup->gap_after = event->revision == backup->gap_after ? 0 : backup->gap_after;
     }
     on_file_stored(service, event);
-    snapshots_plan(service->snapshots, backup->needed != 0 ? 0 : backup->options.snapshot_ns);
+    bool is_urgent = backup->needed != 0 || backup->gap_after != 0;
+    snapshots_plan(service->snapshots, is_urgent ? 0 : backup->options.snapshot_ns);
     if (backup->needed == 0 && !backup->is_stopping) {
         snapshots_request_hash(service->snapshots, recorder_last(service->recorder));
     }
@@ -228,8 +230,9 @@ static void halt(struct backup_service *service)
 /* The timeline continues with a newer snapshot. */
 static void skip_gap(struct backup_service *service, int64_t revision)
 {
-    const struct backup *backup = &service->backup;
+    struct backup *backup = &service->backup;
     int64_t snapshot = backup->status.snapshot.revision;
+    backup->gap_after = revision;
     move(service, BACKUP_IDLE);
     LOG_ERROR(backup->log,
               "the backup has a gap: the cluster compacted revisions before they were backed up; "
@@ -285,6 +288,8 @@ static void on_files_lost(struct backup_service *service, const struct backup_ev
     LOG_ERROR(backup->log, "the backup is incomplete; taking a snapshot to repair it",
               log_error(event->why));
     backup->needed = event->revision;
+    /* Only a gap directly after a snapshot needs the label. */
+    backup->gap_after = backup->status.snapshot.revision;
     snapshots_plan(service->snapshots, 0);
 }
 
@@ -435,6 +440,7 @@ static void start_timeline(struct backup_service *service, uint64_t cluster_id)
     backup->compact_revision = 0;
     status->inode = service->inode;
     backup->snapshot_index = 0;
+    backup->gap_after = 0;
     service->resume = (struct backup_resume){0};
     reporter_write(service->reporter);
 }
@@ -452,7 +458,7 @@ static void start_recording(struct backup_service *service, int64_t revision)
     LOG_INFO(backup->log, "recording changes", log_i64("after-revision", resume->from));
     move(service, is_continued ? BACKUP_RECONNECTING : BACKUP_STARTING);
     recorder_start(service->recorder, resume->from, resume->checksum);
-    bool is_urgent = backup->needed != 0 || backup->is_auth_stale;
+    bool is_urgent = backup->needed != 0 || backup->is_auth_stale || backup->gap_after != 0;
     snapshots_plan(service->snapshots, is_urgent ? 0 : resume->wait_ns);
 }
 

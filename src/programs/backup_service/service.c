@@ -1,7 +1,6 @@
 /* Opens the directory of the backup service, and creates and frees its parts. */
 #include "programs/backup_service/backup_service.h"
 
-#include "backup/horizon.h"
 #include "backup/store.h"
 #include "client/namespace_probe.h"
 #include "programs/backup_service/control.h"
@@ -47,11 +46,6 @@ static FALLIBLE open_folder(struct backup_service *service, struct errbuf *why)
     }
     TRY(err);
     TRY(backup_delete_parts(disk, path, why));
-    /* The label of the first snapshot needs the horizon. */
-    struct backup_folder folder;
-    TRY(backup_folder_open(disk, path, &folder, why));
-    backup_horizon_advance(&folder, NULL);
-    backup_folder_fini(&folder);
     return backup_resume_read(backup, &service->resume, why);
 }
 

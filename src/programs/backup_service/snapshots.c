@@ -1,6 +1,6 @@
 #include "programs/backup_service/snapshots.h"
 
-#include "backup/horizon.h"
+#include "backup/lineage.h"
 #include "backup/store.h"
 #include "client/client_rpc.h"
 #include "client/download.h"
@@ -38,6 +38,8 @@ struct snapshots {
     struct changefile_point previous; /* the newest snapshot so far */
     struct backup_auth previous_auth;
     bool is_repair; /* the file of that snapshot may be lost or outdated */
+    bool deletes_sent;
+    int64_t gap_after;
     struct backup_snapshot_info info;
     struct backup_file file;
     enum err err;
@@ -109,6 +111,26 @@ static bool is_same_auth(const struct backup_auth *a, const struct backup_auth *
     return a->revision == b->revision && a->is_enabled == b->is_enabled;
 }
 
+static struct backup_notes make_notes(const struct snapshots *snapshots)
+{
+    const struct backup *backup = snapshots->backup;
+    struct backup_notes notes = {0};
+    /* --delete-sent removes the evidence of descent from the directory. Readers find it in the copy. */
+    bool is_decided = snapshots->deletes_sent;
+    for (int i = 0; i < BACKUP_READ_TRIES && !is_decided; i++) {
+        struct backup_folder folder;
+        struct errbuf why;
+        if (backup_folder_open(backup->env->disk, backup->options.path, &folder, &why) == ERR_OK) {
+            notes = backup_lineage_decide(&folder, snapshots->file.timeline, snapshots->part);
+            /* Another thread may have merged the file that proves the descent. */
+            is_decided = notes.descent != DESCENT_UNRELATED || !backup_folder_is_outdated(&folder);
+        }
+        backup_folder_fini(&folder);
+    }
+    notes.gap_after = snapshots->gap_after;
+    return notes;
+}
+
 /* Returns ERR_AGAIN if the snapshot's revision is not acceptable. */
 static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
 {
@@ -127,8 +149,7 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
         file->ms = next_second;
     }
     TRY(bolt_check_file(disk, snapshots->part, why));
-    TRY(backup_snapshot_label(disk, snapshots->part, file,
-                              backup_horizon_read(disk, snapshots->backup->options.path), why));
+    TRY(backup_snapshot_label(disk, snapshots->part, file, make_notes(snapshots), why));
     buf_printf(&path, "%s/", snapshots->backup->options.path);
     backup_file_name(file, &path);
     enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
@@ -165,6 +186,7 @@ static void on_stored(struct job *job)
     LOG_INFO(backup->log, "took a snapshot", log_i64("revision", snapshots->file.last),
              log_u64("size", snapshots->file.size));
     backup__report(backup, (struct backup_event){.kind = EVENT_SNAPSHOT_STORED,
+                                                 .revision = snapshots->gap_after,
                                                  .file = &snapshots->file,
                                                  .info = &snapshots->info});
 }
@@ -187,7 +209,10 @@ void snapshots_resume(struct snapshots *snapshots)
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
     snapshots->previous_auth = backup->auth;
-    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale || backup->is_oversized;
+    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale || backup->is_oversized ||
+                           backup->gap_after != 0;
+    snapshots->deletes_sent = status->deletes_sent;
+    snapshots->gap_after = backup->gap_after;
     snapshots->lowest =
         backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
     snapshots->highest = snapshots->limit;

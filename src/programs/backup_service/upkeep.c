@@ -1,6 +1,5 @@
 #include "programs/backup_service/upkeep.h"
 
-#include "backup/horizon.h"
 #include "backup/joining.h"
 #include "backup/sent.h"
 
@@ -77,7 +76,6 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
         retention_choose(&upkeep->backup->options.retention, folder->all, folder->all_count,
                          protected, upkeep->clock, drops);
     }
-    backup_horizon_advance(folder, drops);
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
         for (const struct backup_file *file = folder->files; file < folder->files + folder->count;

@@ -184,7 +184,7 @@ static FALLIBLE check_lineage(struct ctl *ctl, struct backup_folder *folder, str
     }
     list_choices(folder, &ctl->err);
     return errf(why, ERR_INVALID,
-                "timeline %s began with an empty or unrelated cluster, and has none of the data "
+                "timeline %s began with an empty or unrelated cluster, and lacks data "
                 "of the older timelines; choose the one to restore with --timeline",
                 backup_timeline_text(origin, id));
 }

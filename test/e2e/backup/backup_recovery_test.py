@@ -1,5 +1,6 @@
 """Continuous backup during and after incidents that backup_model_test.py does not generate."""
 import fcntl
+import glob
 import json
 import os
 import re
@@ -305,12 +306,65 @@ def a_gap_directly_after_a_snapshot_is_shown_and_expired_files_are_none():
     backup_ctl("verify", backup.folder)
     warnings = [line for line in backup.said().splitlines() if "'forever'" in line]
     equal(["--keep-hourly" in line for line in warnings], [True])
-    os.unlink(f"{backup.folder}/horizon")  # as in a directory of an earlier release
+    for path in glob.glob(f"{offsite}/*.gz"):  # Someone else expires the change files of the copy.
+        os.unlink(path)
+    assert "revisions 6" not in backup_ctl("verify", offsite, check=False)[1]
+    server.stop()
+
+
+@test
+def a_new_cluster_with_the_same_first_write_is_unrelated():
+    server = Server().start()
+    with Backup(server.url) as backup:
+        put(server, "schema", "data")
+        backup.wait_current()
+    server.stop()
+    server.data_dir += "-empty"
+    put(server.start(), "schema")
     with backup:
         backup.wait_current()
-        backup.stop()
-    backup_ctl("verify", backup.folder)
     server.stop()
+    contains(restore_into(Server(), backup.folder).stderr, "choose the one to restore with --timeline")
+
+
+@test
+def a_restored_cluster_stays_related_without_any_of_the_restored_writes():
+    server = Server().start()
+    with Backup(server.url) as backup:
+        put(server, "old", "discarded")
+        backup.wait_current()
+        put(server, "last")
+        backup.wait_current()
+    server.stop()
+    equal(restore_into(server, backup.folder).returncode, 0)
+    put(server.start(), "new", "newer")
+    ctl(server, "compact", "--physical", "6")
+    with backup:
+        backup.wait_current()
+    server.stop()
+    contains(restore_into(Server(), backup.folder).stdout, "Restored revision 6")
+
+
+@test
+def the_descent_of_a_timeline_outlasts_its_first_snapshot():
+    server = Server().start()
+    with Backup(server.url, "--snapshot-interval=100ms") as backup:
+        put(server, "old", "older")
+        backup.wait_current()
+    server.stop()
+    server.data_dir += "-empty"
+    server.start()
+    with backup:
+        timeline = backup.wait_current()["timeline"]
+        put(server, "1", "2", "3", "4")
+        ctl(server, "compact", "--physical", "5")
+        put(server, "5")
+        backup.wait(lambda: bool(glob.glob(f"{backup.folder}/000000000006_*.db")))
+    server.stop()
+    for path in glob.glob(f"{backup.folder}/*_{timeline}.*"):
+        if not os.path.basename(path).startswith("000000000006_"):
+            os.unlink(path)
+    contains(restore_into(Server(), backup.folder).stderr, "choose the one to restore with --timeline")
 
 
 @test
