@@ -14,6 +14,7 @@
 #include "offline/restore.h"
 
 #include "backup/finish.h"
+#include "backup/snapshot.h"
 #include "base/mem.h"
 #include "base/text/url.h"
 #include "bootstrap/bootstrapped.h"
@@ -118,8 +119,16 @@ static FALLIBLE identify(struct restore *r, struct bolt_tx *tx)
     if (!options->repeats_id && r->map.count == 1) {
         id->generation = env_random_u64(options->env);
     }
-    return add_members(r, arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,
-                                       options->initial_cluster_token, id->generation, state));
+    TRY(add_members(r, arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,
+                                    options->initial_cluster_token, id->generation, state)));
+    if (options->repeats_id && r->cluster_id != id->cluster_id) {
+        return errf(r->why, ERR_INVALID,
+                    "this member would be in another cluster than the host that printed this "
+                    "--restore-id; use the --initial-cluster and the --initial-cluster-token that "
+                    "it printed");
+    }
+    id->cluster_id = r->cluster_id;
+    return ERR_OK;
 }
 
 /* ---- the directory -------------------------------------------------------------------------- */
@@ -172,8 +181,14 @@ static FALLIBLE copy_database(struct restore *r)
 static void add_time(void *ctx, const struct changefile_point *point)
 {
     const struct restore *r = ctx;
-    timeline_add(r->options->times,
-                 (struct timeline_point){.ms = point->ms, .revision = point->revision});
+    struct timeline *times = r->options->times;
+    /* The service has not observed the period before this point. Only the short window of a verified point makes
+     * such a period unknown; its last poll is the confirmation. */
+    if (point->is_after_step && times->count > 0 &&
+        times->points[times->count - 1].revision < point->revision) {
+        times->points[times->count - 1].confirmed_ms = times->points[times->count - 1].ms;
+    }
+    timeline_add(times, (struct timeline_point){.ms = point->ms, .revision = point->revision});
 }
 
 static FALLIBLE write_times(struct restore *r)
@@ -369,6 +384,9 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
         TRY(bump_revision(r, tx, meta));
     }
     if (r->options->id != NULL) {
+        uint8_t timeline[8];
+        put_be64(timeline, r->options->folder->timeline);
+        TRY(bolt_put(meta, SLICE(BACKUP_RESTORED_KEY), slice_of(timeline, sizeof(timeline))));
         TRY(identify(r, tx));
     }
     log_members(r);

@@ -38,9 +38,10 @@ struct restore_options {
     /* With a chain: gets what the replay found, with only those guessed leases that have keys. */
     struct backup_findings *findings;
     /* With a chain: the IDs depend on this, and on the data. The caller sets the generation, and receives the compact
-     * revision and the state. NULL: the IDs are those that upstream's etcdutl gives. */
+     * revision, the state and the cluster ID. NULL: the IDs are those that upstream's etcdutl gives. */
     struct restore_id *id;
-    bool repeats_id; /* `id` is complete, and the restore fails unless it gives that state. */
+    bool
+        repeats_id; /* `id` is complete, and the restore fails unless it gives that state and cluster. */
     struct restore_report *report; /* may be NULL */
     const char *data_dir;          /* must be missing or empty */
     const char *wal_dir;           /* NULL: in data_dir; else must be missing */

@@ -6,13 +6,14 @@
 #include <inttypes.h>
 
 #define SIGNED_FIELDS 4
-#define FIELDS 6
+#define FIELDS 7
 
 void restore_id_print(const struct restore_id *id, struct buf *out)
 {
     buf_printf(out, "%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%016" PRIx64,
                (uint64_t)id->snapshot_revision, (uint64_t)id->snapshot_s,
                (uint64_t)id->compact_revision, (uint64_t)id->bump_base, id->generation, id->state);
+    buf_printf(out, ".%" PRIx64, id->cluster_id);
 }
 
 bool restore_id_parse(struct slice text, struct restore_id *out)
@@ -33,7 +34,8 @@ bool restore_id_parse(struct slice text, struct restore_id *out)
                                .compact_revision = (int64_t)fields[2],
                                .bump_base = (int64_t)fields[3],
                                .generation = fields[4],
-                               .state = fields[5]};
+                               .state = fields[5],
+                               .cluster_id = fields[6]};
     return true;
 }
 

@@ -25,6 +25,7 @@ struct restore_id {
     int64_t bump_base;
     uint64_t generation;
     uint64_t state;
+    uint64_t cluster_id; /* the result, which also depends on the members and the token */
 };
 
 /* Appends the fields in hexadecimal, separated by dots. */

@@ -91,7 +91,7 @@ static void show_restored(struct ctl *ctl, const struct restore_point *moment, i
 static void print_shell_word(const char *word, struct buf *out)
 {
     static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/";
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/=,";
     const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
     buf_append_str(out, quote);
     for (; *word != '\0'; word++) {
@@ -105,12 +105,14 @@ static void show_arguments(struct ctl *ctl, const struct restore_options *option
     char timeline[BACKUP_TIMELINE_LEN + 1];
     struct buf *out = &ctl->out;
     buf_printf(out,
-               "Restore the other members with the same --initial-cluster and these arguments:\n"
+               "Restore the other members with these arguments:\n"
                "--timeline=%s --to-revision=%" PRId64,
                backup_timeline_text(options->folder->timeline, timeline), options->revision);
     if (options->revision_bump > 0) {
         buf_printf(out, " --bump-revision=%" PRIu64 " --mark-compacted", options->revision_bump);
     }
+    buf_append_str(out, " --initial-cluster=");
+    print_shell_word(options->initial_cluster, out);
     buf_append_str(out, " --initial-cluster-token=");
     print_shell_word(options->initial_cluster_token, out);
     buf_append_str(out, " --restore-id=");
