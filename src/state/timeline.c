@@ -94,6 +94,20 @@ void timeline_compact(struct timeline *timeline, int64_t revision)
     }
 }
 
+void timeline_begin_discarded(struct timeline *timeline)
+{
+    ASSERT(timeline->count > 0);
+    size_t old = 0;
+    timeline->discarded_from_ms = timeline_confirmed(timeline->points[timeline->count - 1]);
+    while (old < timeline->count && timeline->points[old].ms < timeline->discarded_until_ms) {
+        old++;
+    }
+    timeline->count -= old;
+    memmove(timeline->points, timeline->points + old,
+            timeline->count * sizeof(timeline->points[0]));
+    timeline->discarded_until_ms = 0;
+}
+
 size_t timeline_at(const struct timeline *timeline, int64_t ms)
 {
     size_t low = 0;

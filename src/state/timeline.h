@@ -33,7 +33,7 @@ struct timeline {
     struct timeline_point *points;
     size_t count;
     size_t cap;
-    /* A restore has discarded whatever was written between these times, although the points on both
+    /* A restore or a forced start has discarded the writes between these times, although the points on both
      * sides may have the same revision. The end is the member's first start, and 0 until then. */
     int64_t discarded_from_ms; /* 0: the store was not restored */
     int64_t discarded_until_ms;
@@ -47,6 +47,9 @@ void timeline_add(struct timeline *timeline, struct timeline_point point);
 /* Removes the points of compacted revisions, except the last one, which tells when the next revision
  * came. */
 void timeline_compact(struct timeline *timeline, int64_t revision);
+/* Begins a discarded period at the last confirmation. There is room for only one, so the points before the end of an
+ * earlier period are removed. The timeline must have a point. */
+void timeline_begin_discarded(struct timeline *timeline);
 
 /* Position of the last point at or before a time, or with a revision below the given one. 0 also
  * if there is none. */

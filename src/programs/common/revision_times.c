@@ -55,8 +55,9 @@ static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
     }
     if (found->result == TIME_POINT_DISCARDED) {
         return ctl__fail(ctl, CTL_ERROR,
-                         "the cluster was restored from a backup, and has no history between '%s' "
-                         "and '%s'. For that period, " UNDO_BACKUP_HINT,
+                         "the cluster was restored from a backup or started with "
+                         "--force-new-cluster, and has no history between '%s' and '%s'. For that "
+                         "period, " UNDO_BACKUP_HINT,
                          print_after(ctl, reply->discarded_from),
                          print_after(ctl, reply->discarded_until));
     }

@@ -489,6 +489,21 @@ void server__times(struct server *server, struct server_request *request)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* The former members may have accepted writes that this one never received. The next confirmation does not speak
+ * for them, so the period since the last one counts as discarded, as after a restore. */
+static void discard_outage(struct timekeeper *keeper)
+{
+    struct timeline *timeline = &keeper->timeline;
+    if (timeline->count == 0 ||
+        (timeline->discarded_from_ms != 0 && timeline->discarded_until_ms == 0)) {
+        return;
+    }
+    timeline_begin_discarded(timeline);
+    file_close(&keeper->file);
+    timeline_write_discarded(timeline, &keeper->pending);
+    write_pending(keeper);
+}
+
 static void start(struct server *server)
 {
     struct timekeeper *keeper = NEW(struct timekeeper);
@@ -501,6 +516,9 @@ static void start(struct server *server)
     timer_init(&keeper->timer, timekeeper_on_second);
     read_file(keeper);
     server->duties->timekeeper = keeper;
+    if (server->config->force_new_cluster) {
+        discard_outage(keeper);
+    }
 }
 
 static void stop(struct server *server)

@@ -130,6 +130,24 @@ def a_restored_backup_has_no_times_from_before() -> None:
 
 
 @test
+def a_forced_member_does_not_answer_for_its_outage() -> None:
+    cluster = Cluster(3).start()
+    there = cluster.leader()
+    forced = cluster.others(there)[0]
+    first = put(there, "a", "one")
+    time.sleep(STEP)
+    forced.stop()
+    time.sleep(STEP)  # Times have a precision of one step.
+    missed = put(there, "a", "two")
+    cluster.stop()
+    for forced.flags in (["--force-new-cluster"], []):
+        forced.start()
+        equal(value_at(forced, "a", first), "one")
+        contains(refused(forced, "revert", "a", "--at", missed), "has no history between")
+        forced.stop()
+
+
+@test
 def a_member_that_was_down_or_paused_says_so_and_the_others_are_used() -> None:
     cluster = Cluster(5).start()
     there = cluster.leader()
