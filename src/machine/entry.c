@@ -309,7 +309,8 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
     if (writes) {
         backend_begin(machine->backend);
     }
-    if (writes && !machine->has_repaired_members && member_set_count(machine->members) > 0) {
+    if (writes && !machine->has_repaired_members && entry->index > machine->replay_end &&
+        member_set_count(machine->members) > 0) {
         machine->has_repaired_members = true;
         machine__repair_member_rows(machine);
     }

@@ -127,6 +127,9 @@ struct machine {
     raft_index exempt_index;
     struct list rejected; /* struct rejected_addition, oldest first */
     size_t rejected_count;
+    /* The WAL ended here at startup. Until then the database's member rows may be ahead of the applied entries,
+     * because etcd 3.4 does not advance the consistent index with them. */
+    raft_index replay_end;
     bool has_repaired_members;  /* since the database was opened or installed */
     member_id unstated_learner; /* the last one accepted from an entry that states no limit */
 

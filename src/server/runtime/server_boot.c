@@ -672,6 +672,7 @@ static FALLIBLE boot_member(struct boot *boot)
         /* The log is to know it, too: a snapshot counts only up to the commit index there. */
         wal_defer_state(boot->wal, &status.hard_state);
     }
+    boot->server->machine->replay_end = status.last_index;
     note_unused_restore(boot);
     struct node_options options = {
         .loop = boot->server->loop,

@@ -172,6 +172,18 @@ def former_members_of_a_restore_by_3_4_do_not_reach_upstream():
 
 
 @test
+def a_member_that_3_4_has_just_added_is_no_former_member():
+    server = Server(binary=which("etcd")).start()
+    ctl(server, "put", "a", "kept")
+    ctl(server, "member", "add", "new", "--learner", "--peer-urls=http://127.0.0.1:1")
+    server.stop()
+    server.binary = SERVERS[0]
+    equal(len(ctl(server.start(), "member", "list")[1].splitlines()), 2)
+    server.stop()
+    assert "deleting a former member" not in server.logged()
+
+
+@test
 def a_complete_wal_restores_v2_keys_without_snap_files():
     server = Server(flags=["--snapshot-count=5", "--enable-v2"]).start()
     equal(server.get("/v2/keys/a?value=kept", method="PUT")[0], 201)
