@@ -123,6 +123,7 @@ int main(int argc, char **argv, char **environment)
         .on_interrupt = on_interrupt,
         .on_other_signal = on_other_signal,
         .hide_files = hide_files,
+        .remove_after_exit = posix_remove_after_exit,
         .is_watched = is_watched,
         .take_keys = take_keys,
         .rows = rows,

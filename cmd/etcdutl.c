@@ -38,6 +38,7 @@ int main(int argc, char **argv, char **environment)
     static const struct terminal terminal = {.write = write_stream,
                                              .read = read_stdin,
                                              .read_password = read_password,
+                                             .remove_after_exit = posix_remove_after_exit,
                                              .is_watched = is_watched};
     struct env *env = posix_env_new();
     int code =

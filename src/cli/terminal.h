@@ -70,6 +70,9 @@ struct terminal {
     /* Makes the contents of files in this empty directory vanish with the process, if env->disk
      * writes them. Returns false if it cannot. It may be NULL. */
     bool (*hide_files)(struct env *env, const char *directory);
+    /* Has a directory deleted just after the process has ended, however it ends. Unlike hide_files(),
+     * it costs nothing per file. Returns false if it cannot. It may be NULL. */
+    bool (*remove_after_exit)(const char *directory);
     /* Whether a person reads standard error as it is written. NULL: it is not. */
     bool (*is_watched)(void *ctx);
     /* From now on keys are read one by one as they are typed, and not shown; or as before again.

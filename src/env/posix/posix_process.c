@@ -109,6 +109,36 @@ enum err posix_run_group(struct env *base, const char *const *argv, const char *
     return ERR_OK;
 }
 
+bool posix_remove_after_exit(const char *directory)
+{
+    int ends[2];
+    sigset_t all;
+    sigset_t before;
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return false;
+    }
+    /* The child inherits the mask, so it survives a signal to the whole process group or service. */
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, &before);
+    pid_t child = fork();
+    if (child == 0) {
+        char byte;
+        setsid();
+        close(ends[1]);
+        if (read(ends[0], &byte, 1) == 0) {
+            disk_remove_tree(posix_disk(), directory);
+        }
+        _exit(0);
+    }
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    close(ends[0]);
+    /* Otherwise the write end stays open, and the kernel closes it when this process ends. */
+    if (child < 0) {
+        close(ends[1]);
+    }
+    return child > 0;
+}
+
 void posix_stop_group(int group, bool is_forced)
 {
     ASSERT(group > 1);

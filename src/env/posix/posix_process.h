@@ -30,6 +30,10 @@ FALLIBLE posix_run_group(struct env *env, const char *const *argv, const char *c
 /* Sends SIGTERM, or SIGKILL if `is_forced`, to the processes that are left in such a group. */
 void posix_stop_group(int group, bool is_forced);
 
+/* Forks a process that waits for the end of this one, even by SIGKILL, and then deletes the directory
+ * with its contents. Returns false if it cannot be started. */
+bool posix_remove_after_exit(const char *directory);
+
 /* What Go says of a program that failed: "exit status 3", "signal: killed". */
 void posix_exit_text(int status, int signum, char *out, size_t cap);
 

@@ -63,6 +63,13 @@ FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out
     }
     const char *folder = new_path(ctl, arena_strndup(&ctl->arena, path, len));
     TRY(disk_mkdir_all(ctl->env->disk, folder, 0700, why));
+    if (ctl->terminal->remove_after_exit != NULL && !ctl->terminal->remove_after_exit(folder)) {
+        buf_printf(&ctl->err,
+                   "Warning: cannot start a process to clean up. If this command is killed, "
+                   "delete %s.\n",
+                   folder);
+        ctl__flush(ctl);
+    }
     *out = folder;
     return ERR_OK;
 }

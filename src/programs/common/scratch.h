@@ -13,7 +13,8 @@ const char *scratch_parent(const struct ctl *ctl);
  * A write to a closed pipe or a hangup always does so. After SIGKILL or a crash, only empty files remain
  * (env/posix/posix_hidden_disk.h), so files cannot be moved out of it. *out lives as long as the run. */
 FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why);
-/* The same beside another file or folder, which need not be there. An interrupt ends the program at once and leaves it. */
+/* The same beside another file or folder, which need not be there. It suits any number of files. A signal ends
+ * the program immediately, and another process then deletes the folder. */
 FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out,
                              struct errbuf *why);
 /* Deletes it with all that is in it, as far as that can be done. */
