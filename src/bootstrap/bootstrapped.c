@@ -30,6 +30,7 @@ struct founder_check {
     struct member_set *founders;
     struct task task;
     size_t waiting;
+    bool has_answer;
     bool has_objection;
     struct founder_question questions[RAFT_MEMBERS_MAX];
     size_t count;
@@ -87,6 +88,7 @@ static void on_members(void *ctx, const struct peer_answer *answer)
     LOG_DEBUG(options->log, "requested the member list from another initial member",
               log_u64("status", answer->status), log_slice("members", answer->body),
               log_error(answer->why));
+    check->has_answer = check->has_answer || answer->status == 200;
     if (answer->status == 200 && has_published(answer->body, options->member_id) &&
         !PLANTED(bootstrap_again)) {
         check->has_objection = true;
@@ -137,6 +139,11 @@ struct founder_check *founder_check_begin(const struct founder_check_options *op
     task_init(&check->task, on_first_turn);
     loop_task_add(options->loop, LOOP_INPUT, &check->task);
     return check;
+}
+
+bool founder_check_has_answer(const struct founder_check *check)
+{
+    return check->has_answer;
 }
 
 void founder_check_free(struct founder_check **check)

@@ -34,6 +34,8 @@ struct founder_check;
 /* Takes `founders`: this member and at least one other. */
 struct founder_check *founder_check_begin(const struct founder_check_options *options,
                                           struct member_set *founders);
+/* Returns true once a founder has sent its member list. */
+bool founder_check_has_answer(const struct founder_check *check);
 /* allowed() does not come then. NULLs; safe on NULL. */
 void founder_check_free(struct founder_check **check);
 

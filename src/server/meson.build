@@ -74,6 +74,7 @@ server_lib = static_library('server', files(
   'runtime/server_entry.c',
   'runtime/server_origin.c',
   'runtime/server_peers.c',
+  'runtime/server_restored.c',
   'runtime/server_prefetch.c',
   'runtime/server_recover.c',
   'runtime/timing.c',

@@ -71,6 +71,7 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
     struct server *server = ctx;
     server__tell_leader(server, state->lead);
     if (state->lead != server->leader && state->lead != RAFT_NONE) {
+        server->runtime->is_restored = false;
         server->leader_since = loop_now(server->loop);
         server_metrics_leader_elected(server->metrics);
     }
@@ -196,17 +197,6 @@ static void has_founded_before(void *ctx)
         ctx, "the cluster records that this member has run before, but its WAL is empty");
 }
 
-static void has_run_since_restore(void *ctx)
-{
-    const struct server *server = ctx;
-    fatal(
-        "member %llx has already been bootstrapped: a running member comes from an earlier restore "
-        "with the same arguments, and would overwrite the restored data. Restore all members again "
-        "with a new --initial-cluster-token. If only this member has lost its data, remove it from "
-        "the cluster and add it as a new member",
-        (unsigned long long)server->machine->member_id);
-}
-
 /* One who founds a cluster with others takes part in nothing before they have been asked. */
 static void ask_founders(struct server *server)
 {
@@ -219,7 +209,7 @@ static void ask_founders(struct server *server)
             .log = &server->log,
             .member_id = server->machine->member_id,
             .allowed = may_found,
-            .objected = server->runtime->is_restored     ? has_run_since_restore
+            .objected = server->runtime->is_restored     ? server__on_earlier_restore
                         : server->config->join.count > 0 ? has_founded_before
                                                          : NULL,
             .ctx = server,
@@ -281,6 +271,7 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
     duties_stop(server);
     requests_stop(server);
     founder_check_free(&server->runtime->founder_check);
+    founder_check_free(&server->runtime->peer_check);
     if (server->is_leader && machine_is_alone(server->machine)) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_alone(server->config, &self, server->leader);
@@ -304,6 +295,7 @@ void server_free(struct server **server)
         return;
     }
     founder_check_free(&s->runtime->founder_check);
+    founder_check_free(&s->runtime->peer_check);
     peers_free(&s->peers);
     server__drop_deliveries(s);
     member_set_free(&s->runtime->founders);

@@ -19,7 +19,7 @@ static bool is_heartbeat(const struct raft_message *message)
 /* Returns true if the sender continues another history than this member, which must then drop the message. */
 static bool is_of_other_history(struct server *server, const struct raft_message *message)
 {
-    if (divergence_intercepts(server, message)) {
+    if (server__doubts_sender(server, message) || divergence_intercepts(server, message)) {
         return true;
     }
     if (!forks_reject(server, message)) {

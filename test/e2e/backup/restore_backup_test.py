@@ -7,11 +7,12 @@ import lzma
 import os
 import random
 import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
 
-from harness import BUILD, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
+from harness import BUILD, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test, wait_until
 import backup_files
 import pbtiny
 from cluster import Cluster
@@ -121,6 +122,25 @@ def a_time_is_found_and_what_nobody_saw_is_said():
 
 
 @test
+def a_short_stall_of_the_backup_is_a_gap_of_the_restored_cluster():
+    server = Server().start()
+    folder = scratch("stall")
+    first = backup_files.add_snapshot(folder, server, ms=seconds_ago(30)[0])
+    for value in "123":
+        ctl(server, "put", "k", value)
+    one, two, three = backup_files.changes(backup_files.events(server, first, first + 3))
+    after_stall = message(f4=message(f1=seconds_ago(12)[0], f2=first + 3, f4=True))
+    records = [one, backup_files.point(first + 1, seconds_ago(20)[0]), two, backup_files.point(first + 2, seconds_ago(16)[0]),
+               three, after_stall]
+    backup_files.write_file(folder, first, first + 3, records, times=(seconds_ago(21)[0], seconds_ago(10)[0]))
+    server.stop()
+    other = started(restore(folder)[0])
+    equal(ctl(other, "get", "k", "--at", seconds_ago(18)[1], "--print-value-only")[1], "1\n")
+    contains(ctl(other, "get", "k", "--at", seconds_ago(14)[1], check=False)[2], "was down or lagging")
+    other.stop()
+
+
+@test
 def three_members_restore_the_same_folder_far_above():
     server = Server().start()
     folder = scratch("three")
@@ -132,12 +152,18 @@ def three_members_restore_the_same_folder_far_above():
     cluster = Cluster(3)
     members = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
 
-    def restore_member(member):
-        subprocess.run([ETCDUTL, "snapshot", "restore", "--from", folder, "--to-revision", str(first + 4), "--data-dir",
-                        member.data_dir, "--name", member.name, "--initial-cluster", members, "--initial-advertise-peer-urls",
-                        member.peer_url, "--bump-revision", "1000", "--mark-compacted"], capture_output=True, check=True)
-    for member in cluster.members:
-        restore_member(member)
+    def restore_member(member, *args):
+        return subprocess.run([ETCDUTL, "snapshot", "restore", "--from", folder, "--to-revision", str(first + 4), "--data-dir",
+                               member.data_dir, "--name", member.name, "--initial-cluster", members, "--initial-advertise-peer-urls",
+                               member.peer_url, "--bump-revision", "1000", "--mark-compacted", *args],
+                              capture_output=True, text=True, check=False)
+    one, two, three = cluster.members
+    printed = restore_member(one).stdout.splitlines()[-1].split()
+    alone = f"--initial-cluster={two.name}={two.peer_url}"
+    for wrong in (alone, "--initial-cluster-token=other"):
+        done = restore_member(two, *printed, wrong)
+        equal((done.returncode, "another cluster" in done.stderr, os.path.exists(two.data_dir)), (1, True, False), done.stderr)
+    equal((restore_member(two, alone, *printed).returncode, restore_member(three).returncode), (0, 0))
     cluster.start()
     for member in cluster.members:
         reply = json.loads(ctl(member, "get", "", "--prefix", "-w", "json")[1])
@@ -152,6 +178,14 @@ def three_members_restore_the_same_folder_far_above():
     restore_member(again)
     equal(again.start(wait=False).process.wait(60), 1)
     contains(again.logged(), "with a new --initial-cluster-token")
+    # The same holds if the old member starts later, before the first election.
+    old.stop()
+    logged = len(again.logged())
+    again.start(wait=False)
+    wait_until(lambda: "is starting a new election" in again.logged()[logged:], "an election")
+    old.start(wait=False)
+    equal(again.process.wait(60), 1)
+    contains(again.logged()[logged:], "with a new --initial-cluster-token")
     cluster.stop()
 
 
@@ -306,6 +340,25 @@ def no_server_starts_from_a_restore_that_was_killed():
         server.stop()
 
 
+@test
+def no_signal_leaves_the_files_of_standard_input():
+    server = Server().start()
+    ctl(server, "put", "k", stdin="x" * 1_200_000)  # more than one read
+    folder = scratch("backup")
+    backup_files.add_snapshot(folder, server)
+    server.stop()
+    for signum in (signal.SIGTERM, signal.SIGKILL):
+        parent = Path(scratch("parent"))
+        with subprocess.Popen([ETCDUTL, "snapshot", "restore", "--from", "-", "--data-dir", parent / "data"],
+                              stdin=subprocess.PIPE, start_new_session=True) as process:
+            process.stdin.write(next(Path(folder).glob("*.db")).read_bytes())
+            process.stdin.flush()
+            wait_until(lambda: list(parent.glob("*/*")), "a copy of the input")
+            os.killpg(process.pid, signum)
+            equal(process.wait(), -signum)
+        wait_until(lambda: not os.listdir(parent), "the deletion of the copy")
+
+
 def restore_file(server, path, *args, data=None):
     return subprocess.run([ETCDUTL, "snapshot", "restore", path, "--data-dir", server.data_dir, "--initial-cluster",
                            f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url, *args],
@@ -362,7 +415,7 @@ def a_wrong_command_line_is_refused():
     for args, said in (((), "snapshot restore requires exactly one argument"),
                        (("a.db", "--from", "b"), "--from, not both"),
                        (("a.db", "--to-revision", "5"), "need --from"),
-                       (("--from", "b", "--restore-id", "1.1.0.0.0.1"), "--restore-id needs"),
+                       (("--from", "b", "--restore-id", "1.1.0.0.0.1.1"), "--restore-id needs"),
                        (("--from", "b", "--timeline=0", "--to-revision=5", "--restore-id", "1.1.0"), "invalid --restore-id"),
                        (("--from", "b", "--to-revision", "5", "--to-time", "1h"),
                         "--to-time, not both"),
