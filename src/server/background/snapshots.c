@@ -270,7 +270,8 @@ static void recorded(void *ctx)
     s->last_index = s->record.index > s->last_index ? s->record.index : s->last_index;
     s->is_busy = false;
     versions_saved(server->duties->versions, s->last_index);
-    if (server->duties->space->wal != WAL_SPACE_OK) {
+    if (server->duties->space->wal != WAL_SPACE_OK ||
+        wal_is_on_small_system(node_wal(server->node))) {
         purge(s, 1);
     }
     if (s->is_forced ||
@@ -362,13 +363,21 @@ static bool is_heavy(struct snapshotter *s)
     return s->fresh_bytes > max;
 }
 
+/* A small file system fills up long before the limits on entries are reached. */
+static bool crowds_disk(const struct server *server)
+{
+    const struct wal *wal = node_wal(server->node);
+    return wal_is_on_small_system(wal) && wal_segment_count(wal) > 2;
+}
+
 void snapshotter_applied(struct server *server)
 {
     struct snapshotter *s = server->duties->snapshotter;
     const struct machine *machine = server->machine;
     ASSERT(machine->applied >= s->last_index);
     uint64_t count = machine->applied - s->last_index;
-    bool is_forced = is_heavy(s) || s->is_forced || machine->exempt_index > s->last_index;
+    bool is_forced =
+        is_heavy(s) || crowds_disk(server) || s->is_forced || machine->exempt_index > s->last_index;
     if (!s->is_busy && !s->is_short && !server->is_stopping &&
         (count > server->config->snapshot_count || (is_forced && count > 0))) {
         prepare(s, machine->applied, machine->applied_term, is_forced);

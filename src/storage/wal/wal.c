@@ -114,6 +114,11 @@ static void prepare_soon(struct wal *wal)
     }
 }
 
+bool wal_is_on_small_system(const struct wal *wal)
+{
+    return wal->is_on_small_system;
+}
+
 void wal_retry(struct wal *wal)
 {
     ASSERT(wal->magic == WAL_MAGIC);

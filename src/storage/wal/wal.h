@@ -186,6 +186,8 @@ void wal_defer_state(struct wal *wal, const struct raft_hard_state *state);
  * wait for this one's answer it would delay their commits, too. */
 void wal_gather(struct wal *wal, bool may_wait);
 
+/* Returns true if the segments are shorter than usual, because the file system is too small to keep several. */
+bool wal_is_on_small_system(const struct wal *wal);
 /* Looks whether there is room for the next segment now; the answer comes through wal_space_fn. Does
  * nothing while space is not short, or a try is under way. */
 void wal_retry(struct wal *wal);

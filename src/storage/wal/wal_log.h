@@ -96,6 +96,7 @@ struct wal {
     struct wal__spare *preparing;
     bool is_short; /* of space: the last try to make the next segment met a full disk */
     enum wal_space space;
+    bool is_on_small_system;
     unsigned spare_seq;
     struct wal_stats stats;
 

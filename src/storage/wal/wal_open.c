@@ -165,8 +165,9 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
     TRY(file_size(tail->file, &size, why));
     uint64_t usual_bytes = wal->segment_bytes;
     wal->segment_bytes = wal__fit_segment(tail->file, usual_bytes);
+    wal->is_on_small_system = wal->segment_bytes < usual_bytes;
     tail->room = size > wal->segment_bytes ? size : wal->segment_bytes;
-    if (wal->segment_bytes < usual_bytes && tail->room > tail->offset + wal->segment_bytes) {
+    if (wal->is_on_small_system && tail->room > tail->offset + wal->segment_bytes) {
         /* A full-size segment, as upstream etcd leaves it, takes the space of the next ones. */
         tail->room = tail->offset + wal->segment_bytes;
     }

@@ -35,6 +35,19 @@ def a_member_serves_on_a_small_file_system():
 
 
 @test
+def the_wal_does_not_fill_a_small_file_system():
+    point = mounted(64 * MIB, "tmpfs")
+    server = Server(data_dir=os.path.join(point, "data")).start()
+    for revision in range(2, 38):
+        ctl(server, "put", "k", stdin="x" * 1_200_000)
+        ctl(server, "compact", "--physical", str(revision))
+        assert len([name for name in os.listdir(f"{server.data_dir}/member/wal") if name.endswith(".wal")]) <= 4
+    equal(ctl(server, "alarm", "list")[1], "")
+    server.stop()
+    unmount(point)
+
+
+@test
 def data_of_upstream_and_a_restored_snapshot_serve_on_a_small_file_system():
     upstream = os.path.join(official("3.7"), "etcd")
     point = mounted(64 * MIB, "tmpfs")
