@@ -137,5 +137,10 @@ FALLIBLE config_enter_sandbox(const struct config *config, struct errbuf *why)
     }
     enum err err = sandbox_enter(sandbox, &log, why);
     sandbox_free(&sandbox);
+    if (err == ERR_PERM) {
+        const struct errbuf cause = *why;
+        errf(why, err, "%s; give etcd read and write access to the parent directory, and restart",
+             cause.text);
+    }
     return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot access data directory");
 }
