@@ -61,7 +61,7 @@ static const char *const unconditional[] = {
     "ugetrlimit uname",
 #ifdef SANITIZED
     /* LeakSanitizer stops the threads from a process of its own. */
-    "ptrace wait4",
+    "getdents ptrace wait4",
 #endif
 };
 
