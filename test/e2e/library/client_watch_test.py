@@ -179,7 +179,8 @@ def interactive_looks_less_closely_at_a_line_with_a_program():
         await_watchers(server, 0)
         # Several watches are told of one put, in an order that nobody promises.
         equal(sorted(pair[0].read().split("\n")), sorted(pair[1].read().split("\n")))
-        equal(sorted(pair[0].errors().split("\n")),
+        # Upstream ignores the surplus arguments silently.
+        equal(sorted(line for line in pair[0].errors().split("\n") if not line.startswith("Warning: ignoring")),
               sorted(pair[1].errors().replace("Error reading", "error reading").split("\n")))
     server.stop()
 
