@@ -174,7 +174,8 @@ def one_who_sends_and_never_reads_is_not_read_from():
         sock.settimeout(1)
         try:
             sock.sendall(start + unit)
-            for first in range(1001, 200001, 1000):
+            # A busy server refuses most calls, and 100,000 of those short responses still fit into the kernel's buffers.
+            for first in range(1001, 2000001, 1000):
                 sock.sendall(b"".join(ask(i, range_request(b"middle")) for i in range(first, first + 1000, 2)) if start else http1)
             raise AssertionError("everything was taken")
         except socket.timeout:
