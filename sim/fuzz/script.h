@@ -52,7 +52,7 @@ struct slice script_pick(struct sim_rng *rng, const char *choices);
 /* The body of LLVMFuzzerCustomMutator(). */
 size_t script_mutate(const struct script_grammar *grammar, uint8_t *data, size_t size,
                      size_t size_max, unsigned seed);
-/* The linker puts this in the place of libFuzzer's hooks for comparisons (meson.build). */
+/* The linker replaces libFuzzer's comparison hooks with this function (meson.build). */
 void script_ignore_comparison(void);
 
 #endif

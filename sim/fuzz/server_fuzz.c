@@ -37,7 +37,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t size_max, unsigned seed);
 
-/* These bound the time of one run. */
+/* The following limits bound the time of one run. */
 #define STEPS_MAX 300
 #define TURNS_MAX 4000
 #define STARTS_MAX 6

@@ -1,6 +1,6 @@
 /* Any HTTP requests to a member with the v2 API.
  *
- * Input: requests as in testbed_http_next(). An empty one lets a second pass, and "!" crashes and restarts the member.
+ * Input: requests as in testbed_http_next(). An empty one advances the clock by a second, and "!" crashes and restarts the member.
  *
  * Properties, beyond those of testbed.h: JSON responses are valid; a read or a rejected request to /v2/keys leaves the
  * store's index unchanged; a successful write advances it, and the store has the value that the response shows. */

@@ -53,7 +53,7 @@ const char *logging_file_of(const char *output);
 /* For lines that were made elsewhere: writes whole ones to every output, on any thread, one call at a time. Without a
  * line it only opens the files. */
 void logging_write(struct logging *logging, struct slice lines);
-/* Files are opened anew with the next write: another program has moved them away. It needs options.warnings. */
+/* Reopens the files at the next write, after an external rotation. It needs options.warnings. */
 void logging_reopen(struct logging *logging);
 
 /* Puts the sentence in *why (may be NULL) in Go's words where it has a known cause: "open x: no

@@ -1,4 +1,4 @@
-/* Which revision was current when: points in time, each with the revision that a member had then.
+/* A timeline is a list of points in time, each with the revision that a member had then.
  *
  * A member may lag, so a point is two bounds on the cluster's revision: it was at least `revision`
  * at `ms`, and at most `revision` at `confirmed_ms`. The revisions between two points were therefore

@@ -38,7 +38,7 @@ static const struct {
 static const char *const mode_names[] = {
     [SANDBOX_AUTO] = "auto", [SANDBOX_STRICT] = "strict", [SANDBOX_OFF] = "off"};
 
-/* These are constant once a second thread exists. */
+/* The state of the sandbox is constant once a second thread exists. */
 static enum sandbox_mode entered_mode = SANDBOX_OFF;
 static bool is_active[MECHANISM_COUNT];
 

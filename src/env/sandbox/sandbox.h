@@ -62,7 +62,7 @@ void sandbox_need(struct sandbox *sandbox, enum sandbox_need need);
 /* Call it once. It fails only if a directory cannot be created, and the process is not confined then. */
 FALLIBLE sandbox_enter(struct sandbox *sandbox, const struct log *log, struct errbuf *why);
 
-/* These describe the process, and are safe on any thread. */
+/* The following functions describe the process, and are safe on any thread. */
 bool sandbox_confines_files(void);
 struct metrics;
 void sandbox_metrics(struct metrics *metrics);

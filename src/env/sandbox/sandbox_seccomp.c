@@ -191,7 +191,7 @@ FALLIBLE sandbox__filter_calls(const struct sandbox *sandbox, struct errbuf *why
     }
     filter.failure =
         seccomp_attr_set(filter.rules, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ERRNO(ENOSYS));
-    /* These are optional. Without the first, kernels before 5.16 turn off speculative stores, which slows all code. */
+    /* The next attributes are optional. Without the first, kernels before 5.16 turn off speculative stores, which slows all code. */
     (void)seccomp_attr_set(filter.rules, SCMP_FLTATR_CTL_SSB, 1);
     (void)seccomp_attr_set(filter.rules, SCMP_FLTATR_CTL_OPTIMIZE, BINARY_TREE);
     (void)seccomp_attr_set(filter.rules, SCMP_FLTATR_API_SYSRAWRC, 1);

@@ -27,7 +27,7 @@
 #include "etcdc.pb-c.h"
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
-/* A file of fewer points is not worth being written anew. */
+/* A file with fewer points is not worth rewriting. */
 #define POINTS_MIN 4096
 #define POINTS_PER_REPLY 10000
 /* A read index has the context: be64 keeper->id, be64 the time of the request in ms. */
