@@ -3,6 +3,7 @@
 #define API_API_PRIV_H
 
 #include "api/api.h"
+#include "api/caller.h"
 #include "net/json_gateway/gateway.h"
 #include "net/server/rpc_metrics.h"
 

@@ -4,6 +4,7 @@ api_lib = static_library('api', files(
   'audit.c',
   'audit_changes.c',
   'audit_events.c',
+  'caller.c',
   'v3rpc/check.c',
   'v3rpc/contend.c',
   'etcdhttp/debug_pprof.c',

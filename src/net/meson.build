@@ -18,6 +18,7 @@ net_lib = static_library('net', files(
   'server/http_query.c',
   'server/http_request.c',
   'client/http_tunnel.c',
+  'server/http_origin.c',
   'server/http_use.c',
   'server/http_web.c',
   'server/rpc_metrics.c',

@@ -15,6 +15,7 @@
 #include "env/env.h"
 #include "machine/permit.h"
 #include "machine/request_kind.h"
+#include "server/flow.h"
 
 struct backend_read;
 struct peer_call;
@@ -76,6 +77,7 @@ struct server_request {
     bool is_automatic;    /* No operator has requested this change, so stricter rules apply. */
     bool has_old_leader;  /* The leader cannot judge an automatic removal, so this member does. */
     struct identity who;  /* on whose behalf */
+    struct flow flow;     /* of a write */
     struct slice token;   /* of `who`, to forward to the leader; may be empty */
     const void *message;  /* the decoded protobuf, of the type that kind tells */
     struct slice encoded; /* the same message as bytes */

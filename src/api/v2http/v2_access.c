@@ -239,3 +239,10 @@ bool v2_access_still_allows(struct v2_access *access)
     arena_fini(&arena);
     return is_allowed;
 }
+
+void v2_access_submit(const struct v2_access *access, struct server_request *request)
+{
+    const struct caller caller = {.origin = http_request_origin(access->http),
+                                  .user = access->is_good ? access->user : SLICE_EMPTY};
+    api__submit(access->web->api, &caller, request);
+}

@@ -132,7 +132,6 @@ static void on_changed(struct server_request *request)
  * credentials are. So it is rejected while v3 authentication is enabled, as in upstream 3.5. */
 static void submit(struct members_call *call, enum request_kind kind, const void *message)
 {
-    struct server *server = call->web->api->server;
     call->request = (struct server_request){
         .kind = kind,
         .who = {.user = SLICE_EMPTY},
@@ -142,7 +141,7 @@ static void submit(struct members_call *call, enum request_kind kind, const void
         .started = loop_now(call->web->api->options.loop),
         .done = on_changed,
     };
-    server_submit(server, &call->request);
+    v2_access_submit(&call->access, &call->request);
 }
 
 /* Compatibility: etcd looks at the letters of a type only when something follows it. */

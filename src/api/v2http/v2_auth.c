@@ -116,7 +116,7 @@ static void ask(struct auth_call *call, const Etcdserverpb__Request *message, au
         .started = loop_now(call->web->api->options.loop),
         .done = on_done,
     };
-    server_submit(server, &call->request);
+    v2_access_submit(&call->access, &call->request);
 }
 
 static Etcdserverpb__Request message_of(struct auth_call *call, const char *method,

@@ -98,7 +98,7 @@ static void create(struct token_call *call)
         .started = loop_now(call->web->api->options.loop),
         .done = on_done,
     };
-    server_submit(server, &call->request);
+    v2_access_submit(&call->access, &call->request);
 }
 
 static void on_access(struct v2_access *access, bool is_allowed)

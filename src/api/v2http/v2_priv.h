@@ -90,6 +90,8 @@ void v2_access_check(struct v2_access *access);
 /* Is a request that v2_access_check() has allowed still allowed? It does not count in the store's
  * statistics. */
 bool v2_access_still_allows(struct v2_access *access);
+/* api__submit() for a request that v2_access_check() has allowed. */
+void v2_access_submit(const struct v2_access *access, struct server_request *request);
 bool v2_auth_is_enabled(const struct web *web);
 
 /* ---- paths ----------------------------------------------------------------------------------- */

@@ -49,7 +49,7 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         /* The status must not wait for a leader, because it is how clients learn that there is none. */
         .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };
-    server_submit(errand->api->server, &errand->request);
+    rpc__submit(errand->call, &errand->request);
 }
 
 void errand_range(struct errand *errand, const Etcdserverpb__RangeRequest *range,

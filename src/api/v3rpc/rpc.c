@@ -271,6 +271,12 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
     return true;
 }
 
+void rpc__submit(struct grpc_call *call, struct server_request *request)
+{
+    const struct caller caller = {.origin = grpc_call_origin(call), .user = request->who.user};
+    api__submit(rpc__api(call), &caller, request);
+}
+
 /* ---- large replies --------------------------------------------------------------------------- */
 
 /* A piece of a reply on its way out: some kilobytes, as much as one DATA frame takes. */
@@ -409,7 +415,7 @@ static void submit(struct rpc_call *rpc)
             grpc_call_metadata(rpc->call, METHOD_AUTOMATIC_METADATA, 0, &mark);
     }
     rpc->request.started = loop_now(api->options.loop);
-    server_submit(api->server, &rpc->request);
+    rpc__submit(rpc->call, &rpc->request);
 }
 
 static void on_token_due(struct grpc_call *call, enum status status)
@@ -481,7 +487,7 @@ void rpc__password_done(struct api *api, struct server_request *request, enum st
         return;
     }
     request->started = loop_now(api->options.loop);
-    server_submit(api->server, request);
+    rpc__submit(rpc->call, request);
 }
 
 enum status rpc__cancel_status(enum grpc_status why)

@@ -243,7 +243,7 @@ static void ask(struct observer *o)
         .done = on_answer,
     };
     (void)rpc__who_in(o->call, &o->arena, &o->request.who); /* a bad token: no user */
-    server_submit(o->api->server, &o->request);
+    rpc__submit(o->call, &o->request);
 }
 
 /* ---- events --------------------------------------------------------------------------------- */

@@ -31,6 +31,8 @@ enum status rpc__start(struct grpc_call *call);
  * grpc-go's words. */
 bool rpc__decode(struct grpc_call *call, struct arena *arena,
                  const ProtobufCMessageDescriptor *type, struct slice bytes, void *message_out);
+/* api__submit() for a request of this call, on behalf of `request->who`. */
+void rpc__submit(struct grpc_call *call, struct server_request *request);
 /* Count and end the call; it must not be touched afterwards. `text` may be NULL. */
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text);
 void rpc__finish_status(struct grpc_call *call, enum status status);

@@ -290,7 +290,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         rpc__finish_status(call, status);
         return;
     }
-    server_submit(api->server, &stream->request);
+    rpc__submit(call, &stream->request);
 }
 
 static void on_writable(struct grpc_call *call)

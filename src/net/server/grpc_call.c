@@ -3,7 +3,6 @@
 #include "base/mem.h"
 #include "codec/gzip.h"
 #include "net/server/grpc_call_priv.h"
-#include "net/tls/tls.h"
 
 #include <stdio.h>
 
@@ -30,6 +29,7 @@ static void call_recycle(struct outq_owner *owner)
     }
     grpc_call__head_unref(call->head);
     call->head = NULL;
+    http_origin_unref(&call->origin);
     outq_clear(&call->body);
     list_add_head(&server->spare_calls, &call->link);
     server->spare_count++;
@@ -102,11 +102,12 @@ static struct grpc_call *call_take(struct http_server *server)
     return call;
 }
 
-struct grpc_call *grpc_call__new(struct http_server *server)
+struct grpc_call *grpc_call__new(struct http_server *server, struct http_origin *origin)
 {
     struct grpc_call *call = call_take(server);
     call->owner = (struct outq_owner){.refs = 1, .release = call_recycle};
     call->server = server;
+    call->origin = http_origin_ref(origin);
     call->stage = CALL_HEADERS;
     call->fields = call->fields_inline;
     call->field_cap = CALL_FIELDS_INLINE;
@@ -126,7 +127,7 @@ struct grpc_call *grpc_call__new(struct http_server *server)
 
 struct grpc_call *grpc_call__open(struct http_conn *conn, int32_t id)
 {
-    struct grpc_call *call = grpc_call__new(conn->server);
+    struct grpc_call *call = grpc_call__new(conn->server, conn->origin);
     call->conn = conn;
     call->id = id;
     list_add_tail(&conn->calls, &call->link);
@@ -263,9 +264,6 @@ void grpc_call__gone(struct grpc_call *call, enum grpc_status why)
     call->queued = 0;
     grpc_call__run_end(call);
     list_del(&call->wait_link);
-    if (call->has_handler || call->has_source) { /* whose close() may look at it */
-        call->peer = arena_strndup(&call->arena, conn->peer, strlen(conn->peer));
-    }
     call->stage = CALL_CLOSED;
     call->id = 0;
     call->conn = NULL;
@@ -596,7 +594,12 @@ mono_ns grpc_call_deadline(const struct grpc_call *call)
 
 const char *grpc_call_peer(const struct grpc_call *call)
 {
-    return call->conn == NULL ? call->peer : call->conn->peer;
+    return call->origin->address;
+}
+
+struct http_origin *grpc_call_origin(const struct grpc_call *call)
+{
+    return call->origin;
 }
 
 void grpc_call_local_addr(const struct grpc_call *call, struct sock_addr *out)
@@ -628,18 +631,12 @@ struct slice grpc_call_token(const struct grpc_call *call)
 /* Cached, because a stream asks for each of its requests, and the arena lives as long as the stream. */
 struct slice grpc_call_common_name(struct grpc_call *call)
 {
-    struct buf name = {0};
-    if (call->common_name.len == 0 && call->conn != NULL && !call->conn->stream.is_dead &&
-        tls_common_name(call->conn->stream.sock, &name)) {
-        call->common_name = slice_of(arena_dup(&call->arena, name.data, name.len), name.len);
-    }
-    buf_fini(&name);
-    return call->common_name;
+    return call->is_relayed ? SLICE_EMPTY : call->origin->common_name;
 }
 
 struct slice grpc_call_client_name(struct grpc_call *call)
 {
-    return call->conn == NULL ? call->client_name : grpc_call_common_name(call);
+    return call->origin->common_name;
 }
 
 struct arena *grpc_call_arena(struct grpc_call *call)

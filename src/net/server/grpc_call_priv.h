@@ -61,9 +61,8 @@ struct grpc_call {
     int32_t id;              /* 0: gone */
     enum call_stage stage;
     struct arena arena;
-    const char *peer;         /* in the arena, when handler or source outlive the connection */
-    struct slice client_name; /* grpc_call_client_name() of a call without a connection */
-    struct slice common_name; /* cache of grpc_call_common_name(), in the arena */
+    struct http_origin *origin;
+    bool is_relayed; /* by the JSON gateway: the certificate gives the call no rights */
 
     /* The request. */
     const struct grpc_method *method;
@@ -128,7 +127,7 @@ struct grpc_call {
 };
 
 /* grpc_call.c */
-struct grpc_call *grpc_call__new(struct http_server *server);
+struct grpc_call *grpc_call__new(struct http_server *server, struct http_origin *origin);
 struct grpc_call *grpc_call__open(struct http_conn *conn, int32_t id);
 /* Answers without a handler: trailers only, or behind what was sent. */
 void grpc_call__refuse(struct grpc_call *call, unsigned http_status, enum grpc_status status,

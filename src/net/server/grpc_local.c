@@ -27,15 +27,12 @@ struct grpc_call *grpc_local_start(struct http_server *server,
     if (method == NULL) {
         return NULL;
     }
-    struct grpc_call *call = grpc_call__new(server);
+    struct grpc_call *call = grpc_call__new(server, options->origin);
+    call->is_relayed = true;
     call->sink = options->sink;
     call->sink_ctx = options->ctx;
     call->method = method;
     call->path = slice_of(arena_dup(&call->arena, path.data, path.len), path.len);
-    call->peer = arena_strndup(&call->arena, options->peer, strlen(options->peer));
-    call->client_name =
-        slice_of(arena_dup(&call->arena, options->client_name.data, options->client_name.len),
-                 options->client_name.len);
     call->deadline = options->deadline;
     if (options->metadata_count > CALL_FIELDS_INLINE) {
         call->fields = mem_array(options->metadata_count, sizeof(*call->fields));

@@ -35,9 +35,8 @@ struct grpc_local_options {
     const char *path; /* "/etcdserverpb.KV/Range" */
     const struct grpc_local_field *metadata;
     size_t metadata_count;
-    const char *peer;         /* whom grpc_call_peer() names */
-    struct slice client_name; /* whom grpc_call_client_name() names */
-    mono_ns deadline;         /* UINT64_MAX: none. Ends the call with GRPC_DEADLINE_EXCEEDED */
+    struct http_origin *origin; /* of the HTTP request */
+    mono_ns deadline;           /* UINT64_MAX: none. Ends the call with GRPC_DEADLINE_EXCEEDED */
     const struct grpc_local_sink *sink;
     void *ctx;
 };

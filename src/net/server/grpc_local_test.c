@@ -63,16 +63,19 @@ static struct grpc_call *start_with(struct world *world, const char *path,
         {{(const uint8_t *)"token", 5}, {(const uint8_t *)"t1", 2}},
         {{(const uint8_t *)"token", 5}, {(const uint8_t *)"t2", 2}},
     };
+    struct http_origin *origin = http_origin_new("local", SLICE_EMPTY, 0);
     const struct grpc_local_options options = {
         .path = path,
         .metadata = fields,
         .metadata_count = ARRAY_LEN(fields),
-        .peer = "local",
+        .origin = origin,
         .deadline = deadline,
         .sink = functions,
         .ctx = sink,
     };
-    return grpc_local_start(world->server, &options);
+    struct grpc_call *call = grpc_local_start(world->server, &options);
+    http_origin_unref(&origin);
+    return call;
 }
 
 static struct grpc_call *start(struct world *world, const char *path, struct sink *sink,

@@ -27,6 +27,7 @@
 #include "codec/proto/grpc.h"
 #include "codec/proto/method_spec.h"
 #include "env/env.h"
+#include "net/server/http_origin.h"
 
 struct grpc_call;
 
@@ -75,13 +76,14 @@ bool grpc_call_metadata(const struct grpc_call *call, const char *name, size_t i
 struct slice grpc_call_token(const struct grpc_call *call);
 /* Returns `value` without its "Bearer " prefix, if it has one. */
 struct slice grpc_strip_bearer(struct slice value);
-mono_ns grpc_call_started(const struct grpc_call *call);  /* loop time at its headers */
-mono_ns grpc_call_deadline(const struct grpc_call *call); /* UINT64_MAX: none */
-const char *grpc_call_peer(const struct grpc_call *call); /* "127.0.0.1:41234" */
+mono_ns grpc_call_started(const struct grpc_call *call);            /* loop time at its headers */
+mono_ns grpc_call_deadline(const struct grpc_call *call);           /* UINT64_MAX: none */
+const char *grpc_call_peer(const struct grpc_call *call);           /* "127.0.0.1:41234" */
+struct http_origin *grpc_call_origin(const struct grpc_call *call); /* borrowed */
 /* Returns the address that the client connected to, or "" if the call has no connection (any more). */
 void grpc_call_local_addr(const struct grpc_call *call, struct sock_addr *out);
-/* The common name of the client's certificate, in the call's arena; empty without one, and for calls
- * that the HTTP gateway makes. */
+/* The common name of the client's certificate; empty without one, and for calls that the HTTP gateway
+ * makes. */
 struct slice grpc_call_common_name(struct grpc_call *call);
 /* The same, also for calls that the HTTP gateway makes: for logs, since such a call has no rights by it. */
 struct slice grpc_call_client_name(struct grpc_call *call);

@@ -126,7 +126,7 @@ static void on_dispose(struct stream *stream)
 {
     struct http_conn *conn = conn_of(stream);
     struct http_server *server = conn->server;
-    LOG_DEBUG(server->options.log, "connection closed", log_str("remote", conn->peer));
+    LOG_DEBUG(server->options.log, "connection closed", log_str("remote", conn->origin->address));
     timer_stop(server->loop, &conn->timer);
     if (conn->kind == CONN_H2) {
         http__h2_gone(conn);
@@ -146,6 +146,7 @@ static void on_dispose(struct stream *stream)
     buf_fini(&conn->pending);
     buf_fini(&conn->use.user);
     http__h1_guard(conn, false);
+    http_origin_unref(&conn->origin);
     mem_free(conn);
     http__stop_check(server);
 }
@@ -174,10 +175,12 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     struct http_conn *conn = NEW(struct http_conn);
     conn->server = server;
     conn->is_secure = tls_is_sock(sock);
-    memcpy(conn->peer, peer->text,
-           sizeof(conn->peer) < sizeof(peer->text) ? sizeof(conn->peer) : sizeof(peer->text));
-    conn->peer[sizeof(conn->peer) - 1] = 0;
-    conn->use.peer = conn->peer;
+    struct buf name = {0};
+    bool has_name = tls_common_name(sock, &name);
+    conn->origin = http_origin_new(peer->text, has_name ? buf_slice(&name) : SLICE_EMPTY,
+                                   server->connections_total);
+    buf_fini(&name);
+    conn->use.peer = conn->origin->address;
     list_init(&conn->calls);
     list_init(&conn->notify);
     list_init(&conn->waiting);
@@ -189,7 +192,7 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     timer_init(&conn->timer, on_conn_timer);
     list_add_tail(&server->conns, &conn->link);
     server->connections_total++;
-    LOG_DEBUG(server->options.log, "connection opened", log_str("remote", conn->peer),
+    LOG_DEBUG(server->options.log, "connection opened", log_str("remote", conn->origin->address),
               log_bool("tls", conn->is_secure));
     stream_init(&conn->stream, &server->group, sock, &stream_events);
     if (tls_speaks_h2(sock) && takes_h2(conn)) {

@@ -105,8 +105,9 @@ struct slice http_path(const struct http_request *request);   /* up to '?', stil
 struct slice http_query(const struct http_request *request);  /* behind '?', may be empty */
 struct slice http_body(const struct http_request *request);
 const char *http_peer(const struct http_request *request);
+struct http_origin *http_request_origin(const struct http_request *request); /* borrowed */
 mono_ns http_started(const struct http_request *request); /* loop time when its head was here */
-/* The common name in the client's certificate, in the arena; empty without one. */
+/* The common name in the client's certificate; empty without one. */
 struct slice http_common_name(struct http_request *request);
 bool http_is_old(const struct http_request *request);    /* HTTP/1.0 */
 bool http_is_secure(const struct http_request *request); /* over TLS */

@@ -66,7 +66,7 @@ struct http_conn {
     enum conn_kind kind;
     bool is_stopping;
     bool is_secure; /* TLS */
-    char peer[160];
+    struct http_origin *origin;
     struct http_use use;
     struct timer timer; /* head, body or idle timeout; keepalive */
     struct timer pong_timer;

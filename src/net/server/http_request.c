@@ -2,7 +2,6 @@
 #include "net/server/http_request_priv.h"
 
 #include "base/mem.h"
-#include "net/tls/tls.h"
 
 #include <stdlib.h>
 #include <strings.h>
@@ -18,7 +17,7 @@ struct http_request *http__request_new(struct http_conn *conn, const struct http
     request->is_secure = conn->is_secure;
     request->started = loop_now(conn->server->loop);
     arena_init(&request->arena);
-    memcpy(request->peer, conn->peer, sizeof(request->peer));
+    request->origin = http_origin_ref(conn->origin);
     conn->server->requests_live++;
     return request;
 }
@@ -30,6 +29,7 @@ void http__request_free(struct http_request *request)
     ASSERT(server->requests_live > 0);
     server->requests_live--;
     arena_fini(&request->arena);
+    http_origin_unref(&request->origin);
     mem_free(request);
     if (had_secret) {
         mem_secret_end();
@@ -146,7 +146,12 @@ void http_input_pause(struct http_request *request, bool paused)
 
 const char *http_peer(const struct http_request *request)
 {
-    return request->peer;
+    return request->origin->address;
+}
+
+struct http_origin *http_request_origin(const struct http_request *request)
+{
+    return request->origin;
 }
 
 mono_ns http_started(const struct http_request *request)
@@ -156,14 +161,7 @@ mono_ns http_started(const struct http_request *request)
 
 struct slice http_common_name(struct http_request *request)
 {
-    struct buf name = {0};
-    struct slice out = SLICE_EMPTY;
-    if (request->conn != NULL && !request->conn->stream.is_dead &&
-        tls_common_name(request->conn->stream.sock, &name)) {
-        out = slice_of(arena_dup(http_arena(request), name.data, name.len), name.len);
-    }
-    buf_fini(&name);
-    return out;
+    return request->origin->common_name;
 }
 
 bool http_header(const struct http_request *request, const char *name, struct slice *out)

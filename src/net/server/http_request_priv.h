@@ -41,7 +41,7 @@ struct http_request {
     struct slice body;
     const struct http1_field *fields;
     size_t field_count;
-    char peer[160];
+    struct http_origin *origin;
     mono_ns started; /* when its head was here */
     http_event_fn *on_event;
     void *event_ctx;

@@ -1,7 +1,6 @@
 #include "net/server/http_use.h"
 
 #include "net/server/http_priv.h"
-#include "net/tls/tls.h"
 
 void http_use_next(struct http_use *use)
 {
@@ -30,5 +29,6 @@ void http_server_each_use(const struct http_server *server, http_use_fn *fn, voi
 bool http_use_common_name(const struct http_use *use, struct buf *out)
 {
     const struct http_conn *conn = CONTAINER_OF_CONST(use, struct http_conn, use);
-    return !conn->stream.is_dead && tls_common_name(conn->stream.sock, out);
+    buf_append_slice(out, conn->origin->common_name);
+    return conn->origin->common_name.len > 0;
 }

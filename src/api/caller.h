@@ -1,0 +1,30 @@
+/* The client behind a request, and the one way by which its requests reach the server.
+ *
+ * A client is its user, else the name in its certificate, else its host. So more connections gain it
+ * nothing in the scheduling of writes.
+ *
+ * Threads: loop thread only. */
+#ifndef API_CALLER_H
+#define API_CALLER_H
+
+#include "net/server/http_origin.h"
+#include "server/request.h"
+
+struct api;
+
+/* Both fields are borrowed from the call or the HTTP request. */
+struct caller {
+    struct http_origin *origin;
+    struct slice user; /* authenticated by the v3 or the v2 API; may be empty */
+};
+
+/* Returns the user, else the certificate's common name. It is empty if the client has only a host. */
+static inline struct slice caller_name(const struct caller *caller)
+{
+    return caller->user.len > 0 ? caller->user : caller->origin->common_name;
+}
+
+/* server_submit() for a request that a client has caused. */
+void api__submit(struct api *api, const struct caller *caller, struct server_request *request);
+
+#endif

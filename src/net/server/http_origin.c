@@ -1,0 +1,50 @@
+#include "net/server/http_origin.h"
+
+#include "base/digest.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+static struct slice host_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    if (colon == NULL || strchr(address, '/') != NULL) {
+        return slice_str(address);
+    }
+    size_t len = (size_t)(colon - address);
+    bool has_brackets = len >= 2 && address[0] == '[' && address[len - 1] == ']';
+    return has_brackets ? slice_of(address + 1, len - 2) : slice_of(address, len);
+}
+
+struct http_origin *http_origin_new(const char *address, struct slice common_name, uint64_t serial)
+{
+    size_t address_size = strlen(address) + 1;
+    struct http_origin *origin = mem_alloc(sizeof(*origin) + address_size + common_name.len);
+    char *text = (char *)(origin + 1);
+    memcpy(text, address, address_size);
+    if (common_name.len > 0) {
+        memcpy(text + address_size, common_name.data, common_name.len);
+    }
+    *origin = (struct http_origin){
+        .refs = 1,
+        .connection = hash64(serial, slice_str(address)),
+        .address = text,
+        .host = host_of(text),
+        .common_name = slice_of(text + address_size, common_name.len),
+    };
+    return origin;
+}
+
+struct http_origin *http_origin_ref(struct http_origin *origin)
+{
+    ASSERT(origin->refs > 0);
+    origin->refs++;
+    return origin;
+}
+
+void http_origin_unref(struct http_origin **origin)
+{
+    if (*origin != NULL && --(*origin)->refs == 0) {
+        mem_free(*origin);
+    }
+    *origin = NULL;
+}

@@ -1,0 +1,25 @@
+/* Where requests come from: the address and the certificate of one connection.
+ *
+ * Ownership: reference-counted. The connection, each of its requests and each call that the JSON
+ *            gateway makes for them hold a reference, so it outlives a closed connection.
+ * Threads:   loop thread only. */
+#ifndef NET_HTTP_ORIGIN_H
+#define NET_HTTP_ORIGIN_H
+
+#include "base/bytes.h"
+
+struct http_origin {
+    size_t refs;
+    uint64_t connection;      /* tells connections apart, also those of one Unix socket */
+    const char *address;      /* "127.0.0.1:41234", "[::1]:41234" or the path of a Unix socket */
+    struct slice host;        /* "127.0.0.1", "::1" or that path */
+    struct slice common_name; /* of the client's certificate; empty without one */
+};
+
+/* Copies the strings. `serial` numbers the connections of one listener. */
+struct http_origin *http_origin_new(const char *address, struct slice common_name, uint64_t serial);
+struct http_origin *http_origin_ref(struct http_origin *origin);
+/* Sets the pointer to NULL; safe on NULL. */
+void http_origin_unref(struct http_origin **origin);
+
+#endif
