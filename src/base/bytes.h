@@ -10,6 +10,7 @@
 
 #include "base/err.h"
 #include "base/poison.h"
+#include "base/work.h"
 
 #include <stdint.h>
 #include <string.h>
@@ -35,6 +36,7 @@ static inline struct slice slice_str(const char *text)
 
 static inline bool slice_eq(struct slice a, struct slice b)
 {
+    work_count(1);
     return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
@@ -47,6 +49,7 @@ static inline bool slice_eq_str(struct slice a, const char *text)
 static inline int slice_cmp(struct slice a, struct slice b)
 {
     size_t len = a.len < b.len ? a.len : b.len;
+    work_count(1);
     int order = len == 0 ? 0 : memcmp(a.data, b.data, len);
     if (order != 0) {
         return order;
@@ -183,6 +186,7 @@ static inline uint8_t *buf_extend(struct buf *buf, size_t extra)
 static inline void buf_append(struct buf *buf, const void *data, size_t len)
 {
     if (len > 0) {
+        work_count_bytes(len);
         memcpy(buf_extend(buf, len), data, len);
     }
 }

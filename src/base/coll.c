@@ -27,6 +27,7 @@ void heap_fini(struct heap *heap)
 
 static void place(struct heap *heap, size_t at, struct heap_node *node)
 {
+    work_count(WORK_NODE_STEPS);
     heap->nodes[at] = node;
     node->slot = at + 1;
 }
@@ -115,6 +116,7 @@ void map_fini(struct map *map)
 
 static struct map_node **bucket_of(const struct map *map, uint64_t hash)
 {
+    work_count(WORK_NODE_STEPS);
     return &map->buckets[hash & (map->bucket_count - 1)];
 }
 
@@ -174,12 +176,14 @@ void map_remove(struct map *map, struct map_node *node)
     map->count--;
 }
 
-struct map_node *map_any(const struct map *map)
+struct map_node *map_any(struct map *map)
 {
-    for (size_t i = 0; map->count > 0 && i < map->bucket_count; i++) {
-        if (map->buckets[i] != NULL) {
-            return map->buckets[i];
-        }
+    if (map->count == 0) {
+        return NULL;
     }
-    return NULL;
+    while (map->buckets[map->any_at] == NULL) {
+        work_count(1);
+        map->any_at = (map->any_at + 1) & (map->bucket_count - 1);
+    }
+    return map->buckets[map->any_at];
 }

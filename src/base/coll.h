@@ -54,6 +54,7 @@ static inline struct list *list_pop(struct list *list)
     if (node == list) {
         return NULL;
     }
+    work_count(WORK_NODE_STEPS);
     list_del(node);
     return node;
 }
@@ -63,7 +64,7 @@ void list_splice(struct list *list, struct list *from);
 /* The body may remove `node` from the list, and nothing else. */
 #define LIST_FOR_EACH(head, node)                                                                  \
     for (struct list *node = (head)->next, *node##_next = node->next; node != (head);              \
-         node = node##_next, node##_next = node->next)
+         work_count(WORK_NODE_STEPS), node = node##_next, node##_next = node->next)
 
 /* A binary min-heap of embedded nodes in a growing array. */
 struct heap_node {
@@ -103,6 +104,7 @@ struct map {
     struct map_node **buckets;
     size_t bucket_count; /* a power of two, or 0 before the first insert */
     size_t count;
+    size_t any_at; /* the bucket in which map_any() last found a node */
 };
 
 void map_init(struct map *map);
@@ -110,7 +112,7 @@ void map_fini(struct map *map);
 struct map_node *map_find(const struct map *map, uint64_t hash, map_eq_fn *eq, const void *key);
 void map_insert(struct map *map, struct map_node *node, uint64_t hash);
 void map_remove(struct map *map, struct map_node *node);
-/* Any node, or NULL: for tearing down. */
-struct map_node *map_any(const struct map *map);
+/* Returns any node, or NULL. Removing all nodes this way takes linear time. */
+struct map_node *map_any(struct map *map);
 
 #endif

@@ -99,9 +99,11 @@ TEST(coll, a_map_finds_what_is_in_it_and_nothing_else)
         assert_true((node != NULL) == (i % 2 == 1));
     }
     assert_int_equal(map.count, COUNT / 2);
+    uint64_t before = work_done();
     while (map_any(&map) != NULL) {
         map_remove(&map, map_any(&map));
     }
+    assert_true(work_done() - before <= 4 * map.bucket_count);
     assert_int_equal(map.count, 0);
     map_fini(&map);
     mem_free(items);

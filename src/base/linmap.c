@@ -11,6 +11,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/work.h"
 
 #define BUCKETS_MIN ((size_t)16)
 
@@ -33,6 +34,7 @@ static size_t part_len(unsigned part)
 
 static struct linmap_node **bucket_at(const struct linmap *map, size_t bucket)
 {
+    work_count(WORK_NODE_STEPS);
     unsigned part = part_of(bucket);
     return &map->parts[part][bucket - part_first(part)];
 }

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/mem_priv.h"
 #include "base/poison.h"
+#include "base/work.h"
 
 #include <malloc.h>
 #include <stdalign.h>
@@ -86,6 +87,7 @@ size_t mem__heap_len(void *ptr)
 /* New memory belongs to the scope that is entered, if there is one. */
 static void *owned(void *ptr, size_t mapped_len)
 {
+    work_count(WORK_ALLOC_STEPS);
     if (mem__has_scopes()) {
         mem__own(ptr, mapped_len, mem__scope());
     }
@@ -149,6 +151,7 @@ void *mem_realloc(void *ptr, size_t len)
 
 void mem_free(void *ptr)
 {
+    work_count(WORK_ALLOC_STEPS);
     if (takes_care()) {
         free_with_care(ptr);
     } else {
@@ -249,6 +252,7 @@ char *mem_strdup(const char *text)
 void *mem_dup(const void *data, size_t len)
 {
     void *copy = mem_alloc(len);
+    work_count_bytes(len);
     if (len > 0) {
         memcpy(copy, data, len);
     }
@@ -347,6 +351,7 @@ void *arena_alloc(struct arena *arena, size_t len)
     if ((size_t)(arena->end - arena->next) < spaced || arena->head == NULL) {
         block_add(arena, spaced);
     }
+    work_count(1);
     void *ptr = arena->next;
     arena->next += spaced;
     arena->used += rounded;
@@ -362,6 +367,7 @@ void *arena_zalloc(struct arena *arena, size_t len)
 void *arena_dup(struct arena *arena, const void *data, size_t len)
 {
     void *copy = arena_alloc(arena, len);
+    work_count_bytes(len);
     if (len > 0) {
         memcpy(copy, data, len);
     }

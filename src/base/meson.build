@@ -26,6 +26,7 @@ base_lib = static_library('base', files(
   'text/url.c',
   'text/utf8.c',
   'version.c',
+  'work.c',
 ), include_directories: inc, dependencies: [crypto_dep, crypt_dep, xxhash_dep, isal_dep])
 
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc,

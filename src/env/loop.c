@@ -12,8 +12,10 @@
 struct loop {
     struct env *env;
     struct heap timers;
-    uint64_t sequence; /* of the last timer started */
-    mono_ns now;       /* end of the last poll */
+    uint64_t sequence;  /* of the last timer started */
+    mono_ns now;        /* end of the last poll */
+    uint64_t work_mark; /* work_done() of the thread of this turn, at its start */
+    uint64_t steps_max;
     bool is_firing;
     struct list hooks[LOOP_PHASE_COUNT];
     struct list tasks[LOOP_PHASE_COUNT];
@@ -151,18 +153,25 @@ static void run_phases(struct loop *loop)
     }
     mono_ns end = env_now_mono(env);
     count_stall(&loop->stats, end > env->woken_at ? end - env->woken_at : 0);
+    uint64_t steps = loop_turn_steps(loop);
+    loop->stats.steps += steps;
+    loop->steps_max = steps > loop->steps_max ? steps : loop->steps_max;
 }
 
 void loop_turn(struct loop *loop, bool block)
 {
     bool wait = block && !has_tasks(loop) && !atomic_load(&loop->stop);
+    uint64_t mark = work_done();
+    loop->work_mark = mark;
     env_poll(loop->env, wait ? next_deadline(loop) : 0);
+    loop->work_mark = mark; /* another thread may have turned the loop during the poll */
     run_phases(loop);
 }
 
 void loop_turn_unpolled(struct loop *loop)
 {
     loop->env->woken_at = env_now_mono(loop->env);
+    loop->work_mark = work_done();
     run_phases(loop);
 }
 
@@ -209,6 +218,11 @@ uint64_t loop_turn_ns(const struct loop *loop)
 {
     mono_ns now = env_now_mono(loop->env);
     return now > loop->env->woken_at ? now - loop->env->woken_at : 0;
+}
+
+uint64_t loop_turn_steps(const struct loop *loop)
+{
+    return work_done() - loop->work_mark;
 }
 
 void timer_init(struct timer *timer, timer_fn *fn)
@@ -264,4 +278,11 @@ void loop_task_remove(struct task *task)
 const struct loop_stats *loop_stats(const struct loop *loop)
 {
     return &loop->stats;
+}
+
+uint64_t loop_take_steps_max(struct loop *loop)
+{
+    uint64_t steps = loop->steps_max;
+    loop->steps_max = 0;
+    return steps;
 }

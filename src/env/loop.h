@@ -48,6 +48,8 @@ mono_ns loop_now(const struct loop *loop);
  * so that what makes a unit long (a cold cache, a page that has to come from the disk, a busy
  * processor) ends the slice as well. In the simulator time stands still inside of a turn. */
 uint64_t loop_turn_ns(const struct loop *loop);
+/* The work of this turn so far, in the steps of base/work.h. */
+uint64_t loop_turn_steps(const struct loop *loop);
 
 struct timer;
 typedef void timer_fn(struct timer *timer);
@@ -99,7 +101,10 @@ struct loop_stats {
     uint64_t stall_count[LOOP_STALL_BUCKETS];
     uint64_t stall_sum_ns;
     uint64_t stall_max_ns;
+    uint64_t steps; /* of all turns (base/work.h) */
 };
 const struct loop_stats *loop_stats(const struct loop *loop);
+/* Returns the steps of the largest turn since the previous call. */
+uint64_t loop_take_steps_max(struct loop *loop);
 
 #endif

@@ -69,6 +69,8 @@ typedef mono_ns sim_job_fn(void *ctx, struct job *job);
 /* From now on jobs are run through `run`. Each occupies a thread of its executor until it is
  * finished, and done() is called only then; further jobs queue. The pool has `pool_threads`. */
 void sim_env_time_jobs(struct env *env, sim_job_fn *run, void *ctx, unsigned pool_threads);
+/* Returns the work of all jobs so far (base/work.h). It is not counted as work of the loop. */
+uint64_t sim_env_job_steps(const struct env *env);
 /* Jobs that are under way end within this time. */
 void sim_env_hasten_jobs(struct env *env, uint64_t ns);
 

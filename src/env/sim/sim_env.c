@@ -83,6 +83,7 @@ struct sim_env {
     uint64_t job_delay;
     sim_job_fn *run_job; /* NULL: jobs take no time */
     void *run_job_ctx;
+    uint64_t job_steps;
     size_t executor_count;
     bool is_woken;
     bool is_interrupted;
@@ -138,7 +139,9 @@ static void run_entry(struct sim_env *env, struct sim_entry *entry)
     executor->queue_len--;
     executor->run_depth++;
     if (!has_run) {
+        uint64_t mark = work_done();
         job->run(job);
+        env->job_steps += work_take_since(mark);
     }
     job->done(job);
     executor->run_depth--;
@@ -158,7 +161,9 @@ static void start_entry(struct sim_env *env, struct sim_entry *entry)
     }
     heap_remove(&env->queue, &entry->node);
     if (*free_at <= entry->due) {
+        uint64_t mark = work_done();
         *free_at = env->run_job(env->run_job_ctx, entry->job);
+        env->job_steps += work_take_since(mark);
         entry->has_run = true;
     }
     entry->due = *free_at;
@@ -286,6 +291,11 @@ static void run_due(struct sim_env *env)
             run_entry(env, entry);
         }
     }
+}
+
+uint64_t sim_env_job_steps(const struct env *base)
+{
+    return CONTAINER_OF_CONST(base, struct sim_env, env)->job_steps;
 }
 
 mono_ns sim_env_due(const struct env *base)
