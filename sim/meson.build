@@ -61,6 +61,7 @@ if cmocka_dep.found()
     ['times', files('times_test.c', 'cluster_fixture.c'), [sim_dep, undo_dep]],
     ['three_members', files('three_members_test.c'), sim_dep],
   ]
+  subdir('growth')
   if get_option('planted') and get_option('b_sanitize') == 'none' # sanitizers would take minutes for a day
     units += [['week', files('week_test.c'), sim_dep]]
   endif

@@ -1,0 +1,5 @@
+units += [['growth', files(
+  '../cluster_fixture.c',
+  'growth.c',
+  'keys_cases.c',
+), [sim_dep, script_dep]]]
