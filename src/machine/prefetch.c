@@ -43,6 +43,12 @@ static void add_range(const struct search *search, const RangeRequest *range, ui
     if (range->count_only) {
         return;
     }
+    struct key_selection selection;
+    if (range->revision <= 0 && range_is_selection(range, &selection) &&
+        mvcc_prefetch_selection(search->mvcc, &selection, &search->prefetch->keys_left,
+                                &search->prefetch->cold)) {
+        return;
+    }
     if (is_by_value || (range->keys_only && !is_by_key) || (copied > 0 && !is_in_order)) {
         add_rows(search, &rows);
     } else if (range->keys_only || !is_in_order) {

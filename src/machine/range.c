@@ -10,10 +10,10 @@
  *
  * Sorted by key, in either direction, is the order of the index: such a Range walks it, once to
  * measure (unless the index knows the sum) and once to give the rows out. Both walks see the same
- * rows, because both are as of one revision. The others gather references and make a heap of them:
- * unlike a quicksort it can be left and taken up again after every step, and it needs no second
- * array. What the reply will hold is popped to the end of the array, so it is read from there
- * backwards.
+ * rows, because both are as of one revision. The others keep references to the best `limit` rows in a
+ * heap with the worst on top, and then sort it: unlike a quicksort it can be left and taken up again
+ * after every step. The first few by create or mod revision, which locks and elections ask for, come
+ * from the index without a walk.
  *
  * Ties keep key order, descending too, as Go's sort does for the few rows where it is stable. */
 #include "machine/range.h"
@@ -28,10 +28,40 @@
 #define REFS_CAP_MIN 64
 /* What a step of the heap costs: some twenty levels in memory that is not cached. */
 #define SIFT_UNITS 4
+/* Slots that keyindex_select() visits for one unit. */
+#define UNIT_VISITS 8
 /* Copying a shorter row that is in memory costs the loop less than passing it to a reader thread. */
 #define DEFER_BYTES_MIN 1024
 
 typedef Etcdserverpb__RangeRequest RangeRequest;
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static bool has_filter(const RangeRequest *request)
+{
+    return request->min_mod_revision != 0 || request->max_mod_revision != 0 ||
+           request->min_create_revision != 0 || request->max_create_revision != 0;
+}
+
+static struct revision_span span_of(int64_t min, int64_t max)
+{
+    return (struct revision_span){min == 0 ? INT64_MIN : min, max == 0 ? INT64_MAX : max};
+}
+
+static struct key_bounds filter_of(const RangeRequest *request)
+{
+    return (struct key_bounds){
+        .create = span_of(request->min_create_revision, request->max_create_revision),
+        .mod = span_of(request->min_mod_revision, request->max_mod_revision),
+    };
+}
+
+/* Without an order and a filter, only the first limit + 1 keys are sorted. */
+static bool sorts_all(const RangeRequest *request)
+{
+    return request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE ||
+           has_filter(request);
+}
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
@@ -179,6 +209,7 @@ static bool is_before(struct range *range, size_t x, size_t y, uint64_t *budget)
 {
     const struct range_ref *a = &range->refs[x];
     const struct range_ref *b = &range->refs[y];
+    work_count(1);
     int order = (a->order > b->order) - (a->order < b->order);
     if (order == 0 && sorts_by_value(range)) {
         order = compare_values(range, a, b, budget);
@@ -204,10 +235,10 @@ static void sift_down(struct range *range, size_t at, uint64_t *budget)
         if (child >= range->heap_len) {
             return;
         }
-        if (child + 1 < range->heap_len && is_before(range, child + 1, child, budget)) {
+        if (child + 1 < range->heap_len && is_before(range, child, child + 1, budget)) {
             child++;
         }
-        if (!is_before(range, child, at, budget)) {
+        if (!is_before(range, at, child, budget)) {
             return;
         }
         ref_swap(range, at, child);
@@ -215,21 +246,30 @@ static void sift_down(struct range *range, size_t at, uint64_t *budget)
     }
 }
 
-static void ref_add(struct range *range, const struct key_version *version, uint64_t *budget)
+/* Counts a row as found, and puts a reference to it after the others, without body_len. */
+static struct range_ref *ref_stage(struct range *range, const struct key_version *version,
+                                   uint64_t *budget)
 {
     if (range->ref_count == range->ref_cap) {
-        range->ref_cap = range->ref_cap == 0 ? REFS_CAP_MIN : 2 * range->ref_cap;
+        size_t cap = range->ref_cap == 0 ? REFS_CAP_MIN : 2 * range->ref_cap;
+        range->ref_cap = (size_t)budget_least(cap - 1, range->limit) + 1;
         range->refs = mem_realloc(range->refs, range->ref_cap * sizeof(range->refs[0]));
     }
-    ASSERT(range->ref_count < UINT32_MAX); /* so many keys fit in no memory */
+    ASSERT(range->found < UINT32_MAX); /* so many keys fit in no memory */
     range->refs[range->ref_count] = (struct range_ref){
         .order = order_of(range, version, budget),
         .mod_main = version->mod.main,
         .mod_sub = version->mod.sub,
         .row_len = version->row_len,
-        .body_len = body_len(range, version, budget),
-        .at = (uint32_t)range->ref_count,
+        .at = (uint32_t)range->found++,
     };
+    return &range->refs[range->ref_count];
+}
+
+static void ref_add(struct range *range, const struct key_version *version, uint64_t *budget)
+{
+    struct range_ref *ref = ref_stage(range, version, budget);
+    ref->body_len = body_len(range, version, budget);
     range->ref_count++;
 }
 
@@ -258,6 +298,12 @@ static uint64_t looked_at_max(const struct range *range)
                                                                                  : range->limit;
 }
 
+static void rewind_keys(struct range *range)
+{
+    mvcc_read_rewind(&range->read, range->is_reverse);
+    mvcc_read_filter(&range->read, range->is_filtered ? &range->filter : NULL);
+}
+
 /* The keys of the range are counted: what else has to be known? */
 static void counted(struct range *range, struct key_count total)
 {
@@ -266,15 +312,13 @@ static void counted(struct range *range, struct key_count total)
         measured(range);
         return;
     }
-    mvcc_read_rewind(&range->read, range->is_reverse);
-    if (range->is_sorted || range->is_filtered || range->request->keys_only) {
-        mvcc_read_expect(&range->read, looked_at_max(range));
-    }
+    rewind_keys(range);
     if (range->is_sorted) {
-        range->stage = RANGE_GATHER;
+        range->stage = RANGE_SELECT;
         return;
     }
     if (range->is_filtered || range->request->keys_only) {
+        mvcc_read_expect(&range->read, looked_at_max(range));
         range->stage = RANGE_WALK;
         return;
     }
@@ -330,7 +374,27 @@ static bool walk(struct range *range, uint64_t *budget)
             range->bytes += keyindex_wire_len(body_len(range, &version, budget));
         }
     }
-    mvcc_read_rewind(&range->read, range->is_reverse);
+    rewind_keys(range);
+    measured(range);
+    return true;
+}
+
+static bool select_first(struct range *range, uint64_t *budget)
+{
+    struct key_selection selection;
+    bool is_selected = range_is_selection(range->request, &selection) &&
+                       mvcc_read_select(&range->read, &selection);
+    budget_spend(budget, selection.visits / UNIT_VISITS);
+    if (!is_selected) {
+        mvcc_read_expect(&range->read, looked_at_max(range));
+        range->stage = RANGE_GATHER;
+        return true;
+    }
+    for (; range->give < budget_least(selection.count, range->limit); range->give++) {
+        ref_add(range, &selection.keys[range->give], budget);
+        range->bytes += keyindex_wire_len(range->refs[range->give].body_len);
+    }
+    range->found = selection.count;
     measured(range);
     return true;
 }
@@ -338,11 +402,7 @@ static bool walk(struct range *range, uint64_t *budget)
 static bool gather(struct range *range, uint64_t *budget)
 {
     struct key_version version;
-    bool has_order = range->request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
-    uint64_t fetch = has_order || range->is_filtered || range->limit == UINT64_MAX
-                         ? UINT64_MAX
-                         : range->limit + 1;
-    while (range->ref_count < fetch) {
+    while (range->ref_count < range->limit) {
         if (!next_key(range, &version, budget)) {
             if (!mvcc_read_is_done(&range->read)) {
                 return false;
@@ -351,7 +411,6 @@ static bool gather(struct range *range, uint64_t *budget)
         }
         ref_add(range, &version, budget);
     }
-    range->found = range->ref_count;
     range->heap_len = range->ref_count;
     range->heap_next = range->ref_count / 2;
     range->stage = RANGE_HEAP;
@@ -367,13 +426,34 @@ static bool heap_make(struct range *range, uint64_t *budget)
         range->heap_next--;
         sift_down(range, range->heap_next, budget);
     }
+    range->stage = RANGE_SIFT;
+    return true;
+}
+
+static bool sift_rest(struct range *range, uint64_t *budget)
+{
+    struct key_version version;
+    while (sorts_all(range->request) || range->found <= range->limit) {
+        if (!next_key(range, &version, budget)) {
+            if (!mvcc_read_is_done(&range->read)) {
+                return false;
+            }
+            break;
+        }
+        struct range_ref *ref = ref_stage(range, &version, budget);
+        if (is_before(range, range->ref_count, 0, budget)) {
+            ref->body_len = body_len(range, &version, budget);
+            range->refs[0] = *ref;
+            sift_down(range, 0, budget);
+        }
+    }
     range->stage = RANGE_POP;
     return true;
 }
 
 static bool heap_pop(struct range *range, uint64_t *budget)
 {
-    while (range->heap_len > 0 && range->give < range->limit) {
+    while (range->heap_len > 0) {
         if (*budget == 0) {
             return false;
         }
@@ -390,8 +470,9 @@ static bool heap_pop(struct range *range, uint64_t *budget)
 bool range_measure(struct range *range, uint64_t *budget)
 {
     static bool (*const steps[])(struct range * range, uint64_t * budget) = {
-        [RANGE_COUNT] = count,    [RANGE_WALK] = walk,    [RANGE_GATHER] = gather,
-        [RANGE_HEAP] = heap_make, [RANGE_POP] = heap_pop,
+        [RANGE_COUNT] = count,   [RANGE_WALK] = walk,      [RANGE_SELECT] = select_first,
+        [RANGE_GATHER] = gather, [RANGE_HEAP] = heap_make, [RANGE_SIFT] = sift_rest,
+        [RANGE_POP] = heap_pop,
     };
     while (range->stage < RANGE_HEAD) {
         if (!steps[range->stage](range, budget)) {
@@ -428,7 +509,7 @@ static bool row_find(struct range *range, uint64_t *budget)
     struct mvcc_row row;
     buf_reset(&range->bare);
     if (range->is_sorted) {
-        const struct range_ref *ref = &range->refs[range->ref_count - 1 - range->given];
+        const struct range_ref *ref = &range->refs[range->given];
         range->row = (struct revision){.main = ref->mod_main, .sub = ref->mod_sub};
         range->row_len = ref->row_len;
         return true;
@@ -478,6 +559,7 @@ static size_t copy_from(struct slice bytes, size_t skip, uint8_t *at, size_t roo
 {
     size_t len = bytes.len - skip < room ? bytes.len - skip : room;
     if (len > 0) {
+        work_count_bytes(len);
         memcpy(at, bytes.data + skip, len);
     }
     return len;
@@ -618,14 +700,27 @@ static struct key_range keys_of(const RangeRequest *request)
     return key_range_of(pb_bytes(request->key), pb_bytes(request->range_end));
 }
 
+bool range_is_selection(const RangeRequest *request, struct key_selection *out)
+{
+    out->range = keys_of(request);
+    out->filter = filter_of(request);
+    out->is_by_create = request->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
+    out->is_descending = request->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
+    out->wanted = (size_t)request->limit + has_filter(request); /* one more tells `more` */
+    out->visits = 0;
+    return sorts_all(request) && request->limit > 0 && request->limit < KEYINDEX_SELECT_MAX &&
+           (out->is_by_create ||
+            request->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD);
+}
+
 static void range_init(struct range *range, const RangeRequest *request, int64_t revision)
 {
     *range = (struct range){
         .request = request,
         .row_field = KVS_FIELD,
         .limit = request->limit > 0 ? (uint64_t)request->limit : UINT64_MAX,
-        .is_filtered = request->min_mod_revision != 0 || request->max_mod_revision != 0 ||
-                       request->min_create_revision != 0 || request->max_create_revision != 0,
+        .is_filtered = has_filter(request),
+        .filter = filter_of(request),
         .is_sorted = needs_sort(request),
         .is_reverse = request->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY &&
                       request->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND,

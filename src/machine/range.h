@@ -5,7 +5,7 @@
  * First the length of the reply is found out, because a gRPC message begins with it; then its bytes
  * are given out as there is room for them. A Range at the current revision that neither filters nor
  * leaves values out nor sorts by anything but the key is measured in O(log n) when it is opened.
- * One with a sort target keeps 32 bytes a row found; every other keeps nothing that grows: rows are
+ * One with a sort target keeps 32 bytes for each row of its reply; every other keeps nothing that grows: rows are
  * read when they are given.
  *
  * Between two calls the store may change: the Range is as of the moment of its opening, and holds
@@ -41,8 +41,10 @@
 enum range_stage {
     RANGE_COUNT,  /* a revision of the past: how many keys */
     RANGE_WALK,   /* what the rows take, one by one */
-    RANGE_GATHER, /* to be sorted: references to the rows */
+    RANGE_SELECT, /* to be sorted: the first few by a revision, from the index */
+    RANGE_GATHER, /* references to as many rows as the reply may have */
     RANGE_HEAP,
+    RANGE_SIFT, /* the other rows replace worse ones */
     RANGE_POP,
     RANGE_HEAD, /* the length is known */
     RANGE_ROWS,
@@ -83,7 +85,8 @@ struct range {
     uint64_t give;    /* rows in the reply */
     uint64_t bytes;   /* what they take in it */
 
-    struct range_ref *refs; /* a heap of heap_len; behind it the sorted ones, from the end */
+    struct key_bounds filter;
+    struct range_ref *refs; /* a heap of heap_len, the last in order on top; then the sorted ones */
     size_t ref_count;
     size_t ref_cap;
     size_t heap_len;
@@ -114,6 +117,8 @@ enum status range_open(struct mvcc *mvcc, const Etcdserverpb__RangeRequest *requ
  * mvcc_read_open_beside(). */
 void range_open_beside(const struct mvcc_read *other, const Etcdserverpb__RangeRequest *request,
                        const struct reply_header *header, struct range *range);
+/* Returns true if keyindex_select() can find the rows of the request. Sets the input of *out. */
+bool range_is_selection(const Etcdserverpb__RangeRequest *request, struct key_selection *out);
 void range_close(struct range *range);
 /* Makes it, before its first byte, the prev_kvs of a DeleteRangeResponse, and nothing but them. */
 void range_be_prev_kvs(struct range *range);

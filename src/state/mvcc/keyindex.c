@@ -66,6 +66,7 @@ void keyindex__place_seek(const struct keyindex *index, struct slice key,
     struct keyindex_node *node = index->root;
     place->epoch = index->epoch;
     place->depth = index->depth;
+    work_count((uint64_t)index->depth * 2 * WORK_NODE_STEPS);
     for (unsigned level = 0; level + 1 < index->depth; level++) {
         unsigned slot = keyindex__inner_search(node, key);
         place->node[level] = node;
@@ -94,40 +95,6 @@ bool keyindex__place_settle(struct keyindex_place *place)
     return true;
 }
 
-/* Moves to the key before the place, which may be past the last of its leaf. False at the
- * beginning. */
-static bool place_back(struct keyindex_place *place)
-{
-    unsigned level = place->depth - 1u;
-    while (place->slot[level] == 0) {
-        if (level == 0) {
-            return false;
-        }
-        level--;
-    }
-    place->slot[level]--;
-    for (; level + 1 < place->depth; level++) {
-        struct keyindex_node *child = inner_of(place->node[level])->child[place->slot[level]];
-        place->node[level + 1] = child;
-        place->slot[level + 1] = (uint16_t)(child->count - 1);
-    }
-    return true;
-}
-
-/* Behind the last key of all. */
-static void place_end(const struct keyindex *index, struct keyindex_place *place)
-{
-    struct keyindex_node *node = index->root;
-    *place = (struct keyindex_place){.epoch = index->epoch, .depth = index->depth};
-    for (unsigned level = 0; level + 1 < index->depth; level++) {
-        place->node[level] = node;
-        place->slot[level] = (uint16_t)(node->count - 1);
-        node = inner_of(node)->child[node->count - 1];
-    }
-    place->node[index->depth - 1] = node;
-    place->slot[index->depth - 1] = node->count;
-}
-
 static int64_t later_of(int64_t a, int64_t b)
 {
     return a > b ? a : b;
@@ -146,6 +113,18 @@ static void place_count(struct keyindex *index, struct keyindex_place *place, in
     index->newest = later_of(index->newest, main);
     index->total = count_sub(count_add(index->total, after), before);
     index->stats.keys_live = index->total.keys;
+}
+
+/* Widens the bounds of the ancestors for the record at the place. */
+static void place_bound(struct keyindex_place *place, const struct keyindex_record *record)
+{
+    if (!record_is_live(record)) {
+        return;
+    }
+    struct key_bounds own = record_bounds(record);
+    for (unsigned level = 0; level + 1 < place->depth; level++) {
+        bounds_add(&inner_of(place->node[level])->bounds[place->slot[level]], &own);
+    }
 }
 
 /* The first key of node[level] has changed: tells its ancestors. */
@@ -233,6 +212,9 @@ static unsigned place_make_room(struct keyindex *index, struct keyindex_place *p
     struct keyindex_node *right = node_cut(index, node, cut, record);
     struct key_count moved = keyindex__node_sum(right, 0, right->count);
     inner_of(parent)->sum[slot] = count_sub(inner_of(parent)->sum[slot], moved);
+    if (cut < NODE_CAP) {
+        inner_of(parent)->bounds[slot] = keyindex__node_bounds(node);
+    }
     keyindex__node_insert(parent, slot + 1, right->count > 0 ? right->record[0] : record, right,
                           moved, inner_of(parent)->newest[slot]);
     if (place->slot[level] >= cut) {
@@ -255,6 +237,7 @@ static void place_insert(struct keyindex *index, struct keyindex_place *place,
         place_fix_first(place, leaf);
     }
     place_count(index, place, record->mod, (struct key_count){0}, count);
+    place_bound(place, record);
     place->epoch = ++index->epoch;
     place->is_found = true;
 }
@@ -268,6 +251,7 @@ static void merge_right(struct keyindex *index, struct keyindex_inner *parent, u
     keyindex__node_fit(target);
     parent->sum[left] = count_add(parent->sum[left], parent->sum[left + 1]);
     parent->newest[left] = later_of(parent->newest[left], parent->newest[left + 1]);
+    bounds_add(&parent->bounds[left], &parent->bounds[left + 1]);
     keyindex__node_remove(&parent->node, left + 1);
     keyindex__node_free(index, source);
 }
@@ -323,16 +307,29 @@ struct keyindex *keyindex_new(void)
     return index;
 }
 
-static void subtree_free(struct keyindex *index, struct keyindex_node *node)
+/* Frees leaves from the right. Returns true if the node has become empty. */
+static bool subtree_drain(struct keyindex *index, struct keyindex_node *node, size_t *keys_left)
 {
-    for (unsigned i = 0; i < node->count; i++) {
-        if (node->is_leaf) {
-            keyindex__record_free(index, node->record[i]);
-        } else {
-            subtree_free(index, inner_of(node)->child[i]);
+    if (node->is_leaf) {
+        *keys_left -= node->count < *keys_left ? node->count : *keys_left;
+        work_count((uint64_t)node->count * WORK_ALLOC_STEPS);
+        while (node->count > 0) {
+            keyindex__record_free(index, node->record[--node->count]);
         }
     }
-    keyindex__node_free(index, node);
+    while (node->count > 0 && *keys_left > 0) {
+        struct keyindex_node *last = inner_of(node)->child[node->count - 1];
+        if (subtree_drain(index, last, keys_left)) {
+            keyindex__node_free(index, last);
+            node->count--;
+        }
+    }
+    return node->count == 0;
+}
+
+bool keyindex_drain(struct keyindex *index, size_t keys_max)
+{
+    return subtree_drain(index, index->root, &keys_max);
 }
 
 void keyindex_free(struct keyindex **index)
@@ -340,7 +337,9 @@ void keyindex_free(struct keyindex **index)
     if (*index == NULL) {
         return;
     }
-    subtree_free(*index, (*index)->root);
+    (void)keyindex_drain(*index, SIZE_MAX);
+    keyindex__node_free(*index, (*index)->root);
+    mem_free((*index)->creations.ring);
     ASSERT((*index)->stats.bytes == 0);
     slab_fini(&(*index)->slabs);
     mem_free(*index);
@@ -376,6 +375,7 @@ static void place_advance(struct keyindex *index, struct keyindex_place *place, 
     index->stats.revisions++;
     place_set_live(place, row_len > 0);
     place_count(index, place, rev.main, before, record_count(record));
+    place_bound(place, record);
 }
 
 static void place_create(struct keyindex *index, struct keyindex_place *place, struct slice key,
@@ -394,6 +394,7 @@ void keyindex_put_at(struct keyindex *index, struct keyindex_place *place, struc
     ASSERT(row_len > 0);
     if (!place->is_found) {
         place_create(index, place, key, rev, rev.main, 1, row_len);
+        keyindex__creation_add(index, keyindex__place_record(place));
         return;
     }
     const struct keyindex_record *record = keyindex__place_record(place);
@@ -401,6 +402,9 @@ void keyindex_put_at(struct keyindex *index, struct keyindex_place *place, struc
     bool is_live = record_is_live(record);
     place_advance(index, place, rev, is_live ? record_create(record) : rev.main,
                   is_live ? record_version(record) + 1 : 1, row_len);
+    if (!is_live) {
+        keyindex__creation_add(index, record);
+    }
 }
 
 void keyindex_tombstone_at(struct keyindex *index, struct keyindex_place *place,
@@ -415,6 +419,7 @@ bool keyindex_restore(struct keyindex *index, struct slice key, struct revision 
                       int64_t version, uint32_t row_len)
 {
     struct keyindex_place place;
+    index->creations.first = index->creations.end; /* it would have a gap */
     keyindex__place_seek(index, key, &place);
     if (!place.is_found) {
         place_create(index, &place, key, rev, create, version, row_len);
@@ -470,228 +475,6 @@ void keyindex_revisions(const struct keyindex *index, struct slice key, int64_t 
             return;
         }
     }
-}
-
-void keyindex_iter_init(struct keyindex_iter *iter, const struct keyindex *index,
-                        const struct key_range *range, int64_t at)
-{
-    *iter = (struct keyindex_iter){.index = index, .at = end_of(at), .range = *range};
-}
-
-void keyindex_iter_within(struct keyindex_iter *iter, uint32_t sub)
-{
-    ASSERT(!iter->is_started);
-    iter->at.sub = sub;
-}
-
-void keyindex_iter_fini(struct keyindex_iter *iter)
-{
-    buf_fini(&iter->last);
-}
-
-void keyindex_iter_pause(struct keyindex_iter *iter)
-{
-    if (!iter->is_started || iter->is_done || iter->is_paused) {
-        return;
-    }
-    ASSERT(iter->place.epoch == iter->index->epoch);
-    buf_reset(&iter->last);
-    buf_append_slice(&iter->last, record_key(keyindex__place_record(&iter->place)));
-    iter->is_paused = true;
-}
-
-/* Moves to the first key, or to the one behind the last given. False at the end of the tree. */
-static bool iter_forward(struct keyindex_iter *iter)
-{
-    struct keyindex_place *place = &iter->place;
-    if (!iter->is_started) {
-        keyindex__place_seek(iter->index, iter->range.from, place);
-    } else if (iter->is_paused) {
-        keyindex__place_seek(iter->index, buf_slice(&iter->last), place);
-        if (place->is_found) {
-            place->slot[place->depth - 1]++;
-        }
-    } else {
-        ASSERT(place->epoch == iter->index->epoch);
-        place->slot[place->depth - 1]++;
-    }
-    return keyindex__place_settle(place);
-}
-
-static bool iter_backward(struct keyindex_iter *iter)
-{
-    struct keyindex_place *place = &iter->place;
-    if (iter->is_paused) {
-        keyindex__place_seek(iter->index, buf_slice(&iter->last), place);
-    } else if (iter->is_started) {
-        ASSERT(place->epoch == iter->index->epoch);
-    } else if (iter->range.kind == KEY_FROM) {
-        place_end(iter->index, place);
-    } else if (iter->range.kind == KEY_SPAN) {
-        keyindex__place_seek(iter->index, iter->range.end, place);
-    } else {
-        keyindex__place_seek(iter->index, iter->range.from, place);
-        return keyindex__place_settle(place); /* one key reads alike from both ends */
-    }
-    return place_back(place);
-}
-
-static bool iter_move(struct keyindex_iter *iter)
-{
-    bool has_moved = iter->is_reverse ? iter_backward(iter) : iter_forward(iter);
-    iter->is_started = true;
-    iter->is_paused = false;
-    return has_moved;
-}
-
-/* A forward walk never meets what is below the range, nor a backward one what is above it. */
-static bool iter_has(const struct keyindex_iter *iter, struct slice key)
-{
-    if (iter->is_reverse || iter->range.kind != KEY_FROM) {
-        return key_range_has(&iter->range, key);
-    }
-    return true;
-}
-
-/* Each record is memory that no cache has, as a rule: it is asked for some keys ahead. */
-static void iter_prefetch(const struct keyindex_iter *iter)
-{
-    enum { AHEAD = 6 };
-    unsigned leaf = iter->place.depth - 1u;
-    const struct keyindex_node *node = iter->place.node[leaf];
-    unsigned slot = iter->place.slot[leaf];
-    if (!iter->is_reverse && slot + AHEAD < node->count) {
-        __builtin_prefetch(node->record[slot + AHEAD]);
-    } else if (iter->is_reverse && slot >= AHEAD) {
-        __builtin_prefetch(node->record[slot - AHEAD]);
-    }
-    /* A record that was requested earlier has arrived, and says where its history is. */
-    if (!iter->is_reverse && slot + AHEAD / 2 < node->count) {
-        __builtin_prefetch(node->record[slot + AHEAD / 2]->history);
-    }
-}
-
-bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uint64_t *budget)
-{
-    while (!iter->is_done) {
-        if (budget != NULL && *budget == 0) {
-            return false;
-        }
-        if (!iter_move(iter)) {
-            break;
-        }
-        const struct keyindex_record *record = keyindex__place_record(&iter->place);
-        iter_prefetch(iter);
-        if (!iter_has(iter, record_key(record))) {
-            break;
-        }
-        if (budget != NULL) {
-            (*budget)--;
-        }
-        if (keyindex__record_get(record, iter->at, out)) {
-            return true;
-        }
-    }
-    iter->is_done = true;
-    return false;
-}
-
-static bool iter_is_before(const struct keyindex_iter *iter, struct slice a, struct slice b)
-{
-    return iter->is_reverse ? slice_cmp(a, b) > 0 : slice_cmp(a, b) < 0;
-}
-
-bool keyindex_iter_next_until(struct keyindex_iter *iter, struct slice stop,
-                              struct key_version *out, uint64_t *budget, bool *is_at_stop_out)
-{
-    ASSERT(key_range_has(&iter->range, stop));
-    *is_at_stop_out = false;
-    while (budget == NULL || *budget > 0) {
-        if (budget != NULL) {
-            (*budget)--;
-        }
-        const struct keyindex_record *record =
-            !iter->is_done && iter_move(iter) ? keyindex__place_record(&iter->place) : NULL;
-        if (record == NULL || !iter_is_before(iter, record_key(record), stop)) {
-            buf_reset(&iter->last);
-            buf_append_slice(&iter->last, stop);
-            iter->is_paused = true;
-            *is_at_stop_out = true;
-            return false;
-        }
-        if (keyindex__record_get(record, iter->at, out)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool keyindex_iter_has_ahead(const struct keyindex_iter *iter, struct slice key)
-{
-    if (iter->is_done || !key_range_has(&iter->range, key)) {
-        return false;
-    }
-    ASSERT(iter->is_paused || !iter->is_started);
-    return !iter->is_started || iter_is_before(iter, buf_slice(&iter->last), key);
-}
-
-/* Is everything below child `slot` of the node inside the range? Its first key is. */
-static bool is_all_inside(const struct keyindex_node *node, unsigned slot,
-                          const struct key_range *range)
-{
-    if (range->kind == KEY_FROM) {
-        return true;
-    }
-    return range->kind == KEY_SPAN && slot + 1u < node->count &&
-           slice_cmp(record_key(node->record[slot + 1]), range->end) <= 0;
-}
-
-/* The place is at the first key of a leaf. Moves it to the last key of the largest subtree that
- * begins there, is inside the range, and has not changed since iter->at; *out is what lives in it.
- * False: there is none. */
-static bool iter_skip(struct keyindex_iter *iter, struct key_count *out)
-{
-    struct keyindex_place *place = &iter->place;
-    int64_t settled = iter->at.sub == UINT32_MAX ? iter->at.main : iter->at.main - 1;
-    unsigned leaf = place->depth - 1u;
-    unsigned top = leaf;
-    while (top > 0 && place->slot[top] == 0) {
-        top--;
-    }
-    for (; top < leaf; top++) {
-        const struct keyindex_inner *inner = inner_of_const(place->node[top]);
-        unsigned slot = place->slot[top];
-        if (inner->newest[slot] > settled || !is_all_inside(place->node[top], slot, &iter->range)) {
-            continue;
-        }
-        *out = inner->sum[slot];
-        for (unsigned level = top; level < leaf; level++) {
-            struct keyindex_node *child = inner_of(place->node[level])->child[place->slot[level]];
-            place->node[level + 1] = child;
-            place->slot[level + 1] = (uint16_t)(child->count - 1);
-        }
-        return true;
-    }
-    return false;
-}
-
-bool keyindex_iter_count(struct keyindex_iter *iter, uint64_t *budget, struct key_count *total)
-{
-    struct key_version version;
-    ASSERT(!iter->is_reverse);
-    while (!iter->is_done && *budget > 0) {
-        struct key_count below;
-        --*budget;
-        if (!iter_move(iter) || !iter_has(iter, record_key(keyindex__place_record(&iter->place)))) {
-            iter->is_done = true;
-        } else if (iter->place.slot[iter->place.depth - 1] == 0 && iter_skip(iter, &below)) {
-            *total = count_add(*total, below);
-        } else if (keyindex__record_get(keyindex__place_record(&iter->place), iter->at, &version)) {
-            total->keys++;
-            total->wire_bytes += keyindex_wire_len(version.row_len);
-        }
-    }
-    return iter->is_done;
 }
 
 /* What lives before `key`, or in the whole tree up to and without the place. */
@@ -835,6 +618,9 @@ static struct key_count node_check(const struct keyindex *index, const struct ke
             const struct keyindex_inner *inner = inner_of_const(node);
             ASSERT(inner->child[i]->record[0] == node->record[i]);
             ASSERT(inner->newest[i] <= newest);
+            struct key_bounds both = keyindex__node_bounds(inner->child[i]);
+            bounds_add(&both, &inner->bounds[i]);
+            ASSERT(memcmp(&both, &inner->bounds[i], sizeof(both)) == 0);
             sum = node_check(index, inner->child[i], level + 1, inner->newest[i], seen);
             ASSERT(sum.keys == inner->sum[i].keys);
             ASSERT(sum.wire_bytes == inner->sum[i].wire_bytes);

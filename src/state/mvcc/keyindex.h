@@ -48,7 +48,21 @@ struct key_range {
 struct key_range key_range_of(struct slice key, struct slice range_end);
 bool key_range_has(const struct key_range *range, struct slice key);
 
+/* Inclusive bounds of the create and mod revisions of keys. */
+struct revision_span {
+    int64_t min;
+    int64_t max;
+};
+struct key_bounds {
+    struct revision_span create;
+    struct revision_span mod;
+};
+#define KEY_BOUNDS_ALL ((struct key_bounds){{INT64_MIN, INT64_MAX}, {INT64_MIN, INT64_MAX}})
+
 struct keyindex *keyindex_new(void);
+/* Frees about `keys_max` keys, and returns true if none is left. Only keyindex_drain() and
+ * keyindex_free() may follow. */
+bool keyindex_drain(struct keyindex *index, size_t keys_max);
 void keyindex_free(struct keyindex **index); /* safe on NULL */
 
 /* A position in the tree: embedded by the caller, valid until the next change of the index. */
@@ -90,6 +104,8 @@ struct keyindex_iter {
     struct key_range range; /* borrows its slices until fini */
     struct keyindex_place place;
     bool is_reverse; /* descending: set between init and the first next */
+    /* May be set at the same time, and is borrowed: keys outside of it need not be given. */
+    const struct key_bounds *filter;
     bool is_started;
     bool is_done;
     struct buf last; /* the key after which to go on, when paused */
@@ -101,7 +117,8 @@ void keyindex_iter_init(struct keyindex_iter *iter, const struct keyindex *index
 void keyindex_iter_within(struct keyindex_iter *iter, uint32_t sub);
 void keyindex_iter_fini(struct keyindex_iter *iter);
 /* False at the end, which is_done tells. `budget`, if not NULL, is how many records may still be
- * looked at, live or not; when it has come to 0 the answer is false too, but not is_done. */
+ * looked at, live or not; when it has come to 0 the answer is false too, but not is_done. A subtree
+ * without a live key that passes the filter counts as one record, unless it has changed since `at`. */
 bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uint64_t *budget);
 /* The same, but only for keys before `stop`, in the iterator's direction. *is_at_stop_out: there are
  * no more of those, and the next call continues after `stop`. */
@@ -115,6 +132,22 @@ bool keyindex_iter_has_ahead(const struct keyindex_iter *iter, struct slice key)
  * changed since `at` take one step each: so a recent revision costs what has been changed since
  * it. */
 bool keyindex_iter_count(struct keyindex_iter *iter, uint64_t *budget, struct key_count *total);
+
+/* The first few live keys of a range by create or mod revision; equal ones by key. */
+#define KEYINDEX_SELECT_MAX 32
+struct key_selection {
+    struct key_range range;
+    struct key_bounds filter;
+    bool is_by_create;
+    bool is_descending;
+    size_t wanted; /* from 1 to KEYINDEX_SELECT_MAX */
+    /* The result. */
+    size_t count;
+    struct key_version keys[KEYINDEX_SELECT_MAX];
+    uint64_t visits; /* slots looked at, also if it has failed */
+};
+/* Usually O(log n). Returns false after some thousand visits: the caller then walks the range. */
+bool keyindex_select(struct keyindex *index, struct key_selection *selection);
 
 /* What lives now. O(log n), exact. */
 struct key_count keyindex_count(const struct keyindex *index, const struct key_range *range);

@@ -91,10 +91,12 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
     struct keyindex_place place;
     int64_t left = budget;
     ASSERT(!walk->is_done);
+    keyindex__creations_drop(index, walk->compact);
     keyindex__place_seek(index, buf_slice(&walk->next), &place);
     while (keyindex__place_settle(&place)) {
         uint16_t *slot = &place.slot[place.depth - 1];
         struct keyindex_record *record = keyindex__place_record(&place);
+        work_count(WORK_NODE_STEPS);
         if (left <= 0) {
             pause_at(walk, record);
             return;

@@ -133,6 +133,20 @@ struct key_count keyindex__node_sum(const struct keyindex_node *node, unsigned f
     return sum;
 }
 
+struct key_bounds keyindex__node_bounds(const struct keyindex_node *node)
+{
+    struct key_bounds bounds = KEY_BOUNDS_NONE;
+    work_count(node->count);
+    for (unsigned i = 0; !node->is_leaf && i < node->count; i++) {
+        bounds_add(&bounds, &inner_of_const(node)->bounds[i]);
+    }
+    for (uint64_t live = node->live; live != 0; live &= live - 1) {
+        struct key_bounds one = record_bounds(node->record[__builtin_ctzll(live)]);
+        bounds_add(&bounds, &one);
+    }
+    return bounds;
+}
+
 void keyindex__node_insert(struct keyindex_node *node, unsigned slot,
                            struct keyindex_record *record, struct keyindex_node *child,
                            struct key_count sum, int64_t newest)
@@ -154,6 +168,8 @@ void keyindex__node_insert(struct keyindex_node *node, unsigned slot,
         memmove(inner->child + slot + 1, inner->child + slot, tail * sizeof(inner->child[0]));
         memmove(inner->sum + slot + 1, inner->sum + slot, tail * sizeof(inner->sum[0]));
         memmove(inner->newest + slot + 1, inner->newest + slot, tail * sizeof(inner->newest[0]));
+        memmove(inner->bounds + slot + 1, inner->bounds + slot, tail * sizeof(inner->bounds[0]));
+        inner->bounds[slot] = keyindex__node_bounds(child);
         inner->child[slot] = child;
         inner->sum[slot] = sum;
         inner->newest[slot] = newest;
@@ -178,6 +194,7 @@ void keyindex__node_remove(struct keyindex_node *node, unsigned slot)
         memmove(inner->child + slot, inner->child + slot + 1, tail * sizeof(inner->child[0]));
         memmove(inner->sum + slot, inner->sum + slot + 1, tail * sizeof(inner->sum[0]));
         memmove(inner->newest + slot, inner->newest + slot + 1, tail * sizeof(inner->newest[0]));
+        memmove(inner->bounds + slot, inner->bounds + slot + 1, tail * sizeof(inner->bounds[0]));
     }
     node->count--;
 }
@@ -202,6 +219,7 @@ void keyindex__node_move(struct keyindex_node *target, struct keyindex_node *sou
         memcpy(to->child + target->count, inner->child + from, count * sizeof(inner->child[0]));
         memcpy(to->sum + target->count, inner->sum + from, count * sizeof(inner->sum[0]));
         memcpy(to->newest + target->count, inner->newest + from, count * sizeof(inner->newest[0]));
+        memcpy(to->bounds + target->count, inner->bounds + from, count * sizeof(inner->bounds[0]));
     }
     target->count = (uint16_t)(target->count + count);
     source->count = (uint16_t)from;

@@ -1,5 +1,6 @@
 /* Inside the key index: records and nodes. Shared by keyindex.c (the tree), keyindex_node.c (one
- * node of it), keyindex_record.c (the revisions of one key), keyindex_changed.c,
+ * node of it), keyindex_record.c (the revisions of one key), keyindex_iter.c, keyindex_changed.c,
+ * keyindex_select.c,
  * keyindex_compact.c and keyindex_image.c only. */
 #ifndef STATE_KEYINDEX_PRIV_H
 #define STATE_KEYINDEX_PRIV_H
@@ -53,7 +54,9 @@ _Static_assert(offsetof(struct keyindex_record, key) == 28, "the record of a key
  *   2. record[] is strictly ascending by key. In an inner node record[i] is the first key below
  *      child[i], sum[i] what lives below it, and no revision there is above newest[i]: what lived
  *      below it as of newest[i], and since, is what lives now.
- *   3. Every node but the root has at least one key; all leaves are equally deep. */
+ *   3. Every node but the root has at least one key; all leaves are equally deep.
+ *   4. bounds[i] includes the revisions of every live key below child[i]. A change only widens it;
+ *      keyindex_select() narrows it again. */
 struct keyindex_node {
     uint16_t count;
     bool is_leaf;
@@ -69,6 +72,20 @@ struct keyindex_inner {
     struct keyindex_node *child[NODE_CAP];
     struct key_count sum[NODE_CAP];
     int64_t newest[NODE_CAP];
+    struct key_bounds bounds[NODE_CAP];
+};
+
+/* A ring of the latest creations of keys, without gaps, in their order: keyindex_select.c. Those that
+ * compaction has passed are dropped, because their records may be freed. */
+#define CREATIONS_MAX ((uint64_t)16384)
+struct creation {
+    const struct keyindex_record *record;
+    int64_t create;
+};
+struct creations {
+    struct creation *ring; /* NULL before the first */
+    uint64_t first;        /* both modulo CREATIONS_MAX */
+    uint64_t end;
 };
 
 struct keyindex {
@@ -78,6 +95,7 @@ struct keyindex {
     struct key_count total;
     int64_t newest; /* revision of all */
     struct keyindex_stats stats;
+    struct creations creations;
     struct slab_pool slabs; /* records and short histories */
 };
 
@@ -144,6 +162,33 @@ static inline struct key_count count_sub(struct key_count a, struct key_count b)
     return (struct key_count){a.keys - b.keys, a.wire_bytes - b.wire_bytes};
 }
 
+#define KEY_BOUNDS_NONE ((struct key_bounds){{INT64_MAX, INT64_MIN}, {INT64_MAX, INT64_MIN}})
+
+static inline void span_add(struct revision_span *span, struct revision_span other)
+{
+    span->min = other.min < span->min ? other.min : span->min;
+    span->max = other.max > span->max ? other.max : span->max;
+}
+
+static inline void bounds_add(struct key_bounds *bounds, const struct key_bounds *other)
+{
+    span_add(&bounds->create, other->create);
+    span_add(&bounds->mod, other->mod);
+}
+
+static inline bool bounds_overlap(const struct key_bounds *a, const struct key_bounds *b)
+{
+    return a->create.min <= b->create.max && b->create.min <= a->create.max &&
+           a->mod.min <= b->mod.max && b->mod.min <= a->mod.max;
+}
+
+/* The record must be live. */
+static inline struct key_bounds record_bounds(const struct keyindex_record *record)
+{
+    int64_t create = record_create(record);
+    return (struct key_bounds){{create, create}, {record->mod, record->mod}};
+}
+
 static inline struct keyindex_inner *inner_of(struct keyindex_node *node)
 {
     ASSERT(!node->is_leaf);
@@ -201,6 +246,12 @@ static inline struct keyindex_record *keyindex__place_record(const struct keyind
     return place->node[leaf]->record[place->slot[leaf]];
 }
 
+/* ---- creations (keyindex_select.c) ----------------------------------------------------------- */
+
+void keyindex__creation_add(struct keyindex *index, const struct keyindex_record *record);
+/* Drops those up to main revision `until`. */
+void keyindex__creations_drop(struct keyindex *index, int64_t until);
+
 /* ---- nodes (keyindex_node.c) ----------------------------------------------------------------- */
 
 struct keyindex_node *keyindex__node_new(struct keyindex *index, bool is_leaf);
@@ -217,6 +268,8 @@ unsigned keyindex__node_search(const struct keyindex_node *node, struct slice ke
 unsigned keyindex__inner_search(const struct keyindex_node *node, struct slice key);
 /* What lives in slots [from, to). */
 struct key_count keyindex__node_sum(const struct keyindex_node *node, unsigned from, unsigned to);
+/* The bounds of the node's live keys: exact for a leaf, else those of its children. */
+struct key_bounds keyindex__node_bounds(const struct keyindex_node *node);
 void keyindex__node_insert(struct keyindex_node *node, unsigned slot,
                            struct keyindex_record *record, struct keyindex_node *child,
                            struct key_count sum, int64_t newest);

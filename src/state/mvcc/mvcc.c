@@ -2,6 +2,7 @@
  * the pending set and the watchers share, and no allocation of its own unless the key is new. */
 #include "state/mvcc/mvcc_priv.h"
 
+#include "base/budget.h"
 #include "base/planted.h"
 
 #define CHANGES_CAP_MIN 16
@@ -70,6 +71,7 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     struct revision rev;
     bool is_tombstone;
     struct mvcc_row row;
+    work_count(WORK_ROW_STEPS);
     if (restore->rows_left-- == 0) {
         restore->err = ERR_AGAIN;
         return false;
@@ -279,6 +281,13 @@ bool mvcc_is_in_use(const struct mvcc *store)
     return !list_empty(&store->reads) || store->hash_count > 0;
 }
 
+bool mvcc_drain(struct mvcc *store, size_t count_max)
+{
+    ASSERT(!mvcc_is_in_use(store));
+    changes_release(store);
+    return !mvcc_tidy(store, count_max) && keyindex_drain(store->index, count_max);
+}
+
 void mvcc_close(struct mvcc **out)
 {
     struct mvcc *store = *out;
@@ -350,6 +359,7 @@ static struct mvcc_change *change_add(struct mvcc *store)
         size_t cap = store->change_cap == 0 ? CHANGES_CAP_MIN : 2 * store->change_cap;
         store->changes = changes_resize(store->changes, &store->change_cap, cap);
     }
+    work_count(WORK_ROW_STEPS);
     struct mvcc_change *change = &store->changes[store->change_count];
     *change = (struct mvcc_change){
         .rev = {.main = store->revision + 1, .sub = (uint32_t)store->change_count},
@@ -393,6 +403,7 @@ int64_t mvcc_put(struct mvcc *store, struct slice key, struct slice value, lease
     uint8_t *bytes = backend_row_alloc(store->backend, len, &change->chunk);
     uint8_t *end = kv_row_put(bytes, &row);
     ASSERT(end == bytes + len);
+    work_count_bytes(len);
     change->is_create = !is_live;
     change->prev = is_live ? before.mod : (struct revision){0};
     change->row = slice_of(bytes, len);
@@ -674,6 +685,22 @@ void mvcc_read_rewind(struct mvcc_read *read, bool is_reverse)
     read->iter.is_reverse = is_reverse;
 }
 
+void mvcc_read_filter(struct mvcc_read *read, const struct key_bounds *filter)
+{
+    read->iter.filter = filter;
+}
+
+bool mvcc_read_select(struct mvcc_read *read, struct key_selection *selection)
+{
+    const struct mvcc *store = read->store;
+    bool is_newest = store->is_writing && store->change_count > 0
+                         ? read->at > store->revision && read->sub == store->change_count - 1
+                         : read->at == store->revision && read->sub == UINT32_MAX;
+    selection->range = read->iter.range;
+    selection->visits = 0;
+    return is_newest && keyindex_select(store->index, selection);
+}
+
 bool mvcc_read_key(struct mvcc_read *read, struct key_version *out, uint64_t *budget)
 {
     if (read->need == MVCC_NEED_ALL) {
@@ -807,6 +834,20 @@ void mvcc_prefetch(struct mvcc *store, const struct mvcc_prefetch *rows, uint64_
     keyindex_iter_fini(&iter);
 }
 
+bool mvcc_prefetch_selection(struct mvcc *store, struct key_selection *selection, uint64_t *budget,
+                             struct read_list *cold)
+{
+    if (*budget == 0 || !keyindex_select(store->index, selection)) {
+        return false;
+    }
+    budget_spend(budget, selection->count + selection->visits / 8);
+    for (size_t i = 0; i < selection->count; i++) {
+        read_list_prefetch(cold, store->backend, selection->keys[i].mod,
+                           selection->keys[i].row_len);
+    }
+    return true;
+}
+
 /* ---- observers ------------------------------------------------------------------------------ */
 
 void mvcc_stats(const struct mvcc *store, struct mvcc_stats *out)
@@ -815,55 +856,4 @@ void mvcc_stats(const struct mvcc *store, struct mvcc_stats *out)
     out->open_reads = store->read_count;
     out->retained_bytes = store->retention.bytes;
     keyindex_stats(store->index, &out->index);
-}
-
-struct row_check {
-    struct mvcc *store;
-    struct revision rev;
-    bool is_tombstone;
-    bool is_known;
-    uint64_t rows;
-};
-
-static bool is_this_revision(void *ctx, struct revision rev, bool is_tombstone)
-{
-    struct row_check *check = ctx;
-    if (revision_cmp(rev, check->rev) != 0) {
-        return rev.main <= check->rev.main;
-    }
-    ASSERT(is_tombstone == check->is_tombstone);
-    check->is_known = true;
-    return false;
-}
-
-static bool check_row(void *ctx, struct slice key, struct slice value)
-{
-    struct row_check *check = ctx;
-    struct mvcc_row row;
-    enum err err = revision_decode(key, &check->rev, &check->is_tombstone);
-    ASSERT(err == ERR_OK);
-    if (mvcc__is_bump(value, check->is_tombstone)) {
-        return true;
-    }
-    mvcc__parse(check->store, check->rev, value, &row);
-    ASSERT(check->is_tombstone || row.mod == check->rev.main);
-    check->is_known = mvcc__is_orphan(check->store, check->rev);
-    keyindex_revisions(check->store->index, row.key, check->rev.main, is_this_revision, check);
-    ASSERT(check->is_known);
-    check->rows++;
-    return true;
-}
-
-void mvcc_check(struct mvcc *store)
-{
-    struct row_check check = {.store = store};
-    struct keyindex_stats stats;
-    keyindex_check(store->index);
-    keyindex_stats(store->index, &stats);
-    backend_scan_rows(store->backend, (struct revision){0}, check_row, &check);
-    ASSERT(check.rows == stats.revisions + store->orphans.count);
-    ASSERT(store->compact <= store->revision);
-    ASSERT(store->finished <= store->compact);
-    ASSERT(store->target == -1 || (store->target > store->finished));
-    ASSERT(store->target <= store->compact);
 }

@@ -64,6 +64,9 @@ FALLIBLE mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct
  * Until then, and after an error, the store is good for mvcc_close() only. */
 struct mvcc *mvcc_new(const struct mvcc_options *options);
 FALLIBLE mvcc_load(struct mvcc *store, size_t rows_max, struct errbuf *why);
+/* Frees about `count_max` keys of a store that is not in use, and returns true if none is left. Only
+ * mvcc_drain() and mvcc_close() may follow. */
+bool mvcc_drain(struct mvcc *store, size_t count_max);
 void mvcc_close(struct mvcc **store); /* no read or hash may be open; safe on NULL */
 
 /* The key index as bytes, so that a later mvcc_load() need not read all rows: keyindex_write_image().
@@ -212,6 +215,10 @@ bool mvcc_read_measure(struct mvcc_read *read, uint64_t *budget, struct key_coun
 struct key_count mvcc_read_count(const struct mvcc_read *read, uint64_t limit, bool from_end);
 /* Begins at the first key again, or at the last to go backwards. */
 void mvcc_read_rewind(struct mvcc_read *read, bool is_reverse);
+/* After a rewind: keys outside of `filter`, which is borrowed, need not be given. */
+void mvcc_read_filter(struct mvcc_read *read, const struct key_bounds *filter);
+/* keyindex_select() over the read's range. Also false if the store has changed since the read's revision. */
+bool mvcc_read_select(struct mvcc_read *read, struct key_selection *selection);
 /* The next key with what the index knows; no row is touched. False at the end, and when `budget`
  * (may be NULL), the keys that may still be looked at, has come to 0. */
 bool mvcc_read_key(struct mvcc_read *read, struct key_version *out, uint64_t *budget);
@@ -273,6 +280,10 @@ struct mvcc_prefetch {
 /* Adds those rows that are not in memory to `cold`. *budget is how many keys may still be looked at. */
 void mvcc_prefetch(struct mvcc *store, const struct mvcc_prefetch *rows, uint64_t *budget,
                    struct read_list *cold);
+
+/* The same for the newest rows that keyindex_select() finds. False: it has given up. */
+bool mvcc_prefetch_selection(struct mvcc *store, struct key_selection *selection, uint64_t *budget,
+                             struct read_list *cold);
 
 /* ---- compaction ----------------------------------------------------------------------------- */
 

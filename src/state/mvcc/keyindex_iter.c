@@ -1,0 +1,303 @@
+/* Walks the keys of a range as of a revision.
+ *
+ * A subtree that has not changed since that revision is described by what its parent knows of it
+ * now (keyindex_priv.h), so a walk can count it, or skip it, in one step. */
+#include "state/mvcc/keyindex_priv.h"
+
+/* Moves to the key before the place, which may be past the last of its leaf. False at the
+ * beginning. */
+static bool place_back(struct keyindex_place *place)
+{
+    unsigned level = place->depth - 1u;
+    while (place->slot[level] == 0) {
+        if (level == 0) {
+            return false;
+        }
+        level--;
+    }
+    place->slot[level]--;
+    for (; level + 1 < place->depth; level++) {
+        struct keyindex_node *child = inner_of(place->node[level])->child[place->slot[level]];
+        place->node[level + 1] = child;
+        place->slot[level + 1] = (uint16_t)(child->count - 1);
+    }
+    return true;
+}
+
+/* Behind the last key of all. */
+static void place_end(const struct keyindex *index, struct keyindex_place *place)
+{
+    struct keyindex_node *node = index->root;
+    *place = (struct keyindex_place){.epoch = index->epoch, .depth = index->depth};
+    for (unsigned level = 0; level + 1 < index->depth; level++) {
+        place->node[level] = node;
+        place->slot[level] = (uint16_t)(node->count - 1);
+        node = inner_of(node)->child[node->count - 1];
+    }
+    place->node[index->depth - 1] = node;
+    place->slot[index->depth - 1] = node->count;
+}
+
+void keyindex_iter_init(struct keyindex_iter *iter, const struct keyindex *index,
+                        const struct key_range *range, int64_t at)
+{
+    *iter = (struct keyindex_iter){.index = index, .at = end_of(at), .range = *range};
+}
+
+void keyindex_iter_within(struct keyindex_iter *iter, uint32_t sub)
+{
+    ASSERT(!iter->is_started);
+    iter->at.sub = sub;
+}
+
+void keyindex_iter_fini(struct keyindex_iter *iter)
+{
+    buf_fini(&iter->last);
+}
+
+void keyindex_iter_pause(struct keyindex_iter *iter)
+{
+    if (!iter->is_started || iter->is_done || iter->is_paused) {
+        return;
+    }
+    ASSERT(iter->place.epoch == iter->index->epoch);
+    buf_reset(&iter->last);
+    buf_append_slice(&iter->last, record_key(keyindex__place_record(&iter->place)));
+    iter->is_paused = true;
+}
+
+/* Moves to the first key, or to the one behind the last given. False at the end of the tree. */
+static bool iter_forward(struct keyindex_iter *iter)
+{
+    struct keyindex_place *place = &iter->place;
+    if (!iter->is_started) {
+        keyindex__place_seek(iter->index, iter->range.from, place);
+    } else if (iter->is_paused) {
+        keyindex__place_seek(iter->index, buf_slice(&iter->last), place);
+        if (place->is_found) {
+            place->slot[place->depth - 1]++;
+        }
+    } else {
+        ASSERT(place->epoch == iter->index->epoch);
+        place->slot[place->depth - 1]++;
+    }
+    return keyindex__place_settle(place);
+}
+
+static bool iter_backward(struct keyindex_iter *iter)
+{
+    struct keyindex_place *place = &iter->place;
+    if (iter->is_paused) {
+        keyindex__place_seek(iter->index, buf_slice(&iter->last), place);
+    } else if (iter->is_started) {
+        ASSERT(place->epoch == iter->index->epoch);
+    } else if (iter->range.kind == KEY_FROM) {
+        place_end(iter->index, place);
+    } else if (iter->range.kind == KEY_SPAN) {
+        keyindex__place_seek(iter->index, iter->range.end, place);
+    } else {
+        keyindex__place_seek(iter->index, iter->range.from, place);
+        return keyindex__place_settle(place); /* one key reads alike from both ends */
+    }
+    return place_back(place);
+}
+
+static bool iter_move(struct keyindex_iter *iter)
+{
+    bool has_moved = iter->is_reverse ? iter_backward(iter) : iter_forward(iter);
+    work_count(WORK_NODE_STEPS);
+    iter->is_started = true;
+    iter->is_paused = false;
+    return has_moved;
+}
+
+/* A forward walk never meets what is below the range, nor a backward one what is above it. */
+static bool iter_has(const struct keyindex_iter *iter, struct slice key)
+{
+    if (iter->is_reverse || iter->range.kind != KEY_FROM) {
+        return key_range_has(&iter->range, key);
+    }
+    return true;
+}
+
+/* Each record is memory that no cache has, as a rule: it is asked for some keys ahead. */
+static void iter_prefetch(const struct keyindex_iter *iter)
+{
+    enum { AHEAD = 6 };
+    unsigned leaf = iter->place.depth - 1u;
+    const struct keyindex_node *node = iter->place.node[leaf];
+    unsigned slot = iter->place.slot[leaf];
+    if (!iter->is_reverse && slot + AHEAD < node->count) {
+        __builtin_prefetch(node->record[slot + AHEAD]);
+    } else if (iter->is_reverse && slot >= AHEAD) {
+        __builtin_prefetch(node->record[slot - AHEAD]);
+    }
+    /* A record that was requested earlier has arrived, and says where its history is. */
+    if (!iter->is_reverse && slot + AHEAD / 2 < node->count) {
+        __builtin_prefetch(node->record[slot + AHEAD / 2]->history);
+    }
+}
+
+/* Returns the newest main revision of which the iterator sees everything. */
+static int64_t iter_settled(const struct keyindex_iter *iter)
+{
+    return iter->at.sub == UINT32_MAX ? iter->at.main : iter->at.main - 1;
+}
+
+static unsigned first_slot(const struct keyindex_node *node, bool is_reverse)
+{
+    return is_reverse ? node->count - 1u : 0;
+}
+
+/* Returns the level that holds the largest subtree which the place has just entered; the leaf's level
+ * if there is none. */
+static unsigned iter_entered(const struct keyindex_iter *iter)
+{
+    const struct keyindex_place *place = &iter->place;
+    unsigned top = place->depth - 1u;
+    while (top > 0 && place->slot[top] == first_slot(place->node[top], iter->is_reverse)) {
+        top--;
+    }
+    return top;
+}
+
+/* Moves to the last key, in the iterator's direction, below the place's slot at `top`. */
+static void iter_pass(struct keyindex_iter *iter, unsigned top)
+{
+    struct keyindex_place *place = &iter->place;
+    for (unsigned level = top; level + 1 < place->depth; level++) {
+        struct keyindex_node *child = inner_of(place->node[level])->child[place->slot[level]];
+        place->node[level + 1] = child;
+        place->slot[level + 1] = (uint16_t)first_slot(child, !iter->is_reverse);
+    }
+}
+
+/* Passes the largest subtree that begins at the place and has nothing to give. False: there is none. */
+static bool iter_skip_empty(struct keyindex_iter *iter)
+{
+    const struct keyindex_place *place = &iter->place;
+    for (unsigned top = iter_entered(iter); top + 1 < place->depth; top++) {
+        const struct keyindex_inner *inner = inner_of_const(place->node[top]);
+        unsigned slot = place->slot[top];
+        if (inner->newest[slot] <= iter_settled(iter) &&
+            (inner->sum[slot].keys == 0 ||
+             (iter->filter != NULL && !bounds_overlap(&inner->bounds[slot], iter->filter)))) {
+            iter_pass(iter, top);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uint64_t *budget)
+{
+    while (!iter->is_done) {
+        if (budget != NULL && *budget == 0) {
+            return false;
+        }
+        if (!iter_move(iter)) {
+            break;
+        }
+        const struct keyindex_record *record = keyindex__place_record(&iter->place);
+        iter_prefetch(iter);
+        if (!iter_has(iter, record_key(record))) {
+            break;
+        }
+        if (budget != NULL) {
+            (*budget)--;
+        }
+        if (!iter_skip_empty(iter) && keyindex__record_get(record, iter->at, out)) {
+            return true;
+        }
+    }
+    iter->is_done = true;
+    return false;
+}
+
+static bool iter_is_before(const struct keyindex_iter *iter, struct slice a, struct slice b)
+{
+    return iter->is_reverse ? slice_cmp(a, b) > 0 : slice_cmp(a, b) < 0;
+}
+
+bool keyindex_iter_next_until(struct keyindex_iter *iter, struct slice stop,
+                              struct key_version *out, uint64_t *budget, bool *is_at_stop_out)
+{
+    ASSERT(key_range_has(&iter->range, stop));
+    *is_at_stop_out = false;
+    while (budget == NULL || *budget > 0) {
+        if (budget != NULL) {
+            (*budget)--;
+        }
+        const struct keyindex_record *record =
+            !iter->is_done && iter_move(iter) ? keyindex__place_record(&iter->place) : NULL;
+        if (record == NULL || !iter_is_before(iter, record_key(record), stop)) {
+            buf_reset(&iter->last);
+            buf_append_slice(&iter->last, stop);
+            iter->is_paused = true;
+            *is_at_stop_out = true;
+            return false;
+        }
+        if (keyindex__record_get(record, iter->at, out)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool keyindex_iter_has_ahead(const struct keyindex_iter *iter, struct slice key)
+{
+    if (iter->is_done || !key_range_has(&iter->range, key)) {
+        return false;
+    }
+    ASSERT(iter->is_paused || !iter->is_started);
+    return !iter->is_started || iter_is_before(iter, buf_slice(&iter->last), key);
+}
+
+/* Is everything below child `slot` of the node inside the range? Its first key is. */
+static bool is_all_inside(const struct keyindex_node *node, unsigned slot,
+                          const struct key_range *range)
+{
+    if (range->kind == KEY_FROM) {
+        return true;
+    }
+    return range->kind == KEY_SPAN && slot + 1u < node->count &&
+           slice_cmp(record_key(node->record[slot + 1]), range->end) <= 0;
+}
+
+/* The place is at the first key of a leaf. Moves it to the last key of the largest subtree that
+ * begins there, is inside the range, and has not changed since iter->at; *out is what lives in it.
+ * False: there is none. */
+static bool iter_skip(struct keyindex_iter *iter, struct key_count *out)
+{
+    const struct keyindex_place *place = &iter->place;
+    for (unsigned top = iter_entered(iter); top + 1 < place->depth; top++) {
+        const struct keyindex_inner *inner = inner_of_const(place->node[top]);
+        unsigned slot = place->slot[top];
+        if (inner->newest[slot] <= iter_settled(iter) &&
+            is_all_inside(place->node[top], slot, &iter->range)) {
+            *out = inner->sum[slot];
+            iter_pass(iter, top);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool keyindex_iter_count(struct keyindex_iter *iter, uint64_t *budget, struct key_count *total)
+{
+    struct key_version version;
+    ASSERT(!iter->is_reverse);
+    while (!iter->is_done && *budget > 0) {
+        struct key_count below;
+        --*budget;
+        if (!iter_move(iter) || !iter_has(iter, record_key(keyindex__place_record(&iter->place)))) {
+            iter->is_done = true;
+        } else if (iter->place.slot[iter->place.depth - 1] == 0 && iter_skip(iter, &below)) {
+            *total = count_add(*total, below);
+        } else if (keyindex__record_get(keyindex__place_record(&iter->place), iter->at, &version)) {
+            total->keys++;
+            total->wire_bytes += keyindex_wire_len(version.row_len);
+        }
+    }
+    return iter->is_done;
+}
