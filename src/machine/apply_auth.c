@@ -4,6 +4,7 @@
  * Source: etcd's server/auth/store.go. Whether the one who asks may is permit.c's. */
 #include "machine/machine_priv.h"
 
+#include "base/budget.h"
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/password.h"
@@ -255,34 +256,11 @@ enum status machine__apply_role_add(struct machine *machine, const void *message
     return changed(machine, arena, reply_out);
 }
 
-struct naming {
-    struct arena *arena;
-    struct slice *names;
-    size_t count;
-    size_t cap;
-};
-
-static void note_name(void *ctx, struct slice name)
-{
-    struct naming *naming = ctx;
-    if (naming->count == naming->cap) {
-        size_t cap = 2 * naming->cap + 16;
-        struct slice *grown = arena_alloc(naming->arena, cap * sizeof(*grown));
-        if (naming->count > 0) {
-            memcpy(grown, naming->names, naming->count * sizeof(*grown));
-        }
-        naming->names = grown;
-        naming->cap = cap;
-    }
-    naming->names[naming->count++] =
-        slice_of(arena_dup(naming->arena, name.data, name.len), name.len);
-}
-
+/* The role's permissions end here. machine__continue_role_delete() takes its name from the users. */
 enum status machine__apply_role_delete(struct machine *machine, const void *message,
                                        struct arena *arena, struct slice *reply_out)
 {
     const Etcdserverpb__AuthRoleDeleteRequest *deletion = message;
-    struct naming users = {.arena = arena};
     if (is_needed(machine, deletion->role)) {
         return STATUS_INVALID_AUTH_MANAGEMENT;
     }
@@ -290,11 +268,33 @@ enum status machine__apply_role_delete(struct machine *machine, const void *mess
         return STATUS_ROLE_NOT_FOUND;
     }
     auth_delete_role(machine->auth, slice_str(deletion->role));
-    auth_users(machine->auth, note_name, &users);
-    for (size_t i = 0; i < users.count; i++) {
-        take_role(machine, auth_user(machine->auth, users.names[i]), deletion->role, arena);
+    machine->entry.deleted_role = deletion->role;
+    machine->entry.user_cursor = 0;
+    return STATUS_OK;
+}
+
+bool machine__continue_role_delete(struct machine *machine, uint64_t *budget, struct arena *arena,
+                                   struct slice *reply_out)
+{
+    enum { USER_UNITS = 20 };
+    struct machine_entry *entry = &machine->entry;
+    struct arena scratch;
+    arena_init(&scratch);
+    while (entry->user_cursor != SIZE_MAX && *budget > 0) {
+        const Authpb__User *user =
+            auth_next_holder(machine->auth, entry->deleted_role, &entry->user_cursor, budget);
+        if (user != NULL) {
+            budget_spend(budget, USER_UNITS + user->n_roles);
+            take_role(machine, user, entry->deleted_role, &scratch);
+            arena_reset(&scratch);
+        }
     }
-    return changed(machine, arena, reply_out);
+    arena_fini(&scratch);
+    if (entry->user_cursor != SIZE_MAX) {
+        return false;
+    }
+    entry->deleted_role = NULL;
+    return changed(machine, arena, reply_out) == STATUS_OK;
 }
 
 static struct slice bytes_of(ProtobufCBinaryData data)

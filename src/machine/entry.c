@@ -98,16 +98,14 @@ static void apply_request(struct machine *machine, const struct machine_request 
         return;
     }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
-    if (type->apply != NULL) {
-        enum status status = type->apply(machine, request->message, request->arena, &reply);
-        tell(machine, request, began, status, reply, NULL, NULL);
-        return;
-    }
     enum status status =
-        txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
-                      request->message, request->arena, request->owner != NULL);
-    if (status != STATUS_OK) {
-        tell(machine, request, began, status, SLICE_EMPTY, NULL, NULL);
+        type->apply != NULL
+            ? type->apply(machine, request->message, request->arena, &reply)
+            : txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
+                            request->message, request->arena, request->owner != NULL);
+    bool has_steps = type->apply == NULL || machine->entry.deleted_role != NULL;
+    if (status != STATUS_OK || !has_steps) {
+        tell(machine, request, began, status, reply, NULL, NULL);
         return;
     }
     machine->entry.is_on = true;
@@ -346,12 +344,19 @@ bool machine_step(struct machine *machine, uint64_t *budget)
         entry_end(machine);
         return true;
     }
-    if (!txn_exec_step(&entry->exec, budget)) {
-        return false;
+    const struct txn_summary *summary = NULL;
+    enum status status = STATUS_OK;
+    if (entry->deleted_role != NULL) {
+        if (!machine__continue_role_delete(machine, budget, entry->request.arena, &reply)) {
+            return false;
+        }
+    } else {
+        if (!txn_exec_step(&entry->exec, budget)) {
+            return false;
+        }
+        summary = machine->summarizes ? txn_exec_summarize(&entry->exec) : NULL;
+        status = txn_exec_end(&entry->exec, &reply, &stream);
     }
-    const struct txn_summary *summary =
-        machine->summarizes ? txn_exec_summarize(&entry->exec) : NULL;
-    enum status status = txn_exec_end(&entry->exec, &reply, &stream);
     entry->is_on = false;
     tell(machine, &entry->request, entry->began, status, reply, stream, summary);
     entry_end(machine);

@@ -11,8 +11,8 @@
  *   a compaction                         its rows go in the new store, which has it too: its entry
  *                                        lies before the snapshot
  *
- * The new file gets its name at once, then its keys are read, some in each turn: meanwhile the old
- * state serves those who read. */
+ * The new file gets its name at once, then its leases, users and keys are read, some in each turn:
+ * meanwhile the old state serves those who read. That state is freed in slices, too. */
 #include "machine/machine_priv.h"
 
 #include "base/planted.h"
@@ -27,6 +27,8 @@ struct replaced_state {
     struct mvcc *mvcc;
     struct alarms *alarms;
     struct apply *apply;
+    struct auth *auth;
+    struct v2store *v2;
 };
 
 bool machine_tidy(struct machine *machine)
@@ -36,7 +38,13 @@ bool machine_tidy(struct machine *machine)
         if (mvcc_is_in_use(old->mvcc) || backend_is_in_use(old->backend)) {
             continue;
         }
+        if (!lessor_drain(old->lessor, ROWS_PER_TURN) || !mvcc_drain(old->mvcc, ROWS_PER_TURN) ||
+            !auth_drain(old->auth, ROWS_PER_TURN) || !v2store_drain(old->v2, ROWS_PER_TURN)) {
+            return true;
+        }
         list_del(link);
+        auth_close(&old->auth);
+        v2store_free(&old->v2);
         apply_free(&old->apply);
         alarms_close(&old->alarms);
         mvcc_close(&old->mvcc);
@@ -44,7 +52,7 @@ bool machine_tidy(struct machine *machine)
         backend_close(&old->backend);
         mem_free(old);
     }
-    return !list_empty(&machine->replaced);
+    return false;
 }
 
 /* Its file has lost its name already, and goes when it is closed. */
@@ -57,6 +65,8 @@ static void set_aside(struct machine *machine)
         .mvcc = machine->mvcc,
         .alarms = machine->alarms,
         .apply = machine->apply,
+        .auth = machine->auth,
+        .v2 = machine->v2,
     };
     machine->backend = NULL;
     machine->lessor = NULL;
@@ -81,7 +91,8 @@ static FALLIBLE begin(struct machine *machine, struct machine_snapshot *snapshot
     database.file = snapshot->file;
     snapshot->file = NULL;
     TRY(backend_open(&database, &coming->backend, why));
-    TRY(machine__open_leases(machine, coming->backend, &coming->lessor, why));
+    coming->lessor = machine__new_lessor(machine, coming->backend);
+    coming->auth = auth_new(coming->backend);
     coming->mvcc = machine__new_store(machine, coming->backend);
     return ERR_OK;
 }
@@ -94,12 +105,12 @@ static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapsho
     machine->backend = machine->coming.backend;
     machine->lessor = machine->coming.lessor;
     machine->mvcc = machine->coming.mvcc;
+    machine->auth = machine->coming.auth;
     machine->coming = (struct machine_coming){0};
     member_set_free(&machine->members);
     machine->members = snapshot->members;
     snapshot->members = NULL;
     v2store_move_watchers(machine->v2, snapshot->v2);
-    v2store_free(&machine->v2);
     machine->v2 = snapshot->v2;
     snapshot->v2 = NULL;
     machine->v2_changed = snapshot->index;
@@ -132,6 +143,8 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
     if (machine->coming.backend == NULL) {
         TRY(begin(machine, snapshot, why));
     }
+    TRY(lessor_load(machine->coming.lessor, ROWS_PER_TURN, why)); /* before keys are attached */
+    TRY(auth_load(machine->coming.auth, ROWS_PER_TURN, why));
     TRY(mvcc_load(machine->coming.mvcc, ROWS_PER_TURN, why));
     return finish(machine, snapshot, why);
 }

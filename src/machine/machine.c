@@ -53,8 +53,10 @@ void machine_free(struct machine **machine)
     if (m == NULL) {
         return;
     }
-    bool is_read = machine_tidy(m);
-    ASSERT(!is_read);
+    while (machine_tidy(m)) {
+    }
+    ASSERT(!machine_is_replaced(m));
+    auth_close(&m->coming.auth);
     mvcc_close(&m->coming.mvcc);
     lessor_close(&m->coming.lessor);
     backend_close(&m->coming.backend);
@@ -188,14 +190,13 @@ struct mvcc *machine__new_store(struct machine *machine, struct backend *backend
     return mvcc_new(&store);
 }
 
-FALLIBLE machine__open_leases(struct machine *machine, struct backend *backend, struct lessor **out,
-                              struct errbuf *why)
+struct lessor *machine__new_lessor(struct machine *machine, struct backend *backend)
 {
     const struct lessor_options leases = {
         .backend = backend,
         .seed = env_random_u64(machine->options.env),
     };
-    return lessor_open(&leases, out, why);
+    return lessor_new(&leases);
 }
 
 FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
@@ -216,8 +217,6 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
         watch_hub_restored(machine->watch, machine->mvcc);
     }
     TRY(alarms_open(machine->backend, &machine->alarms, why));
-    auth_close(&machine->auth);
-    TRY(auth_open(machine->backend, &machine->auth, why));
     TRY(machine__load_downgrade(machine, why));
     struct apply_options apply = {
         .mvcc = machine->mvcc,
@@ -234,7 +233,8 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
 
 static FALLIBLE open_state(struct machine *machine, struct errbuf *why)
 {
-    TRY(machine__open_leases(machine, machine->backend, &machine->lessor, why));
+    machine->lessor = machine__new_lessor(machine, machine->backend);
+    TRY(lessor_load(machine->lessor, SIZE_MAX, why));
     machine->mvcc = machine__new_store(machine, machine->backend);
     return ERR_OK;
 }
@@ -252,5 +252,7 @@ FALLIBLE machine_load(struct machine *machine, struct errbuf *why)
         TRY(open_state(machine, why));
     }
     TRY(mvcc_load(machine->mvcc, SIZE_MAX, why));
+    auth_close(&machine->auth);
+    TRY(auth_open(machine->backend, &machine->auth, why));
     return machine__serve(machine, why);
 }

@@ -147,6 +147,8 @@ struct machine {
         bool
             is_expiry; /* instead of `exec`: of the v2 store, each key of which is whole in itself */
         int64_t cutoff;
+        const char *deleted_role; /* instead of `exec`: it takes this role from the users */
+        size_t user_cursor;       /* auth_next_holder() */
     } entry;
     struct arena scratch; /* one entry's decoded request */
     struct buf v2_text;   /* one answer of the v2 store */
@@ -157,6 +159,7 @@ struct machine {
         struct backend *backend;
         struct lessor *lessor;
         struct mvcc *mvcc;
+        struct auth *auth;
     } coming;
     struct list replaced; /* struct replaced_state: still read */
 };
@@ -247,9 +250,9 @@ FALLIBLE machine_open_received(const struct machine *machine, const char *path, 
  * others      the new database cannot be used; this machine is good for nothing any more */
 FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snapshot,
                          struct errbuf *why);
-/* Closes replaced states that are no longer read. True: there are others. */
+/* Frees a slice of the replaced states that are no longer read. True: call it again in the next turn. */
 bool machine_tidy(struct machine *machine);
-/* Is the state that another member's has replaced still being read? */
+/* Is the state that another member's has replaced still being read or freed? */
 static inline bool machine_is_replaced(const struct machine *machine)
 {
     return !list_empty(&machine->replaced);

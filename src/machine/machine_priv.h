@@ -10,8 +10,7 @@
 /* machine.c: the parts of machine_load(), for a state that is read in steps. The last one expects
  * backend, lessor and mvcc to be there. */
 struct mvcc *machine__new_store(struct machine *machine, struct backend *backend);
-FALLIBLE machine__open_leases(struct machine *machine, struct backend *backend, struct lessor **out,
-                              struct errbuf *why);
+struct lessor *machine__new_lessor(struct machine *machine, struct backend *backend);
 FALLIBLE machine__serve(struct machine *machine, struct errbuf *why);
 
 /* index_file.c: before mvcc_load(), gives the new store and lessor the keys that the last clean stop has
@@ -53,7 +52,6 @@ void machine__need_delete(struct asker *asker, const void *message);
 void machine__need_lease_revoke(struct asker *asker, const void *message);
 void machine__need_lease_renew(struct asker *asker, const void *message);
 void machine__need_lease_time_to_live(struct asker *asker, const void *message);
-void machine__need_lease_list(struct asker *asker, const void *message);
 void machine__need_user_get(struct asker *asker, const void *message);
 void machine__need_role_get(struct asker *asker, const void *message);
 
@@ -98,5 +96,9 @@ enum status machine__apply_revoke_permission(struct machine *machine, const void
 /* Makes the database list exactly the members in memory. The restore of etcd 3.4 leaves those of the old cluster there,
  * and upstream 3.6 and later would count them as voters. The database must have exactly the applied entries. */
 void machine__repair_member_rows(struct machine *machine);
+
+/* Continues the entry while machine_entry.deleted_role is set. True: it is applied, with that reply. */
+bool machine__continue_role_delete(struct machine *machine, uint64_t *budget, struct arena *arena,
+                                   struct slice *reply_out);
 
 #endif

@@ -2,12 +2,15 @@
 
 #include "machine/machine_priv.h"
 
+#include <stdlib.h>
+
 /* One who has shown a token, as the checks need it. */
 struct asker {
     struct machine *machine;
     const struct identity *who;
     const Authpb__User *user; /* NULL until a check has needed it */
     enum status status;       /* the first refusal */
+    struct buf *leases;       /* of a Txn's puts, to be checked once each; or NULL */
 };
 
 static struct slice bytes_of(ProtobufCBinaryData data)
@@ -44,29 +47,52 @@ static void need(struct asker *asker, enum auth_right right, ProtobufCBinaryData
 
 /* ---- leases: to end, renew or use one takes the right to write all of its keys ---------------- */
 
-static bool need_write(void *ctx, struct slice key)
+/* Skips the keys that a span of the user's permissions covers, so the cost depends on the number of
+ * spans that hold keys of the lease, not on the number of keys. */
+static void need_lease_keys(struct asker *asker, enum auth_right right, lease_id id)
 {
-    struct asker *asker = ctx;
-    need(asker, AUTH_WRITE,
-         (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)key.data, .len = key.len},
-         (ProtobufCBinaryData){0});
-    return asker->status == STATUS_OK;
-}
-
-static bool need_read(void *ctx, struct slice key)
-{
-    struct asker *asker = ctx;
-    need(asker, AUTH_READ,
-         (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)key.data, .len = key.len},
-         (ProtobufCBinaryData){0});
-    return asker->status == STATUS_OK;
+    struct machine *machine = asker->machine;
+    struct slice from = SLICE_EMPTY;
+    struct slice key;
+    while (asker->status == STATUS_OK && lessor_key_from(machine->lessor, id, from, &key)) {
+        if (asker->user == NULL) {
+            asker->status = identify(asker);
+        }
+        if (asker->status == STATUS_OK &&
+            !auth_may_until(machine->auth, asker->user, right, key, &from)) {
+            asker->status = STATUS_PERMISSION_DENIED;
+        }
+        if (from.len == 0) {
+            return;
+        }
+    }
 }
 
 /* As in etcd since 3.5 an administrator needs no token of the newest revision for this. */
 static void need_lease(struct asker *asker, lease_id id)
 {
     if (id != 0 && permit_admin(asker->machine, asker->who) != STATUS_OK) {
-        lessor_keys(asker->machine->lessor, id, SLICE_EMPTY, need_write, asker);
+        need_lease_keys(asker, AUTH_WRITE, id);
+    }
+}
+
+static int compare_leases(const void *a, const void *b)
+{
+    lease_id first = *(const lease_id *)a;
+    lease_id second = *(const lease_id *)b;
+    return (first > second) - (first < second);
+}
+
+static void need_leases(struct asker *asker, lease_id *ids, size_t count)
+{
+    if (count == 0 || permit_admin(asker->machine, asker->who) == STATUS_OK) {
+        return;
+    }
+    qsort(ids, count, sizeof(ids[0]), compare_leases);
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || ids[i] != ids[i - 1]) {
+            need_lease_keys(asker, AUTH_WRITE, ids[i]);
+        }
     }
 }
 
@@ -82,7 +108,11 @@ void machine__need_put(struct asker *asker, const void *message)
 {
     const Etcdserverpb__PutRequest *put = message;
     need(asker, AUTH_WRITE, put->key, (ProtobufCBinaryData){0});
-    need_lease(asker, put->lease);
+    if (asker->leases == NULL) {
+        need_lease(asker, put->lease);
+    } else if (put->lease != 0) {
+        buf_append(asker->leases, &put->lease, sizeof(put->lease));
+    }
     if (put->prev_kv) {
         need(asker, AUTH_READ, put->key, (ProtobufCBinaryData){0});
     }
@@ -123,6 +153,8 @@ void machine__need_txn(struct asker *asker, const void *message)
 {
     const Etcdserverpb__TxnRequest *txn = message;
     struct buf nested = {0};
+    struct buf leases = {0};
+    asker->leases = &leases;
     for (;;) {
         for (size_t i = 0; i < txn->n_compare; i++) {
             need(asker, AUTH_READ, txn->compare[i]->key, txn->compare[i]->range_end);
@@ -135,6 +167,9 @@ void machine__need_txn(struct asker *asker, const void *message)
         nested.len -= sizeof(txn);
         memcpy(&txn, nested.data + nested.len, sizeof(txn));
     }
+    asker->leases = NULL;
+    need_leases(asker, (lease_id *)(void *)leases.data, leases.len / sizeof(lease_id));
+    buf_fini(&leases);
     buf_fini(&nested);
 }
 
@@ -154,27 +189,7 @@ void machine__need_lease_time_to_live(struct asker *asker, const void *message)
 {
     const Etcdserverpb__LeaseTimeToLiveRequest *ttl = message;
     if (ttl->keys) {
-        lessor_keys(asker->machine->lessor, ttl->id, SLICE_EMPTY, need_read, asker);
-    }
-}
-
-static void need_all_leases(void *ctx, lease_id id, uint64_t deadline)
-{
-    struct asker *asker = ctx;
-    UNUSED(deadline);
-    if (asker->status == STATUS_OK) {
-        lessor_keys(asker->machine->lessor, id, SLICE_EMPTY, need_read, asker);
-    }
-}
-
-void machine__need_lease_list(struct asker *asker, const void *message)
-{
-    UNUSED(message);
-    if (permit_admin(asker->machine, asker->who) == STATUS_OK) {
-        return;
-    }
-    for (size_t part = 0; part < LEASE_PARTS && asker->status == STATUS_OK; part++) {
-        lessor_each(asker->machine->lessor, part, need_all_leases, asker);
+        need_lease_keys(asker, AUTH_READ, ttl->id);
     }
 }
 
@@ -276,6 +291,13 @@ enum status permit_keys(struct machine *machine, const struct identity *who, enu
         status = STATUS_PERMISSION_DENIED;
     }
     return status;
+}
+
+enum status permit_lease_keys(struct machine *machine, const struct identity *who, int64_t id)
+{
+    struct asker asker = {.machine = machine, .who = who};
+    need_lease_keys(&asker, AUTH_READ, id);
+    return asker.status;
 }
 
 enum status permit_keys_still(struct machine *machine, const struct identity *who,

@@ -39,6 +39,8 @@ enum status permit_keys(struct machine *machine, const struct identity *who, enu
  * role would end all streams that were opened with a JWT. */
 enum status permit_keys_still(struct machine *machine, const struct identity *who,
                               enum auth_right right, struct slice key, struct slice range_end);
+/* May `who` read all keys of the lease? Call it only while authentication is enabled. */
+enum status permit_lease_keys(struct machine *machine, const struct identity *who, int64_t id);
 /* What only administrators may do, and has no request: a snapshot. */
 enum status permit_admin(struct machine *machine, const struct identity *who);
 

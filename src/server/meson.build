@@ -58,6 +58,7 @@ server_lib = static_library('server', files(
   'request/range.c',
   'request/read_ahead.c',
   'request/read_index.c',
+  'request/read_queue.c',
   'request/reconfig_check.c',
   'request/requests.c',
   'request/signed_tokens.c',

@@ -56,7 +56,7 @@ enum request_state {
     REQUEST_ASKING,    /* a linearizable read: for the next read index to be asked for */
     REQUEST_READING,   /* for the read index that was asked for */
     REQUEST_CONFIRMED, /* for its read index to be applied */
-    REQUEST_RANGING,   /* a Range whose length is being found out, or a Txn that reads */
+    REQUEST_RANGING,   /* a read of unknown cost: for its first or next step */
     REQUEST_WAITING,   /* for the lessor */
     REQUEST_MOVING,    /* for another member to lead */
     REQUEST_PROMOTING, /* for the leader to promote or replace a member, or to be one who stays */
@@ -97,7 +97,8 @@ struct server_request {
     uint64_t committed;        /* when a renewal did not find its lease: up to here it may come */
     struct backend_read *rows; /* that a read waits for while it is WORKING, or NULL */
     bool is_prefetched;        /* a read's rows have been looked for */
-    struct server_read *read;  /* while it is RANGING */
+    struct server_read *read;  /* while it is RANGING, once it has begun */
+    struct list lane_link;     /* while it is RANGING */
     struct lease_question *question; /* to the leader, while it is WAITING */
     struct peer_call *call;          /* the same while it is PROMOTING */
     mono_ns handed_at;               /* raft has it; 0: not yet, or it needs none */

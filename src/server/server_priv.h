@@ -10,6 +10,7 @@
 
 #include "server/observer.h"
 
+#include "base/budget.h"
 #include "base/knob.h"
 #include "server/server.h"
 
@@ -42,10 +43,14 @@
 #define SERVER_APPLY_UNITS ((uint64_t)10000)
 #define SERVER_READ_UNITS ((uint64_t)10000)
 #define SERVER_SOURCE_UNITS ((uint64_t)5000)
+/* Counted steps (base/work.h) that cost a unit. It is more than their nominal ratio, so that the count
+ * only takes effect for work that has spent too little. */
+#define SERVER_UNIT_STEPS 15
 /* Large work asks for the time, too. A turn that has taken so long gives it no more than the least
  * that makes it go on; and to replies on their way out it gives so much, or less while others ask:
  * who has asked within the last 10 ms will ask again, and be in the way of each slice. */
 #define SERVER_TURN_NS NS_PER_MS
+#define SERVER_TURN_STEPS ((uint64_t)100000) /* the same without a clock, as in the simulator */
 #define SERVER_SOURCE_NS (500 * NS_PER_US)
 #define SERVER_SOURCE_SHARED_NS (150 * NS_PER_US)
 #define SERVER_SHARED_NS (10 * NS_PER_MS)
@@ -119,6 +124,7 @@ struct server {
     struct server_units per_turn; /* what a turn may spend; tests make it little */
     struct server_units left;     /* of it in this turn */
     uint64_t units_max;           /* the most that a turn has spent */
+    uint64_t succeeded_kinds;     /* a bit for each kind of request that has succeeded; for tests */
     struct server_backlog backlog;
     bool is_prefetching; /* no entry may begin */
     size_t working;      /* hash jobs, commits and reads of rows in flight */
@@ -145,10 +151,31 @@ static inline mono_ns server__election_ns(const struct server *server)
     return server->config->election_ticks * server->config->heartbeat_ms * NS_PER_MS;
 }
 
+/* Begins work that spends the budget *left. server__meter_end() then spends at least what the
+ * primitives have counted, whether or not the work has kept account itself. */
+struct server_meter {
+    uint64_t *left;
+    uint64_t left_before;
+    uint64_t mark;
+};
+
+static inline struct server_meter server__meter_begin(uint64_t *left)
+{
+    return (struct server_meter){.left = left, .left_before = *left, .mark = work_done()};
+}
+
+static inline void server__meter_end(const struct server_meter *meter)
+{
+    uint64_t left = meter->left_before;
+    budget_spend(&left, (work_done() - meter->mark) / SERVER_UNIT_STEPS);
+    *meter->left = budget_least(*meter->left, left);
+}
+
 /* May large work go on in this turn? */
 static inline bool server__has_time(const struct server *server)
 {
-    return loop_turn_ns(server->loop) < SERVER_TURN_NS;
+    return loop_turn_steps(server->loop) < SERVER_TURN_STEPS &&
+           loop_turn_ns(server->loop) < SERVER_TURN_NS;
 }
 
 /* server_observe.c */

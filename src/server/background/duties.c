@@ -55,6 +55,11 @@ static void call(turn_fn *const *functions, struct server *server)
     }
 }
 
+const struct duty *duties_at(size_t index)
+{
+    return index < ARRAY_LEN(duties) ? duties[index] : NULL;
+}
+
 void duties_open(struct server *server)
 {
     ASSERT(server->duties == NULL);

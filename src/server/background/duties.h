@@ -42,6 +42,9 @@ struct duties {
     struct list deliveries; /* of snapshots to other members */
 };
 
+/* Returns a row of the table, or NULL after the last. Each needs a case in sim/growth. */
+const struct duty *duties_at(size_t index);
+
 extern const struct duty backpressure_duty; /* backpressure.c */
 extern const struct duty checker_duty;      /* corruption.c */
 extern const struct duty compact_hash_duty; /* compact_hash.c */

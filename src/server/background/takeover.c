@@ -254,7 +254,9 @@ static void installed(struct server *server, raft_index index)
 static void turn(struct server *server)
 {
     struct installer *installer = server->duties->installer;
-    (void)machine_tidy(server->machine);
+    if (machine_tidy(server->machine)) {
+        server__kick(server);
+    }
     if (!installer->is_recorded || server__is_applying(server)) {
         return;
     }

@@ -1,14 +1,16 @@
-/* Long answers about leases, gathered in slices on the loop: the list of all, by deadline, sorted
- * and encoded on the pool when it is long; and the keys of one.
+/* Long responses about leases, gathered in steps (server/request/read_queue.c): the list of all, by
+ * deadline, which is sorted and encoded on the pool when it is long; and the keys of one.
  *
  * A lease that is there all the while is listed once; one that comes or goes meanwhile may be. So
- * with keys. Until it is answered the request counts as worked on and cannot be given up. */
+ * with keys. */
 #include "server/request/requests_priv.h"
 
 #include <stdlib.h>
 
-/* Leases gathered in a turn; fewer in all are sorted at once. */
-#define SLICE_MAX 4096
+/* A shorter list is sorted on the loop. */
+#define SORT_ON_LOOP_MAX 1024
+/* Units of a lease or a key. */
+#define ITEM_UNITS ((uint64_t)2)
 
 struct item {
     uint64_t deadline;
@@ -16,20 +18,28 @@ struct item {
 };
 
 struct lease_list {
+    struct server_read read;
     struct server *server;
     struct server_request *request;
     struct reply_header header;
+    const struct lessor *lessor; /* only to notice that a snapshot has replaced it */
+    struct identity who;
+    bool is_stale;      /* the token was too old from the start */
+    bool needs_permit;  /* in this step */
+    enum status status; /* the first refusal */
     struct item *items;
     size_t count;
     size_t cap;
     size_t part; /* the next to be gathered */
-    struct task task;
     struct job job;
 };
 
 static void add(void *ctx, lease_id id, uint64_t deadline)
 {
     struct lease_list *list = ctx;
+    if (list->needs_permit && list->status == STATUS_OK) {
+        list->status = permit_lease_keys(list->server->machine, &list->who, id);
+    }
     if (list->count == list->cap) {
         list->cap = list->cap == 0 ? 64 : list->cap * 2;
         list->items = mem_realloc(list->items, list->cap * sizeof(list->items[0]));
@@ -41,6 +51,7 @@ static int by_deadline(const void *a, const void *b)
 {
     const struct item *left = a;
     const struct item *right = b;
+    work_count(1);
     if (left->deadline != right->deadline) {
         return left->deadline < right->deadline ? -1 : 1;
     }
@@ -64,13 +75,9 @@ static void make_reply(struct lease_list *list)
     buf_fini(&out);
 }
 
-static void finish(struct lease_list *list)
+static void drop_list(struct server_read *read)
 {
-    ASSERT(list->server->working > 0);
-    list->server->working--;
-    server__finish(list->server, list->request, STATUS_OK);
-    mem_free(list->items);
-    mem_free(list);
+    mem_free(CONTAINER_OF(read, struct lease_list, read)->items);
 }
 
 static void run(struct job *job)
@@ -80,54 +87,76 @@ static void run(struct job *job)
 
 static void done(struct job *job)
 {
-    finish(CONTAINER_OF(job, struct lease_list, job));
+    struct lease_list *list = CONTAINER_OF(job, struct lease_list, job);
+    ASSERT(list->server->working > 0);
+    list->server->working--;
+    drop_list(&list->read);
+    server__finish(list->server, list->request, STATUS_OK);
 }
 
-static void gather(struct lease_list *list)
+static bool step_list(struct server *server, struct server_request *request, uint64_t *budget)
 {
-    ASSERT(list->request->state == REQUEST_WORKING);
-    size_t before = list->count;
-    while (list->part < LEASE_PARTS && list->count - before < SLICE_MAX) {
-        lessor_each(list->server->machine->lessor, list->part, add, list);
-        list->part++;
+    struct lease_list *list = CONTAINER_OF(request->read, struct lease_list, read);
+    struct machine *machine = server->machine;
+    if (list->lessor != machine->lessor) { /* its parts hold other leases */
+        list->lessor = machine->lessor;
+        list->part = 0;
+        list->count = 0;
     }
-    if (list->part < LEASE_PARTS) {
-        loop_task_add(list->server->loop, LOOP_STEP, &list->task);
-    } else if (list->count < SLICE_MAX) {
+    if (!list->is_stale) { /* A token does not become too old in the middle of a request. */
+        list->who.auth_revision = auth_revision(machine->auth);
+    }
+    list->needs_permit = !list->who.is_member && permit_admin(machine, &list->who) != STATUS_OK;
+    for (; list->part < LEASE_PARTS && list->status == STATUS_OK; list->part++) {
+        if (*budget == 0) {
+            return false;
+        }
+        size_t before = list->count;
+        struct server_meter meter = server__meter_begin(budget);
+        lessor_each(machine->lessor, list->part, add, list);
+        budget_spend(budget, (list->count - before) * ITEM_UNITS);
+        server__meter_end(&meter);
+    }
+    return true;
+}
+
+static void answer_list(struct server *server, struct server_request *request,
+                        struct server_read *read)
+{
+    struct lease_list *list = CONTAINER_OF(read, struct lease_list, read);
+    if (list->status == STATUS_OK && list->count > SORT_ON_LOOP_MAX) {
+        server__move(server, request, REQUEST_WORKING);
+        server->working++;
+        executor_submit(env_pool(server->options.env, POOL_CODEC), &list->job);
+        return;
+    }
+    if (list->status == STATUS_OK) {
         make_reply(list);
-        finish(list);
-    } else {
-        executor_submit(env_pool(list->server->options.env, POOL_CODEC), &list->job);
     }
-}
-
-static void on_task(struct task *task)
-{
-    gather(CONTAINER_OF(task, struct lease_list, task));
+    drop_list(read);
+    server__finish(server, request, list->status);
 }
 
 void server__lease_list(struct server *server, struct server_request *request)
 {
-    struct lease_list *list = NEW(struct lease_list);
+    struct lease_list *list = ARENA_NEW(request->arena, struct lease_list);
+    list->read = (struct server_read){step_list, answer_list, drop_list};
     list->server = server;
     list->request = request;
     list->header = apply_header(server->machine->apply);
+    list->who = request->who;
+    list->is_stale = request->who.auth_revision < auth_revision(server->machine->auth);
     list->job = (struct job){.run = run, .done = done};
-    task_init(&list->task, on_task);
-    server__move(server, request, REQUEST_WORKING);
-    server->working++;
-    gather(list);
+    server__queue_read(server, request, &list->read);
 }
 
 /* ---- the keys of one ------------------------------------------------------------------------- */
 
 struct lease_keys {
-    struct server *server;
-    struct server_request *request;
-    struct buf body; /* the fields of the keys */
-    struct buf last; /* the key after which to go on */
-    size_t count;    /* of this slice */
-    struct task task;
+    struct server_read read;
+    struct buf body;  /* the fields of the keys */
+    struct buf last;  /* the key after which to go on */
+    uint64_t *budget; /* of this step */
 };
 
 static bool add_key(void *ctx, struct slice key)
@@ -136,67 +165,66 @@ static bool add_key(void *ctx, struct slice key)
     reply_put_bytes(&keys->body, 5, key);
     buf_reset(&keys->last);
     buf_append_slice(&keys->last, key);
-    return ++keys->count < SLICE_MAX;
+    budget_spend(keys->budget, ITEM_UNITS + key.len / RANGE_UNIT_BYTES);
+    return *keys->budget > 0;
+}
+
+static bool step_keys(struct server *server, struct server_request *request, uint64_t *budget)
+{
+    struct lease_keys *keys = CONTAINER_OF(request->read, struct lease_keys, read);
+    const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
+    if (server->machine->entry.is_on) { /* some of them are gone, and nobody is to see it yet */
+        *budget = 0;
+        return false;
+    }
+    keys->budget = budget;
+    lessor_keys(server->machine->lessor, message->id, buf_slice(&keys->last), add_key, keys);
+    return *budget > 0;
+}
+
+static void drop_keys(struct server_read *read)
+{
+    struct lease_keys *keys = CONTAINER_OF(read, struct lease_keys, read);
+    buf_fini(&keys->body);
+    buf_fini(&keys->last);
 }
 
 /* The times are those of the end; a lease that is gone by then has none and no keys. */
-static void finish_keys(struct lease_keys *keys)
+static void answer_keys(struct server *server, struct server_request *request,
+                        struct server_read *read)
 {
-    struct server *server = keys->server;
-    struct server_request *request = keys->request;
+    const struct lease_keys *keys = CONTAINER_OF(read, struct lease_keys, read);
     const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
     struct reply_header header = apply_header(server->machine->apply);
     struct lease_info info;
-    struct buf out = {0};
+    struct buf head = {0};
     bool exists = lessor_get(server->machine->lessor, message->id, &info);
-    reply_put_header(&out, 1, &header);
-    reply_put_uint(&out, 2, (uint64_t)message->id);
-    reply_put_uint(&out, 3,
+    reply_put_header(&head, 1, &header);
+    reply_put_uint(&head, 2, (uint64_t)message->id);
+    reply_put_uint(&head, 3,
                    exists ? (uint64_t)lessor_remaining_s(server->machine->lessor, &info)
                           : (uint64_t)-1);
     if (exists) {
-        reply_put_uint(&out, 4, (uint64_t)info.ttl);
-        buf_append_slice(&out, buf_slice(&keys->body));
+        reply_put_uint(&head, 4, (uint64_t)info.ttl);
     }
-    request->reply = slice_of(arena_dup(request->arena, out.data, out.len), out.len);
-    buf_fini(&out);
-    buf_fini(&keys->body);
-    buf_fini(&keys->last);
-    mem_free(keys);
-    ASSERT(server->working > 0);
-    server->working--;
+    size_t body_len = exists ? keys->body.len : 0;
+    uint8_t *reply = arena_alloc(request->arena, head.len + body_len);
+    memcpy(reply, head.data, head.len);
+    if (body_len > 0) {
+        memcpy(reply + head.len, keys->body.data, body_len);
+        work_count_bytes(body_len);
+    }
+    request->reply = slice_of(reply, head.len + body_len);
+    buf_fini(&head);
+    drop_keys(read);
     server__finish(server, request, STATUS_OK);
-}
-
-static void gather_keys(struct lease_keys *keys)
-{
-    const Etcdserverpb__LeaseTimeToLiveRequest *message = keys->request->message;
-    if (keys->server->machine->entry
-            .is_on) { /* some of them are gone, and nobody is to see it yet */
-        loop_task_add(keys->server->loop, LOOP_STEP, &keys->task);
-        return;
-    }
-    keys->count = 0;
-    lessor_keys(keys->server->machine->lessor, message->id, buf_slice(&keys->last), add_key, keys);
-    if (keys->count == SLICE_MAX) {
-        loop_task_add(keys->server->loop, LOOP_STEP, &keys->task);
-    } else {
-        finish_keys(keys);
-    }
-}
-
-static void on_keys_task(struct task *task)
-{
-    gather_keys(CONTAINER_OF(task, struct lease_keys, task));
 }
 
 void server__lease_keys(struct server *server, struct server_request *request)
 {
-    struct lease_keys *keys = NEW(struct lease_keys);
-    keys->server = server;
-    keys->request = request;
-    task_init(&keys->task, on_keys_task);
-    server__move(server, request, REQUEST_WORKING);
-    server->working++;
-    gather_keys(keys);
+    struct lease_keys *keys = ARENA_NEW(request->arena, struct lease_keys);
+    keys->read = (struct server_read){step_keys, answer_keys, drop_keys};
+    server__drop_question(request);
+    request->question = NULL;
+    server__queue_read(server, request, &keys->read);
 }

@@ -13,6 +13,8 @@
 
 #include "server/proposal_queue.h"
 
+_Static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
+
 #define BIT(state) (1U << (state))
 
 /* Who may follow whom. */
@@ -26,7 +28,7 @@ static const unsigned next[REQUEST_STATE_COUNT] = {
     [REQUEST_CONFIRMED] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
                           BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
     [REQUEST_RANGING] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_DONE),
-    [REQUEST_WAITING] = BIT(REQUEST_DONE),
+    [REQUEST_WAITING] = BIT(REQUEST_RANGING) | BIT(REQUEST_DONE),
     [REQUEST_PROMOTING] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_ASKING) | BIT(REQUEST_DONE),
     [REQUEST_MOVING] = BIT(REQUEST_DONE),
     [REQUEST_PROPOSED] = BIT(REQUEST_WORKING) | BIT(REQUEST_REMOVING) | BIT(REQUEST_DONE),
@@ -39,6 +41,12 @@ void server__move(struct server *server, struct server_request *request, enum re
 {
     ASSERT((next[request->state] & BIT(state)) != 0);
     list_del(&request->link);
+    if (request->state == REQUEST_RANGING) {
+        list_del(&request->lane_link);
+    }
+    if (state == REQUEST_RANGING) {
+        server__enter_lane(server, request);
+    }
     request->state = state;
     list_add_tail(&server->requests->in_state[state], &request->link);
 }
@@ -127,11 +135,13 @@ void server__finish(struct server *server, struct server_request *request, enum 
 {
     server__detach(server, request);
     if (request->read != NULL) {
-        server__drop_range(request);
+        request->read->drop(request->read);
+        request->read = NULL;
     }
     server__drop_question(request);
     peer_call_cancel(&request->call);
     request->status = status;
+    server->succeeded_kinds |= (uint64_t)(status == STATUS_OK) << request->kind;
     if (request->kind == REQUEST_RANGE && request->began_at != 0) {
         server_metrics_ranged(server->metrics, status == STATUS_OK,
                               loop_now(server->loop) - request->began_at);

@@ -1,5 +1,5 @@
 /* Reads, from their coming to their turn: linearizable ones share a read index, which raft's leader
- * confirms (server/request/queue.c has the states); what they read is in server/runtime/local.c. */
+ * confirms (server/request/queue.c has the states). read_queue.c runs them. */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
@@ -99,30 +99,4 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
         request->index = index;
         server__move(server, request, REQUEST_CONFIRMED);
     }
-}
-
-/* What this turn has no work left for waits for the next. */
-void server__run_reads(struct server *server)
-{
-    bool is_held = !list_empty(&server->requests->in_state[REQUEST_CONFIRMED]) &&
-                   server->requests->hooks.holds_reads(server);
-    LIST_FOR_EACH (&server->requests->in_state[REQUEST_CONFIRMED], link) {
-        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (is_held || request->index > server->machine->applied) {
-            break; /* later ones have later indices */
-        }
-        if (server->left.reads == 0) {
-            server__kick(server);
-            return;
-        }
-        server->requests->hooks.run_read(server, request);
-    }
-    LIST_FOR_EACH (&server->requests->in_state[REQUEST_LOCAL], link) {
-        if (server->left.reads == 0) {
-            server__kick(server);
-            return;
-        }
-        server->requests->hooks.run_read(server, CONTAINER_OF(link, struct server_request, link));
-    }
-    server__continue_ranges(server);
 }

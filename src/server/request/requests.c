@@ -14,6 +14,9 @@ void requests_open(struct server *server, const struct request_hooks *hooks)
     for (size_t i = 0; i < REQUEST_STATE_COUNT; i++) {
         list_init(&requests->in_state[i]);
     }
+    for (size_t i = 0; i < READ_LANES; i++) {
+        list_init(&requests->lanes[i]);
+    }
     list_init(&requests->lease_questions);
     list_init(&requests->sources);
     list_init(&requests->pins);

@@ -163,10 +163,6 @@ void server__give_up_pins(struct server *server);
 /* Starts a Range, and finishes it at once if it is small. */
 void server__run_range(struct server *server, struct server_request *request);
 void server__run_txn(struct server *server, struct server_request *request);
-/* Goes on with Ranges and Txns that are not done yet. */
-void server__continue_ranges(struct server *server);
-/* Drops a Range that is not answered yet. */
-void server__drop_range(struct server_request *request);
 
 /* source.c */
 /* Makes the request wait until the list has been read. Then it is finished if `is_reply`, and otherwise

@@ -13,12 +13,36 @@ struct lease_window {
     mono_ns needed_at; /* when more than half of the window was last in use */
 };
 
+/* A read that takes several steps. It is embedded in the state of its kind, in the request's arena. */
+struct server_read {
+    /* Works until the response is known (true), or *budget is used up. */
+    bool (*step)(struct server *server, struct server_request *request, uint64_t *budget);
+    /* One of these ends it. answer() finishes the request or moves it on. */
+    void (*answer)(struct server *server, struct server_request *request, struct server_read *read);
+    void (*drop)(struct server_read *read);
+};
+
+/* read_queue.c */
+#define READ_LANES 64
+/* Queues `read` for its first step. */
+void server__queue_read(struct server *server, struct server_request *request,
+                        struct server_read *read);
+/* The same, but takes the first step immediately. */
+void server__begin_read(struct server *server, struct server_request *request,
+                        struct server_read *read);
+/* Appends a request that has become RANGING to its lane. */
+void server__enter_lane(struct server *server, struct server_request *request);
+
 struct requests {
     struct request_hooks hooks;
     struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of their coming */
     struct map proposed;                       /* writes of a member among others, by their id */
     mono_ns asked_at;                          /* when the last request came */
     struct read_attempts read_attempts;        /* for the requests that are READING */
+
+    struct list lanes[READ_LANES]; /* the requests that are RANGING, by their connection */
+    uint64_t busy_lanes;           /* bit i is set if lane i may have requests */
+    unsigned next_lane;
 
     struct list lease_questions; /* for the leader, not asked yet */
     struct lease_window lease_window;

@@ -45,15 +45,25 @@ static bool is_refused_later(const struct server_request *request, enum status s
                                            : !request->is_serializable;
 }
 
+/* The permissions that depend on the message may be costly to check, and input has no budget. They are
+ * checked anyway when the request runs. */
+static bool is_checked_later(struct server *server, const struct server_request *request)
+{
+    return request->who.user.len > 0 && request->who.auth_revision != 0 &&
+           request_type(request->kind)->needs != NULL && !PLANTED(refuse_early) &&
+           !server->requests->hooks.is_fenced(server);
+}
+
 /* What refuses a request of any kind. */
 static enum status refusal(struct server *server, const struct server_request *request)
 {
     if (server->is_stopping) {
         return STATUS_STOPPED;
     }
-    enum status allowed = request->is_forwarded ? STATUS_OK
-                                                : permit_request(server->machine, &request->who,
-                                                                 request->kind, request->message);
+    enum status allowed =
+        request->is_forwarded || is_checked_later(server, request)
+            ? STATUS_OK
+            : permit_request(server->machine, &request->who, request->kind, request->message);
     if (allowed != STATUS_OK && !is_refused_later(request, allowed)) {
         return allowed;
     }

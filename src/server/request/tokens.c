@@ -8,6 +8,8 @@
 #define DIGEST_MARK '~'
 /* Against a client that logs in without end: the one that was shown longest ago goes. */
 #define TOKENS_MAX 1000000
+/* Expired tokens that one call frees. The others are left for later calls, and are not accepted. */
+#define DROPS_MAX 16
 
 struct token {
     struct map_node node; /* first: the map hands it back */
@@ -59,7 +61,9 @@ static struct token *first(struct tokens *tokens)
 static void drop_ended(struct tokens *tokens, mono_ns now)
 {
     struct token *token = first(tokens);
-    while (token != NULL && (token->ends_at <= now || tokens->by_text.count > TOKENS_MAX)) {
+    for (unsigned i = 0; i < DROPS_MAX && token != NULL &&
+                         (token->ends_at <= now || tokens->by_text.count > TOKENS_MAX);
+         i++) {
         drop(tokens, token);
         token = first(tokens);
     }
@@ -134,7 +138,7 @@ struct slice tokens_user(struct tokens *tokens, struct slice text, mono_ns now)
 {
     drop_ended(tokens, now);
     struct token *token = find_shown(tokens, text);
-    if (token == NULL) {
+    if (token == NULL || token->ends_at <= now) {
         return SLICE_EMPTY;
     }
     token->ends_at = now + tokens->ttl_ns;

@@ -182,6 +182,10 @@ static void run_alarm_list(struct server *server, struct server_request *request
 
 static void run_auth_read(struct server *server, struct server_request *request)
 {
+    if (server->machine->entry.deleted_role != NULL &&
+        (request->kind == REQUEST_USER_GET || request->kind == REQUEST_AUTH_STATUS)) {
+        return; /* it stays in its list: the role is gone, but these would not show it yet */
+    }
     server__finish(server, request, server__run_auth_read(server, request));
 }
 

@@ -97,6 +97,7 @@ void server__applied(void *ctx, const struct machine_done *done)
     } else if (done->summary != NULL) {
         server__report_deletion(server, done);
     }
+    server->succeeded_kinds |= (uint64_t)(done->status == STATUS_OK) << done->kind;
     server_metrics_applied(server->metrics, done->kind, done->status == STATUS_OK, took);
     if ((int64_t)took > server->config->warning_apply_duration_ns) {
         warn_slow(server, done, took);

@@ -42,10 +42,12 @@ static bool continue_entry(struct server *server, bool is_first)
             units = first;
         }
         uint64_t left = units;
+        struct server_meter meter = server__meter_begin(&server->left.apply);
         is_done = machine_step(server->machine, &left);
         ASSERT(left <= units);
         is_first = false;
         budget_spend(&server->left.apply, units - left);
+        server__meter_end(&meter);
     } while (!is_done && server->left.apply > 0 && server__has_time(server));
     if (!is_done && request != NULL && request->state != REQUEST_WORKING) {
         server__move(server, request, REQUEST_WORKING);
@@ -70,9 +72,11 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
             .owner = request,
         };
     }
-    return machine_apply(server->machine, entry, request == NULL ? NULL : &own,
-                         &server->left.apply) ||
-           continue_entry(server, true);
+    struct server_meter meter = server__meter_begin(&server->left.apply);
+    bool is_applied =
+        machine_apply(server->machine, entry, request == NULL ? NULL : &own, &server->left.apply);
+    server__meter_end(&meter);
+    return is_applied || continue_entry(server, true);
 }
 
 /* ---- turns ---------------------------------------------------------------------------------- */

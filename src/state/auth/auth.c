@@ -1,5 +1,6 @@
 #include "state/auth/auth.h"
 
+#include "base/budget.h"
 #include "base/coll.h"
 #include "base/digest.h"
 #include "base/mem.h"
@@ -25,7 +26,8 @@ struct entry {
     struct arena span_arena;
     struct span *spans[AUTH_RIGHT_COUNT];
     size_t span_count[AUTH_RIGHT_COUNT];
-    uint64_t spans_as_of; /* auth->changes */
+    bool is_root;
+    uint64_t spans_as_of; /* auth->role_changes; 0: never */
 };
 
 enum kind {
@@ -38,8 +40,10 @@ struct auth {
     struct backend *backend;
     struct map all[KIND_COUNT];
     uint64_t revision;
-    uint64_t changes;
+    uint64_t role_changes; /* from 1. A user that changes gets a new entry. */
     bool is_enabled;
+    unsigned loaded_kinds;
+    struct buf load_from; /* the name with which auth_load() continues */
 };
 
 static const enum backend_bucket buckets[KIND_COUNT] = {BUCKET_AUTH_USERS, BUCKET_AUTH_ROLES};
@@ -75,7 +79,7 @@ static void drop(struct auth *auth, enum kind kind, struct entry *entry)
         arena_fini(&entry->arena);
         arena_fini(&entry->span_arena);
         mem_free(entry);
-        auth->changes++;
+        auth->role_changes += kind == ROLES;
     }
 }
 
@@ -96,7 +100,7 @@ static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struc
     }
     drop(auth, kind, find(auth, kind, entry->name));
     map_insert(&auth->all[kind], &entry->node, hash_of(entry->name));
-    auth->changes++;
+    auth->role_changes += kind == ROLES;
     return ERR_OK;
 }
 
@@ -104,7 +108,7 @@ static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struc
 
 struct loading {
     struct auth *auth;
-    enum kind kind;
+    size_t rows_left;
     enum err err;
     struct errbuf *why;
 };
@@ -112,15 +116,23 @@ struct loading {
 static bool load_row(void *ctx, struct slice key, struct slice value)
 {
     struct loading *loading = ctx;
-    loading->err = keep(loading->auth, loading->kind, key, value, loading->why);
+    struct auth *auth = loading->auth;
+    if (loading->rows_left == 0) {
+        buf_append_slice(&auth->load_from, key);
+        loading->err = ERR_AGAIN;
+        return false;
+    }
+    loading->rows_left--;
+    loading->err = keep(auth, (enum kind)auth->loaded_kinds, key, value, loading->why);
     return loading->err == ERR_OK;
 }
 
-FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *why)
+struct auth *auth_new(struct backend *backend)
 {
     struct auth *auth = NEW(struct auth);
     struct slice stored;
     auth->backend = backend;
+    auth->role_changes = 1;
     auth->revision = 1; /* as etcd counts: the first change makes 2 of it */
     if (backend_get(backend, BUCKET_AUTH, SLICE("authRevision"), &stored) &&
         stored.len == sizeof(uint64_t)) {
@@ -128,19 +140,54 @@ FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *wh
     }
     auth->is_enabled = backend_get(backend, BUCKET_AUTH, SLICE("authEnabled"), &stored) &&
                        slice_eq(stored, SLICE("\x01"));
-    for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
-        struct loading loading = {.auth = auth, .kind = (enum kind)kind, .why = why};
-        map_init(&auth->all[kind]);
-        backend_scan(backend, buckets[kind], SLICE_EMPTY, SLICE_EMPTY, load_row, &loading);
+    return auth;
+}
+
+FALLIBLE auth_load(struct auth *auth, size_t rows_max, struct errbuf *why)
+{
+    struct loading loading = {.auth = auth, .rows_left = rows_max, .why = why};
+    for (; auth->loaded_kinds < KIND_COUNT; auth->loaded_kinds++) {
+        enum backend_bucket bucket = buckets[auth->loaded_kinds];
+        struct buf from = auth->load_from;
+        auth->load_from = (struct buf){0};
+        backend_scan(auth->backend, bucket, buf_slice(&from), SLICE_EMPTY, load_row, &loading);
+        buf_fini(&from);
+        if (loading.err == ERR_AGAIN) {
+            return ERR_AGAIN;
+        }
         if (loading.err != ERR_OK) {
-            auth_close(&auth);
             return err_wrap(why, ERR_CORRUPT,
                             "the database is corrupt: bucket %s has an invalid record",
-                            backend_bucket_name(buckets[kind]));
+                            backend_bucket_name(bucket));
         }
+    }
+    return ERR_OK;
+}
+
+FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *why)
+{
+    struct auth *auth = auth_new(backend);
+    enum err err = auth_load(auth, SIZE_MAX, why);
+    if (err != ERR_OK) {
+        auth_close(&auth);
+        return err;
     }
     *out = auth;
     return ERR_OK;
+}
+
+bool auth_drain(struct auth *auth, size_t rows_max)
+{
+    for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
+        for (; auth->all[kind].count > 0; rows_max--) {
+            if (rows_max == 0) {
+                return false;
+            }
+            struct map_node *node = map_any(&auth->all[kind]);
+            drop(auth, (enum kind)kind, CONTAINER_OF(node, struct entry, node));
+        }
+    }
+    return true;
 }
 
 void auth_close(struct auth **out)
@@ -149,13 +196,11 @@ void auth_close(struct auth **out)
     if (auth == NULL) {
         return;
     }
+    (void)auth_drain(auth, SIZE_MAX);
     for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
-        for (struct map_node *node = map_any(&auth->all[kind]); node != NULL;
-             node = map_any(&auth->all[kind])) {
-            drop(auth, (enum kind)kind, CONTAINER_OF(node, struct entry, node));
-        }
         map_fini(&auth->all[kind]);
     }
+    buf_fini(&auth->load_from);
     mem_free(auth);
     *out = NULL;
 }
@@ -266,11 +311,32 @@ void auth_count_change(struct auth *auth)
 bool auth_has_role(const Authpb__User *user, const char *role)
 {
     for (size_t i = 0; i < user->n_roles; i++) {
+        work_count(1);
         if (strcmp(user->roles[i], role) == 0) {
             return true;
         }
     }
     return false;
+}
+
+const Authpb__User *auth_next_holder(const struct auth *auth, const char *role, size_t *cursor,
+                                     uint64_t *budget)
+{
+    const struct map *users = &auth->all[USERS];
+    for (; *cursor < users->bucket_count; ++*cursor) {
+        if (*budget == 0) {
+            return NULL;
+        }
+        for (struct map_node *node = users->buckets[*cursor]; node != NULL; node = node->next) {
+            const Authpb__User *user = CONTAINER_OF(node, struct entry, node)->row;
+            budget_spend(budget, 1 + user->n_roles / 8);
+            if (auth_has_role(user, role)) {
+                return user;
+            }
+        }
+    }
+    *cursor = SIZE_MAX;
+    return NULL;
 }
 
 /* etcd's forms of a range. One that ends before it begins is taken for its first key. */
@@ -351,34 +417,57 @@ static void find_spans(const struct auth *auth, struct entry *entry)
         entry->spans[right] = spans;
         entry->span_count[right] = join(spans, count);
     }
-    entry->spans_as_of = auth->changes;
+    entry->is_root = auth_has_role(user, AUTH_ROOT);
+    entry->spans_as_of = auth->role_changes;
 }
 
-bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_right right, struct slice key,
-              struct slice range_end)
+/* Returns the user's last span that begins at or before `key`, or NULL. */
+static const struct span *span_at(struct auth *auth, const Authpb__User *user,
+                                  enum auth_right right, struct slice key)
 {
-    if (auth_has_role(user, AUTH_ROOT)) {
-        return true;
-    }
+    static const struct span everything = {.is_open = true};
     struct entry *entry = find(auth, USERS, slice_of(user->name.data, user->name.len));
     ASSERT(entry != NULL);
-    if (entry->spans_as_of != auth->changes) {
+    if (entry->spans_as_of != auth->role_changes) {
         find_spans(auth, entry);
     }
-    struct arena arena;
-    arena_init(&arena);
-    struct span wanted = span_of(&arena, key, range_end);
-    size_t low = 0; /* the first span that begins behind `wanted` */
+    if (entry->is_root) {
+        return &everything;
+    }
+    size_t low = 0; /* the first span that begins after `key` */
     size_t high = entry->span_count[right];
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (slice_cmp(entry->spans[right][middle].from, wanted.from) <= 0) {
+        if (slice_cmp(entry->spans[right][middle].from, key) <= 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    bool may = low > 0 && !ends_before(&entry->spans[right][low - 1], &wanted);
-    arena_fini(&arena);
-    return may;
+    return low == 0 ? NULL : &entry->spans[right][low - 1];
+}
+
+bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_right right, struct slice key,
+              struct slice range_end)
+{
+    const struct span *span = span_at(auth, user, right, key);
+    if (span == NULL || span->is_open) {
+        return span != NULL;
+    }
+    if (slice_eq(range_end, slice_of("", 1))) {
+        return false;
+    }
+    /* As in span_of(), a range that ends before it begins is taken for its first key. */
+    return slice_cmp(key, span->to) < 0 && slice_cmp(range_end, span->to) <= 0;
+}
+
+bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_right right,
+                    struct slice key, struct slice *end_out)
+{
+    const struct span *span = span_at(auth, user, right, key);
+    if (span == NULL || (!span->is_open && slice_cmp(key, span->to) >= 0)) {
+        return false;
+    }
+    *end_out = span->is_open ? SLICE_EMPTY : span->to;
+    return true;
 }

@@ -29,6 +29,12 @@ enum auth_right {
 
 /* Reads all rows. ERR_CORRUPT. */
 FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *why);
+/* The same in steps: call auth_load() until it does not return ERR_AGAIN. Until then, and after an
+ * error, the result can only be closed. */
+struct auth *auth_new(struct backend *backend);
+FALLIBLE auth_load(struct auth *auth, size_t rows_max, struct errbuf *why);
+/* Frees up to `rows_max` users and roles, before auth_close(). Returns true if none is left. */
+bool auth_drain(struct auth *auth, size_t rows_max);
 void auth_close(struct auth **auth); /* NULLs; safe on NULL */
 
 bool auth_is_enabled(const struct auth *auth);
@@ -57,9 +63,18 @@ void auth_count_change(struct auth *auth);
 /* ---- rights --------------------------------------------------------------------------------- */
 
 bool auth_has_role(const Authpb__User *user, const char *role);
+/* Returns the next user who has the role, in no visible order. *cursor is 0 at first, and SIZE_MAX at
+ * the end; NULL before that: *budget, in users, is used up. Between two calls the role must be taken
+ * from that user, and no user may be added. */
+const Authpb__User *auth_next_holder(const struct auth *auth, const char *role, size_t *cursor,
+                                     uint64_t *budget);
 /* Do the user's roles cover all keys from `key` up to `range_end` (etcd's forms: empty: the one key;
  * "\0": to the last)? The role root covers everything. */
 bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_right right, struct slice key,
               struct slice range_end);
+/* The same for one key. If the user may, so it is for all keys from `key` to before *end_out; empty: to
+ * the last key. *end_out is borrowed until the next change. */
+bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_right right,
+                    struct slice key, struct slice *end_out);
 
 #endif

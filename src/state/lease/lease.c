@@ -89,6 +89,7 @@ static FALLIBLE row_read(struct slice key, struct slice row, struct lease *out)
 
 struct loading {
     struct lessor *lessor;
+    size_t rows_left;
     enum err err;
 };
 
@@ -107,6 +108,11 @@ static bool load(void *ctx, struct slice key, struct slice value)
     if (loading->err != ERR_OK) {
         return false;
     }
+    if (loading->rows_left-- == 0) {
+        loading->lessor->load_from = (uint64_t)lease.id;
+        loading->err = ERR_AGAIN;
+        return false;
+    }
     if (lease.ttl < LEASE_TTL_MIN) {
         lease.ttl = LEASE_TTL_MIN;
     }
@@ -114,24 +120,73 @@ static bool load(void *ctx, struct slice key, struct slice value)
     return true;
 }
 
-FALLIBLE lessor_open(const struct lessor_options *options, struct lessor **out, struct errbuf *why)
+struct lessor *lessor_new(const struct lessor_options *options)
 {
     struct lessor *lessor = NEW(struct lessor);
-    struct loading loading = {.lessor = lessor};
     lessor->options = *options;
     lessor->reign = 1;
     for (unsigned kind = 0; kind < DUE_KINDS; kind++) {
         lessor->due[kind].kind = (enum due_kind)kind;
     }
-    backend_scan(options->backend, BUCKET_LEASE, SLICE_EMPTY, SLICE_EMPTY, load, &loading);
-    if (loading.err != ERR_OK) {
-        lessor_close(&lessor);
+    return lessor;
+}
+
+FALLIBLE lessor_load(struct lessor *lessor, size_t rows_max, struct errbuf *why)
+{
+    struct loading loading = {.lessor = lessor, .rows_left = rows_max};
+    uint8_t key[8];
+    if (lessor->is_loaded) {
+        return ERR_OK;
+    }
+    struct slice from =
+        lessor->load_from == 0 ? SLICE_EMPTY : row_key((lease_id)lessor->load_from, key);
+    backend_scan(lessor->options.backend, BUCKET_LEASE, from, SLICE_EMPTY, load, &loading);
+    if (loading.err != ERR_OK && loading.err != ERR_AGAIN) {
         return errf(why, ERR_CORRUPT,
                     "the database is corrupt: bucket lease has an invalid record; restore this "
                     "member from a snapshot or replace it");
     }
+    lessor->is_loaded = loading.err == ERR_OK;
+    return loading.err;
+}
+
+FALLIBLE lessor_open(const struct lessor_options *options, struct lessor **out, struct errbuf *why)
+{
+    struct lessor *lessor = lessor_new(options);
+    enum err err = lessor_load(lessor, SIZE_MAX, why);
+    if (err != ERR_OK) {
+        lessor_close(&lessor);
+        return err;
+    }
     *out = lessor;
     return ERR_OK;
+}
+
+/* Returns true if the map is empty, and has been freed. */
+static bool drain_map(struct map *map, size_t *count_left)
+{
+    for (; map->count > 0 && *count_left > 0; --*count_left) {
+        struct map_node *node = map_any(map);
+        map_remove(map, node);
+        mem_free(node);
+    }
+    if (map->count == 0) {
+        map_fini(map);
+    }
+    return map->count == 0;
+}
+_Static_assert(offsetof(struct lease, node) == 0, "drain_map() frees a lease by its node");
+_Static_assert(offsetof(struct lease_key, node) == 0, "and a key");
+
+bool lessor_drain(struct lessor *lessor, size_t count_max)
+{
+    for (; lessor->drained_parts < LEASE_PARTS; lessor->drained_parts++) {
+        if (!drain_map(&lessor->keys.map[lessor->drained_parts], &count_max) ||
+            !drain_map(&lessor->leases.map[lessor->drained_parts], &count_max)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 void lessor_close(struct lessor **out)
@@ -140,20 +195,7 @@ void lessor_close(struct lessor **out)
     if (lessor == NULL) {
         return;
     }
-    lease__keys_free(lessor, &lessor->strays);
-    for (size_t i = 0; i < LEASE_PARTS; i++) {
-        struct map *map = &lessor->leases.map[i];
-        while (map->count > 0) {
-            struct lease *lease = CONTAINER_OF(map_any(map), struct lease, node);
-            lease__keys_free(lessor, lease);
-            parts__remove(&lessor->leases, &lease->node);
-            mem_free(lease);
-        }
-        map_fini(map);
-    }
-    for (size_t i = 0; i < LEASE_PARTS; i++) {
-        map_fini(&lessor->keys.map[i]);
-    }
+    (void)lessor_drain(lessor, SIZE_MAX);
     for (unsigned kind = 0; kind < DUE_KINDS; kind++) {
         mem_free(lessor->due[kind].items);
     }
@@ -387,6 +429,7 @@ static size_t visit_part(struct lessor *lessor, size_t part,
                          void (*each)(struct lessor *lessor, struct lease *lease))
 {
     struct map *map = &lessor->leases.map[part];
+    work_count(map->count * WORK_NODE_STEPS);
     for (size_t i = 0; i < map->bucket_count; i++) {
         for (struct map_node *node = map->buckets[i]; node != NULL; node = node->next) {
             each(lessor, CONTAINER_OF(node, struct lease, node));

@@ -48,6 +48,13 @@ struct lessor_options {
 
 /* Reads bucket `lease`. Before mvcc_open(), which attaches the keys. */
 FALLIBLE lessor_open(const struct lessor_options *options, struct lessor **out, struct errbuf *why);
+/* The same in steps: call lessor_load() until it does not return ERR_AGAIN. Until then, and after an
+ * error, the lessor can only be closed. */
+struct lessor *lessor_new(const struct lessor_options *options);
+FALLIBLE lessor_load(struct lessor *lessor, size_t rows_max, struct errbuf *why);
+/* Frees up to `count_max` leases and keys, and returns true if none is left. Only lessor_drain() and
+ * lessor_close() may follow. */
+bool lessor_drain(struct lessor *lessor, size_t count_max);
 void lessor_close(struct lessor **lessor); /* safe on NULL */
 
 /* Sets the time to `now`, in nanoseconds of a monotonic clock. An earlier time than before changes
@@ -64,6 +71,9 @@ void lessor_advance(struct lessor *lessor, uint64_t now);
 FALLIBLE lessor_grant(struct lessor *lessor, lease_id id, int64_t ttl, int64_t *ttl_out);
 /* The smallest key of the lease; false when it has none. Valid until the key is detached. */
 bool lessor_first_key(const struct lessor *lessor, lease_id id, struct slice *out);
+/* The same for its smallest key that is not below `from`. O(log n). */
+bool lessor_key_from(const struct lessor *lessor, lease_id id, struct slice from,
+                     struct slice *out);
 /* Its revoke has begun: no renewal saves it any more. It exists. */
 void lessor_revoke_begin(struct lessor *lessor, lease_id id);
 /* Forgets the lease, which exists, and any key it still has. */

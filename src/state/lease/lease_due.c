@@ -13,6 +13,7 @@ static bool less(const struct due *a, const struct due *b)
 
 static void place(struct due_heap *heap, size_t at, struct due item)
 {
+    work_count(WORK_NODE_STEPS);
     heap->items[at] = item;
     item.lease->slot[heap->kind] = (uint32_t)at + 1;
 }

@@ -176,18 +176,24 @@ bool lessor_lease_of(void *ctx, struct slice bytes, lease_id *out)
     return key == NULL || key->lease != &lessor->strays;
 }
 
-bool lessor_first_key(const struct lessor *lessor, lease_id id, struct slice *out)
+bool lessor_key_from(const struct lessor *lessor, lease_id id, struct slice from, struct slice *out)
 {
     const struct lease *lease = lease__find(lessor, id);
-    if (lease == NULL || lease->keys == NULL) {
-        return false;
+    const struct lease_key *found = NULL;
+    for (const struct lease_key *key = lease == NULL ? NULL : lease->keys; key != NULL;) {
+        bool is_below = slice_cmp(bytes_of(key), from) < 0;
+        found = is_below ? found : key;
+        key = key->child[is_below];
     }
-    const struct lease_key *key = lease->keys;
-    while (key->child[0] != NULL) {
-        key = key->child[0];
+    if (found != NULL) {
+        *out = bytes_of(found);
     }
-    *out = bytes_of(key);
-    return true;
+    return found != NULL;
+}
+
+bool lessor_first_key(const struct lessor *lessor, lease_id id, struct slice *out)
+{
+    return lessor_key_from(lessor, id, SLICE_EMPTY, out);
 }
 
 void lease__keys_free(struct lessor *lessor, struct lease *lease)
@@ -205,6 +211,7 @@ static bool visit(const struct lease_key *tree, struct slice after, lease_key_fn
     if (tree == NULL) {
         return true;
     }
+    work_count(WORK_NODE_STEPS);
     bool is_above = after.len == 0 || slice_cmp(bytes_of(tree), after) > 0;
     return (!is_above || (visit(tree->child[0], after, each, ctx) && each(ctx, bytes_of(tree)))) &&
            visit(tree->child[1], after, each, ctx);

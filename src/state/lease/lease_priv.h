@@ -78,6 +78,9 @@ struct lessor {
     uint64_t changes;
     uint64_t ending_keys; /* of the leases named by lessor_expire() */
     struct lessor_stats stats;
+    bool is_loaded;
+    uint64_t load_from;   /* the row, as a number, with which lessor_load() continues */
+    size_t drained_parts; /* those below are empty */
 };
 
 /* lease.c */

@@ -734,18 +734,25 @@ struct v2store *v2store_new(uint64_t hash_seed)
     return store;
 }
 
+bool v2store_drain(struct v2store *store, uint64_t nodes_max)
+{
+    ASSERT(list_empty(&store->images));
+    if (store->root != NULL) {
+        v2_node__remove(store, store->root);
+        store->root = NULL;
+    }
+    return !free_removed(store, &nodes_max);
+}
+
 void v2store_free(struct v2store **store)
 {
     struct v2store *s = *store;
     if (s == NULL) {
         return;
     }
-    uint64_t budget = UINT64_MAX;
-    ASSERT(list_empty(&s->images));
     v2_hub__fini(s);
     v2_history__fini(&s->history);
-    v2_node__remove(s, s->root);
-    (void)free_removed(s, &budget);
+    (void)v2store_drain(s, UINT64_MAX);
     linmap_fini(&s->by_name);
     heap_fini(&s->due);
     mem_free(s);

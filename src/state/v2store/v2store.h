@@ -119,6 +119,9 @@ void v2_outcome_write_error(const struct v2_outcome *outcome, struct slice prefi
 
 /* Makes a store with the directories /0 and /1, as of index 0. */
 struct v2store *v2store_new(uint64_t hash_seed);
+/* Frees up to `nodes_max` nodes, and returns true if none is left. Only v2store_drain() and
+ * v2store_free() may follow. */
+bool v2store_drain(struct v2store *store, uint64_t nodes_max);
 void v2store_free(struct v2store **store); /* nobody watches any more; safe on NULL */
 
 /* ---- changes --------------------------------------------------------------------------------- */

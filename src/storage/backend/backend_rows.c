@@ -17,6 +17,7 @@ void backend_put(struct backend *backend, enum backend_bucket bucket, struct sli
     ASSERT(bucket != BUCKET_KEY);
     ASSERT(key.len > 0);
     ASSERT(key.len <= BOLT_KEY_MAX);
+    work_count(WORK_ROW_STEPS);
     batch__set(backend->open, bucket, key, value, false);
     backend__wrote(backend);
 }
@@ -25,6 +26,7 @@ void backend_delete(struct backend *backend, enum backend_bucket bucket, struct 
 {
     ASSERT(bucket != BUCKET_KEY);
     ASSERT(key.len > 0);
+    work_count(WORK_ROW_STEPS);
     batch__set(backend->open, bucket, key, SLICE_EMPTY, true);
     backend__wrote(backend);
 }
@@ -109,6 +111,7 @@ void backend_put_row(struct backend *backend, struct revision rev, bool is_tombs
 
 void backend_delete_row(struct backend *backend, struct revision rev, bool is_tombstone)
 {
+    work_count(WORK_NODE_STEPS);
     if (!batch__kill_row(backend->open, rev)) {
         batch__note_gone(backend->open, rev, is_tombstone);
     }
@@ -188,6 +191,7 @@ static FALLIBLE try_row(struct backend *backend, struct revision rev, enum looku
                         struct slice *out)
 {
     bool is_found = false;
+    work_count(WORK_ROW_STEPS);
     if (backend__pending_row(backend, rev, out, &is_found)) {
         return is_found ? ERR_OK : ERR_NOT_FOUND;
     }

@@ -174,6 +174,7 @@ static FALLIBLE merge(struct source *sources, size_t count, struct slice end, ba
         if (first == NULL || (end.len > 0 && slice_cmp(first->key, end) >= 0)) {
             return ERR_OK;
         }
+        work_count(4 * WORK_NODE_STEPS);
         if (!first->is_delete && !each(ctx, first->key, first->value)) {
             return ERR_OK;
         }

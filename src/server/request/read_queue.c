@@ -1,0 +1,146 @@
+/* Shares the read budget of an iteration among the reads that may run.
+ *
+ * A read of bounded cost, such as that of one key or a lease renewal, runs in the order of arrival.
+ * Any other read becomes RANGING and waits in the lane of its connection. Lanes take turns, and so do
+ * the reads of a lane, one step each. So a backlog of costly reads delays another connection's read by
+ * one step for each busy lane, unless the two connections hash to the same lane.
+ *
+ * Linearizable reads, local reads and the lanes each have a share of the budget, so none starves. */
+#include "server/request/requests_priv.h"
+
+#include "rpc.pb-c.h"
+
+/* Between two looks at the clock. */
+#define READ_STEP_UNITS ((uint64_t)1000)
+
+_Static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
+
+/* ---- reads in steps -------------------------------------------------------------------------- */
+
+void server__enter_lane(struct server *server, struct server_request *request)
+{
+    unsigned lane = (unsigned)(request->flow.connection % READ_LANES);
+    list_add_tail(&server->requests->lanes[lane], &request->lane_link);
+    server->requests->busy_lanes |= UINT64_C(1) << lane;
+}
+
+void server__queue_read(struct server *server, struct server_request *request,
+                        struct server_read *read)
+{
+    ASSERT(request->read == NULL);
+    request->read = read;
+    server__move(server, request, REQUEST_RANGING);
+}
+
+static void take_step(struct server *server, struct server_request *request)
+{
+    struct server_read *read = request->read;
+    uint64_t allowed = server->left.reads > 0 ? server->left.reads : server->per_turn.reads;
+    uint64_t units = budget_least(allowed, READ_STEP_UNITS);
+    uint64_t left = units;
+    bool is_done = read->step(server, request, &left);
+    ASSERT(left <= units);
+    budget_spend(&server->left.reads, units - left);
+    if (is_done) {
+        request->read = NULL;
+        read->answer(server, request, read);
+    } else {
+        server__move(server, request, REQUEST_RANGING);
+    }
+}
+
+void server__begin_read(struct server *server, struct server_request *request,
+                        struct server_read *read)
+{
+    ASSERT(request->read == NULL);
+    request->read = read;
+    take_step(server, request);
+}
+
+/* Returns the first request of the next busy lane. Some request must be RANGING. */
+static struct server_request *next_in_lanes(struct requests *requests)
+{
+    for (;;) {
+        ASSERT(requests->busy_lanes != 0);
+        uint64_t later = requests->busy_lanes & (UINT64_MAX << requests->next_lane);
+        unsigned lane = (unsigned)__builtin_ctzll(later != 0 ? later : requests->busy_lanes);
+        requests->next_lane = (lane + 1) % READ_LANES;
+        if (!list_empty(&requests->lanes[lane])) {
+            return CONTAINER_OF(requests->lanes[lane].next, struct server_request, lane_link);
+        }
+        requests->busy_lanes &= ~(UINT64_C(1) << lane);
+    }
+}
+
+static void run_metered(struct server *server, struct server_request *request)
+{
+    struct server_meter meter = server__meter_begin(&server->left.reads);
+    if (request->read == NULL) {
+        server->requests->hooks.run_read(server, request);
+    } else {
+        take_step(server, request);
+    }
+    server__meter_end(&meter);
+}
+
+/* Takes at least one step, however long the iteration has been. */
+static void run_lanes(struct server *server)
+{
+    const struct list *ranging = &server->requests->in_state[REQUEST_RANGING];
+    bool may_continue = true;
+    while (may_continue && !list_empty(ranging)) {
+        run_metered(server, next_in_lanes(server->requests));
+        may_continue = server->left.reads > 0 && !list_empty(ranging) && server__has_time(server);
+    }
+}
+
+/* ---- reads that have become ready ------------------------------------------------------------ */
+
+static bool has_unknown_cost(const struct server_request *request)
+{
+    if (request->kind == REQUEST_RANGE) {
+        return ((const Etcdserverpb__RangeRequest *)request->message)->range_end.len > 0;
+    }
+    return request->kind == REQUEST_TXN_READ || request->kind == REQUEST_USER_LIST ||
+           request->kind == REQUEST_ROLE_LIST;
+}
+
+/* Runs the requests that are CONFIRMED or LOCAL, until only `reserve` units are left. Returns false if
+ * some have to wait for that reason. */
+static bool run_ready(struct server *server, enum request_state state, uint64_t reserve)
+{
+    struct list *ready = &server->requests->in_state[state];
+    bool is_confirmed = state == REQUEST_CONFIRMED;
+    if (list_empty(ready) || (is_confirmed && server->requests->hooks.holds_reads(server))) {
+        return true;
+    }
+    LIST_FOR_EACH (ready, link) {
+        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
+        if (is_confirmed && request->index > server->machine->applied) {
+            break; /* later ones have later indices */
+        }
+        if (server->left.reads <= reserve) {
+            return false;
+        }
+        if (has_unknown_cost(request)) {
+            server__move(server, request, REQUEST_RANGING);
+        } else {
+            run_metered(server, request);
+        }
+    }
+    return true;
+}
+
+void server__run_reads(struct server *server)
+{
+    uint64_t share = server->per_turn.reads / 4;
+    bool has_run_confirmed = run_ready(server, REQUEST_CONFIRMED, 2 * share);
+    bool has_run_local = run_ready(server, REQUEST_LOCAL, share);
+    run_lanes(server);
+    has_run_confirmed = has_run_confirmed || run_ready(server, REQUEST_CONFIRMED, 0);
+    has_run_local = has_run_local || run_ready(server, REQUEST_LOCAL, 0);
+    if (!has_run_confirmed || !has_run_local ||
+        !list_empty(&server->requests->in_state[REQUEST_RANGING])) {
+        server__kick(server);
+    }
+}
