@@ -29,6 +29,8 @@ enum lane { LANE_URGENT, LANE_WARM, LANE_COLD, LANE_COUNT };
 #define SLOW_ROW_NS (100 * NS_PER_US)
 #define SLOW_ROWS_MIN 8
 #define SLOW_NS NS_PER_SEC
+/* The rows of a list up to this long are likely to be read again, and the loop should find them then. */
+#define HOT_ROWS_MAX 256
 #define SCAN_BYTES ((size_t)512 << 10)
 
 /* What a job needs while it runs. Whoever sets is_taken owns the rest. */
@@ -169,6 +171,7 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
 {
     uint8_t key[TOMBSTONE_LEN];
     size_t len = 0;
+    work_count(WORK_ROW_STEPS + row->len / WORK_STEP_BYTES);
     bolt_walk_expect(walk, row->row_len);
     enum err err = bolt_walk_copy(walk, revision_encode(row->rev, false, key), row->skip, row->len,
                                   row->to, &len);
@@ -184,6 +187,9 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
     }
     if (row->to == NULL) {
         bolt_walk_touch(walk);
+    }
+    if (part->read->list.is_cold && part->read->list.count <= HOT_ROWS_MAX) {
+        bolt_walk_cache(walk);
     }
     return ERR_OK;
 }

@@ -208,6 +208,9 @@ void bolt_walk_resume(struct bolt_walk *walk, struct bolt_bucket *bucket);
 void bolt_walk_expect(struct bolt_walk *walk, size_t value_len);
 /* Brings all of the leaf of the last successful find into the page cache. */
 void bolt_walk_touch(const struct bolt_walk *walk);
+/* On ZFS, pread() does not fill the page cache. This faults in those pages on the path of the last
+ * successful find that are still missing there. */
+void bolt_walk_cache(const struct bolt_walk *walk);
 /* Pages that long walks have read so far: a measure of work. */
 uint64_t bolt_walk_pages(const struct bolt_walk *walk);
 

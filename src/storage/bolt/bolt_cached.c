@@ -35,6 +35,21 @@ bool bolt__is_cached(struct bolt_tx *tx, uint64_t offset, uint64_t len)
     return true;
 }
 
+void bolt__cache(const struct bolt_tx *tx, uint64_t pgno, uint64_t len)
+{
+    const struct bolt_map *map = tx->view->map;
+    uint64_t offset = pgno << tx->db->page_shift;
+    if (map == NULL || offset >= map->len || len > map->len - offset) {
+        return;
+    }
+    uint64_t unit = offset / FILE_CACHE_UNIT;
+    uint64_t cached =
+        file_cached(tx->db->file, slice_of(map->base, map->len), unit / 64 * 64 * FILE_CACHE_UNIT);
+    if ((cached >> (unit % 64) & 1) == 0) {
+        bolt_touch(slice_of(map->base + offset, len));
+    }
+}
+
 void bolt_tx_set_no_wait(struct bolt_tx *tx, bool is_on)
 {
     ASSERT(!tx->is_writable);

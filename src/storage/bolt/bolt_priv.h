@@ -383,6 +383,8 @@ void bolt__pages_drop(struct bolt_tx *tx);
 #define BOLT_COPY_MAX ((size_t)64 << 10)
 FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, size_t guess, uint8_t **buffer,
                          size_t *cap, struct bolt_page *out);
+/* Faults in `len` bytes from page `pgno` on, unless the first is in the page cache. Any thread. */
+void bolt__cache(const struct bolt_tx *tx, uint64_t pgno, uint64_t len);
 bool bolt__is_cached(struct bolt_tx *tx, uint64_t offset, uint64_t len);
 /* ERR_AGAIN: the transaction does not wait, and `len` bytes from the page on are not all cached. */
 static inline FALLIBLE bolt__check_cached(struct bolt_tx *tx, uint64_t pgno, uint64_t len)

@@ -382,6 +382,14 @@ void bolt_walk_touch(const struct bolt_walk *walk)
     }
 }
 
+void bolt_walk_cache(const struct bolt_walk *walk)
+{
+    for (unsigned i = 0; walk->bucket->root != 0 && i < walk->depth; i++) {
+        const struct bolt_page *page = &walk->level[i].page;
+        bolt__cache(walk->bucket->tx, get_le64(page->data), page->len);
+    }
+}
+
 uint64_t bolt_walk_pages(const struct bolt_walk *walk)
 {
     return walk->pages_read;
