@@ -14,6 +14,7 @@
 #include "env/posix/posix_cpus.h"
 #include "env/posix/posix_offload.h"
 #include "env/posix/posix_process.h"
+#include "env/posix/posix_trim.h"
 #include "env/posix/posix_tty.h"
 #include "env/profiler.h"
 #include "env/resolver.h"
@@ -45,6 +46,7 @@ enum stage {
 struct process {
     struct env *env;
     struct loop *loop;
+    struct posix_trimmer *trimmer;
     struct config *config;
     struct arena arguments; /* the command line, which `config` borrows */
     struct embed *member;
@@ -377,6 +379,7 @@ static void release(struct process *p)
 #ifdef FAILPOINTS
     failpoints_stop(&p->failpoints);
 #endif
+    posix_trimmer_free(&p->trimmer);
     loop_free(&p->loop);
     config_free(&p->config);
     arena_fini(&p->arguments);
@@ -464,6 +467,7 @@ int main(int argc, char **argv)
     }
     p.env = posix_env_new();
     p.loop = loop_new(p.env);
+    p.trimmer = posix_trimmer_new(p.loop);
     if (p.config->is_check) {
         status = etcd_check(p.env, p.loop, p.config);
         release(&p);

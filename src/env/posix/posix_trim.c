@@ -1,0 +1,135 @@
+/* malloc_trim() cannot be interrupted, and takes about 0.1 ms per MiB that it releases. On another
+ * thread it would hold the lock that the loop needs for its allocations.
+ *
+ * So a sweep works in slices: it allocates blocks until the heap would have to grow, discards their
+ * pages, and frees them again. Only the smaller gaps and the heaps of other threads are left for
+ * malloc_trim(). A sweep needs no trigger, which would take mallinfo2(): that walks every free chunk. */
+#include "env/posix/posix_trim.h"
+
+#include "base/mem.h"
+#include "env/posix/posix.h"
+
+#include <sys/mman.h>
+#include <unistd.h>
+
+/* Memory that is reused all the time has to be faulted in again this often. */
+#define SWEEP_EVERY_NS (20 * NS_PER_SEC)
+#define SLICE_PAUSE_NS NS_PER_MS
+/* A smaller process is left alone, and a smaller gain is not worth malloc_trim(). */
+#define WORTHWHILE_BYTES ((uint64_t)16 << 20)
+/* Below glibc's threshold for mmap(). A slice of them takes about 0.4 ms. */
+#define LARGE_BLOCK_BYTES ((size_t)120 << 10)
+#define SMALL_BLOCK_BYTES ((size_t)16 << 10)
+#define SLICE_BLOCKS 32
+
+struct block {
+    struct block *next;
+};
+
+struct posix_trimmer {
+    struct loop *loop;
+    struct timer timer;
+    struct block *blocks;  /* held by the sweep */
+    size_t block_bytes;    /* of the next one; 0: the sweep is freeing them */
+    uintptr_t heap_end;    /* when the sweep began; 0: none is in progress */
+    uint64_t used_before;  /* posix_memory_used() then */
+    uint64_t used_trimmed; /* and after the last malloc_trim() */
+};
+
+static uintptr_t heap_end(void)
+{
+#ifdef __GLIBC__
+    return (uintptr_t)sbrk(0);
+#else
+    return 0;
+#endif
+}
+
+/* The main heap lies between the program's data and its break. Returns false if it had no such gap. */
+static bool take_block(struct posix_trimmer *trimmer)
+{
+    static char in_program_data;
+    uintptr_t page = (uintptr_t)getpagesize();
+    struct block *block = mem_alloc(trimmer->block_bytes);
+    uintptr_t from = ((uintptr_t)(block + 1) + page - 1) & ~(page - 1);
+    uintptr_t to = ((uintptr_t)block + trimmer->block_bytes) & ~(page - 1);
+    if ((uintptr_t)block < (uintptr_t)&in_program_data || to > trimmer->heap_end) {
+        mem_free(block);
+        return false;
+    }
+    block->next = trimmer->blocks;
+    trimmer->blocks = block;
+    if (from < to) {
+        (void)madvise((void *)from, to - from, MADV_DONTNEED);
+    }
+    return true;
+}
+
+static void free_blocks(struct posix_trimmer *trimmer, size_t count)
+{
+    for (; count > 0 && trimmer->blocks != NULL; count--) {
+        struct block *block = trimmer->blocks;
+        trimmer->blocks = block->next;
+        mem_free(block);
+    }
+}
+
+static void end_sweep(struct posix_trimmer *trimmer)
+{
+    uint64_t used = posix_memory_used();
+    bool has_shrunk = used + WORTHWHILE_BYTES <= trimmer->used_before;
+    bool has_grown = used >= trimmer->used_trimmed + trimmer->used_trimmed / 2 + WORTHWHILE_BYTES;
+    if (has_shrunk || has_grown) {
+        mem_trim();
+        trimmer->used_trimmed = posix_memory_used();
+    }
+    trimmer->heap_end = 0;
+}
+
+static void sweep_slice(struct posix_trimmer *trimmer)
+{
+    if (trimmer->block_bytes == 0 && trimmer->blocks == NULL) {
+        end_sweep(trimmer);
+    } else if (trimmer->block_bytes == 0) {
+        free_blocks(trimmer, (size_t)16 * SLICE_BLOCKS);
+    }
+    for (unsigned i = 0; i < SLICE_BLOCKS && trimmer->block_bytes > 0; i++) {
+        if (!take_block(trimmer)) {
+            trimmer->block_bytes =
+                trimmer->block_bytes == LARGE_BLOCK_BYTES ? SMALL_BLOCK_BYTES : 0;
+        }
+    }
+}
+
+static void trimmer_on_timer(struct timer *timer)
+{
+    struct posix_trimmer *trimmer = CONTAINER_OF(timer, struct posix_trimmer, timer);
+    if (trimmer->heap_end != 0) {
+        sweep_slice(trimmer);
+    } else {
+        trimmer->used_before = posix_memory_used();
+        trimmer->heap_end = trimmer->used_before < WORTHWHILE_BYTES ? 0 : heap_end();
+        trimmer->block_bytes = LARGE_BLOCK_BYTES;
+    }
+    uint64_t pause_ns = trimmer->heap_end != 0 ? SLICE_PAUSE_NS : SWEEP_EVERY_NS;
+    timer_start(trimmer->loop, timer, loop_now(trimmer->loop) + pause_ns);
+}
+
+struct posix_trimmer *posix_trimmer_new(struct loop *loop)
+{
+    struct posix_trimmer *trimmer = NEW(struct posix_trimmer);
+    trimmer->loop = loop;
+    timer_init(&trimmer->timer, trimmer_on_timer);
+    timer_start(loop, &trimmer->timer, loop_now(loop) + SWEEP_EVERY_NS);
+    return trimmer;
+}
+
+void posix_trimmer_free(struct posix_trimmer **trimmer)
+{
+    if (*trimmer != NULL) {
+        timer_stop((*trimmer)->loop, &(*trimmer)->timer);
+        free_blocks(*trimmer, SIZE_MAX);
+        mem_free(*trimmer);
+        *trimmer = NULL;
+    }
+}

@@ -1,0 +1,16 @@
+/* Returns free heap memory to the system, so that a burst of streams or leases does not set the size
+ * of the process for good. glibc does that only for the end of the heap.
+ *
+ * Create one for the process. It does nothing with other C libraries.
+ *
+ * Threads: loop thread only. */
+#ifndef ENV_POSIX_TRIM_H
+#define ENV_POSIX_TRIM_H
+
+#include "env/loop.h"
+
+struct posix_trimmer;
+struct posix_trimmer *posix_trimmer_new(struct loop *loop);
+void posix_trimmer_free(struct posix_trimmer **trimmer); /* before the loop; safe on NULL */
+
+#endif
