@@ -288,8 +288,15 @@ void cluster_put(struct cluster *cluster, unsigned at, const char *key, size_t v
 
 void cluster_get(struct cluster *cluster, unsigned at, const char *key, struct tally *tally)
 {
+    cluster_list(cluster, at, key, "", tally);
+}
+
+void cluster_list(struct cluster *cluster, unsigned at, const char *from, const char *end,
+                  struct tally *tally)
+{
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    range.key = pb_binary(slice_str(key));
+    range.key = pb_binary(slice_str(from));
+    range.range_end = pb_binary(slice_str(end));
     submit_tallied(cluster, at, REQUEST_RANGE, &range.base, tally);
 }
 

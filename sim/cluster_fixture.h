@@ -65,6 +65,8 @@ uint64_t cluster_sent_bytes(struct cluster *cluster, unsigned from, unsigned to)
 void cluster_put(struct cluster *cluster, unsigned at, const char *key, size_t value_len,
                  int64_t lease, struct tally *tally);
 void cluster_get(struct cluster *cluster, unsigned at, const char *key, struct tally *tally);
+void cluster_list(struct cluster *cluster, unsigned at, const char *from, const char *end,
+                  struct tally *tally);
 /* Compacts the history up to the member's current revision. */
 void cluster_compact(struct cluster *cluster, unsigned at, struct tally *tally);
 void cluster_grant(struct cluster *cluster, unsigned at, int64_t lease, int64_t ttl,

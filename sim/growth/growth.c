@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #define DEFAULT_N 1000
+#define LONG_FACTOR 4
 #define CALLS_IN_FLIGHT 50
 #define TXN_OPERATIONS 100
 #define WAIT_NS (600 * NS_PER_SEC)
@@ -20,7 +21,7 @@ void growth_register(struct growth_case *c)
     cases = c;
 }
 
-const struct growth_case *growth_cases(void)
+struct growth_case *growth_cases(void)
 {
     return cases;
 }
@@ -43,6 +44,13 @@ static void disconnect(struct growth *g)
     g->pending = 0;
 }
 
+static void growth_on_login(struct client *client, const struct client_result *result, void *ctx)
+{
+    struct growth *g = ctx;
+    g->failures += result->status != GRPC_OK;
+    g->pending--;
+}
+
 void growth_connect(struct growth *g, unsigned member, const char *user)
 {
     char endpoint[32];
@@ -58,6 +66,13 @@ void growth_connect(struct growth *g, unsigned member, const char *user)
         client_new(sim_host_env(g->host), sim_host_loop(g->host), &options, &g->client, &why);
     sim_leave(g->host);
     assert_int_equal(err, ERR_OK);
+    if (user != NULL) { /* calls do not wait for the login */
+        g->pending++;
+        sim_enter(g->host);
+        client_login(g->client, growth_on_login, g);
+        sim_leave(g->host);
+        growth_wait(g, 0);
+    }
 }
 
 static void encode(enum method_id method, struct slice fields, struct buf *out)
@@ -192,9 +207,33 @@ void growth_txn_each(struct growth *g, unsigned count, const char *format)
     buf_fini(&text);
 }
 
+void growth_start_scattered(struct growth *g, const char *format)
+{
+    enum { PRIME = 7919 };
+    struct buf text = {0};
+    ASSERT(g->n % PRIME != 0);
+    for (unsigned i = 0; i < g->n; i++) {
+        buf_reset(&text);
+        append_numbered(&text, format, 1 + (unsigned)((uint64_t)i * PRIME % g->n));
+        start_text(g, buf_slice(&text));
+    }
+    buf_fini(&text);
+}
+
 void growth_put_keys(struct growth *g)
 {
     growth_txn_each(g, g->n, "request_put{ key=k/%1$06u value=v%1$u }");
+}
+
+void growth_enable_auth(struct growth *g)
+{
+    growth_call(g, "UserAdd name=root password=p");
+    growth_call(g, "UserGrantRole user=root role=root");
+    growth_call(g, "UserAdd name=app password=p");
+    growth_call(g, "RoleAdd name=app");
+    growth_call(g, "RoleGrantPermission name=app perm{ permType=2 key=k/ range_end=k0 }");
+    growth_call(g, "UserGrantRole user=app role=app");
+    growth_call(g, "AuthEnable");
 }
 
 const void *growth_reply(struct growth *g, const ProtobufCMessageDescriptor *type)
@@ -286,6 +325,11 @@ static void collect(struct growth *g, unsigned member)
     uint64_t turn_steps = loop_take_steps_max(sim_host_loop(host));
     g->steps += steps - g->counted[member];
     g->counted[member] = steps;
+    if (g->cluster.members[member].embed != NULL) {
+        struct server *server = cluster_server(&g->cluster, member);
+        g->kinds |= server->succeeded_kinds;
+        server->succeeded_kinds = 0;
+    }
     g->turn_steps = turn_steps > g->turn_steps ? turn_steps : g->turn_steps;
 }
 
@@ -348,6 +392,7 @@ static void measure(const struct growth_case *c, unsigned n, struct growth *g)
     collect_all(g);
     g->steps = 0;
     g->turn_steps = 0;
+    g->kinds = 0;
     c->run(g);
     cluster_run(&g->cluster, 300 * NS_PER_MS);
     collect_all(g);
@@ -357,7 +402,7 @@ static void measure(const struct growth_case *c, unsigned n, struct growth *g)
     sim_free(&g->cluster.sim);
 }
 
-void growth_check(const struct growth_case *c)
+void growth_check(struct growth_case *c)
 {
     static struct growth small;
     static struct growth large;
@@ -365,9 +410,13 @@ void growth_check(const struct growth_case *c)
     if (only != NULL && strcmp(only, "1") != 0 && strstr(c->name, only) == NULL) {
         TEST_SKIP("not selected by GROWTH");
     }
-    unsigned n = c->n == 0 ? DEFAULT_N : c->n;
+    if (c->has_passed) {
+        return;
+    }
+    unsigned n = (c->n == 0 ? DEFAULT_N : c->n) * (test_is_long() ? LONG_FACTOR : 1);
     measure(c, n, &small);
     measure(c, 10 * n, &large);
+    c->kinds = large.kinds;
     double factor = (double)large.steps / (double)small.steps;
     double factor_max = (c->is_logarithmic ? 1 : 10) * log(10.0 * n) / log(n) * GROWTH_SLACK;
     uint64_t turn_max = GROWTH_TURN_STEPS_MAX + (uint64_t)c->turn_steps_per_item * large.n;
@@ -381,4 +430,5 @@ void growth_check(const struct growth_case *c)
     }
     assert_in_range(small.turn_steps, 1, turn_max);
     assert_in_range(large.turn_steps, 1, turn_max);
+    c->has_passed = true;
 }

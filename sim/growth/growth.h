@@ -47,13 +47,14 @@ struct growth {
     uint64_t counted[CLUSTER_MEMBERS_MAX];
     uint64_t steps;
     uint64_t turn_steps;
+    uint64_t kinds; /* a bit for each kind of request that has succeeded */
 };
 
 struct growth_case {
     const char *name;
     void (*prepare)(struct growth *g); /* may be NULL */
     void (*run)(struct growth *g);
-    unsigned n;           /* the smaller size; 0: 1,000 */
+    unsigned n;           /* the smaller size; 0: 1,000. With ETCDC_LONG=1, four times that */
     unsigned members;     /* 0: one */
     const char *flags[4]; /* of every member */
     bool is_logarithmic;  /* the job does not depend on the size */
@@ -61,13 +62,15 @@ struct growth_case {
      * many more steps for each of the N items. */
     unsigned turn_steps_per_item;
     const struct duty *duties[20]; /* background tasks that `run` gives work to */
+    uint64_t kinds;                /* the harness's: growth.kinds of the last run */
+    bool has_passed;
     struct growth_case *next;
 };
 
 void growth_register(struct growth_case *c);
 /* Returns the first of all cases of the program. */
-const struct growth_case *growth_cases(void);
-void growth_check(const struct growth_case *c);
+struct growth_case *growth_cases(void);
+void growth_check(struct growth_case *c);
 
 #define GROWTH_CASE(name_, ...)                                                                    \
     static struct growth_case name_##_case = {.name = #name_, __VA_ARGS__};                        \
@@ -95,8 +98,12 @@ GROWTH_FORMAT(2) void growth_call(struct growth *g, const char *format, ...);
 void growth_call_each(struct growth *g, unsigned count, const char *format);
 /* The same for operations such as "request_put{ key=k/%06u }", 100 in each Txn. */
 void growth_txn_each(struct growth *g, unsigned count, const char *format);
+/* Starts N calls, with the numbers from 1 to N in a scattered order, and does not wait. */
+void growth_start_scattered(struct growth *g, const char *format);
 /* Puts N keys, from k/000000 on. */
 void growth_put_keys(struct growth *g);
+/* Enables authentication, with the users "root" and "app", who may use the keys of growth_put_keys(). */
+void growth_enable_auth(struct growth *g);
 /* Decodes `g->reply`. The result lives until the end of the run. */
 const void *growth_reply(struct growth *g, const ProtobufCMessageDescriptor *type);
 
