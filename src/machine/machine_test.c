@@ -349,13 +349,16 @@ TEST(machine, a_snapshot_takes_its_place_under_readers_watchers_and_a_defragment
 
     settle_watch(&follower);
     assert_int_equal(follower.events, 250);
-    assert_true(machine_tidy(follower.machine)); /* the old state is still read */
+    assert_false(machine_tidy(follower.machine));
+    assert_true(machine_is_replaced(follower.machine)); /* the old state is still read */
     reads_go_on(&follower, &range, range_len(&range));
     range_close(&range);
     mvcc_hash_run(old_hash);
     mvcc_hash_end(&old_hash, &result);
     assert_int_equal(result.hash, want);
-    assert_false(machine_tidy(follower.machine));
+    while (machine_tidy(follower.machine)) {
+    }
+    assert_false(machine_is_replaced(follower.machine));
 
     put(&leader, "key last", 1);
     put(&follower, "key last", 1);

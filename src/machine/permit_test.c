@@ -15,6 +15,7 @@
 #define NEEDS_MAX 4096
 #define DEPTH_MAX 3
 #define KEYS 6
+#define LEASES 3
 
 struct need {
     enum auth_right right;
@@ -27,6 +28,7 @@ struct tree {
     uint64_t seed;
     struct need needs[NEEDS_MAX];
     size_t need_count;
+    lease_id lease_of[KEYS];
 };
 
 static unsigned below(struct tree *tree, unsigned limit)
@@ -67,6 +69,32 @@ static void read_too(struct tree *tree, bool is_wanted)
     }
 }
 
+static struct slice key_at(unsigned i)
+{
+    return slice_of(&"abcdef"[i], 1);
+}
+
+/* A put with a lease needs every key of that lease. */
+static lease_id choose_lease(struct tree *tree)
+{
+    lease_id lease = below(tree, 2) == 0 ? 0 : 1 + below(tree, LEASES);
+    for (unsigned i = 0; lease != 0 && i < KEYS; i++) {
+        if (tree->lease_of[i] == lease) {
+            assert_true(tree->need_count < NEEDS_MAX);
+            tree->needs[tree->need_count++] = (struct need){.right = AUTH_WRITE, .key = key_at(i)};
+        }
+    }
+    return lease;
+}
+
+static void attach_keys(struct tree *tree, struct lessor *lessor)
+{
+    for (unsigned i = 0; i < KEYS; i++) {
+        tree->lease_of[i] = below(tree, LEASES + 1);
+        lessor_attach(lessor, key_at(i), tree->lease_of[i]);
+    }
+}
+
 static Etcdserverpb__TxnRequest *make_txn(struct tree *tree, unsigned depth);
 
 static Etcdserverpb__RequestOp *make_op(struct tree *tree, unsigned depth)
@@ -84,6 +112,7 @@ static Etcdserverpb__RequestOp *make_op(struct tree *tree, unsigned depth)
         choose(tree, AUTH_WRITE, false, &op->request_put->key, NULL);
         op->request_put->prev_kv = below(tree, 4) == 0;
         read_too(tree, op->request_put->prev_kv);
+        op->request_put->lease = choose_lease(tree);
         break;
     case 2:
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
@@ -183,13 +212,19 @@ TEST(permit, a_transaction_takes_the_rights_of_all_of_its_branches)
     assert_int_equal(auth_open(machine.backend, &machine.auth, &why), ERR_OK);
     backend_begin(machine.backend);
     add_user(machine.auth);
+    machine.lessor = lessor_new(&(struct lessor_options){.backend = machine.backend});
+    for (lease_id id = 1; id <= LEASES; id++) {
+        int64_t ttl;
+        assert_int_equal(lessor_grant(machine.lessor, id, 10, &ttl), ERR_OK);
+    }
     tree->seed = 11;
     arena_init(&tree->arena);
-    for (unsigned i = 0; i < 20000; i++) {
+    for (unsigned i = 0; i < 25000; i++) {
         arena_reset(&tree->arena);
         tree->need_count = 0;
         if (i % 10 == 0) {
             change_role(tree, machine.auth);
+            attach_keys(tree, machine.lessor);
         }
         const Etcdserverpb__TxnRequest *txn = make_txn(tree, 0);
         const struct identity who = {.user = SLICE("u"),
@@ -208,6 +243,7 @@ TEST(permit, a_transaction_takes_the_rights_of_all_of_its_branches)
     }
     print_message("# %u permitted, %u refused\n", permitted, refused);
     assert_true(permitted > 1000 && refused > 1000);
+    lessor_close(&machine.lessor);
     backend_end(machine.backend, 1, 1);
     arena_fini(&tree->arena);
     mem_free(tree);

@@ -178,7 +178,8 @@ static void some_request(struct run *run, uint32_t *seed, RangeRequest *out)
         out->revision = some_revision(run, seed);
     }
     if (next_random(seed) % 2 == 0) {
-        out->limit = 1 + (int64_t)(next_random(seed) % (KEYS + 20));
+        out->limit =
+            1 + (int64_t)(next_random(seed) % (next_random(seed) % 2 == 0 ? 4 : KEYS + 20));
     }
     out->keys_only = next_random(seed) % 3 == 0;
     out->count_only = next_random(seed) % 10 == 0;
@@ -261,7 +262,7 @@ TEST(range, slices_give_the_bytes_of_the_whole)
         for (unsigned i = 0; i < 600; i++) {
             put_one(&run, &seed);
         }
-        for (unsigned i = 0; i < 60; i++) {
+        for (unsigned i = 0; i < 150; i++) {
             RangeRequest request;
             struct buf want = {0};
             struct buf got = {0};
@@ -332,7 +333,7 @@ TEST(range, a_slice_is_bounded_whatever_it_does)
         int64_t revision;
         int64_t max_create;
     } rows[] = {{true, 0, 0, 0},     {false, 1, 0, 0}, {false, 4, 0, 0},
-                {true, 0, 19000, 0}, {false, 0, 0, 3}, {true, 3, 19000, 5000}};
+                {true, 0, 19000, 0}, {false, 0, 0, 19900}, {true, 3, 19000, 5000}};
     struct run run;
     run_open(&run);
     fill_keys(&run, 20000);

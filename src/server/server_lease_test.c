@@ -347,9 +347,11 @@ TEST(server_lease, d1_requests_before_there_is_a_primary_wait_for_it)
     world_start(&w, config, disk);
     struct call *renewal = call_submit(&w, call_renew(7));
     struct call *question = call_submit(&w, call_time(7, false));
+    struct call *with_keys = call_submit(&w, call_time(7, true));
     assert_false(lessor_is_primary(w.server->machine->lessor));
     assert_int_equal(renewed(&w, renewal), 10);
     call_end(&w, question, STATUS_OK);
+    call_end(&w, with_keys, STATUS_OK);
     world_wait_ready(&w);
     teardown(&w);
 }

@@ -41,6 +41,7 @@ units += [
   ['mvcc_crash', files('mvcc/mvcc_crash_test.c', '../storage/backend/manual_env.c'), state_dep],
   ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['keyindex', files('mvcc/keyindex_test.c', 'mvcc/keyindex_fuzz.c'), state_dep],
+  ['keyindex_select', files('mvcc/keyindex_select_test.c'), state_dep],
   ['lease', files('lease/lease_test.c', 'lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['member', files('membership/member_test.c'), state_dep],
   ['timeline', files('timeline_test.c'), state_dep],
