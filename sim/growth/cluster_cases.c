@@ -97,6 +97,7 @@ static void change_leader(struct growth *g)
 {
     unsigned next = g->cluster.followers[0];
     growth_call(g, "MoveLeader targetID=%llu", id_of(g, next));
+    growth_call(g, "Downgrade action=0 version=3.6");
     growth_call(g, "Downgrade action=1 version=3.6");
     cluster_run(&g->cluster, 6 * NS_PER_SEC);
     growth_stop(g, next);

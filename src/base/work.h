@@ -3,7 +3,7 @@
  * A budget (base/budget.h) is spent by the loop that it limits, so a loop can forget it. This count
  * cannot be forgotten: comparisons, collections, allocations, the key index, rows, lease keys and
  * watchers add to it whoever calls them. The event loop attributes it to iterations (env/loop.h),
- * and sim/growth_test.c bounds it for every kind of request and background task.
+ * and sim/growth bounds it for every kind of request and background task.
  *
  * A step is about 10 ns. The weights are rough, but the same inputs always give the same count.
  * A loop over an array that calls no primitive must count its own steps.
@@ -27,7 +27,7 @@
 #define WORK__TLS
 #endif
 
-/* Not uint64_t: the compiler would assume that an addition changes any size_t. */
+/* Private to this header. */
 extern _Thread_local unsigned long long work__steps WORK__TLS;
 
 static inline void work_count(uint64_t steps)

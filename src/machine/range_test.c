@@ -332,7 +332,7 @@ TEST(range, a_slice_is_bounded_whatever_it_does)
         int sort_target;
         int64_t revision;
         int64_t max_create;
-    } rows[] = {{true, 0, 0, 0},     {false, 1, 0, 0}, {false, 4, 0, 0},
+    } rows[] = {{true, 0, 0, 0},     {false, 1, 0, 0},     {false, 4, 0, 0},
                 {true, 0, 19000, 0}, {false, 0, 0, 19900}, {true, 3, 19000, 5000}};
     struct run run;
     run_open(&run);

@@ -711,7 +711,7 @@ TEST(server_slice, a_txn_spans_turns_and_nobody_sees_half_of_it)
     assert_int_equal(call_wait(&w, fresh), STATUS_OK);
     int64_t seen = range_reply(fresh)->header->revision; /* it was concurrent with the put */
     assert_in_range(seen, before + 1, before + 2);
-    assert_count(&w, fresh, MANY - 290 + 2, seen);
+    assert_count(&w, fresh, MANY - 290 + seen - before, seen);
     assert_count(&w, call_submit(&w, call_range(false, true, before)), MANY, before + 2);
     uint32_t hash = world_hash(&w);
     world_check(&w);
