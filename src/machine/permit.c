@@ -10,7 +10,8 @@ struct asker {
     const struct identity *who;
     const Authpb__User *user; /* NULL until a check has needed it */
     enum status status;       /* the first refusal */
-    struct buf *leases;       /* of a Txn's puts, to be checked once each; or NULL */
+    bool is_in_txn;
+    struct buf leases; /* of its puts, to be checked once each */
 };
 
 static struct slice bytes_of(ProtobufCBinaryData data)
@@ -108,10 +109,10 @@ void machine__need_put(struct asker *asker, const void *message)
 {
     const Etcdserverpb__PutRequest *put = message;
     need(asker, AUTH_WRITE, put->key, (ProtobufCBinaryData){0});
-    if (asker->leases == NULL) {
+    if (!asker->is_in_txn) {
         need_lease(asker, put->lease);
     } else if (put->lease != 0) {
-        buf_append(asker->leases, &put->lease, sizeof(put->lease));
+        buf_append(&asker->leases, &put->lease, sizeof(put->lease));
     }
     if (put->prev_kv) {
         need(asker, AUTH_READ, put->key, (ProtobufCBinaryData){0});
@@ -153,8 +154,7 @@ void machine__need_txn(struct asker *asker, const void *message)
 {
     const Etcdserverpb__TxnRequest *txn = message;
     struct buf nested = {0};
-    struct buf leases = {0};
-    asker->leases = &leases;
+    asker->is_in_txn = true;
     for (;;) {
         for (size_t i = 0; i < txn->n_compare; i++) {
             need(asker, AUTH_READ, txn->compare[i]->key, txn->compare[i]->range_end);
@@ -167,9 +167,9 @@ void machine__need_txn(struct asker *asker, const void *message)
         nested.len -= sizeof(txn);
         memcpy(&txn, nested.data + nested.len, sizeof(txn));
     }
-    asker->leases = NULL;
-    need_leases(asker, (lease_id *)(void *)leases.data, leases.len / sizeof(lease_id));
-    buf_fini(&leases);
+    need_leases(asker, (lease_id *)(void *)asker->leases.data,
+                asker->leases.len / sizeof(lease_id));
+    buf_fini(&asker->leases);
     buf_fini(&nested);
 }
 
