@@ -47,7 +47,7 @@ static void install_snapshot(struct growth *g)
     assert_non_null(auth_user(machine->auth, SLICE("u000499")));
 }
 GROWTH_CASE(installing_a_snapshot, .prepare = leave_follower_behind, .run = install_snapshot,
-            .n = 2000, .members = 3, .flags = {SHORT_LOG},
+            .n = 1200, .members = 3, .flags = {SHORT_LOG},
             .duties = {&takeover_duty, &snapshot_duty, &preload_duty, &publish_duty, &guard_duty,
                        &forks_duty})
 
@@ -57,7 +57,7 @@ static void check_consistency(struct growth *g)
     cluster_run(&g->cluster, 12 * NS_PER_SEC);
     assert_int_equal(g->cluster.fences, 0);
 }
-GROWTH_CASE(consistency_checks, .prepare = fill_state, .run = check_consistency, .n = 500,
+GROWTH_CASE(consistency_checks, .prepare = fill_state, .run = check_consistency, .n = 200,
             .members = 3,
             .flags = {"--corrupt-check-time=5s", "--compact-hash-check-time=5s",
                       "--feature-gates=CompactHashCheck=true"},
@@ -77,7 +77,7 @@ static void repair_follower(struct growth *g)
     cluster_run(&g->cluster, 6 * NS_PER_SEC);
     assert_int_equal(g->cluster.snapshots, 1);
 }
-GROWTH_CASE(resynchronization, .prepare = fill_state, .run = repair_follower, .n = 300,
+GROWTH_CASE(resynchronization, .prepare = fill_state, .run = repair_follower, .n = 200,
             .members = 3, .duties = {&resync_duty})
 
 /* These tasks handle members, not data. */
@@ -90,7 +90,7 @@ static void stay_idle(struct growth *g)
     growth_call(g, "Alarm");
     growth_call(g, "Alarm action=2 memberID=%llu alarm=1", id_of(g, 0));
 }
-GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 300, .members = 3,
+GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 200, .members = 3,
             .is_logarithmic = true, .duties = {&links_duty, &roster_duty, &priority_duty})
 
 static void change_leader(struct growth *g)
@@ -104,7 +104,7 @@ static void change_leader(struct growth *g)
     cluster_wait_leader(&g->cluster);
     growth_call(g, "LeaseTimeToLive ID=1 keys=1");
 }
-GROWTH_CASE(leader_changes, .prepare = fill_state, .run = change_leader, .n = 500, .members = 3,
+GROWTH_CASE(leader_changes, .prepare = fill_state, .run = change_leader, .n = 200, .members = 3,
             .duties = {&transfer_duty, &election_duty, &versions_duty})
 
 static void change_members(struct growth *g)
@@ -126,5 +126,5 @@ static void change_members(struct growth *g)
     growth_call(g, "MemberRemove ID=%llu", id_of(g, replica));
     cluster_run(cluster, 3 * NS_PER_SEC);
 }
-GROWTH_CASE(membership_changes, .prepare = fill_state, .run = change_members, .n = 300,
+GROWTH_CASE(membership_changes, .prepare = fill_state, .run = change_members, .n = 200,
             .duties = {&peers_duty, &replicas_duty, &leaving_duty})

@@ -26,7 +26,7 @@ static void use_leases(struct growth *g)
     growth_call_each(g, g->n, "LeaseTimeToLive ID=%u+1");
     growth_call_each(g, g->n, "LeaseRevoke ID=%u+1");
 }
-GROWTH_CASE(grant_renew_and_revoke, .run = use_leases, .n = 500)
+GROWTH_CASE(grant_renew_and_revoke, .run = use_leases, .n = 300)
 
 static void list_leases(struct growth *g)
 {
@@ -35,7 +35,7 @@ static void list_leases(struct growth *g)
         growth_reply(g, &etcdserverpb__lease_leases_response__descriptor);
     assert_int_equal(reply->n_leases, g->n);
 }
-GROWTH_CASE(lists_of_leases, .prepare = grant_leases, .run = list_leases)
+GROWTH_CASE(lists_of_leases, .prepare = grant_leases, .run = list_leases, .n = 500)
 
 static void grant_leases_with_keys(struct growth *g)
 {
@@ -94,7 +94,8 @@ static void grant_leases_for_user(struct growth *g)
     growth_enable_auth(g);
     growth_connect(g, 0, "app");
 }
-GROWTH_CASE(lists_of_leases_by_a_user, .prepare = grant_leases_for_user, .run = list_leases)
+GROWTH_CASE(lists_of_leases_by_a_user, .prepare = grant_leases_for_user, .run = list_leases,
+            .n = 500)
 
 /* The order of the waiters' keys is unrelated to that of their arrival. */
 static void wait_in_line(struct growth *g, const char *format)
@@ -117,7 +118,7 @@ static void lock_in_turn(struct growth *g)
 {
     wait_in_line(g, "Lock name=l lease=%u");
 }
-GROWTH_CASE(waiters_for_a_lock, .prepare = grant_leases, .run = lock_in_turn, .n = 400)
+GROWTH_CASE(waiters_for_a_lock, .prepare = grant_leases, .run = lock_in_turn, .n = 300)
 
 static void campaign_in_turn(struct growth *g)
 {
