@@ -443,7 +443,8 @@ bool keyindex_get(const struct keyindex *index, struct slice key, int64_t at,
 }
 
 /* The position of the first revision with main >= from. */
-static uint32_t first_rev_from(const struct keyindex_record *record, uint32_t count, int64_t from)
+uint32_t keyindex__first_rev_from(const struct keyindex_record *record, uint32_t count,
+                                  int64_t from)
 {
     uint32_t low = 0;
     uint32_t high = count;
@@ -468,7 +469,7 @@ void keyindex_revisions(const struct keyindex *index, struct slice key, int64_t 
     }
     const struct keyindex_record *record = keyindex__place_record(&place);
     uint32_t count = keyindex__record_revs(record);
-    for (uint32_t i = first_rev_from(record, count, from); i < count; i++) {
+    for (uint32_t i = keyindex__first_rev_from(record, count, from); i < count; i++) {
         struct keyindex_old rev = keyindex__record_rev(record, i);
         struct revision revision = {.main = rev.main, .sub = rev.sub};
         if (!each(ctx, revision, rev.row_len == 0)) {

@@ -170,6 +170,27 @@ void keyindex_revisions(const struct keyindex *index, struct slice key, int64_t 
 bool keyindex_may_have_changed(const struct keyindex *index, const struct key_range *range,
                                int64_t since);
 
+struct key_change {
+    struct revision rev;
+    uint32_t row_len; /* 0: a tombstone */
+};
+
+/* A search for all changes of a range in some revisions. It passes over the subtrees without later
+ * changes, so its cost depends on the number of changed keys, not on the size of the range or of the
+ * history. The index may change between steps. Set the first two fields and zero the rest. */
+struct keyindex_search {
+    int64_t first; /* main revisions, inclusive */
+    int64_t last;
+    struct buf key;    /* at which the next step continues; the caller frees it */
+    int64_t key_first; /* and the revision of that key; 0: the search has not begun */
+};
+/* Calls each(ctx, change) in the order of keys. *budget is how many keys and changes may still be
+ * visited; every step makes progress. Returns true when the search is complete. */
+typedef void keyindex_change_fn(void *ctx, struct key_change change);
+bool keyindex_search_step(const struct keyindex *index, const struct key_range *range,
+                          struct keyindex_search *search, uint64_t *budget,
+                          keyindex_change_fn *each, void *ctx);
+
 /* A walk that forgets what compaction at main revision `compact` does not keep. It keeps of each key
  * the newest revision <= compact when that is a put, or a tombstone exactly at it. Embed it, set the
  * first two; it may be kept over changes of the index that are above `compact`. */

@@ -1,8 +1,10 @@
-/* Finds out whether any key of a range has changed since a revision, without reading rows.
+/* Finds out whether and when the keys of a range have changed since a revision, without reading rows.
  *
  * An inner node has an upper bound for the revisions below each child, so the search descends only
  * into children that overlap the range and may hold a later revision. */
 #include "state/mvcc/keyindex_priv.h"
+
+#include "base/budget.h"
 
 /* The number of slots that one search visits: some microseconds of work. Both edges of a range in the
  * deepest tree take less. The rest is for children whose bound a split or a merge has left too high. */
@@ -41,4 +43,104 @@ bool keyindex_may_have_changed(const struct keyindex *index, const struct key_ra
 {
     unsigned visits = 0;
     return index->newest > since && node_may_have_changed(index->root, range, since, &visits);
+}
+
+/* ---- all changes ----------------------------------------------------------------------------- */
+
+/* Scanning the bounds of an inner node takes about as long as visiting this many keys. */
+#define INNER_NODE_VISITS 4
+
+struct search_step {
+    const struct keyindex_search *search;
+    struct key_range range; /* what is left of it */
+    uint64_t budget;
+    keyindex_change_fn *each;
+    void *ctx;
+    bool has_progressed;
+    struct slice stop_key; /* where the budget ended */
+    int64_t stop_first;
+};
+
+/* Returns false, and notes the position, if the step must end before revision `first` of `key`. */
+static bool step_may_continue(struct search_step *step, struct slice key, int64_t first)
+{
+    if (step->budget == 0 && step->has_progressed) {
+        step->stop_key = key;
+        step->stop_first = first;
+        return false;
+    }
+    step->has_progressed = true;
+    budget_spend(&step->budget, 1);
+    return true;
+}
+
+static bool search_record(struct search_step *step, const struct keyindex_record *record)
+{
+    const struct keyindex_search *search = step->search;
+    struct slice key = record_key(record);
+    if (record->mod < search->first) {
+        return step_may_continue(step, key, search->first);
+    }
+    bool is_resumed = search->key_first != 0 && slice_eq(key, step->range.from);
+    int64_t first = is_resumed ? search->key_first : search->first;
+    if (!step_may_continue(step, key, first)) {
+        return false;
+    }
+    uint32_t count = keyindex__record_revs(record);
+    int64_t previous = 0;
+    for (uint32_t i = keyindex__first_rev_from(record, count, first); i < count; i++) {
+        struct keyindex_old rev = keyindex__record_rev(record, i);
+        if (rev.main > search->last) {
+            break;
+        }
+        if (previous != 0 && rev.main != previous && !step_may_continue(step, key, rev.main)) {
+            return false;
+        }
+        previous = rev.main;
+        const struct revision revision = {.main = rev.main, .sub = rev.sub};
+        step->each(step->ctx, (struct key_change){.rev = revision, .row_len = rev.row_len});
+    }
+    return true;
+}
+
+/* Returns false if the budget has ended. Recursion is bounded by KEYINDEX_DEPTH_MAX. */
+static bool search_node(struct search_step *step, const struct keyindex_node *node)
+{
+    bool is_found = false;
+    unsigned slot = node->is_leaf ? keyindex__node_search(node, step->range.from, &is_found)
+                                  : keyindex__inner_search(node, step->range.from);
+    budget_spend(&step->budget, node->is_leaf ? 0 : INNER_NODE_VISITS);
+    for (; slot < node->count; slot++) {
+        if (!node->is_leaf && inner_of_const(node)->newest[slot] < step->search->first) {
+            continue;
+        }
+        if (is_after_range(&step->range, record_key(node->record[slot]))) {
+            break;
+        }
+        if (node->is_leaf ? !search_record(step, node->record[slot])
+                          : !search_node(step, inner_of_const(node)->child[slot])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool keyindex_search_step(const struct keyindex *index, const struct key_range *range,
+                          struct keyindex_search *search, uint64_t *budget,
+                          keyindex_change_fn *each, void *ctx)
+{
+    ASSERT(search->first > 0);
+    struct search_step step = {
+        .search = search, .range = *range, .budget = *budget, .each = each, .ctx = ctx};
+    if (search->key_first != 0) {
+        step.range.from = buf_slice(&search->key);
+    }
+    bool is_complete = index->newest < search->first || search_node(&step, index->root);
+    *budget = step.budget;
+    if (!is_complete) {
+        buf_reset(&search->key);
+        buf_append_slice(&search->key, step.stop_key);
+        search->key_first = step.stop_first;
+    }
+    return is_complete;
 }

@@ -141,6 +141,9 @@ bool keyindex__record_last(const struct keyindex_record *record, struct revision
 /* The i-th revision, oldest first; i below keyindex__record_revs(). */
 struct keyindex_old keyindex__record_rev(const struct keyindex_record *record, uint32_t i);
 uint32_t keyindex__record_revs(const struct keyindex_record *record);
+/* Returns the index of the first of its `count` revisions whose main part is at least `from`. */
+uint32_t keyindex__first_rev_from(const struct keyindex_record *record, uint32_t count,
+                                  int64_t from);
 
 /* ---- small helpers --------------------------------------------------------------------------- */
 

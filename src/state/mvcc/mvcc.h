@@ -259,11 +259,20 @@ void mvcc_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_h
  * and true may be a guess. */
 bool mvcc_may_have_changed(const struct mvcc *store, const struct key_range *range, int64_t since);
 
-/* These two stop at a row that is not in memory, and add what to prefetch to `cold`. */
+/* keyindex_search_step(). search->last must not exceed the store's revision. */
+bool mvcc_search_step(const struct mvcc *store, const struct key_range *range,
+                      struct keyindex_search *search, uint64_t *budget, keyindex_change_fn *each,
+                      void *ctx);
+
+/* These three stop at a row that is not in memory, and add what to prefetch to `cold`. */
 void mvcc_try_history(struct mvcc *store, struct revision from, mvcc_history_fn *each, void *ctx,
                       struct read_list *cold);
 void mvcc_try_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_history_fn *each,
                           void *ctx, struct read_list *cold);
+/* Gives the rows of `changes`, which a search has found and which are sorted by revision. None may be
+ * below the compact revision. With `cold` NULL it waits for the disk. */
+void mvcc_try_changes(struct mvcc *store, const struct key_change *changes, size_t count,
+                      mvcc_history_fn *each, void *ctx, struct read_list *cold);
 
 /* ---- prefetching ---------------------------------------------------------------------------- */
 
@@ -280,6 +289,9 @@ struct mvcc_prefetch {
 /* Adds those rows that are not in memory to `cold`. *budget is how many keys may still be looked at. */
 void mvcc_prefetch(struct mvcc *store, const struct mvcc_prefetch *rows, uint64_t *budget,
                    struct read_list *cold);
+/* The same for the row of mvcc_get_as_of(). Returns its length, or 0 if there is none. */
+size_t mvcc_prefetch_as_of(struct mvcc *store, struct slice key, int64_t at,
+                           struct read_list *cold);
 
 /* The same for the newest rows that keyindex_select() finds. False: it has given up. */
 bool mvcc_prefetch_selection(struct mvcc *store, struct key_selection *selection, uint64_t *budget,
