@@ -166,18 +166,21 @@ static bool ends_after(const struct itree_node *node, struct slice key)
     return node->end.len == 0 || slice_cmp(key, node->end) < 0;
 }
 
-static void stab(const struct itree_node *node, struct slice key, itree_each_fn *each, void *ctx)
+static bool stab(const struct itree_node *node, struct slice key, itree_each_fn *each, void *ctx)
 {
     while (node != NULL && ends_after(node->reach, key)) {
-        stab(node->left, key, each, ctx);
-        if (slice_cmp(key, node->from) < 0) {
-            return; /* so it is for all on the right */
+        if (!stab(node->left, key, each, ctx)) {
+            return false;
         }
-        if (ends_after(node, key)) {
-            each(ctx, (struct itree_node *)(uintptr_t)node);
+        if (slice_cmp(key, node->from) < 0) {
+            return true; /* so it is for all on the right */
+        }
+        if (ends_after(node, key) && !each(ctx, (struct itree_node *)(uintptr_t)node)) {
+            return false;
         }
         node = node->right;
     }
+    return true;
 }
 
 void itree_stab(const struct itree *tree, struct slice key, itree_each_fn *each, void *ctx)

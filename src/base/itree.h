@@ -35,9 +35,9 @@ void itree_remove(struct itree *tree, struct itree_node *node);
 /* The node with exactly these ends, or NULL. */
 struct itree_node *itree_find(const struct itree *tree, struct slice from, struct slice end);
 
-/* Calls each(ctx, node) for every interval that holds `key`, in the tree's order. `each` must not
- * change the tree. */
-typedef void itree_each_fn(void *ctx, struct itree_node *node);
+/* Calls each(ctx, node) for every interval that holds `key`, in the tree's order, until it returns
+ * false. `each` must not change the tree. */
+typedef bool itree_each_fn(void *ctx, struct itree_node *node);
 void itree_stab(const struct itree *tree, struct slice key, itree_each_fn *each, void *ctx);
 
 /* Walks the tree and ASSERTs order, balance and reach. */

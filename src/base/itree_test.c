@@ -10,11 +10,12 @@ struct found {
     size_t count;
 };
 
-static void note(void *ctx, struct itree_node *node)
+static bool note(void *ctx, struct itree_node *node)
 {
     struct found *found = ctx;
     assert_true(found->count < 512);
     found->nodes[found->count++] = node;
+    return true;
 }
 
 static struct itree_node node_of(const char *from, const char *end)

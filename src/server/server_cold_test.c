@@ -438,6 +438,9 @@ TEST(server_cold, no_watcher_makes_the_loop_wait_for_the_disk)
     evict(&p);
     watch_both(&p, "k300", "", 1);
     assert_same_events(&p, 40);
+    evict(&p);
+    watch_both(&p, "k310", "k320", 1); /* few rows of the history, found through the index */
+    assert_same_events(&p, 2 * KEYS + 100);
     assert_int_equal(cache.loop_misses, 0);
     pair_close(&p);
 }

@@ -28,7 +28,9 @@ state_lib = static_library('state', files(
   'v2store/v2store_text.c',
   'v2store/v2store_walk.c',
   'watch/watch.c',
+  'watch/watch_backlog.c',
   'watch/watch_body.c',
+  'watch/watch_group.c',
   'watch/watch_prefetch.c',
   'watch/watch_step.c',
   'watch/watch_window.c',
@@ -46,7 +48,7 @@ units += [
   ['member', files('membership/member_test.c'), state_dep],
   ['timeline', files('timeline_test.c'), state_dep],
   ['v2store', files('v2store/v2store_test.c'), state_dep],
-  ['watch', files('watch/watch_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
+  ['watch', files('watch/watch_test.c', 'watch/watch_backlog_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
 ]
 
 fuzzers += [

@@ -70,6 +70,10 @@ static size_t part_len(const struct watch_body *body, struct watch_cursor cursor
     skip(body, &cursor, len);
     for (;;) {
         size_t event = watch_cursor_event_len(body, &cursor);
+        if (event > 0 && cursor.at == 0 && body->pieces[cursor.piece].is_block &&
+            len + body->pieces[cursor.piece].bytes.len < room) {
+            event = body->pieces[cursor.piece].bytes.len;
+        }
         if (event == 0 || len + event >= room) {
             return len;
         }

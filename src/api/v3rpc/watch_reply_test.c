@@ -73,7 +73,7 @@ static struct watch_world *world_with(unsigned count, const char *value)
         mvcc_put(w->store, slice_str(key), slice_str(value), 0);
     }
     watch_world_end(w);
-    watch_hub_flush(w->hub);
+    watch_world_settle(w);
     return w;
 }
 
@@ -216,6 +216,21 @@ TEST(watch_reply, large_values_that_are_referred_to_are_cut_between_events_too)
     assert_true(w->streams[0].kept->piece_count > 20);
     check_parts(w, 20, 100000);
     check_parts(w, 20, 10);
+    world_free(w);
+    mem_free(value);
+}
+
+TEST(watch_reply, a_body_in_blocks_is_cut_at_the_same_places)
+{
+    enum { LEN = 3000, EVENTS = 900 };
+    char *value = mem_zalloc(LEN + 1);
+    memset(value, 'x', LEN);
+    struct watch_world *w = world_with(EVENTS, value);
+    assert_true(w->streams[0].kept->piece_count > 20);
+    assert_true(w->streams[0].kept->pieces[1].is_block);
+    for (size_t max = 60000; max < 3000000; max += max / 3) {
+        check_parts(w, EVENTS, max);
+    }
     world_free(w);
     mem_free(value);
 }

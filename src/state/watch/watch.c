@@ -1,119 +1,14 @@
-/* Streams, watchers and the groups that share a range. Delivery is watch_step.c's. */
+/* Streams, watchers and the hub. Delivery is watch_step.c's. */
 #include "state/watch/watch_priv.h"
 
 #include "base/digest.h"
 #include "base/planted.h"
 
-#include <stdlib.h>
-
 #define STREAM_WATCHERS_DEFAULT ((size_t)1000000)
 #define STREAM_KEY_BYTES_DEFAULT ((size_t)64 * 1024 * 1024)
 #define WATCHERS_DEFAULT ((size_t)16 * 1024 * 1024)
 #define KEY_BYTES_DEFAULT ((size_t)1024 * 1024 * 1024)
-
-/* ---- groups --------------------------------------------------------------------------------- */
-
-static size_t group_size(bool is_exact)
-{
-    return is_exact ? offsetof(struct watch_group, at) + sizeof(struct linmap_node)
-                    : sizeof(struct watch_group);
-}
-
-static struct slice group_key(const struct watch_group *group)
-{
-    return slice_of((const uint8_t *)group + group_size(group->is_exact), group->key_len);
-}
-
-struct key_range watch__group_range(const struct watch_group *group)
-{
-    if (group->is_exact) {
-        return (struct key_range){.kind = KEY_ONE, .from = group_key(group)};
-    }
-    return (struct key_range){
-        .kind = group->at.spans.end.len == 0 ? KEY_FROM : KEY_SPAN,
-        .from = group->at.spans.from,
-        .end = group->at.spans.end,
-    };
-}
-
-static uint64_t key_hash(const struct watch_hub *hub, struct slice key)
-{
-    return hash64(hub->options.hash_seed, key);
-}
-
-static uint64_t group_hash(const void *hub, const struct linmap_node *node)
-{
-    return key_hash(hub, group_key(CONTAINER_OF_CONST(node, struct watch_group, at.exact)));
-}
-
-static bool has_key(const struct linmap_node *node, const void *key)
-{
-    const struct watch_group *group = CONTAINER_OF_CONST(node, struct watch_group, at.exact);
-    return slice_eq(group_key(group), *(const struct slice *)key);
-}
-
-struct watch_group *watch__exact_group(const struct watch_hub *hub, struct slice key)
-{
-    struct linmap_node *node = linmap_find(&hub->exact, key_hash(hub, key), has_key, &key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct watch_group, at.exact);
-}
-
-static struct watch_group *group_find(const struct watch_hub *hub, const struct key_range *range)
-{
-    if (range->kind == KEY_ONE) {
-        return watch__exact_group(hub, range->from);
-    }
-    struct slice end = range->kind == KEY_FROM ? SLICE_EMPTY : range->end;
-    struct itree_node *node = itree_find(&hub->spans, range->from, end);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct watch_group, at.spans);
-}
-
-static struct watch_group *group_new(struct watch_hub *hub, const struct key_range *range)
-{
-    struct slice key = range->from;
-    struct slice end = range->kind == KEY_SPAN ? range->end : SLICE_EMPTY;
-    size_t size = group_size(range->kind == KEY_ONE);
-    struct watch_group *group = slab_alloc(&hub->slabs, size + key.len + end.len);
-    uint8_t *bytes = (uint8_t *)group + size;
-    memset(group, 0, size);
-    group->is_exact = range->kind == KEY_ONE;
-    group->key_len = (uint32_t)key.len & INT32_MAX; /* stream_key_bytes_max bounds it */
-    list_init(&group->synced);
-    memcpy(bytes, key.data, key.len);
-    if (end.len > 0) {
-        memcpy(bytes + key.len, end.data, end.len);
-    }
-    if (group->is_exact) {
-        linmap_insert(&hub->exact, &group->at.exact);
-    } else {
-        group->at.spans.from = group_key(group);
-        group->at.spans.end = slice_of(bytes + key.len, end.len);
-        itree_insert(&hub->spans, &group->at.spans);
-    }
-    return group;
-}
-
-static size_t key_bytes(const struct key_range *range)
-{
-    return range->from.len + (range->kind == KEY_SPAN ? range->end.len : 0);
-}
-
-void watch__group_unref(struct watch_hub *hub, struct watch_group *group)
-{
-    ASSERT(group->refs > 0);
-    if (--group->refs > 0) {
-        return;
-    }
-    ASSERT(list_empty(&group->synced));
-    struct key_range range = watch__group_range(group);
-    size_t size = group_size(group->is_exact) + key_bytes(&range);
-    if (group->is_exact) {
-        linmap_remove(&hub->exact, &group->at.exact);
-    } else {
-        itree_remove(&hub->spans, &group->at.spans);
-    }
-    slab_free(&hub->slabs, group, size);
-}
+#define BACKLOG_CHANGES_DEFAULT ((size_t)2 * 1024 * 1024)
 
 /* ---- watchers ------------------------------------------------------------------------------- */
 
@@ -124,46 +19,78 @@ void watch__wake(struct watch_hub *hub)
     }
 }
 
+/* Returns NULL for the state that has no list. */
 static struct list *list_of(struct watcher *watcher, enum watch_state state)
 {
-    struct watch_hub *hub = watcher->stream->hub;
     switch (state) {
     case WATCHER_SYNCED:
         return &watcher->group->synced;
     case WATCHER_BEHIND:
-        return &hub->behind;
-    case WATCHER_BLOCKED:
-        return &watcher->stream->blocked;
+        return &watcher->stream->lagging;
     case WATCHER_IN_WINDOW:
-        return &hub->members;
+        return &watcher->stream->hub->members;
+    case WATCHER_FUTURE:
+        return NULL;
     }
     UNREACHABLE();
 }
 
-static void count_state(struct watcher *watcher, enum watch_state state, int by)
+static void count_state(struct watcher *watcher, int by)
 {
     struct watch_hub *hub = watcher->stream->hub;
-    if (state != WATCHER_SYNCED) {
+    if (watcher->state == WATCHER_BEHIND || watcher->state == WATCHER_IN_WINDOW) {
         watcher->stream->behind += (uint32_t)by;
         hub->behind_count += (size_t)by;
     }
-    if (state == WATCHER_IN_WINDOW) {
+    if (watcher->state == WATCHER_IN_WINDOW) {
         hub->member_count += (size_t)by;
+    }
+    if (watcher->state == WATCHER_FUTURE) {
+        watcher->stream->future += (uint32_t)by;
+    }
+}
+
+static void stream_enqueue(struct watch_stream *stream)
+{
+    if (!list_empty(&stream->lagging) && !stream->is_closed && list_empty(&stream->queue_link)) {
+        list_add_tail(&stream->hub->queue, &stream->queue_link);
+        watch__wake(stream->hub);
+    }
+}
+
+static void leave_state(struct watcher *watcher)
+{
+    struct watch_stream *stream = watcher->stream;
+    work_count(2 * WORK_NODE_STEPS);
+    count_state(watcher, -1);
+    list_del(&watcher->link);
+    if (watcher->state == WATCHER_FUTURE) {
+        heap_remove(&stream->hub->future, &watcher->extra[0].future);
+    } else if (watcher->state == WATCHER_BEHIND && list_empty(&stream->lagging)) {
+        list_del(&stream->queue_link);
     }
 }
 
 void watch__set_state(struct watcher *watcher, enum watch_state state)
 {
+    struct watch_hub *hub = watcher->stream->hub;
     if (state == WATCHER_SYNCED && watcher->state == state && !list_empty(&watcher->link)) {
         return; /* it is where it belongs */
     }
-    count_state(watcher, (enum watch_state)watcher->state, -1);
+    leave_state(watcher);
     watcher->state = (uint8_t)state;
-    count_state(watcher, state, 1);
-    list_del(&watcher->link);
+    count_state(watcher, 1);
+    if (state == WATCHER_FUTURE) {
+        heap_push(&hub->future, &watcher->extra[0].future);
+        return;
+    }
     list_add_tail(list_of(watcher, state), &watcher->link);
     if (state == WATCHER_BEHIND) {
-        watch__wake(watcher->stream->hub);
+        stream_enqueue(watcher->stream);
+    } else if (state == WATCHER_SYNCED) {
+        watcher->flags &= (uint16_t)~WATCHER_MUST_SCAN;
+        watch__backlog_drop(hub, watcher);
+        watch__group_index(hub, watcher->group);
     }
 }
 
@@ -177,22 +104,18 @@ void watch__free_watcher(struct watcher *watcher)
     struct watch_stream *stream = watcher->stream;
     struct watch_hub *hub = stream->hub;
     struct key_range range = watch__group_range(watcher->group);
-    count_state(watcher, (enum watch_state)watcher->state, -1);
-    list_del(&watcher->link);
+    leave_state(watcher);
+    watch__backlog_drop(hub, watcher);
     linmap_remove(&stream->ids, &watcher->by_id);
     bool has_extra = (watcher->flags & WATCHER_HAS_EXTRA) != 0;
     if (has_extra) {
-        if (heap_has(&watcher->extra[0].future)) {
-            heap_remove(&hub->future, &watcher->extra[0].future);
-            stream->future--;
-        }
         list_del(&watcher->extra[0].progress);
     }
     if ((watcher->flags & WATCH_PROGRESS) != 0) {
         stream->progress_count--;
     }
-    stream->key_bytes -= key_bytes(&range);
-    hub->key_bytes -= key_bytes(&range);
+    stream->key_bytes -= watch__range_bytes(&range);
+    hub->key_bytes -= watch__range_bytes(&range);
     hub->watcher_count--;
     hub->prev_count -= (watcher->flags & WATCH_PREV_KV) != 0;
     watch__group_unref(hub, watcher->group);
@@ -258,8 +181,8 @@ static FALLIBLE check_request(struct watch_stream *stream, const struct watch_re
     }
     if (stream->ids.count >= options->stream_watchers_max ||
         stream->hub->watcher_count >= options->watchers_max ||
-        key_bytes(range) > options->stream_key_bytes_max - stream->key_bytes ||
-        key_bytes(range) > options->key_bytes_max - stream->hub->key_bytes) {
+        watch__range_bytes(range) > options->stream_key_bytes_max - stream->key_bytes ||
+        watch__range_bytes(range) > options->key_bytes_max - stream->hub->key_bytes) {
         return ERR_TOO_LARGE;
     }
     return ERR_OK;
@@ -283,7 +206,6 @@ static struct watcher *watcher_new(struct watch_stream *stream, struct watch_gro
         .state = WATCHER_SYNCED,
     };
     list_init(&watcher->link);
-    group->refs++;
     if (has_extra) {
         watcher->extra[0] = (struct watcher_extra){.future = {0}};
         list_init(&watcher->extra[0].progress);
@@ -291,10 +213,6 @@ static struct watcher *watcher_new(struct watch_stream *stream, struct watch_gro
     if ((request->flags & WATCH_PROGRESS) != 0) {
         list_add_tail(&stream->progress, &watcher->extra[0].progress);
         stream->progress_count++;
-    }
-    if (is_future) {
-        heap_push(&hub->future, &watcher->extra[0].future);
-        stream->future++;
     }
     linmap_insert(&stream->ids, &watcher->by_id);
     hub->watcher_count++;
@@ -309,15 +227,16 @@ FALLIBLE watch_create(struct watch_stream *stream, const struct watch_request *r
     struct key_range range = range_of(request);
     ASSERT(!stream->is_closed);
     TRY(check_request(stream, request, &range, why_out));
-    struct watch_group *group = group_find(hub, &range);
-    if (group == NULL) {
-        group = group_new(hub, &range);
-    }
+    struct watch_group *group = watch__group_get(hub, &range, request->flags & FILTER_MASK);
     int64_t next = request->start_revision == 0 ? hub->revision + 1 : request->start_revision;
     struct watcher *watcher = watcher_new(stream, group, request, next);
-    stream->key_bytes += key_bytes(&range);
-    hub->key_bytes += key_bytes(&range);
-    watch__set_state(watcher, next > hub->revision ? WATCHER_SYNCED : WATCHER_BEHIND);
+    stream->key_bytes += watch__range_bytes(&range);
+    hub->key_bytes += watch__range_bytes(&range);
+    if (next > hub->revision + 1) {
+        watch__set_state(watcher, WATCHER_FUTURE);
+    } else {
+        watch__set_state(watcher, next > hub->revision ? WATCHER_SYNCED : WATCHER_BEHIND);
+    }
     *id_out = watcher->id;
     return ERR_OK;
 }
@@ -357,7 +276,8 @@ struct watch_stream *watch_stream_open(struct watch_hub *hub, const struct watch
     stream->ctx = ctx;
     linmap_init(&stream->ids, watcher_hash, stream);
     stream->walk = SIZE_MAX;
-    list_init(&stream->blocked);
+    list_init(&stream->lagging);
+    list_init(&stream->queue_link);
     list_init(&stream->progress);
     list_init(&stream->ticking);
     list_init(&stream->tick_link);
@@ -377,6 +297,7 @@ void watch_stream_close(struct watch_stream **out)
     ASSERT(!stream->is_closed);
     stream->is_closed = true;
     list_del(&stream->link);
+    list_del(&stream->queue_link);
     list_del(&stream->tick_link);
     list_del(&stream->answer_link);
     list_add_tail(&hub->closing, &stream->link);
@@ -387,9 +308,7 @@ void watch_stream_close(struct watch_stream **out)
 
 void watch_stream_writable(struct watch_stream *stream)
 {
-    LIST_FOR_EACH (&stream->blocked, link) {
-        watch__set_state(CONTAINER_OF(link, struct watcher, link), WATCHER_BEHIND);
-    }
+    stream_enqueue(stream);
     watch__settled(stream);
 }
 
@@ -432,18 +351,18 @@ struct watch_hub *watch_hub_new(const struct watch_options *options)
         hub->options.step_cost = STEP_COST;
     }
     set_default(&hub->options.turn_changes_max, TURN_CHANGES_MAX);
-    ASSERT(hub->options.stream_key_bytes_max <= INT32_MAX);
+    set_default(&hub->options.backlog_changes_max, BACKLOG_CHANGES_DEFAULT);
+    ASSERT(hub->options.stream_key_bytes_max <= GROUP_KEY_LEN_MAX);
     hub->store = options->store;
     hub->revision = mvcc_revision(hub->store);
     hub->flushed = hub->revision;
     slab_init(&hub->slabs);
-    linmap_init(&hub->exact, group_hash, hub);
-    itree_init(&hub->spans);
+    watch__groups_init(hub);
     list_init(&hub->streams);
     list_init(&hub->closing);
     list_init(&hub->ticking);
     list_init(&hub->answers);
-    list_init(&hub->behind);
+    list_init(&hub->queue);
     list_init(&hub->members);
     heap_init(&hub->future, starts_before);
     chunk_pool_init(&hub->pool);
@@ -472,51 +391,12 @@ void watch_hub_free(struct watch_hub **out)
     watch__window_fini(&hub->history);
     chunk_pool_fini(&hub->pool);
     heap_fini(&hub->future);
-    linmap_fini(&hub->exact);
+    ASSERT(hub->backlog_changes == 0);
+    mem_free(hub->backlogs);
+    watch__groups_fini(hub);
     slab_fini(&hub->slabs);
     mem_free(hub);
     *out = NULL;
-}
-
-/* In the order of streams and ids: what a map's order is should not be seen. */
-struct restored {
-    const struct watch_hub *hub;
-    struct watcher **watchers;
-    size_t count;
-};
-
-static void note_synced(void *ctx, struct linmap_node *node)
-{
-    struct restored *restored = ctx;
-    struct watcher *watcher = CONTAINER_OF(node, struct watcher, by_id);
-    if (watcher->state == WATCHER_SYNCED && watcher->next <= restored->hub->revision) {
-        restored->watchers[restored->count++] = watcher;
-    }
-}
-
-static int by_id(const void *a, const void *b)
-{
-    const struct watcher *x = *(struct watcher *const *)a;
-    const struct watcher *y = *(struct watcher *const *)b;
-    return (x->id > y->id) - (x->id < y->id);
-}
-
-static void all_fall_behind(struct watch_hub *hub)
-{
-    struct restored restored = {.hub = hub};
-    int64_t next = hub->flushed + 1;
-    restored.watchers = mem_array(hub->watcher_count, sizeof(struct watcher *));
-    LIST_FOR_EACH (&hub->streams, link) {
-        size_t start = restored.count;
-        linmap_each(&CONTAINER_OF(link, struct watch_stream, link)->ids, note_synced, &restored);
-        qsort(restored.watchers + start, restored.count - start, sizeof(struct watcher *), by_id);
-    }
-    for (size_t i = 0; i < restored.count; i++) {
-        struct watcher *watcher = restored.watchers[i];
-        watcher->next = watcher->next > next ? watcher->next : next;
-        watch__set_state(watcher, WATCHER_BEHIND);
-    }
-    mem_free(restored.watchers);
 }
 
 void watch_hub_restored(struct watch_hub *hub, struct mvcc *store)
@@ -524,15 +404,20 @@ void watch_hub_restored(struct watch_hub *hub, struct mvcc *store)
     ASSERT(!hub->is_flushing);
     watch_hub_flush(hub);
     watch__give_up_window(hub);
-    hub->is_looking = false;
     hub->store = store;
+    hub->store_serial++;
     hub->revision = mvcc_revision(store);
-    if (hub->revision > hub->flushed && !PLANTED(watch_skips_install)) {
-        all_fall_behind(hub);
+    hub->is_looking =
+        hub->revision > hub->flushed && hub->watcher_count > 0 && !PLANTED(watch_skips_install);
+    if (hub->is_looking) {
+        hub->stale_groups = hub->ranges.count;
+        hub->look = (struct revision){.main = hub->revision + 1};
+    } else {
+        hub->stale_groups = 0;
+        hub->flushed = hub->revision;
+        hub->turn.first = hub->revision + 1;
     }
-    hub->flushed = hub->revision;
-    hub->turn.first = hub->revision + 1;
-    watch__arrive(hub);
+    watch__wake(hub);
 }
 
 static void lowest(const struct list *list, int64_t *next)
@@ -546,10 +431,9 @@ static void lowest(const struct list *list, int64_t *next)
 static int64_t lag(const struct watch_hub *hub)
 {
     int64_t next = hub->revision + 1;
-    lowest(&hub->behind, &next);
     lowest(&hub->members, &next);
     LIST_FOR_EACH (&hub->streams, link) {
-        lowest(&CONTAINER_OF(link, struct watch_stream, link)->blocked, &next);
+        lowest(&CONTAINER_OF(link, struct watch_stream, link)->lagging, &next);
     }
     return hub->revision + 1 - next;
 }
@@ -596,17 +480,19 @@ static void check_watcher(void *ctx, struct linmap_node *node)
 {
     struct check *check = ctx;
     struct watcher *watcher = CONTAINER_OF(node, struct watcher, by_id);
-    struct key_range range = watch__group_range(watcher->group);
+    const struct watch_hub *hub = check->hub;
     bool has_extra = (watcher->flags & WATCHER_HAS_EXTRA) != 0;
+    bool is_future = watcher->state == WATCHER_FUTURE;
     check->watchers++;
-    check->behind += watcher->state != WATCHER_SYNCED;
+    check->behind += watcher->state != WATCHER_SYNCED && !is_future;
     check->members += watcher->state == WATCHER_IN_WINDOW;
-    check->futures += has_extra && heap_has(&watcher->extra[0].future);
-    ASSERT(is_on(list_of(watcher, (enum watch_state)watcher->state), &watcher->link));
-    ASSERT(group_find(check->hub, &range) == watcher->group);
-    ASSERT(watcher->group->refs > 0);
-    ASSERT(watcher->state == WATCHER_SYNCED || watcher->next <= check->hub->revision);
-    ASSERT(watcher->next <= check->hub->revision + 1 || has_extra);
+    check->futures += is_future;
+    ASSERT(is_future == (has_extra && heap_has(&watcher->extra[0].future)));
+    ASSERT(is_future || is_on(list_of(watcher, (enum watch_state)watcher->state), &watcher->link));
+    watch__group_check(hub, watcher->group);
+    ASSERT(watcher->group->filters == (watcher->flags & FILTER_MASK));
+    ASSERT(watcher->backlog == 0 || hub->backlogs[watcher->backlog - 1]->owner == watcher);
+    ASSERT(watcher->next <= hub->revision + 1 || has_extra);
     ASSERT((watcher->flags & WATCH_PROGRESS) == 0 || has_extra);
 }
 
@@ -614,8 +500,10 @@ void watch_hub_check(const struct watch_hub *hub)
 {
     struct check check = {.hub = hub};
     ASSERT(!hub->is_flushing);
-    itree_check(&hub->spans);
-    linmap_check(&hub->exact);
+    for (size_t i = 0; i < ARRAY_LEN(hub->spans); i++) {
+        itree_check(&hub->spans[i]);
+    }
+    linmap_check(&hub->ranges);
     slab_check(&hub->slabs);
     heap_check(&hub->future);
     ASSERT(hub->flushed <= hub->revision);
@@ -623,6 +511,7 @@ void watch_hub_check(const struct watch_hub *hub)
     ASSERT(hub->flushed < hub->revision || hub->turn.group_count == 0);
     ASSERT(!hub->is_looking || hub->flushed < hub->revision);
     ASSERT(!hub->is_looking || hub->turn.group_count == 0);
+    ASSERT(hub->is_looking || hub->stale_groups == 0);
     ASSERT(hub->is_open || hub->member_count == 0);
     LIST_FOR_EACH (&hub->streams, link) {
         const struct watch_stream *stream = CONTAINER_OF(link, struct watch_stream, link);

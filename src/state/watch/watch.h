@@ -7,6 +7,9 @@
  * whose sink has no room, is *behind*: it reads history in slices, and nothing is queued for it
  * meanwhile. So a reader that does not read costs what its sink has taken, and slows down no other client.
  *
+ * The total work is O(n log n) in the events that are delivered, and every step has a budget. For a
+ * watcher that is behind, the events that its filters drop count as delivered.
+ *
  * What is promised, per watcher:
  *   - every event of its keys from its start revision on, each once, in the order of revisions;
  *   - all events of one revision in one batch;
@@ -52,6 +55,7 @@ typedef int64_t watch_id;
 struct watch_piece {
     struct slice bytes;
     struct chunk *chunk; /* that holds them; NULL: the body itself does */
+    bool is_block;       /* it consists of whole events, which a reader may skip together */
 };
 
 /* Events as they stand in a WatchResponse: field 11, once for each. Read-only, and shared by all
@@ -62,7 +66,8 @@ struct watch_body {
     size_t len;
     size_t piece_count;
     struct watch_piece *pieces;
-    struct buf bytes; /* what is not in chunks */
+    struct buf bytes;     /* what is not in chunks */
+    size_t sealed_pieces; /* none of the first so many is in `bytes` */
     struct watch_piece one;
 };
 
@@ -144,6 +149,7 @@ struct watch_options {
     size_t watchers_max;         /* on all streams: 16 million */
     size_t key_bytes_max;        /* of all watchers: 1 GiB */
     size_t turn_changes_max;     /* looked at in one turn; more, in slices: 8192 */
+    size_t backlog_changes_max;  /* listed for lagging watchers, 16 bytes each: 2 million */
     unsigned step_cost; /* what one slice may cost, in sixteenths of a microsecond or so: 9600 */
 };
 
@@ -161,7 +167,7 @@ bool watch_hub_step(struct watch_hub *hub);
 /* More has changed than could be looked at at once, and who is hit by it is still being looked for
  * in the store's rows: compaction must not take a step. */
 bool watch_hub_is_looking(const struct watch_hub *hub);
-/* False if no watcher wants the prev_kv of `key`; true may also be a guess. */
+/* False if no synced watcher wants the prev_kv of `key`; true may also be a guess. */
 bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key);
 /* The store was replaced (a snapshot was installed): every watcher goes on from its cursor. */
 void watch_hub_restored(struct watch_hub *hub, struct mvcc *store);

@@ -10,6 +10,10 @@
 enum { RESPONSE_EVENTS = 11, EVENT_TYPE = 1, EVENT_KV = 2, EVENT_PREV = 3 };
 /* Tags and lengths of one event, without its rows. */
 #define HEADS_MAX ((size_t)2 + 4 * (1 + PBWIRE_VARINT_MAX))
+/* A body that outgrows its first buffer continues in blocks. So it is never moved or freed as a
+ * whole, and fragmenting it skips most events. Ordinary bodies are smaller and are not copied again. */
+#define FIRST_BLOCK_BYTES (2 * WINDOW_BYTES)
+#define BLOCK_BYTES ((size_t)64 * 1024)
 
 /* ---- life ----------------------------------------------------------------------------------- */
 
@@ -81,6 +85,28 @@ static void settle_pieces(struct watch_body *body)
     }
 }
 
+/* Moves `bytes`, which ends with an event, into a chunk. */
+static void seal_block(struct watch_body *body)
+{
+    struct chunk_pool pool = {0};
+    struct chunk *chunk = NULL;
+    uint8_t *block = chunk_alloc(&pool, body->bytes.len, &chunk);
+    chunk_pool_fini(&pool);
+    work_count_bytes(body->bytes.len);
+    memcpy(block, body->bytes.data, body->bytes.len);
+    for (size_t i = body->sealed_pieces; i < body->piece_count; i++) {
+        struct watch_piece *piece = &body->pieces[i];
+        if (piece->chunk == NULL) {
+            piece->bytes.data = block + (uintptr_t)piece->bytes.data;
+            piece->chunk = chunk_ref(chunk);
+            piece->is_block = body->piece_count == body->sealed_pieces + 1;
+        }
+    }
+    chunk_unref(chunk);
+    body->sealed_pieces = body->piece_count;
+    buf_reset(&body->bytes);
+}
+
 /* The row before the event, or an empty slice. Valid until the next reading. */
 static struct slice prev_row(struct watch_hub *hub, const struct window_event *event)
 {
@@ -96,8 +122,9 @@ static struct slice prev_row(struct watch_hub *hub, const struct window_event *e
     return is_there ? row.raw : SLICE_EMPTY;
 }
 
-static void add_event(struct watch_hub *hub, struct watch_body *body,
-                      const struct window_event *event, bool wants_prev)
+/* Returns the number of bytes that it has copied. */
+static size_t add_event(struct watch_hub *hub, struct watch_body *body,
+                        const struct window_event *event, bool wants_prev)
 {
     struct slice prev = wants_prev ? prev_row(hub, event) : SLICE_EMPTY;
     size_t len = (event->is_delete ? pbwire_uint_size(EVENT_TYPE, 1) : 0) +
@@ -128,6 +155,14 @@ static void add_event(struct watch_hub *hub, struct watch_body *body,
     body->bytes.len += (size_t)(at - start);
     add_copied(body, (size_t)(at - start));
     body->event_count++;
+    work_count(WORK_NODE_STEPS);
+    work_count_bytes(copied + prev.len);
+    if (body->bytes.len < (body->sealed_pieces == 0 ? FIRST_BLOCK_BYTES : BLOCK_BYTES)) {
+        return copied + prev.len;
+    }
+    size_t sealed = body->bytes.len;
+    seal_block(body);
+    return copied + prev.len + sealed;
 }
 
 /* ---- sharing -------------------------------------------------------------------------------- */
@@ -146,13 +181,19 @@ void watch__cache_drop(struct watch_hub *hub, unsigned slot)
 }
 
 /* The first hit that is not below the watcher's cursor. */
-static uint32_t first_hit(const struct watch_window *window, const struct watcher *watcher)
+static uint32_t first_hit(struct watch_hub *hub, const struct watch_window *window,
+                          const struct watcher *watcher)
 {
+    enum { HITS_PER_COST = 16 };
     const struct window_group *hits = watch__window_find(window, watcher->group);
     uint32_t hit = hits == NULL ? NO_HIT : hits->first;
+    unsigned skipped = 0;
     while (hit != NO_HIT && window->events[window->hits[hit].event].rev.main < watcher->next) {
         hit = window->hits[hit].next;
+        skipped++;
     }
+    work_count(1 + skipped);
+    hub->cost_left -= (int)(skipped / HITS_PER_COST);
     return hit;
 }
 
@@ -171,17 +212,6 @@ static void cache_begin(struct body_cache *cache, const struct watch_window *win
     cache->body->pieces = &cache->body->one;
 }
 
-static void cache_finish(struct watch_hub *hub, struct body_cache *cache)
-{
-    if (cache->body->event_count == 0) {
-        watch_body_unref(cache->body);
-        cache->body = NULL;
-        return;
-    }
-    settle_pieces(cache->body);
-    hub->body_count++;
-}
-
 /* Makes room for the prev_kvs, which are about as long as the values after them. Growing step by step
  * would copy each of them again. */
 static void cache_reserve(struct body_cache *cache, const struct watch_window *window)
@@ -198,59 +228,49 @@ static void cache_reserve(struct body_cache *cache, const struct watch_window *w
 
 /* Goes on encoding, for `limit` units at most and one event at least. */
 static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
-                       const struct watch_window *window, unsigned flags, int64_t limit)
+                       const struct watch_window *window, bool wants_prev, int64_t limit)
 {
-    bool wants_prev = (flags & WATCH_PREV_KV) != 0;
     int64_t spent = 0;
     while (cache->next != NO_HIT && (spent == 0 || spent < limit)) {
         const struct window_hit *hit = &window->hits[cache->next];
-        const struct window_event *event = &window->events[hit->event];
-        if ((flags & (event->is_delete ? WATCH_NO_DELETE : WATCH_NO_PUT)) == 0) {
-            add_event(hub, cache->body, event, wants_prev);
-        }
-        spent += wants_prev ? ROW_COST : ENCODE_COST;
+        size_t copied = add_event(hub, cache->body, &window->events[hit->event], wants_prev);
+        spent += (wants_prev ? ROW_COST : ENCODE_COST) + (int64_t)(copied / COPY_BYTES_PER_COST);
         cache->next = hit->next;
     }
     hub->cost_left -= (int)spent;
     if (cache->next == NO_HIT) {
-        cache_finish(hub, cache);
+        if (cache->body->sealed_pieces > 0 && cache->body->bytes.len > 0) {
+            seal_block(cache->body); /* or the last fragment would keep the whole body */
+        }
+        settle_pieces(cache->body);
+        hub->body_count++;
     }
 }
 
-/* The cache entry with what the watcher wants, as far as it has come; NULL when nothing hits it. */
-static struct body_cache *cache_get(struct watch_hub *hub, const struct watch_window *window,
-                                    const struct watcher *watcher, int64_t limit)
+bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
+                     const struct watcher *watcher, int64_t limit, struct watch_body **out)
 {
-    unsigned variant = watcher->flags & VARIANT_MASK;
-    struct body_cache *cache = &hub->cache[window->slot][variant];
-    uint32_t hit = first_hit(window, watcher);
+    bool wants_prev = (watcher->flags & WATCH_PREV_KV) != 0;
+    struct body_cache *cache = &hub->cache[window->slot][wants_prev];
+    uint32_t hit = first_hit(hub, window, watcher);
     if (hit == NO_HIT) {
-        return NULL;
+        *out = NULL;
+        return true;
     }
     if (cache->group != watcher->group || cache->serial != window->serial || cache->first != hit) {
         cache_begin(cache, window, watcher->group, hit);
-        if (variant == WATCH_PREV_KV) {
+        if (wants_prev) {
             cache_reserve(cache, window);
         }
     }
     if (cache->next != NO_HIT) {
-        cache_fill(hub, cache, window, variant, limit);
+        cache_fill(hub, cache, window, wants_prev, limit);
     }
-    return cache;
-}
-
-struct watch_body *watch__body_for(struct watch_hub *hub, const struct watch_window *window,
-                                   const struct watcher *watcher)
-{
-    const struct body_cache *cache = cache_get(hub, window, watcher, INT64_MAX);
-    return cache == NULL || cache->body == NULL ? NULL : watch_body_ref(cache->body);
-}
-
-bool watch__body_prepare(struct watch_hub *hub, const struct watch_window *window,
-                         const struct watcher *watcher)
-{
-    const struct body_cache *cache = cache_get(hub, window, watcher, hub->cost_left);
-    return cache == NULL || cache->next == NO_HIT;
+    if (cache->next != NO_HIT) {
+        return false;
+    }
+    *out = watch_body_ref(cache->body);
+    return true;
 }
 
 /* ---- reading -------------------------------------------------------------------------------- */
@@ -263,6 +283,7 @@ size_t watch_cursor_event_len(const struct watch_body *body, const struct watch_
     if (cursor->piece == body->piece_count) {
         return 0;
     }
+    work_count(1);
     /* An event's head is never split: it was written at once. */
     struct slice rest = slice_skip(body->pieces[cursor->piece].bytes, cursor->at);
     const uint8_t *end = rest.data + rest.len;

@@ -379,7 +379,7 @@ static void do_create(struct model *m, uint8_t a, uint8_t b)
         .key = slice_str(seen->from),
         .range_end = a % 4 == 2 ? slice_of("", 1) : slice_str(seen->end),
         .start_revision = start < 0 ? 1 : start,
-        .flags = (unsigned)(a ^ b) & (VARIANT_MASK | WATCH_PROGRESS),
+        .flags = (unsigned)(a ^ b) & (WATCH_PREV_KV | FILTER_MASK | WATCH_PROGRESS),
     };
     if (b % 5 == 0) {
         request.id = b / 5;
@@ -442,6 +442,20 @@ static void do_compact(struct model *m, uint8_t a, uint8_t b)
     }
 }
 
+/* To the hub, a snapshot is a store with transactions that it has not heard of. */
+static void do_restore(struct model *m, uint8_t a, uint8_t b)
+{
+    struct watch_hub *hub = m->world.hub;
+    const struct watch_options none = {.store = m->world.store};
+    watch_hub_flush(hub);
+    m->world.hub = watch_hub_new(&none);
+    do_txn(m, a, b);
+    do_txn(m, b, a);
+    watch_hub_free(&m->world.hub);
+    m->world.hub = hub;
+    watch_hub_restored(hub, m->world.store);
+}
+
 static void step(struct model *m, uint8_t op, uint8_t a, uint8_t b)
 {
     struct stream_model *stream = &m->streams[a % STREAMS];
@@ -473,6 +487,8 @@ static void step(struct model *m, uint8_t op, uint8_t a, uint8_t b)
     case 12:
         if (b % 4 == 0) {
             do_compact(m, a, b / 4);
+        } else if (b % 8 == 1) {
+            do_restore(m, a, b / 8);
         }
         break;
     case 13:
@@ -525,6 +541,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     struct watch_options options = {.hash_seed = data[0],
                                     .step_cost = 1u + data[0] % 40 * TOUCH_COST,
+                                    .backlog_changes_max = data[0] % 7 == 0 ? 10 : 0,
                                     .turn_changes_max = data[0] % 3 == 0 ? 1u + data[0] % 5 : 0};
     struct model *m = NEW(struct model);
     m->revision = 1;

@@ -5,8 +5,6 @@
  * the reader threads fetch its rows, and again while they fetch all its prev_kvs in parallel. */
 #include "state/watch/watch_priv.h"
 
-/* Events of one step of looking ahead, about 1 ms of work. */
-#define STEP_EVENTS 1024
 /* While no row has been missing from memory, only one event in this many is looked at. That notices a cold
  * database before the loop has waited for a whole window. */
 #define SAMPLE_EVENTS 16
@@ -31,16 +29,14 @@ bool watch__prefetch(struct watch_hub *hub, struct read_list *cold)
     return true;
 }
 
-static void add_prev(struct watch_hub *hub, const struct window_event *event,
-                     struct read_list *cold)
+/* Returns the cost. Looking at a row that is in memory verifies its bytes. */
+static int add_prev(struct watch_hub *hub, const struct window_event *event, struct read_list *cold)
 {
-    const struct mvcc_prefetch prev = {.range = {.kind = KEY_ONE, .from = event->key},
-                                       .revision = event->rev.main - 1,
-                                       .limit = 1};
-    uint64_t budget = UINT64_MAX;
-    if (!event->is_create) {
-        mvcc_prefetch(hub->store, &prev, &budget, cold);
-    }
+    size_t before = cold->count;
+    size_t len = event->is_create
+                     ? 0
+                     : mvcc_prefetch_as_of(hub->store, event->key, event->rev.main - 1, cold);
+    return ROW_COST + (cold->count == before ? (int)(len / COPY_BYTES_PER_COST) : 0);
 }
 
 /* A miss makes the store cold, so the events after it are all looked at. */
@@ -66,15 +62,12 @@ bool watch__prefetch_prev(struct watch_hub *hub)
     if (hub->prev_prefetched == count || !wants_prev(hub)) {
         return false;
     }
-    size_t end =
-        count - hub->prev_prefetched < STEP_EVENTS ? count : hub->prev_prefetched + STEP_EVENTS;
-    for (; hub->prev_prefetched < end; hub->prev_prefetched++) {
+    for (; hub->prev_prefetched < count && hub->cost_left > 0; hub->prev_prefetched++) {
         if (is_looked_at(hub, hub->prev_prefetched)) {
-            add_prev(hub, &hub->history.events[hub->prev_prefetched], &cold);
-            hub->cost_left -= ROW_COST;
+            hub->cost_left -= add_prev(hub, &hub->history.events[hub->prev_prefetched], &cold);
         }
     }
-    return watch__prefetch(hub, &cold) || end < count;
+    return watch__prefetch(hub, &cold) || hub->prev_prefetched < count;
 }
 
 bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group)
@@ -82,12 +75,17 @@ bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group)
     struct read_list cold = {0};
     const struct window_group *hits = watch__window_find(&hub->turn, group);
     uint32_t hit = hits == NULL ? NO_HIT : hits->first;
-    for (size_t i = 0; hit != NO_HIT && cold.count == 0; i++, hit = hub->turn.hits[hit].next) {
+    int64_t cost_left = (int64_t)hub->options.step_cost * FLUSH_SLICES;
+    for (size_t i = 0; hit != NO_HIT && cold.count == 0 && cost_left > 0;
+         i++, hit = hub->turn.hits[hit].next) {
         if (is_looked_at(hub, i)) {
-            add_prev(hub, &hub->turn.events[hub->turn.hits[hit].event], &cold);
+            cost_left -= add_prev(hub, &hub->turn.events[hub->turn.hits[hit].event], &cold);
         }
     }
-    bool is_cold = cold.count > 0;
+    bool is_cold = cold.count > 0 || hit != NO_HIT;
     read_list_fini(&cold);
+    if (is_cold) { /* Otherwise encoding follows, and is charged. */
+        hub->cost_left -= (int)((int64_t)hub->options.step_cost * FLUSH_SLICES - cost_left);
+    }
     return is_cold;
 }

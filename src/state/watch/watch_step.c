@@ -5,10 +5,11 @@
  * next slices: nothing is owed to them but a cursor. So one turn never does all the work of ten
  * thousand watchers of one key.
  *
- * The queue of those behind is served round and round. A slice takes the first and, with it, those
- * soon after it in the queue whose cursors lie in the same stretch of history, so that many that
- * start together read it together; and one that is far behind costs the others one slice a round.
- * (One pass over history for all would make whoever comes late wait for the whole of it.)
+ * Streams with lagging watchers are served round and round, and so are the watchers of one stream. A
+ * window takes the first and, with it, those of its group that are next in the queue and whose cursors
+ * lie in the same stretch of history, so that many that start together read it together; and one that
+ * is far behind costs the others one window a round. A stream whose sink has no room leaves the queue
+ * and returns to it as a whole, whatever the number of its watchers.
  *
  * A sink may do anything to its stream from inside a callback. So a watcher is on the list where it
  * belongs before its sink is called, and is not touched after. */
@@ -68,13 +69,13 @@ int64_t watch__complete_through(const struct watcher *watcher, int64_t revision)
     return mvcc_may_have_changed(hub->store, &range, revision) ? revision : hub->revision;
 }
 
-/* Sends the watcher its events of a window that ends at revision `last`. The batch's revision and the
- * watcher's cursor are one value, so a client that resumes after the former misses nothing. */
-static void deliver(struct watcher *watcher, const struct watch_window *window, int64_t last)
+/* Sends the watcher its events of a window that ends at revision `last`, and takes the reference to
+ * `body`, which may be NULL. The batch's revision and the watcher's cursor are one value, so a client
+ * that resumes after the former misses nothing. */
+static void deliver(struct watcher *watcher, struct watch_body *body, int64_t last)
 {
     struct watch_stream *stream = watcher->stream;
     struct watch_hub *hub = stream->hub;
-    struct watch_body *body = watch__body_for(hub, window, watcher);
     if (body != NULL && !still_may(watcher)) {
         watch_body_unref(body);
         return;
@@ -144,6 +145,7 @@ static void give_answers(struct watch_hub *hub)
             return;
         }
         struct watch_stream *stream = CONTAINER_OF(link, struct watch_stream, answer_link);
+        hub->cost_left--;
         bool is_due = stream->wants_progress && has_caught_up(stream);
         if (is_due && is_writable(stream)) { /* else watch_stream_writable() comes here again */
             answer(stream);
@@ -183,6 +185,7 @@ static void give_ticks(struct watch_hub *hub)
             CONTAINER_OF(hub->ticking.next, struct watch_stream, tick_link);
         struct list *link = list_pop(&stream->ticking);
         if (link == NULL) {
+            hub->cost_left--;
             list_del(&stream->tick_link);
             continue;
         }
@@ -197,62 +200,75 @@ static void give_ticks(struct watch_hub *hub)
 static void fall_behind(struct watcher *watcher, int64_t next)
 {
     watcher->next = watcher->next > next ? watcher->next : next;
-    watch__set_state(watcher, is_writable(watcher->stream) ? WATCHER_BEHIND : WATCHER_BLOCKED);
+    watch__set_state(watcher, WATCHER_BEHIND);
 }
 
-void watch__fall_behind(struct watch_group *group, int64_t revision)
+bool watch__fall_behind(struct watch_hub *hub, struct watch_group *group, int64_t revision)
 {
-    LIST_FOR_EACH (&group->synced, link) {
-        struct watcher *watcher = CONTAINER_OF(link, struct watcher, link);
-        if (watcher->next <= revision && !watcher->stream->is_closed) {
-            watcher->stream->hub->cost_left -= TOUCH_COST;
-            fall_behind(watcher, revision);
-        }
+    while (!list_empty(&group->synced) && hub->cost_left > 0) {
+        hub->cost_left -= TOUCH_COST;
+        fall_behind(CONTAINER_OF(group->synced.next, struct watcher, link), revision);
     }
+    return list_empty(&group->synced);
 }
 
 /* One group's watchers. They are taken off the list and come back to it one by one, for a sink may
- * cancel any of them meanwhile, and add others. */
-static void flush_group(struct watch_hub *hub, struct watch_group *group)
+ * cancel any of them meanwhile, and add others. *skips_left is how many may still be visited without
+ * being sent anything. Returns false if that was not enough. */
+static bool flush_group(struct watch_hub *hub, struct watch_group *group, size_t *skips_left)
 {
+    int64_t body_limit = (int64_t)hub->options.step_cost * FLUSH_SLICES;
     struct list left;
     bool has_looked = false;
     bool is_prev_cold = false;
     list_init(&left);
     list_splice(&left, &group->synced);
-    for (struct list *link = list_pop(&left); link != NULL; link = list_pop(&left)) {
-        struct watcher *watcher = CONTAINER_OF(link, struct watcher, link);
-        list_add_tail(&group->synced, link);
+    while (!list_empty(&left) && *skips_left > 0) {
+        struct watcher *watcher = CONTAINER_OF(list_pop(&left), struct watcher, link);
+        struct watch_body *body = NULL;
+        list_add_tail(&group->synced, &watcher->link);
         if (watcher->stream->is_closed || watcher->next > hub->revision) {
+            (*skips_left)--;
             continue;
         }
+        bool may_send = hub->cost_left > 0 && is_writable(watcher->stream);
         bool wants_prev = (watcher->flags & WATCH_PREV_KV) != 0;
-        if (wants_prev && !has_looked) {
+        if (may_send && wants_prev && !has_looked) {
             has_looked = true;
             is_prev_cold = watch__is_prev_cold(hub, group);
         }
-        if (hub->cost_left <= 0 || !is_writable(watcher->stream) || (wants_prev && is_prev_cold)) {
-            fall_behind(watcher, hub->turn.first);
+        if (may_send && !(wants_prev && is_prev_cold) &&
+            watch__body_get(hub, &hub->turn, watcher, body_limit, &body)) {
+            *skips_left -= body == NULL;
+            deliver(watcher, body, hub->revision);
         } else {
-            deliver(watcher, &hub->turn, hub->revision);
+            (*skips_left)--;
+            fall_behind(watcher, hub->turn.first);
         }
     }
+    bool is_done = list_empty(&left);
+    list_splice(&group->synced, &left);
+    return is_done;
 }
 
-/* Watchers with a start in the future that is now here are like any other. */
-void watch__arrive(struct watch_hub *hub)
+/* A watcher that is moved late has missed a turn, and reads it as history. */
+bool watch__arrive(struct watch_hub *hub)
 {
     for (struct heap_node *node = heap_min(&hub->future); node != NULL;
          node = heap_min(&hub->future)) {
         struct watcher_extra *extra = CONTAINER_OF(node, struct watcher_extra, future);
         struct watcher *watcher = CONTAINER_OF(extra, struct watcher, extra);
         if (watcher->next > hub->revision + 1) {
-            return;
+            return false;
         }
-        heap_remove(&hub->future, node);
-        watcher->stream->future--;
+        if (hub->turn_arrivals > hub->options.step_cost / TREE_COST) {
+            return true;
+        }
+        hub->turn_arrivals++;
+        watch__set_state(watcher, watcher->next > hub->revision ? WATCHER_SYNCED : WATCHER_BEHIND);
         watch__settled(watcher->stream);
     }
+    return false;
 }
 
 void watch__turn_over(struct watch_hub *hub)
@@ -266,6 +282,7 @@ void watch__turn_over(struct watch_hub *hub)
 void watch_hub_flush(struct watch_hub *hub)
 {
     hub->turn_changes = 0;
+    hub->turn_arrivals = 0;
     if (hub->flushed == hub->revision || hub->is_looking) {
         return;
     }
@@ -273,29 +290,42 @@ void watch_hub_flush(struct watch_hub *hub)
     hub->is_flushing = true;
     hub->slice++;
     hub->cost_left = (int)hub->options.step_cost;
-    for (size_t i = 0; i < hub->turn.group_count; i++) {
-        flush_group(hub, hub->turn.groups[i].group);
+    size_t skips_left = 1 + (size_t)hub->options.step_cost * FLUSH_SLICES / TOUCH_COST;
+    bool is_done = true;
+    for (size_t i = 0; i < hub->turn.group_count && is_done; i++) {
+        is_done = flush_group(hub, hub->turn.groups[i].group, &skips_left);
     }
-    watch__turn_over(hub);
+    if (is_done) {
+        watch__turn_over(hub);
+    } else {
+        watch__look_begin(hub);
+    }
     hub->is_flushing = false;
-    watch__arrive(hub);
 }
 
 /* ---- those who are behind ------------------------------------------------------------------- */
 
-/* The queue's first, when it can be served; the others are put where they belong. */
+static struct watcher *first_lagging(const struct watch_stream *stream)
+{
+    return CONTAINER_OF(stream->lagging.next, struct watcher, link);
+}
+
+/* The first watcher of the queue that needs history; the others are put where they belong. Its stream
+ * goes to the end of the queue. */
 static struct watcher *next_behind(struct watch_hub *hub)
 {
-    while (hub->cost_left > 0 && !list_empty(&hub->behind)) {
-        struct watcher *watcher = CONTAINER_OF(hub->behind.next, struct watcher, link);
+    while (hub->cost_left > 0 && !list_empty(&hub->queue)) {
+        struct watch_stream *stream =
+            CONTAINER_OF(list_pop(&hub->queue), struct watch_stream, queue_link);
         hub->cost_left -= TOUCH_COST;
-        if (watcher->stream->is_closed) {
-            list_del(&watcher->link); /* it goes with its stream */
-        } else if (!is_writable(watcher->stream)) {
-            watch__set_state(watcher, WATCHER_BLOCKED);
-        } else if (watcher->next > hub->revision) {
+        if (!is_writable(stream)) {
+            continue; /* until watch_stream_writable() */
+        }
+        list_add_tail(&hub->queue, &stream->queue_link);
+        struct watcher *watcher = first_lagging(stream);
+        if (watcher->next > hub->revision) {
             watch__set_state(watcher, WATCHER_SYNCED);
-            watch__settled(watcher->stream);
+            watch__settled(stream);
         } else if (watcher->next < mvcc_compact_revision(hub->store)) {
             cancel(watcher, mvcc_compact_revision(hub->store), NULL);
         } else {
@@ -305,50 +335,53 @@ static struct watcher *next_behind(struct watch_hub *hub)
     return NULL;
 }
 
-/* Has the window of history something for this one? */
-static bool may_join(const struct watch_hub *hub, const struct watcher *watcher)
+/* Opens the window of history for one watcher, or does a slice of the search for its events. */
+static void open_window(struct watch_hub *hub, struct watcher *watcher)
 {
-    return (hub->only == NULL || hub->only == watcher->group) &&
-           watcher->next >= hub->history.first &&
-           watcher->next < hub->history.first + WINDOW_ROWS && !watcher->stream->is_closed &&
-           is_writable(watcher->stream);
-}
-
-static void join(struct watch_hub *hub, struct watcher *watcher)
-{
-    if (watch__window_find(&hub->history, watcher->group) == NULL) {
-        watch__window_add(&hub->history, watcher->group);
+    ASSERT(!hub->is_open);
+    if (!watcher->group->is_exact && !watch__backlog_choose(hub, watcher, &hub->backlog)) {
+        watch__set_state(watcher, WATCHER_BEHIND); /* after the others of its stream */
+        return;
     }
+    hub->is_open = true;
+    hub->resume = (struct revision){.main = watcher->next};
+    watch__window_begin(hub, &hub->history, WINDOW_HISTORY, watcher->next);
+    watch__window_add(&hub->history, watcher->group);
     watch__set_state(watcher, WATCHER_IN_WINDOW);
 }
 
-static bool open_window(struct watch_hub *hub)
+/* Adds the stream's first lagging watchers to the whole window, as long as it serves them. Returns
+ * false if it serves none. */
+static bool join_from(struct watch_hub *hub, const struct watch_stream *stream)
 {
-    struct watcher *first = next_behind(hub);
-    unsigned looked = 0;
-    if (first == NULL) {
-        return false;
-    }
-    hub->is_open = true;
-    hub->only = NULL;
-    if (first->group->is_exact) {
-        hub->only = first->group;
-        hub->only->refs++;
-    }
-    hub->resume = (struct revision){.main = first->next};
-    watch__window_begin(hub, &hub->history, WINDOW_HISTORY, first->next);
-    join(hub, first);
-    LIST_FOR_EACH (&hub->behind, link) {
-        struct watcher *watcher = CONTAINER_OF(link, struct watcher, link);
-        if (++looked > WINDOW_MEMBERS) {
+    const struct watch_window *window = &hub->history;
+    size_t before = hub->member_count;
+    while (!list_empty(&stream->lagging) && hub->member_count < WINDOW_MEMBERS) {
+        struct watcher *watcher = first_lagging(stream);
+        hub->cost_left--;
+        if (watcher->group != window->groups[0].group || watcher->next < window->first ||
+            watcher->next > window->last) {
             break;
         }
-        if (may_join(hub, watcher)) {
-            join(hub, watcher);
+        watch__set_state(watcher, WATCHER_IN_WINDOW);
+    }
+    return hub->member_count > before;
+}
+
+static void join_others(struct watch_hub *hub, const struct watcher *first)
+{
+    unsigned misses = 0;
+    if (first->group->refs == 2) {
+        return; /* the references are the watcher's and the window's */
+    }
+    join_from(hub, first->stream);
+    LIST_FOR_EACH (&hub->queue, link) {
+        const struct watch_stream *stream = CONTAINER_OF(link, struct watch_stream, queue_link);
+        misses = join_from(hub, stream) ? 0 : misses + 1;
+        if (misses == WINDOW_MISSES || hub->member_count == WINDOW_MEMBERS) {
+            return;
         }
     }
-    hub->cost_left -= (int)looked * TOUCH_COST;
-    return true;
 }
 
 static void close_window(struct watch_hub *hub)
@@ -357,39 +390,62 @@ static void close_window(struct watch_hub *hub)
     backend_read_cancel(&hub->prefetch);
     hub->prefetches = 0;
     hub->prev_prefetched = 0;
+    hub->miss_cost = 0;
     watch__cache_drop(hub, WINDOW_HISTORY);
     watch__window_end(hub, &hub->history);
     chunk_pool_cut(&hub->pool);
-    if (hub->only != NULL) {
-        watch__group_unref(hub, hub->only);
-        hub->only = NULL;
-    }
+    watch__backlog_unref(hub, hub->backlog);
+    hub->backlog = NULL;
     hub->is_open = false;
+}
+
+static struct watcher *first_member(const struct watch_hub *hub)
+{
+    return CONTAINER_OF(hub->members.next, struct watcher, link);
 }
 
 void watch__give_up_window(struct watch_hub *hub)
 {
     while (!list_empty(&hub->members)) {
-        watch__set_state(CONTAINER_OF(hub->members.next, struct watcher, link), WATCHER_BEHIND);
+        watch__set_state(first_member(hub), WATCHER_BEHIND);
     }
     if (hub->is_open) {
         close_window(hub);
     }
 }
 
+/* Until it is whole, the window has one member. */
+static void fill_window(struct watch_hub *hub)
+{
+    struct watcher *watcher = first_member(hub);
+    if (mvcc_compact_revision(hub->store) > hub->history.first) {
+        watch__set_state(watcher, WATCHER_BEHIND); /* rows of it may be gone */
+        return;
+    }
+    switch (watch__window_fill(hub, (watcher->flags & WATCHER_MUST_SCAN) != 0)) {
+    case FILL_MORE:
+        break;
+    case FILL_WHOLE:
+        join_others(hub, watcher);
+        break;
+    case FILL_SPARSE:
+        watch__give_up_window(hub);
+        watch__backlog_begin(hub, watcher);
+        open_window(hub, watcher);
+        break;
+    }
+}
+
 /* False: what it is to get is not encoded yet. */
 static bool serve_member(struct watch_hub *hub, struct watcher *watcher)
 {
-    struct watch_stream *stream = watcher->stream;
-    int64_t last = hub->history.last;
-    if (stream->is_closed || watcher->next > last) {
+    struct watch_body *body = NULL;
+    if (watcher->stream->is_closed || !is_writable(watcher->stream)) {
         watch__set_state(watcher, WATCHER_BEHIND);
-    } else if (!is_writable(stream)) {
-        watch__set_state(watcher, WATCHER_BLOCKED);
-    } else if (!watch__body_prepare(hub, &hub->history, watcher)) {
-        return false;
+    } else if (watch__body_get(hub, &hub->history, watcher, hub->cost_left, &body)) {
+        deliver(watcher, body, hub->history.last);
     } else {
-        deliver(watcher, &hub->history, last);
+        return false;
     }
     return true;
 }
@@ -399,7 +455,7 @@ static void serve_members(struct watch_hub *hub)
 {
     while (hub->cost_left > 0 && !list_empty(&hub->members)) {
         hub->cost_left -= TOUCH_COST;
-        if (!serve_member(hub, CONTAINER_OF(hub->members.next, struct watcher, link))) {
+        if (!serve_member(hub, first_member(hub))) {
             return;
         }
     }
@@ -413,24 +469,20 @@ static bool waits_for_disk(const struct watch_hub *hub)
 static void catch_up(struct watch_hub *hub)
 {
     while (hub->cost_left > 0 && !waits_for_disk(hub)) {
-        if (hub->prefetch != NULL) {
-            close_window(hub); /* its watchers have gone */
-        }
-        bool is_whole = hub->is_open && hub->history.last != 0;
-        if (hub->is_open && !is_whole && mvcc_compact_revision(hub->store) > hub->history.first) {
-            watch__give_up_window(hub); /* rows of it may be gone */
-        }
-        if (!hub->is_open && !open_window(hub)) {
-            return;
-        }
-        if (!is_whole && hub->cost_left > 0) {
-            is_whole = watch__window_fill(hub);
-        }
-        if (is_whole && !watch__prefetch_prev(hub)) {
+        if (!hub->is_open) {
+            struct watcher *watcher = next_behind(hub);
+            if (watcher == NULL) {
+                return;
+            }
+            open_window(hub, watcher);
+        } else if (list_empty(&hub->members)) {
+            if (watch__window_trim(hub)) {
+                close_window(hub);
+            }
+        } else if (hub->history.last == 0) {
+            fill_window(hub);
+        } else if (!watch__prefetch_prev(hub)) {
             serve_members(hub);
-        }
-        if (hub->is_open && list_empty(&hub->members)) {
-            close_window(hub);
         }
     }
 }
@@ -461,14 +513,22 @@ bool watch_hub_step(struct watch_hub *hub)
     watch_hub_flush(hub);
     hub->slice++;
     hub->cost_left = (int)hub->options.step_cost;
+    bool has_arrivals = watch__arrive(hub);
     if (hub->is_looking) {
         watch__look(hub);
     }
-    free_closed(hub);
+    if (hub->is_looking) {
+        return true;
+    }
+    /* Neither side may starve the other: each has at least half of what is left. */
+    int reserved = hub->is_open || !list_empty(&hub->queue) ? hub->cost_left / 2 : 0;
+    hub->cost_left -= reserved;
     give_answers(hub);
     give_ticks(hub);
+    free_closed(hub);
+    hub->cost_left = reserved + (hub->cost_left > 0 ? hub->cost_left : 0);
     catch_up(hub);
-    bool catches_up = (hub->is_open || !list_empty(&hub->behind)) && !waits_for_disk(hub);
-    return hub->is_looking || catches_up || !list_empty(&hub->closing) ||
-           !list_empty(&hub->answers) || !list_empty(&hub->ticking);
+    bool catches_up = (hub->is_open || !list_empty(&hub->queue)) && !waits_for_disk(hub);
+    return has_arrivals || catches_up || !list_empty(&hub->closing) || !list_empty(&hub->answers) ||
+           !list_empty(&hub->ticking);
 }

@@ -181,9 +181,9 @@ TEST(watch, a_start_in_the_past_the_present_and_the_future)
                     "2: 0 @5 PUT a=3(2,4,3) PUT a=4(2,5,4)\n");
     watch_world_put(w, "a", "5"); /* 6 */
     expect_flush(w, "3: 0 @6 PUT a=5(2,6,5)\n"
-                    "4: 0 @6 PUT a=5(2,6,5)\n"
                     "1: 0 @6 PUT a=5(2,6,5)\n"
-                    "2: 0 @6 PUT a=5(2,6,5)\n");
+                    "2: 0 @6 PUT a=5(2,6,5)\n"
+                    "4: 0 @6 PUT a=5(2,6,5)\n");
     world_free(w);
 }
 
@@ -258,8 +258,8 @@ TEST(watch, a_store_that_was_replaced_is_read_from_where_each_watcher_was)
     w->hub = hub;
     watch_hub_restored(hub, w->store);
     watch_hub_check(hub);
-    expect_settled(w, "1: 0 @5 PUT a=2(2,3,2)\n"
-                      "1: 1 @5 PUT b=3(4,4,1)\n");
+    expect_settled(w, "1: 1 @5 PUT b=3(4,4,1)\n"
+                      "1: 0 @5 PUT a=2(2,3,2)\n");
     watch_hub_restored(hub, w->store); /* nothing new: nothing to do */
     expect_settled(w, "");
     world_free(w);
@@ -538,7 +538,7 @@ TEST(watch, too_much_for_one_turn_is_read_as_history)
     char key[8];
     watch_world_watch(w, 1, "k", "l", 0, WATCH_NO_PUT);
     watch_world_watch(w, 1, "a", "", 0, 0);
-    for (unsigned round = 0; round < 14; round++) { /* 70,000 hits before anything is flushed */
+    for (unsigned round = 0; round < 14; round++) { /* 70,000 changes before anything is flushed */
         watch_world_begin(w);
         for (unsigned i = 0; i < 5000; i++) {
             snprintf(key, sizeof(key), "k%04u", i);
@@ -554,8 +554,8 @@ TEST(watch, too_much_for_one_turn_is_read_as_history)
     watch_hub_flush(w->hub);
     assert_string_equal(watch_world_told(w), "");
     watch_world_settle(w);
-    assert_string_equal(watch_world_told(w), "1: 0 @17 DELETE k0001(17)\n"
-                                             "1: 1 @17 PUT a=1(16,16,1)\n");
+    assert_string_equal(watch_world_told(w), "1: 1 @17 PUT a=1(16,16,1)\n"
+                                             "1: 0 @17 DELETE k0001(17)\n");
     watch_world_put(w, "a", "2");
     expect_flush(w, "1: 1 @18 PUT a=2(16,18,2)\n");
     world_free(w);
@@ -624,14 +624,15 @@ TEST(watch, one_that_is_far_behind_lets_others_pass)
         snprintf(key, sizeof(key), "k%03u", i % 1000);
         watch_world_put(w, key, "v");
     }
-    watch_world_watch(w, 1, "x", "y", 1, 0);
+    watch_world_watch(w, 1, "k", "l", 1, 0);
     watch_world_watch(w, 2, "k", "l", 30001, 0);
     for (unsigned i = 0; i < 3; i++) {
         assert_true(watch_hub_step(w->hub));
     }
-    assert_string_equal(watch_world_told(w), "2: 0 @30001 PUT k999=v(1001,30001,30)\n");
+    assert_int_equal(watch_delivered_revision(w->streams[2].stream, 0), 30001);
+    assert_in_range(watch_delivered_revision(w->streams[1].stream, 0), 2, 10000);
     watch_world_settle(w);
-    assert_string_equal(watch_world_told(w), "");
+    assert_int_equal(watch_delivered_revision(w->streams[1].stream, 0), 30001);
     world_free(w);
 }
 

@@ -1,8 +1,8 @@
 /* Windows: the events of some whole revisions, and which groups they hit.
  *
  * The turn's window gathers what the store reports as it applies entries. A window of history is
- * read from the store for watchers that are behind: by the index when they want one key, else row
- * after row. Either way a row is kept only when a group wants it; then it stays in a chunk, so that
+ * read from the store for the lagging watchers of one group: by the index, or row after row if the
+ * group wants many of them (watch_backlog.c). A row is kept only when the group wants it; then it stays in a chunk, so that
  * a window may be open over several turns: a single revision can have more rows than fit into one
  * slice, and must leave whole. */
 #include "state/watch/watch_priv.h"
@@ -51,6 +51,19 @@ void watch__window_fini(struct watch_window *window)
     window->group_cap = 0;
 }
 
+bool watch__window_trim(struct watch_hub *hub)
+{
+    enum { EVENTS_PER_COST = 4 };
+    struct watch_window *window = &hub->history;
+    for (; window->event_count > 0 && hub->cost_left > 0; hub->cost_left--) {
+        for (unsigned i = 0; i < EVENTS_PER_COST && window->event_count > 0; i++) {
+            chunk_unref(window->events[--window->event_count].chunk);
+        }
+        work_count(EVENTS_PER_COST);
+    }
+    return window->event_count == 0;
+}
+
 /* ---- hits ----------------------------------------------------------------------------------- */
 
 /* A group's slot may be stale; but what stands there then is another group, for the window holds a
@@ -58,7 +71,7 @@ void watch__window_fini(struct watch_window *window)
 struct window_group *watch__window_find(const struct watch_window *window,
                                         const struct watch_group *group)
 {
-    uint32_t slot = group->slot[window->slot];
+    uint32_t slot = window->slot == WINDOW_TURN ? group->slot : 0;
     bool is_there = slot < window->group_count && window->groups[slot].group == group;
     return is_there ? &window->groups[slot] : NULL;
 }
@@ -73,7 +86,10 @@ struct window_group *watch__window_add(struct watch_window *window, struct watch
     }
     ASSERT(window->group_count < UINT32_MAX);
     group->refs++;
-    group->slot[window->slot] = (uint32_t)window->group_count;
+    ASSERT(window->slot == WINDOW_TURN || window->group_count == 0);
+    if (window->slot == WINDOW_TURN) {
+        group->slot = (uint32_t)window->group_count;
+    }
     window->groups[window->group_count] =
         (struct window_group){.group = group, .first = NO_HIT, .last = NO_HIT};
     return &window->groups[window->group_count++];
@@ -99,6 +115,7 @@ static void hit_add(struct watch_window *window, struct window_group *hits)
     }
     ASSERT(window->event_count > 0);
     ASSERT(window->hit_count < NO_HIT);
+    work_count(WORK_NODE_STEPS);
     uint32_t hit = (uint32_t)window->hit_count++;
     window->hits[hit] =
         (struct window_hit){.event = (uint32_t)(window->event_count - 1), .next = NO_HIT};
@@ -110,42 +127,21 @@ static void hit_add(struct watch_window *window, struct window_group *hits)
     hits->last = hit;
 }
 
-typedef void group_fn(void *ctx, struct watch_group *group);
-struct each_group {
-    group_fn *each;
-    void *ctx;
-};
-
-static void each_span(void *ctx, struct itree_node *node)
-{
-    const struct each_group *each = ctx;
-    each->each(each->ctx, CONTAINER_OF(node, struct watch_group, at.spans));
-}
-
-/* Calls `each` for every group whose range has the key: one by hash, the others by interval. */
-static void groups_of(const struct watch_hub *hub, struct slice key, group_fn *each, void *ctx)
-{
-    struct each_group spans = {.each = each, .ctx = ctx};
-    if (hub->exact.count > 0) {
-        struct watch_group *group = watch__exact_group(hub, key);
-        if (group != NULL) {
-            each(ctx, group);
-        }
-    }
-    itree_stab(&hub->spans, key, each_span, &spans);
-}
-
-static void note_group(void *is_watched, struct watch_group *group)
+static bool note_group(void *is_watched, struct watch_group *group)
 {
     UNUSED(group);
     *(bool *)is_watched = true;
+    return false;
 }
 
 bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key)
 {
     bool is_watched = false;
     if (hub->prev_count > 0) {
-        groups_of(hub, key, note_group, &is_watched);
+        watch__groups_of(hub, key, false, note_group, &is_watched);
+    }
+    if (hub->prev_count > 0 && !is_watched) {
+        watch__groups_of(hub, key, true, note_group, &is_watched);
     }
     return is_watched;
 }
@@ -156,15 +152,26 @@ struct turn_match {
     struct watch_hub *hub;
     const struct mvcc_change *change;
     bool is_added;
+    struct buf idle; /* pointers to the spans that it has found without synced watchers */
 };
 
-static void turn_hit(void *ctx, struct watch_group *group)
+static bool is_too_much(const struct watch_hub *hub)
+{
+    return hub->turn_changes > hub->options.turn_changes_max ||
+           hub->turn.hit_count > TURN_HITS_MAX || hub->turn.bytes > TURN_BYTES_MAX;
+}
+
+static bool turn_hit(void *ctx, struct watch_group *group)
 {
     struct turn_match *match = ctx;
     struct watch_hub *hub = match->hub;
     const struct mvcc_change *change = match->change;
     if (list_empty(&group->synced)) {
-        return;
+        if (group->is_in_tree) {
+            buf_append(&match->idle, (const void *)&group, sizeof(struct watch_group *));
+            hub->turn_changes += TREE_COST / SCAN_COST;
+        }
+        return !is_too_much(hub);
     }
     if (!match->is_added) {
         match->is_added = true;
@@ -182,24 +189,57 @@ static void turn_hit(void *ctx, struct watch_group *group)
     }
     struct window_group *hits = watch__window_find(&hub->turn, group);
     hit_add(&hub->turn, hits == NULL ? watch__window_add(&hub->turn, group) : hits);
+    return !is_too_much(hub);
+}
+
+/* A span leaves its tree only when a change finds it idle: most get a synced watcher again before
+ * that. */
+static void turn_match(struct watch_hub *hub, const struct mvcc_change *change)
+{
+    struct turn_match match = {.hub = hub, .change = change};
+    watch__groups_of(hub, change->key, change->is_delete, turn_hit, &match);
+    if (match.idle.len == 0) {
+        return;
+    }
+    for (size_t at = 0; at < match.idle.len; at += sizeof(struct watch_group *)) {
+        struct watch_group *group;
+        memcpy((void *)&group, match.idle.data + at, sizeof(struct watch_group *));
+        watch__group_unindex(hub, group);
+    }
+    buf_fini(&match.idle);
 }
 
 /* Too much for one turn: the store is looked through in steps for who is concerned, from the turn's
  * first revision on. The simpler way, that everybody falls behind and reads history, takes 70 ms of
  * one turn with 100,000 watchers. */
-static void look_from(struct watch_hub *hub, int64_t first)
+void watch__look_begin(struct watch_hub *hub)
 {
+    watch__cache_drop(hub, WINDOW_TURN);
     watch__window_end(hub, &hub->turn);
     watch__window_begin(hub, &hub->turn, WINDOW_TURN, hub->turn.first);
     hub->is_looking = true;
-    hub->look = (struct revision){.main = first};
+    hub->look = (struct revision){.main = hub->turn.first};
     watch__wake(hub);
 }
 
-static bool is_too_much(const struct watch_hub *hub)
+static int row_cost(struct slice row)
 {
-    return hub->turn_changes > hub->options.turn_changes_max ||
-           hub->turn.hit_count > TURN_HITS_MAX || hub->turn.bytes > TURN_BYTES_MAX;
+    return SCAN_COST + (int)(row.len / COPY_BYTES_PER_COST);
+}
+
+/* Looking must outrun the writes that continue meanwhile, or it would never end. So the next slice
+ * is longer by the cost of their rows, which applying has paid several times. */
+static void look_add_credit(struct watch_hub *hub, const struct mvcc_change *changes, size_t count)
+{
+    size_t credit_max = (size_t)hub->options.step_cost * 2 * FLUSH_SLICES;
+    for (size_t i = 0; i < count && hub->look_credit < credit_max; i++) {
+        hub->look_credit += (size_t)row_cost(changes[i].row);
+    }
+}
+
+static bool is_somebody_synced(const struct watch_hub *hub)
+{
+    return hub->watcher_count > hub->behind_count + hub->future.count;
 }
 
 void watch_hub_changed(struct watch_hub *hub, int64_t revision, const struct mvcc_change *changes,
@@ -208,24 +248,23 @@ void watch_hub_changed(struct watch_hub *hub, int64_t revision, const struct mvc
     ASSERT(revision == hub->revision + 1);
     ASSERT(!hub->is_flushing);
     hub->revision = revision;
-    bool is_somebody_synced = hub->watcher_count > hub->behind_count;
     if (hub->is_looking) {
-        return; /* it will come by here */
-    }
-    if (is_somebody_synced) {
+        look_add_credit(hub, changes, count); /* it will come by here */
+    } else if (is_somebody_synced(hub)) {
         hub->turn_changes += count;
         for (size_t i = 0; i < count && !is_too_much(hub); i++) {
-            struct turn_match match = {.hub = hub, .change = &changes[i]};
-            groups_of(hub, changes[i].key, turn_hit, &match);
+            turn_match(hub, &changes[i]);
         }
         if (is_too_much(hub)) {
-            look_from(hub, hub->turn.first);
-            return;
+            watch__look_begin(hub);
         }
     }
-    if (hub->turn.group_count == 0 && heap_min(&hub->future) == NULL) {
+    if (!hub->is_looking && hub->turn.group_count == 0) {
         hub->flushed = revision; /* nobody was interested */
         hub->turn.first = revision + 1;
+    }
+    if (hub->future.count > 0 && watch__arrive(hub)) {
+        watch__wake(hub);
     }
 }
 
@@ -233,14 +272,16 @@ void watch_hub_changed(struct watch_hub *hub, int64_t revision, const struct mvc
 
 struct look {
     struct watch_hub *hub;
-    struct revision rev; /* of the row at hand */
     bool is_cut;
 };
 
-static void look_hit(void *ctx, struct watch_group *group)
+static bool take_first(void *ctx, struct watch_group *group)
 {
-    const struct look *look = ctx;
-    watch__fall_behind(group, look->rev.main);
+    if (list_empty(&group->synced) && !group->is_in_tree) {
+        return true;
+    }
+    *(struct watch_group **)ctx = group;
+    return false;
 }
 
 static struct mvcc_row row_parse(struct revision rev, struct slice row)
@@ -254,28 +295,52 @@ static struct mvcc_row row_parse(struct revision rev, struct slice row)
     return parsed;
 }
 
+/* A group that is hit loses all its synced watchers, also those that already have this row, and leaves
+ * its tree. So no later row finds it again. */
 static bool look_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
 {
     struct look *look = ctx;
     struct watch_hub *hub = look->hub;
-    UNUSED(is_delete);
-    if (hub->cost_left <= 0) {
-        look->is_cut = true;
-        return false;
+    struct slice key = row_parse(rev, row).key;
+    while (hub->cost_left > 0) {
+        struct watch_group *group = NULL;
+        watch__groups_of(hub, key, is_delete, take_first, (void *)&group);
+        if (group == NULL) {
+            hub->cost_left -= row_cost(row);
+            hub->look = (struct revision){.main = rev.main, .sub = rev.sub + 1};
+            return true;
+        }
+        if (watch__fall_behind(hub, group, rev.main) && group->is_in_tree) {
+            hub->cost_left -= 2 * TREE_COST;
+            watch__group_unindex(hub, group);
+        }
     }
-    hub->cost_left -= SCAN_COST;
-    hub->look = (struct revision){.main = rev.main, .sub = rev.sub + 1};
-    look->rev = rev;
-    groups_of(hub, row_parse(rev, row).key, look_hit, look);
-    return true;
+    look->is_cut = true;
+    return false;
+}
+
+/* Goes downwards, so that a removal, which moves the last group, hides none that is still to come. */
+static bool look_at_stale_groups(struct watch_hub *hub)
+{
+    while (hub->stale_groups > 0 && hub->cost_left > 0) {
+        if (watch__fall_behind(hub, hub->groups[hub->stale_groups - 1], hub->flushed + 1)) {
+            hub->stale_groups--;
+        }
+        hub->cost_left--;
+    }
+    return hub->stale_groups == 0;
 }
 
 void watch__look(struct watch_hub *hub)
 {
     struct look look = {.hub = hub};
     ASSERT(hub->is_looking);
-    watch__arrive(hub);
-    if (hub->watcher_count > hub->behind_count) {
+    hub->cost_left += (int)hub->look_credit;
+    hub->look_credit = 0;
+    if (!look_at_stale_groups(hub)) {
+        return;
+    }
+    if (is_somebody_synced(hub) && hub->look.main <= hub->revision) {
         mvcc_history_from(hub->store, hub->look, look_row, &look);
     }
     if (!look.is_cut) {
@@ -286,24 +351,33 @@ void watch__look(struct watch_hub *hub)
 
 /* ---- windows of history --------------------------------------------------------------------- */
 
+/* A scan gives way to the index when it has read more than this many rows for each event, and a
+ * tenth of a slice in addition. About there the index becomes the cheaper way. */
+#define SCAN_MISSES_PER_EVENT 8
+#define SCAN_SLACK_SHARE 10
+
 struct fill {
     struct watch_hub *hub;
-    unsigned rows_left;
+    struct watch_group *group;
+    struct key_range range;
+    int seek_cost; /* of each row */
+    /* That the slice can pay for. They end the window, whereas their bytes only end the slice: so
+     * the size of a batch of large values does not depend on what else the slice has done. */
+    unsigned rows_max;
     unsigned rows;
-    struct window_event event; /* of the row at hand */
-    bool is_added;
+    bool may_be_sparse;
+    bool is_sparse;
     bool is_cut; /* the window ended before history did */
 };
 
-/* Keeps the row that a group turned out to want. */
-static void keep(struct fill *fill, struct slice row)
+/* Keeps a row that the group wants. */
+static void keep(struct watch_hub *hub, struct window_event *event, struct slice row)
 {
-    struct watch_hub *hub = fill->hub;
-    struct window_event *event = &fill->event;
     size_t mod_len = event->is_delete ? pbwire_uint_size(3, (uint64_t)event->rev.main) : 0;
     size_t key_len = event->key.len;
     size_t key_at = (size_t)(event->key.data - row.data);
     uint8_t *bytes = chunk_alloc(&hub->pool, row.len + mod_len, &event->chunk);
+    work_count_bytes(row.len);
     memcpy(bytes, row.data, row.len);
     if (event->is_delete) { /* KeyValue{key, mod_revision = 3}, as its event has it */
         pbwire_put_uint(bytes + row.len, 3, (uint64_t)event->rev.main);
@@ -312,126 +386,128 @@ static void keep(struct fill *fill, struct slice row)
     event->key = slice_of(bytes + key_at, key_len);
     hub->history.bytes += event->kv.len;
     *event_add(&hub->history) = *event;
-}
-
-struct history_match {
-    struct fill *fill;
-    struct slice row;
-};
-
-/* Whether a watcher that the window serves is in this group is known by the mark that opening the
- * window has set. */
-static void history_hit(void *ctx, struct watch_group *group)
-{
-    struct history_match *match = ctx;
-    struct watch_window *window = &match->fill->hub->history;
-    struct window_group *hits = watch__window_find(window, group);
-    if (hits == NULL) {
-        return;
-    }
-    if (!match->fill->is_added) {
-        match->fill->is_added = true;
-        keep(match->fill, match->row);
-    }
-    hit_add(window, hits);
+    hit_add(&hub->history, &hub->history.groups[0]);
 }
 
 /* Is the window full, and the row at hand the first of another revision? */
 static bool is_boundary(const struct fill *fill, struct revision rev)
 {
     const struct watch_hub *hub = fill->hub;
-    bool is_full =
-        fill->rows_left == 0 || fill->rows >= WINDOW_ROWS || hub->history.bytes >= WINDOW_BYTES;
+    bool is_full = fill->rows == fill->rows_max || fill->rows >= WINDOW_ROWS ||
+                   hub->history.event_count >= (size_t)WINDOW_ROWS ||
+                   hub->history.bytes >= WINDOW_BYTES;
     return is_full && rev.main != hub->resume.main && rev.main > hub->history.first;
 }
 
-/* `only_key` is the row's key when it is known, for a tombstone has no row then. */
-static bool fill_row(struct fill *fill, struct revision rev, bool is_delete, struct slice row,
-                     const struct slice *only_key)
+/* Counts a row that the group does not want. Returns false if the scan is to stop. */
+static bool miss(struct fill *fill, struct slice row)
 {
     struct watch_hub *hub = fill->hub;
-    struct buf tombstone = {0};
+    size_t events_cost =
+        hub->history.event_count * SCAN_COST + hub->history.bytes / COPY_BYTES_PER_COST;
+    hub->miss_cost += (size_t)row_cost(row);
+    fill->is_sparse =
+        fill->may_be_sparse && hub->miss_cost > SCAN_MISSES_PER_EVENT * events_cost +
+                                                    hub->options.step_cost / SCAN_SLACK_SHARE;
+    return !fill->is_sparse;
+}
+
+static bool fill_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
+{
+    struct fill *fill = ctx;
+    struct watch_hub *hub = fill->hub;
     if (is_boundary(fill, rev)) {
         hub->history.last = rev.main - 1;
         fill->is_cut = true;
         return false;
     }
-    if (fill->rows_left == 0) {
-        fill->is_cut = true; /* inside of a revision: goes on here */
+    if (fill->rows == fill->rows_max || hub->cost_left <= 0) {
+        fill->is_cut = true; /* the slice is over, and the window goes on here */
         return false;
     }
     fill->rows++;
-    fill->rows_left--;
+    hub->cost_left -= fill->seek_cost + row_cost(row);
     hub->resume = (struct revision){.main = rev.main, .sub = rev.sub + 1};
-    if (only_key != NULL && is_delete) {
-        kv_row_encode(&(struct kv_row){.key = *only_key}, &tombstone);
-        row = buf_slice(&tombstone);
-    }
     struct mvcc_row parsed = row_parse(rev, row);
-    fill->is_added = false;
-    fill->event = (struct window_event){
+    if (!watch__group_wants(fill->group, is_delete) || !key_range_has(&fill->range, parsed.key)) {
+        return miss(fill, row);
+    }
+    struct window_event event = {
         .rev = rev,
         .is_delete = is_delete,
         .is_create = !is_delete && parsed.create == parsed.mod,
         .key = parsed.key,
     };
-    struct history_match match = {.fill = fill, .row = row};
-    if (hub->only != NULL) {
-        history_hit(&match, hub->only);
-    } else {
-        groups_of(hub, parsed.key, history_hit, &match);
-    }
-    buf_fini(&tombstone);
+    keep(hub, &event, row);
     return true;
 }
 
-static bool scan_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
-{
-    return fill_row(ctx, rev, is_delete, row, NULL);
-}
-
+/* In the history of one key a tombstone has no row. */
 static bool key_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
 {
     struct fill *fill = ctx;
-    struct slice key = watch__group_range(fill->hub->only).from;
+    struct buf tombstone = {0};
     struct revision resume = fill->hub->resume;
     if (rev.main == resume.main && rev.sub < resume.sub) {
         return true; /* was given before */
     }
-    return fill_row(fill, rev, is_delete, row, &key);
+    if (is_delete) {
+        kv_row_encode(&(struct kv_row){.key = fill->range.from}, &tombstone);
+        row = buf_slice(&tombstone);
+    }
+    bool wants_more = fill_row(fill, rev, is_delete, row);
+    buf_fini(&tombstone);
+    return wants_more;
 }
 
-bool watch__window_fill(struct watch_hub *hub)
+/* `cold` is NULL to wait for the disk. */
+static void read_rows(struct fill *fill, bool must_scan, struct read_list *cold)
+{
+    struct watch_hub *hub = fill->hub;
+    const struct watch_backlog *backlog = hub->backlog;
+    bool is_scan = !fill->group->is_exact && backlog == NULL;
+    fill->seek_cost = is_scan ? 0 : ROW_COST - SCAN_COST;
+    fill->rows_max =
+        cold == NULL ? 1 : 1 + (unsigned)((hub->cost_left - 1) / (fill->seek_cost + SCAN_COST));
+    fill->may_be_sparse = is_scan && !must_scan;
+    if (fill->group->is_exact) {
+        mvcc_try_key_history(hub->store, fill->range.from, hub->resume.main, key_row, fill, cold);
+    } else if (backlog != NULL) {
+        size_t at = watch__backlog_seek(backlog, hub->resume);
+        if (at < backlog->count) {
+            mvcc_try_changes(hub->store, backlog->changes + at, backlog->count - at, fill_row, fill,
+                             cold);
+        }
+    } else if (cold == NULL) {
+        mvcc_history_from(hub->store, hub->resume, fill_row, fill);
+    } else {
+        mvcc_try_history(hub->store, hub->resume, fill_row, fill, cold);
+    }
+}
+
+enum fill_result watch__window_fill(struct watch_hub *hub, bool must_scan)
 {
     /* Rows that are evicted faster than they are prefetched are read by the loop, one at a time. */
     enum { PREFETCHES_MAX = 2 };
-    struct read_list cold = {0};
-    bool must_wait = hub->prefetches >= PREFETCHES_MAX;
-    int row_cost = hub->only != NULL ? ROW_COST : SCAN_COST;
-    struct fill fill = {.hub = hub,
-                        .rows_left = (unsigned)((hub->cost_left + row_cost - 1) / row_cost)};
     ASSERT(hub->is_open);
     ASSERT(hub->cost_left > 0);
-    if (must_wait) {
-        fill.rows_left = 1;
-    }
-    if (hub->only != NULL) {
-        mvcc_try_key_history(hub->store, watch__group_range(hub->only).from, hub->resume.main,
-                             key_row, &fill, must_wait ? NULL : &cold);
-    } else if (must_wait) {
-        mvcc_history_from(hub->store, hub->resume, scan_row, &fill);
-    } else {
-        mvcc_try_history(hub->store, hub->resume, scan_row, &fill, &cold);
-    }
-    hub->cost_left -= (int)fill.rows * row_cost + 1;
+    struct read_list cold = {0};
+    bool must_wait = hub->prefetches >= PREFETCHES_MAX;
+    struct watch_group *group = hub->history.groups[0].group;
+    struct fill fill = {.hub = hub, .group = group, .range = watch__group_range(group)};
+    read_rows(&fill, must_scan, must_wait ? NULL : &cold);
+    hub->cost_left--;
     hub->row_count += fill.rows;
     hub->prefetches = fill.rows > 0 ? 0 : hub->prefetches;
     if (watch__prefetch(hub, &cold)) {
         hub->prefetches++;
-        return false;
+        return FILL_MORE;
+    }
+    if (fill.is_sparse) {
+        return FILL_SPARSE;
     }
     if (!fill.is_cut) {
-        hub->history.last = hub->revision;
+        hub->history.last = hub->backlog != NULL ? hub->backlog->search.last : hub->revision;
     }
-    return hub->history.last != 0;
+    return hub->history.last != 0 ? FILL_WHOLE : FILL_MORE;
 }

@@ -1,0 +1,241 @@
+/* Finds the events of a lagging range watcher without reading the history of other keys.
+ *
+ * The database orders rows by revision, so a scan costs the whole history, however few of its rows
+ * the watcher wants. The key index lists the changes of a range, but in the order of keys. A backlog
+ * is that list, sorted by revision. Each window is read in the cheapest of three ways:
+ *
+ *   1. A short search of the index finds all changes: the window uses them, and nothing is kept.
+ *   2. Otherwise the window scans, which is the fastest way for a range with many of the rows.
+ *   3. If the scan finds too few events, the watcher gets a backlog up to the current revision. It is
+ *      searched and sorted in slices, and serves all the watcher's windows up to that revision.
+ *
+ * So a watcher costs O(events * log events), whenever and at whatever pace it reads. Sharing scans
+ * instead would help only watchers that lag at the same time and read at the same pace.
+ *
+ * All backlogs together hold options.backlog_changes_max changes and one slice's worth. At that limit
+ * the backlogs of stalled streams are evicted. If there are none, the watcher scans until it is
+ * synced, which is slower but needs no memory. */
+#include "state/watch/watch_priv.h"
+
+/* The short search takes at most this share of a slice: several hundred keys. */
+#define PROBE_SHARE 16
+#define PUSH_COST 2 /* a change that is added to the heap */
+#define POP_COST 4  /* and one that is moved to its final place */
+#define EVICTION_TRIES 16
+#define CAP_MIN ((size_t)16)
+
+/* ---- heapsort in steps ----------------------------------------------------------------------- */
+
+static bool is_before(struct revision a, struct revision b)
+{
+    work_count(1);
+    return a.main < b.main || (a.main == b.main && a.sub < b.sub);
+}
+
+static void backlog_push(struct watch_backlog *backlog, struct key_change change)
+{
+    ASSERT(backlog->unsorted == backlog->count);
+    if (backlog->count == backlog->cap) {
+        backlog->cap = backlog->cap == 0 ? CAP_MIN : 2 * backlog->cap;
+        backlog->changes = mem_realloc(backlog->changes, backlog->cap * sizeof(change));
+    }
+    struct key_change *heap = backlog->changes;
+    size_t at = backlog->count++;
+    for (; at > 0 && is_before(heap[(at - 1) / 2].rev, change.rev); at = (at - 1) / 2) {
+        heap[at] = heap[(at - 1) / 2];
+    }
+    heap[at] = change;
+    backlog->unsorted++;
+}
+
+/* Moves the latest change of the heap to the front of the sorted part. */
+static void backlog_pop(struct watch_backlog *backlog)
+{
+    struct key_change *heap = backlog->changes;
+    size_t count = --backlog->unsorted;
+    struct key_change displaced = heap[count];
+    size_t at = 0;
+    heap[count] = heap[0];
+    for (size_t child = 1; child < count; child = 2 * at + 1) {
+        child += child + 1 < count && is_before(heap[child].rev, heap[child + 1].rev);
+        if (!is_before(displaced.rev, heap[child].rev)) {
+            break;
+        }
+        heap[at] = heap[child];
+        at = child;
+    }
+    heap[at] = displaced;
+}
+
+size_t watch__backlog_seek(const struct watch_backlog *backlog, struct revision rev)
+{
+    size_t low = 0;
+    size_t high = backlog->count;
+    ASSERT(backlog->is_searched);
+    ASSERT(backlog->unsorted == 0);
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (is_before(backlog->changes[middle].rev, rev)) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static struct watch_backlog *backlog_new(const struct watch_hub *hub, int64_t first)
+{
+    struct watch_backlog *backlog = NEW(struct watch_backlog);
+    backlog->refs = 1;
+    backlog->store_serial = hub->store_serial;
+    backlog->search.first = first;
+    backlog->search.last = hub->revision;
+    return backlog;
+}
+
+void watch__backlog_unref(struct watch_hub *hub, struct watch_backlog *backlog)
+{
+    if (backlog == NULL || --backlog->refs > 0) {
+        return;
+    }
+    hub->backlog_changes -= backlog->count;
+    buf_fini(&backlog->search.key);
+    mem_free(backlog->changes);
+    mem_free(backlog);
+}
+
+void watch__backlog_begin(struct watch_hub *hub, struct watcher *watcher)
+{
+    ASSERT(watcher->backlog == 0);
+    if (hub->backlog_count == hub->backlog_cap) {
+        hub->backlog_cap = hub->backlog_cap == 0 ? CAP_MIN : 2 * hub->backlog_cap;
+        hub->backlogs = (struct watch_backlog **)mem_realloc(
+            (void *)hub->backlogs, hub->backlog_cap * sizeof(struct watch_backlog *));
+    }
+    struct watch_backlog *backlog = backlog_new(hub, watcher->next);
+    backlog->owner = watcher;
+    hub->backlogs[hub->backlog_count++] = backlog;
+    watcher->backlog = (uint32_t)hub->backlog_count;
+}
+
+void watch__backlog_drop(struct watch_hub *hub, struct watcher *watcher)
+{
+    if (watcher->backlog == 0) {
+        return;
+    }
+    struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1];
+    struct watch_backlog *last = hub->backlogs[--hub->backlog_count];
+    hub->backlogs[watcher->backlog - 1] = last;
+    last->owner->backlog = watcher->backlog;
+    watcher->backlog = 0;
+    backlog->owner = NULL;
+    watch__backlog_unref(hub, backlog);
+}
+
+/* Returns true if the backlogs are below their limit, after evicting some whose stream is not
+ * reading. */
+static bool backlogs_make_room(struct watch_hub *hub, const struct watcher *keeper)
+{
+    size_t limit = hub->options.backlog_changes_max;
+    for (unsigned i = 0; i < EVICTION_TRIES && hub->backlog_changes >= limit; i++) {
+        hub->backlog_hand = (hub->backlog_hand + 1) % hub->backlog_count;
+        struct watcher *owner = hub->backlogs[hub->backlog_hand]->owner;
+        if (owner != keeper && list_empty(&owner->stream->queue_link)) {
+            watch__backlog_drop(hub, owner);
+        }
+    }
+    return hub->backlog_changes < limit;
+}
+
+/* ---- searching ------------------------------------------------------------------------------- */
+
+struct backlog_search {
+    struct watch_hub *hub;
+    struct watch_backlog *backlog;
+    const struct watch_group *group;
+};
+
+static void backlog_on_change(void *ctx, struct key_change change)
+{
+    const struct backlog_search *search = ctx;
+    if (watch__group_wants(search->group, change.row_len == 0)) {
+        backlog_push(search->backlog, change);
+        search->hub->backlog_changes++;
+        search->hub->cost_left -= PUSH_COST;
+    }
+}
+
+/* Visits about `visits` keys and changes. */
+static void backlog_search(struct watch_hub *hub, struct watch_backlog *backlog,
+                           const struct watch_group *group, uint64_t visits)
+{
+    struct backlog_search search = {.hub = hub, .backlog = backlog, .group = group};
+    struct key_range range = watch__group_range(group);
+    uint64_t left = visits;
+    backlog->is_searched =
+        mvcc_search_step(hub->store, &range, &backlog->search, &left, backlog_on_change, &search);
+    hub->cost_left -= ROW_COST + (int)(visits - left);
+}
+
+/* Returns the watcher's whole backlog if a short search finds it, and otherwise NULL. */
+static struct watch_backlog *backlog_probe(struct watch_hub *hub, const struct watcher *watcher)
+{
+    struct watch_backlog *backlog = backlog_new(hub, watcher->next);
+    backlog_search(hub, backlog, watcher->group, hub->options.step_cost / PROBE_SHARE);
+    if (!backlog->is_searched) {
+        watch__backlog_unref(hub, backlog);
+        return NULL;
+    }
+    while (backlog->unsorted > 0) {
+        hub->cost_left -= POP_COST;
+        backlog_pop(backlog);
+    }
+    return backlog;
+}
+
+/* Returns the watcher's backlog, or NULL if it has none that is of use. */
+static struct watch_backlog *backlog_of(struct watch_hub *hub, struct watcher *watcher)
+{
+    if (watcher->backlog == 0) {
+        return NULL;
+    }
+    struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1];
+    ASSERT(backlog->search.first <= watcher->next);
+    if (backlog->store_serial == hub->store_serial && watcher->next <= backlog->search.last) {
+        if (backlog->is_searched || backlogs_make_room(hub, watcher)) {
+            return backlog;
+        }
+        watcher->flags |= WATCHER_MUST_SCAN;
+    }
+    watch__backlog_drop(hub, watcher);
+    return NULL;
+}
+
+bool watch__backlog_choose(struct watch_hub *hub, struct watcher *watcher,
+                           struct watch_backlog **out)
+{
+    struct watch_backlog *backlog = backlog_of(hub, watcher);
+    if (backlog == NULL) {
+        *out = backlog_probe(hub, watcher);
+        return true;
+    }
+    if (!backlog->is_searched) {
+        /* A fixed share, so that no watcher always gets the remainder of a slice. */
+        backlog_search(hub, backlog, watcher->group, hub->options.step_cost / 4);
+    }
+    for (unsigned spent = 0;
+         backlog->is_searched && backlog->unsorted > 0 && spent <= hub->options.step_cost / 2;
+         spent += POP_COST) {
+        hub->cost_left -= POP_COST;
+        backlog_pop(backlog);
+    }
+    if (!backlog->is_searched || backlog->unsorted > 0) {
+        return false;
+    }
+    backlog->refs++;
+    *out = backlog;
+    return true;
+}
