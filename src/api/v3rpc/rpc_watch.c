@@ -31,6 +31,10 @@ _Static_assert(COPY_MAX <= GRPC_ROOM_MAX && COPY_MAX <= CONFIG_GRPC_OVERHEAD,
 /* RFC 9218: before replies in bulk. */
 #define WATCH_URGENCY 2
 
+/* Requests of all streams between two runs of rpc_watch.resume, about 0.5 ms of work. After that each
+ * stream is paused at its next request, and they resume in turn. */
+#define BURST_REQUESTS 512
+
 /* Reading the clock twice would be a good part of the work for a small message: one in many is
  * measured, and stands for those that follow. */
 #define MEASURED_EVERY 16
@@ -48,6 +52,9 @@ struct rpc_watch {
     struct api *api;
     struct send_times times;
     struct list calls;
+    unsigned burst_requests;
+    struct list throttled; /* calls that are paused for BURST_REQUESTS */
+    struct task resume;
     size_t fragment_max;
     struct metric *pending;
     struct arena arena;               /* one request */
@@ -66,6 +73,7 @@ struct watch_call {
     struct rpc_token_wait *wait; /* no message is taken before it is over */
     struct watch_stream *stream;
     struct list link; /* rpc_watch.calls */
+    struct list throttled_link;
     mono_ns started;
     uint64_t interval_ns; /* between progress notes; 0: not chosen yet */
     struct timer tick;
@@ -100,6 +108,7 @@ static void forget(struct watch_call *w)
     timer_stop(watch->api->options.loop, &w->tick);
     watch_stream_close(&w->stream);
     list_del(&w->link);
+    list_del(&w->throttled_link);
     rpc__forget_token(&w->wait);
     rpc__lasting_end(&w->lasting);
     rpc__guard_end(&w->guard);
@@ -160,6 +169,11 @@ static void release_body(void *body)
     watch_body_unref(body);
 }
 
+static void release_chunk(void *chunk)
+{
+    chunk_unref(chunk);
+}
+
 static struct grpc_chunk *chunk_add(struct rpc_watch *watch, size_t count)
 {
     if (count == watch->chunk_cap) {
@@ -181,11 +195,13 @@ static void send_part_shared(struct part *part, struct slice head, struct watch_
         .release = mem_free,
         .ctx = copy,
     };
-    while (watch_cursor_take(part->body, &from, &len, &piece)) {
+    /* A piece keeps only its own chunk, so a large body is freed as its fragments leave. */
+    for (size_t at = from.piece; watch_cursor_take(part->body, &from, &len, &piece); at++) {
+        struct chunk *chunk = part->body->pieces[at].chunk;
         *chunk_add(watch, count++) = (struct grpc_chunk){
             .bytes = piece,
-            .release = release_body,
-            .ctx = watch_body_ref(part->body),
+            .release = chunk != NULL ? release_chunk : release_body,
+            .ctx = chunk != NULL ? (void *)chunk_ref(chunk) : (void *)watch_body_ref(part->body),
         };
     }
     grpc_call_send_chunks(part->w->call, watch->chunks, count);
@@ -455,6 +471,11 @@ static void on_message(struct grpc_call *call, struct slice bytes)
             arena_printf(grpc_call_arena(call), "grpc: error unmarshalling request: %s", why.text));
         return;
     }
+    loop_task_add(watch->api->options.loop, LOOP_STEP, &watch->resume);
+    bool is_throttled = ++watch->burst_requests >= BURST_REQUESTS;
+    if (is_throttled && list_empty(&w->throttled_link)) {
+        list_add_tail(&watch->throttled, &w->throttled_link);
+    }
     switch (request->request_union_case) {
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST:
         create(w, request->create_request);
@@ -469,8 +490,20 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     case _ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION__CASE_IS_INT_SIZE:
         break; /* as etcd: passed over */
     }
-    if (!grpc_call_writable(call)) {
+    if (!grpc_call_writable(call) || is_throttled) {
         grpc_call_pause(call, true);
+    }
+}
+
+static void resume_throttled(struct task *task)
+{
+    struct rpc_watch *watch = CONTAINER_OF(task, struct rpc_watch, resume);
+    watch->burst_requests = 0;
+    while (watch->burst_requests < BURST_REQUESTS && !list_empty(&watch->throttled)) {
+        struct watch_call *w =
+            CONTAINER_OF(list_pop(&watch->throttled), struct watch_call, throttled_link);
+        /* It may hand over messages, which schedule this task again and may end the call. */
+        grpc_call_pause(w->call, !grpc_call_writable(w->call));
     }
 }
 
@@ -509,6 +542,7 @@ static void on_start(struct grpc_call *call)
     rpc__lasting_begin(call, &w->lasting, on_stop);
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);
+    list_init(&w->throttled_link);
     grpc_call_set_data(call, w);
     grpc_call_urgency(call, WATCH_URGENCY);
     w->wait = rpc__await_token(call, on_token_due);
@@ -587,6 +621,8 @@ struct rpc_watch *rpc_watch_new(struct api *api)
     watch->api = api;
     watch->fragment_max = (size_t)api->config->max_request_bytes + CONFIG_GRPC_OVERHEAD;
     list_init(&watch->calls);
+    list_init(&watch->throttled);
+    task_init(&watch->resume, resume_throttled);
     arena_init(&watch->arena);
     watch->pending = metrics_gauge(api->options.metrics, "etcd_debugging_mvcc_pending_events_total",
                                    "Total number of pending events to be sent.", "");
@@ -613,6 +649,7 @@ void rpc_watch_free(struct rpc_watch **out)
         return;
     }
     ASSERT(list_empty(&watch->calls));
+    loop_task_remove(&watch->resume);
     arena_fini(&watch->arena);
     buf_fini(&watch->header.bytes);
     buf_fini(&watch->head);
