@@ -65,6 +65,7 @@ struct client_watcher {
     struct buf token;
     struct grpc_metadata shown; /* the token */
     uint64_t round;
+    size_t wanted_count;    /* watches that are PENDING or ACTIVE, and no orphans */
     unsigned attempts;      /* streams in a row that ended without a message */
     unsigned auth_attempts; /* and for want of a good token */
     bool wants_progress;
@@ -133,6 +134,7 @@ static void tell_end(struct client_watch *watch, const Etcdserverpb__WatchRespon
         destroy(watch);
         return;
     }
+    watch->watcher->wanted_count--;
     watch->fn(watch, &update, watch->ctx);
 }
 
@@ -334,12 +336,7 @@ static void on_end(struct client_stream *stream, const struct client_result *res
 /* Closes the stream when its last watch is gone. */
 static void close_if_unused(struct client_watcher *watcher)
 {
-    LIST_FOR_EACH (&watcher->pending, node) {
-        if (!watch_of(node)->is_orphan) {
-            return;
-        }
-    }
-    if (list_empty(&watcher->active)) {
+    if (watcher->wanted_count == 0) {
         client_stream_cancel(&watcher->stream);
         timer_stop(watcher->client->loop, &watcher->timer);
         requeue_all(watcher); /* frees the orphans */
@@ -608,6 +605,7 @@ struct client_watch *client_watch_start(struct client_watcher *watcher,
     buf_append_slice(&watch->range_end, options->range_end);
     list_init(&watch->link);
     list_add_tail(&watcher->pending, &watch->link);
+    watcher->wanted_count++;
     if (client_stream_is_open(&watcher->stream)) {
         send_create(watch);
     } else if (!timer_running(&watcher->timer)) {
@@ -628,6 +626,7 @@ void client_watch_free(struct client_watch **out)
         destroy(watch);
         return;
     }
+    watcher->wanted_count--;
     if (watch->state == WATCH_PENDING && watch->is_sent) {
         watch->is_orphan = true;
     } else {
@@ -679,11 +678,14 @@ void client_watcher_check(const struct client_watcher *watcher)
         active++;
     }
     ASSERT(watcher->ids.count == active);
+    size_t wanted = active;
     for (const struct list *node = watcher->pending.next; node != &watcher->pending;
          node = node->next) {
         const struct client_watch *watch = CONTAINER_OF_CONST(node, struct client_watch, link);
         ASSERT(watch->state == WATCH_PENDING);
         ASSERT(watch->is_sent == is_open);
         ASSERT(is_open || !watch->is_orphan);
+        wanted += !watch->is_orphan;
     }
+    ASSERT(watcher->wanted_count == wanted);
 }
