@@ -26,17 +26,23 @@
 #define DEDICATED_MAX 16
 /* A feed returns to the shared stream when its dedicated stream has not paused for this long. */
 #define DEDICATED_IDLE_NS NS_PER_SEC
+/* A range may have thousands of feeds that catch up from different revisions, so a search for one to
+ * join or to merge with looks only at those that were active last. Missing one costs the cluster a
+ * second watch until the next event. */
+#define FEEDS_SEARCHED_MAX 32
 
 /* A stream of watches in the cluster, with one token. */
 struct upstream {
-    struct list link; /* hub->upstreams */
+    struct map_node node;    /* hub->upstreams, unless it is dedicated */
+    struct list idle_link;   /* hub->idle */
+    struct list resume_link; /* hub->resuming */
+    struct list ask_link;    /* hub->asking */
     struct buf token;
     struct client_watcher *watcher;
     size_t feed_count;
     mono_ns resumed_at; /* The time at which a dedicated stream was made or last resumed. */
     bool is_dedicated;  /* The stream has one feed, which was made for a slow receiver. */
     bool is_paused;     /* The feed's only receiver is not writable. */
-    bool is_resuming;   /* hub->resume is due to resume the watcher. */
 };
 
 struct feed_range {
@@ -44,8 +50,8 @@ struct feed_range {
     struct buf key;
     struct buf range_end;
     struct buf principal;
-    struct list feeds;
-    size_t refs; /* receivers, and feeds */
+    struct list feeds; /* the one that was active last comes first */
+    size_t refs;       /* receivers, and feeds */
 };
 
 struct watch_feed {
@@ -66,9 +72,13 @@ struct feed_hub {
     struct grpc_proxy *proxy;
     struct map ranges;
     uint64_t seed;
-    struct list upstreams;
-    struct task sweep;  /* closes those without a feed: not from inside their callbacks */
-    struct task resume; /* Resumes streams, because that delivers events to receivers. */
+    struct map upstreams; /* the shared ones, by token */
+    struct list idle;     /* upstreams that wait for `sweep` */
+    struct list resuming; /* for `resume` */
+    struct list asking;   /* for `ask` */
+    struct task ask;      /* Sends one progress request on a stream, for all its feeds. */
+    struct task sweep;    /* closes those without a feed: not from inside their callbacks */
+    struct task resume;   /* Resumes streams, because that delivers events to receivers. */
     size_t dedicated_count;
     struct task answer; /* progress, when all feeds have been told */
     size_t feed_count;
@@ -137,8 +147,16 @@ static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
     /* With several members the watches leave one that has lost its leader. */
     upstream->watcher = client_watcher_new(hub->proxy->client, hub->proxy->has_several);
     client_watcher_use_token(upstream->watcher, token);
-    list_add_tail(&hub->upstreams, &upstream->link);
+    list_init(&upstream->idle_link);
+    list_init(&upstream->resume_link);
+    list_init(&upstream->ask_link);
     return upstream;
+}
+
+static bool upstream_has_token(const struct map_node *node, const void *token)
+{
+    return slice_eq(buf_slice(&CONTAINER_OF_CONST(node, struct upstream, node)->token),
+                    *(const struct slice *)token);
 }
 
 static struct upstream *upstream_get(struct feed_hub *hub, struct slice token, bool is_for_slow)
@@ -150,49 +168,71 @@ static struct upstream *upstream_get(struct feed_hub *hub, struct slice token, b
         hub->dedicated_count++;
         return upstream;
     }
-    LIST_FOR_EACH (&hub->upstreams, node) {
-        struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
-        if (!upstream->is_dedicated && slice_eq(buf_slice(&upstream->token), token)) {
-            return upstream;
-        }
+    uint64_t hash = hash64(hub->seed, token);
+    struct map_node *node = map_find(&hub->upstreams, hash, upstream_has_token, &token);
+    if (node != NULL) {
+        return CONTAINER_OF(node, struct upstream, node);
     }
-    return upstream_new(hub, token);
+    struct upstream *upstream = upstream_new(hub, token);
+    map_insert(&hub->upstreams, &upstream->node, hash);
+    return upstream;
+}
+
+/* Puts an upstream's `link` on the list of a task, once, and schedules the task. */
+static void defer(struct feed_hub *hub, struct list *list, struct list *link, enum loop_phase phase,
+                  struct task *task)
+{
+    if (list_empty(link)) {
+        list_add_tail(list, link);
+        loop_task_add(hub->proxy->loop, phase, task);
+    }
 }
 
 static void upstream_resume(struct feed_hub *hub, struct upstream *upstream)
 {
     if (upstream->is_paused) {
         upstream->is_paused = false;
-        upstream->is_resuming = true;
         upstream->resumed_at = loop_now(hub->proxy->loop);
-        loop_task_add(hub->proxy->loop, LOOP_STEP, &hub->resume);
+        defer(hub, &hub->resuming, &upstream->resume_link, LOOP_STEP, &hub->resume);
     }
 }
 
 static void resume_upstreams(struct task *task)
 {
     struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, resume);
-    LIST_FOR_EACH (&hub->upstreams, node) {
-        struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
-        if (upstream->is_resuming) {
-            upstream->is_resuming = false;
-            client_watcher_pause(upstream->watcher, false);
-        }
+    while (!list_empty(&hub->resuming)) {
+        struct list *node = list_pop(&hub->resuming);
+        client_watcher_pause(CONTAINER_OF(node, struct upstream, resume_link)->watcher, false);
+    }
+}
+
+static void ask_upstreams(struct task *task)
+{
+    struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, ask);
+    while (!list_empty(&hub->asking)) {
+        struct list *node = list_pop(&hub->asking);
+        client_watcher_progress(CONTAINER_OF(node, struct upstream, ask_link)->watcher);
     }
 }
 
 static void sweep(struct task *task)
 {
     struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, sweep);
-    LIST_FOR_EACH (&hub->upstreams, node) {
-        struct upstream *upstream = CONTAINER_OF(node, struct upstream, link);
-        if (upstream->feed_count == 0) {
-            hub->dedicated_count -= upstream->is_dedicated;
-            list_del(node);
-            client_watcher_free(&upstream->watcher);
-            buf_fini(&upstream->token);
-            mem_free(upstream);
+    for (struct list *node = list_pop(&hub->idle); node != NULL; node = list_pop(&hub->idle)) {
+        struct upstream *upstream = CONTAINER_OF(node, struct upstream, idle_link);
+        if (upstream->feed_count > 0) {
+            continue;
         }
+        if (upstream->is_dedicated) {
+            hub->dedicated_count--;
+        } else {
+            map_remove(&hub->upstreams, &upstream->node);
+        }
+        list_del(&upstream->resume_link);
+        list_del(&upstream->ask_link);
+        client_watcher_free(&upstream->watcher);
+        buf_fini(&upstream->token);
+        mem_free(upstream);
     }
 }
 
@@ -220,7 +260,8 @@ static void feed_detach(struct watch_feed *feed)
 {
     client_watch_free(&feed->watch);
     if (--feed->upstream->feed_count == 0) {
-        loop_task_add(feed->hub->proxy->loop, LOOP_CLOSE, &feed->hub->sweep);
+        struct feed_hub *hub = feed->hub;
+        defer(hub, &hub->idle, &feed->upstream->idle_link, LOOP_CLOSE, &hub->sweep);
     }
 }
 
@@ -236,7 +277,7 @@ static struct watch_feed *feed_new(struct feed_hub *hub, struct feed_range *rang
     list_init(&feed->receivers);
     feed_attach(feed, upstream);
     range->refs++;
-    list_add_tail(&range->feeds, &feed->link);
+    list_add_head(&range->feeds, &feed->link);
     hub->feed_count++;
     return feed;
 }
@@ -280,8 +321,12 @@ static void take_off(struct receiver *receiver)
 
 static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t newest, bool is_slow)
 {
+    unsigned searched = 0;
     LIST_FOR_EACH (&receiver->range->feeds, node) {
         struct watch_feed *feed = CONTAINER_OF(node, struct watch_feed, link);
+        if (++searched > FEEDS_SEARCHED_MAX) {
+            break;
+        }
         if (receiver->next == feed->next || (receiver->next > feed->next && is_near(feed))) {
             put_on(feed, receiver);
             return;
@@ -308,8 +353,14 @@ static void merge(struct watch_feed *from, struct watch_feed *to)
 static void settle(struct watch_feed *feed)
 {
     struct watch_feed *other = NULL;
+    unsigned searched = 0;
+    list_del(&feed->link);
+    list_add_head(&feed->range->feeds, &feed->link);
     LIST_FOR_EACH (&feed->range->feeds, node) {
         struct watch_feed *one = CONTAINER_OF(node, struct watch_feed, link);
+        if (++searched > FEEDS_SEARCHED_MAX) {
+            break;
+        }
         if (one != feed && feed->told + 1 >= one->next && one->told + 1 >= feed->next) {
             other = one;
         }
@@ -343,10 +394,11 @@ static void pace_dedicated(struct watch_feed *feed)
     if (!upstream->is_dedicated || feed->receiver_count == 0) {
         return;
     }
-    const struct receiver *first = CONTAINER_OF(feed->receivers.next, struct receiver, feed_link);
+    struct receiver *first = CONTAINER_OF(feed->receivers.next, struct receiver, feed_link);
     if (feed->receiver_count == 1 && !grpc_call_writable(first->call)) {
         upstream->is_paused = true;
         client_watcher_pause(upstream->watcher, true);
+        proxy__watch_waits(first);
     } else if (loop_now(hub->proxy->loop) - upstream->resumed_at >= DEDICATED_IDLE_NS) {
         feed_detach(feed);
         feed_attach(feed, upstream_get(hub, buf_slice(&upstream->token), false));
@@ -367,8 +419,10 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
         if (!grpc_call_writable(receiver->call) &&
             grpc_call_queued(receiver->call) >= RECEIVER_QUEUE_MAX) {
             take_off(receiver); /* until there is room, and feed_hub_rejoin() */
+            proxy__watch_waits(receiver);
             continue;
         }
+        proxy__watch_served(receiver);
         watch_news_send(&news, receiver);
         receiver->next = news.last + 1;
     }
@@ -391,6 +445,7 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
     feed->told = max(feed->told, revision);
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
+        proxy__watch_served(receiver);
         if ((receiver->flags & RECEIVER_PROGRESS) != 0 && receiver->next <= revision + 1) {
             Etcdserverpb__WatchResponse note;
             etcdserverpb__watch_response__init(&note);
@@ -477,7 +532,11 @@ void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
         upstream_resume(hub, receiver->feed->upstream);
         return;
     }
+    unsigned searched = 0;
     LIST_FOR_EACH (&receiver->range->feeds, node) {
+        if (++searched > FEEDS_SEARCHED_MAX) {
+            break;
+        }
         newest = max(newest, CONTAINER_OF(node, struct watch_feed, link)->told);
     }
     find_feed(hub, receiver, newest, true);
@@ -502,7 +561,8 @@ void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver)
 void watch_receiver_ask(const struct receiver *receiver)
 {
     if (receiver->feed != NULL) {
-        client_watcher_progress(receiver->feed->upstream->watcher);
+        struct feed_hub *hub = receiver->feed->hub;
+        defer(hub, &hub->asking, &receiver->feed->upstream->ask_link, LOOP_STEP, &hub->ask);
     }
 }
 
@@ -526,7 +586,11 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy)
     hub->proxy = proxy;
     hub->seed = env_random_u64(proxy->env);
     map_init(&hub->ranges);
-    list_init(&hub->upstreams);
+    map_init(&hub->upstreams);
+    list_init(&hub->idle);
+    list_init(&hub->resuming);
+    list_init(&hub->asking);
+    task_init(&hub->ask, ask_upstreams);
     task_init(&hub->sweep, sweep);
     task_init(&hub->resume, resume_upstreams);
     task_init(&hub->answer, answer);

@@ -44,6 +44,8 @@ struct receiver {
     unsigned flags;
     struct list link;
     struct map_node node;
+    struct list wait_link; /* on the stream's list of those that wait for the client to read */
+    bool is_rejoining;     /* it is back on a feed, which has told it nothing yet */
     /* Set by the hub. */
     struct feed_range *range;
     struct watch_feed *feed; /* NULL: taken off */
@@ -57,12 +59,13 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy);
  * what the store had lately, to tell history from news. */
 void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice key,
                    struct slice range_end, int64_t next, int64_t newest);
-/* Call it when the receiver's client is writable again. Puts the receiver back on a feed if it was
+/* Call it after proxy__watch_waits(), when the receiver's client is writable again. Puts the receiver back on a feed if it was
  * taken off, or resumes the feed that has paused for it. */
 void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver);
 /* Safe when it never joined. */
 void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver);
-/* Asks the cluster how far the receiver's feed is; proxy__watch_progress() comes when it has said so. */
+/* Asks the cluster how far the receiver's feed is; proxy__watch_progress() comes when it has said so.
+ * The calls of one event-loop iteration share one request on each of the cluster's streams. */
 void watch_receiver_ask(const struct receiver *receiver);
 /* All events up to this revision have been told to the receiver; 0: taken off. */
 int64_t watch_receiver_told(const struct receiver *receiver);
@@ -71,6 +74,10 @@ int64_t watch_receiver_told(const struct receiver *receiver);
 
 /* The watch is over: compacted away, or refused. The hub has let go of the receiver, which is freed. */
 void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, const char *reason);
+/* The receiver was taken off, or its feed has paused for it. */
+void proxy__watch_waits(struct receiver *receiver);
+/* The receiver's feed has had news for it. */
+void proxy__watch_served(struct receiver *receiver);
 /* Feeds know more of how far they are. */
 void proxy__watch_progress(struct grpc_proxy *proxy);
 

@@ -14,6 +14,10 @@
 #define OTHER_TOKEN "the cluster requires a new auth token"
 #define ASK_AGAIN_NS (100 * NS_PER_MS)
 #define WATCH_URGENCY 2 /* RFC 9218: before replies in bulk, as at a member */
+/* Watches of one stream that have returned to a feed and wait for their first events; the next ones
+ * follow as these arrive. If all returned together, most would be taken off again before their turn,
+ * each time the stream's queue fills. */
+#define REJOINING_MAX 256
 #define COMPACTED "etcdserver: mvcc: required revision has been compacted"
 
 struct watch_call {
@@ -23,6 +27,9 @@ struct watch_call {
     struct grpc_metadata metadata[CLIENT_METADATA_OWN_MAX];
     size_t metadata_count;
     struct list receivers;
+    struct list waiting; /* receivers that need feed_hub_rejoin(), oldest first */
+    unsigned rejoining_count;
+    struct task rejoin;
     struct map ids;
     int64_t next_id;
     Etcdserverpb__ResponseHeader header; /* whose cluster it is, as last heard */
@@ -69,6 +76,8 @@ static int64_t choose_id(struct watch_call *w, int64_t wanted)
 
 static void receiver_free(struct watch_call *w, struct receiver *receiver)
 {
+    proxy__watch_served(receiver);
+    list_del(&receiver->wait_link);
     feed_hub_leave(w->proxy->watches, receiver);
     map_remove(&w->ids, &receiver->node);
     list_del(&receiver->link);
@@ -83,6 +92,7 @@ static void forget(struct watch_call *w)
     LIST_FOR_EACH (&w->receivers, node) {
         receiver_free(w, CONTAINER_OF(node, struct receiver, link));
     }
+    loop_task_remove(&w->rejoin);
     list_del(&w->asking_link);
     map_fini(&w->ids);
     buf_fini(&w->check_request);
@@ -110,10 +120,24 @@ static void on_renounced(struct task *task)
     }
 }
 
+static void rejoin_waiting(struct task *task)
+{
+    struct watch_call *w = CONTAINER_OF(task, struct watch_call, rejoin);
+    while (!list_empty(&w->waiting) && w->rejoining_count < REJOINING_MAX &&
+           grpc_call_writable(w->call)) {
+        struct receiver *receiver = CONTAINER_OF(list_pop(&w->waiting), struct receiver, wait_link);
+        ASSERT(!receiver->is_rejoining);
+        receiver->is_rejoining = receiver->feed == NULL;
+        w->rejoining_count += receiver->is_rejoining;
+        feed_hub_rejoin(w->proxy->watches, receiver);
+    }
+}
+
 static void on_start(struct grpc_call *call)
 {
     struct watch_call *w = NEW(struct watch_call);
     task_init(&w->renounce, on_renounced);
+    task_init(&w->rejoin, rejoin_waiting);
     proxy__started(call);
     w->proxy = proxy__of(call);
     w->call = call;
@@ -121,6 +145,7 @@ static void on_start(struct grpc_call *call)
     w->token = grpc_call_token(call);
     etcdserverpb__response_header__init(&w->header);
     list_init(&w->receivers);
+    list_init(&w->waiting);
     list_init(&w->asking_link);
     map_init(&w->ids);
     arena_init(&w->arena);
@@ -190,6 +215,7 @@ static void begin(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
     receiver->id = choose_id(w, create->watch_id);
     receiver->flags = flags_of(create);
     list_init(&receiver->link);
+    list_init(&receiver->wait_link);
     list_add_tail(&w->receivers, &receiver->link);
     map_insert(&w->ids, &receiver->node, id_hash(receiver->id));
     created.header = header;
@@ -357,8 +383,10 @@ static void ask_progress(struct watch_call *w)
         check(w);
         return;
     }
+    if (!list_empty(&w->asking_link)) {
+        return; /* The response to the request in flight serves this one too. */
+    }
     ask_cluster(w);
-    list_del(&w->asking_link);
     list_add_tail(&proxy->asking, &w->asking_link);
     if (!timer_running(&proxy->ask_again)) {
         timer_init(&proxy->ask_again, ask_again);
@@ -372,6 +400,9 @@ static int64_t told_by_all(const struct watch_call *w)
     int64_t told = INT64_MAX;
     for (const struct list *node = w->receivers.next; node != &w->receivers; node = node->next) {
         int64_t one = watch_receiver_told(CONTAINER_OF_CONST(node, struct receiver, link));
+        if (one == 0) {
+            return 0;
+        }
         told = one < told ? one : told;
     }
     return told == INT64_MAX ? 0 : told;
@@ -454,12 +485,29 @@ void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, con
     mem_free(copy);
 }
 
+void proxy__watch_served(struct receiver *receiver)
+{
+    if (receiver->is_rejoining) {
+        struct watch_call *w = grpc_call_data(receiver->call);
+        receiver->is_rejoining = false;
+        w->rejoining_count--;
+        loop_task_add(w->proxy->loop, LOOP_STEP, &w->rejoin);
+    }
+}
+
+void proxy__watch_waits(struct receiver *receiver)
+{
+    struct watch_call *w = grpc_call_data(receiver->call);
+    proxy__watch_served(receiver);
+    if (list_empty(&receiver->wait_link)) {
+        list_add_tail(&w->waiting, &receiver->wait_link);
+    }
+}
+
 static void on_writable(struct grpc_call *call)
 {
     struct watch_call *w = grpc_call_data(call);
-    LIST_FOR_EACH (&w->receivers, node) {
-        feed_hub_rejoin(w->proxy->watches, CONTAINER_OF(node, struct receiver, link));
-    }
+    rejoin_waiting(&w->rejoin);
     grpc_call_pause(call, w->is_checking); /* may hand over messages, and they may end the call */
 }
 

@@ -5,7 +5,7 @@ import time
 from harness import Server, equal, run, test
 from grpc_proxy import Proxy
 from pbtiny import Client, put_request
-from watchlib import Response, Stream, create_request
+from watchlib import Response, Stream, create_request, progress_request
 
 VALUES, VALUE_BYTES = 400, 100_000
 SMALL_WINDOW = [("grpc.http2.bdp_probe", 0)]
@@ -58,6 +58,51 @@ def a_slow_watcher_gets_the_history_from_one_watch_and_delays_no_other() -> None
     put(b"last")
     read_slowly(len(revisions) + 1)
     equal(revisions, list(range(2, len(revisions) + 2)))
+    slow.close()
+    client.close()
+    proxy.stop()
+    server.stop()
+
+
+def watch_keys(stream: Stream, count: int) -> None:
+    for i in range(count):
+        stream.send(create_request(key=b"k%04d" % i, start=2))
+
+
+@test
+def a_progress_request_is_forwarded_once_for_all_watches() -> None:
+    watches = 300
+    server = Server().start()
+    proxy = Proxy([server]).start()
+    client = Client(server)
+    equal(client.kv("Put", put_request(b"other", b"v"))[0], "OK")
+    stream = Stream(proxy)
+    watch_keys(stream, watches)
+    equal([stream.next().created for _ in range(watches)], [True] * watches)
+    began = time.monotonic()
+    stream.send(progress_request())
+    equal(stream.next().id, -1)
+    requests = watch_metric(server, "grpc_server_msg_received_total") - watches
+    assert requests <= 2 + 10 * (time.monotonic() - began), f"{requests} progress requests"  # repeated every 100 ms
+    stream.close()
+    client.close()
+    proxy.stop()
+    server.stop()
+
+
+@test
+def every_watch_of_a_slow_stream_returns_to_its_feed() -> None:
+    watches = 700  # More are taken off than return at a time.
+    server = Server(flags=["--unsafe-no-fsync"]).start()
+    proxy = Proxy([server]).start()
+    client = Client(server)
+    slow = Stream(proxy, reading=False, options=SMALL_WINDOW)
+    watch_keys(slow, watches)
+    equal([Response(next(slow.call)).created for _ in range(watches)], [True] * watches)
+    for i in range(watches):
+        equal(client.kv("Put", put_request(b"k%04d" % i, b"v" * 10_000))[0], "OK")
+    keys = [event.key for _ in range(watches) for event in Response(next(slow.call)).events]
+    equal(sorted(keys), [b"k%04d" % i for i in range(watches)])
     slow.close()
     client.close()
     proxy.stop()
