@@ -6,5 +6,6 @@ units += [['growth', files(
   'keys_cases.c',
   'lease_cases.c',
   'v2_cases.c',
+  'watch_cases.c',
   'growth_test.c',
 ), [sim_dep, script_dep]]]
