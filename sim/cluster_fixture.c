@@ -263,6 +263,7 @@ static void submit_tallied(struct cluster *cluster, unsigned at, enum request_ki
         .kind = kind,
         .is_serializable = kind == REQUEST_LEASE_RENEW,
         .needs_leader = true,
+        .flow = tally->flow,
         .message = copy,
         .encoded = encoded,
         .arena = &call->arena,

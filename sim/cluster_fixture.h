@@ -33,6 +33,7 @@ struct tally {
     unsigned failed;
     enum status last_failure;
     uint64_t slowest_ns;
+    struct flow flow; /* of the requests; set by the test */
 };
 
 /* Creates `count` hosts with the flags of a static cluster, and starts none. */

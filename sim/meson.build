@@ -50,6 +50,7 @@ if cmocka_dep.found()
     ['five_members', files('five_members_test.c'), sim_dep],
     ['operator', files('operator_test.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
     ['overload', files('overload_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
+    ['fairness', files('fairness_test.c', 'cluster_fixture.c'), sim_dep],
     ['write_order', files('write_order_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
     ['priority', files('priority_test.c', 'cluster_fixture.c'), sim_dep],
     ['replay', files('replay_test.c', 'cluster_fixture.c'), world_dep],

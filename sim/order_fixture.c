@@ -29,6 +29,8 @@ static void writer_step(struct writer *writer, struct cluster *cluster)
     if (writer->tally.pending == 0 && waited_ns >= WRITE_EVERY_NS) {
         struct list *proposed = requests_in(server, REQUEST_PROPOSED);
         const struct list *before = proposed->prev;
+        /* Each write comes over a new connection, which the fair queue may prefer. */
+        writer->tally.flow.connection = writer->number;
         cluster_put(cluster, writer->member, writer->key, ++writer->number, 0, &writer->tally);
         writer->started = sim_now(cluster->sim);
         writer->request = proposed->prev == before /* it was rejected */

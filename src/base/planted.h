@@ -107,6 +107,8 @@
     X(hasty_election, "followers campaign as soon as connections to the leader break")             \
     /* The order of a client's writes: sim/write_order_test.c finds these. */                      \
     X(stale_served_late, "under overload, stale proposals are served after newer ones")            \
+    X(writes_by_arrival, "competing proposals are served in the order of their arrival")           \
+    X(window_never_short, "a light flow waits behind all that heavy ones have in flight")          \
     X(forward_unstamped, "a forwarded proposal is appended in any term and in any order")          \
     /* The times of revisions: sim/times_test.c finds this. */                                     \
     X(times_unconfirmed, "a member with a leader takes its own revision for the cluster's")        \

@@ -360,6 +360,16 @@ void raft_tick(struct raft *raft)
 
 /* --- other inputs --- */
 
+bool raft_takes_proposals(const struct raft *raft)
+{
+    if (raft->state != RAFT_LEADER) {
+        return raft->state == RAFT_FOLLOWER && raft->lead != RAFT_NONE &&
+               !raft->config.proposal_forwarding_off;
+    }
+    return raft->lead_transferee == RAFT_NONE &&
+           tracker_find(&raft->tracker, raft->config.id) != NULL;
+}
+
 FALLIBLE raft_propose(struct raft *raft, struct raft_payload *const *payloads, size_t count)
 {
     ASSERT(count > 0);

@@ -152,6 +152,9 @@ FALLIBLE raft_step(struct raft *raft, const struct raft_message *message);
  *            is uncommitted. Nothing was appended. */
 FALLIBLE raft_propose(struct raft *raft, struct raft_payload *const *payloads, size_t count);
 
+/* Returns false if raft_propose() would fail whatever the size of the entries. */
+bool raft_takes_proposals(const struct raft *raft);
+
 /* Proposes a conf change; errors as above, and raft_conf_change_decode()'s. A leader appends an
  * empty normal entry in its place while another change is pending or when it does not fit the joint
  * state. */

@@ -4,8 +4,7 @@
 
 #include <stdint.h>
 
-/* Both fields are hashes, and are equal on all members for the same client. Zero in both stands for the
- * member itself. */
+/* Both fields are hashes. Both are zero for a request of the member itself. */
 struct flow {
     uint64_t client;
     uint64_t connection;

@@ -1,9 +1,11 @@
 server_lib = static_library('server', files(
+  'fair_queue.c',
   'forwarding.c',
   'node.c',
   'observer.c',
   'pacer.c',
   'proposal_queue.c',
+  'proposer.c',
   'received_index.c',
   'replaced_database.c',
   'request.c',
@@ -13,6 +15,7 @@ server_lib = static_library('server', files(
   'server_watch.c',
   'state_file.c',
   'term_history.c',
+  'write_window.c',
   'background/backpressure.c',
   'background/compact_hash.c',
   'background/compactor.c',
@@ -86,6 +89,7 @@ server_dep = declare_dependency(link_with: server_lib,
 
 units += [
   ['forwarding', files('forwarding_test.c'), server_dep],
+  ['fair_queue', files('fair_queue_test.c'), server_dep],
   ['node', files('node_test.c'), server_dep],
   ['node_cluster', files('node_cluster_test.c'), server_dep],
   ['pacer', files('pacer_test.c'), server_dep],

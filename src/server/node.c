@@ -1,22 +1,11 @@
 #include "server/node.h"
 
-#include "base/budget.h"
 #include "base/failpoint.h"
 #include "base/knob.h"
 #include "base/mem.h"
 #include "base/planted.h"
-#include "server/forwarding.h"
-#include "server/pacer.h"
-#include "server/proposal_queue.h"
+#include "server/proposer.h"
 
-/* Memory of waiting proposals beyond which those of other members are dropped, and their clients
- * time out. The protocol cannot slow a forwarding member, so this has to absorb its bursts. */
-#define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
-/* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
-#define BATCH_BYTES KNOB(proposal_batch_bytes, (uint64_t)1 << 20)
-/* The least that a leader may have unapplied, whatever its throughput: an idle one starts from here
- * and doubles it with every commit. */
-#define WINDOW_BYTES_MIN (2 * BATCH_BYTES)
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
 #define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
@@ -42,13 +31,6 @@ struct slot {
     mono_ns began;
 };
 
-/* Payload that this member has applied as the leader, in periods of one election timeout. */
-struct throughput {
-    mono_ns period_began;
-    uint64_t bytes;
-    uint64_t bytes_before; /* in the previous period */
-};
-
 struct node {
     struct node_options options;
     struct raft *raft;
@@ -64,17 +46,7 @@ struct node {
     struct list free_slots;
     mono_ns written_at; /* when the WAL last finished a write */
 
-    struct proposal_queue queue;
-    struct forward_order forward_order;
-    uint64_t forward_sequence; /* of the last message that this member has stamped */
-    raft_term served_term;     /* in which a client's proposal last left the queue */
-    raft_term refused_term;    /* whose leader has returned proposals since the last tick, or 0 */
-    struct throughput throughput;
-    struct pacer pacer;
-    struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
-    size_t change_count;
-    struct raft_payload **batch; /* scratch: the payloads of one raft_propose() */
-    size_t batch_cap;
+    struct proposer *proposer;
 
     struct wal_write snapshot_write;
     void (*snapshot_done)(void *ctx);
@@ -260,49 +232,6 @@ static void persist(struct node *node, struct slot *slot)
 
 /* ---- phases -------------------------------------------------------------------------------- */
 
-static void advance_throughput(struct node *node)
-{
-    struct throughput *throughput = &node->throughput;
-    mono_ns now = loop_now(node->options.loop);
-    if (now - throughput->period_began >= node->options.stall_ns) {
-        *throughput = (struct throughput){.period_began = now, .bytes_before = throughput->bytes};
-        proposal_queue_decay(&node->queue);
-    }
-}
-
-static raft_term leading_term(const struct node *node)
-{
-    return raft_get_state(node->raft) == RAFT_LEADER ? raft_current_term(node->raft) : 0;
-}
-
-static void send_stamped(const struct node *node, raft_id to, const struct forward_stamp *stamp,
-                         struct raft_entry *entries, size_t count)
-{
-    uint8_t context[FORWARD_STAMP_LEN];
-    const struct raft_message message = {
-        .type = RAFT_MSG_PROP,
-        .to = to,
-        .from = node->id,
-        .entries = entries,
-        .entry_count = count,
-        .context = forward_stamp_encode(stamp, context),
-    };
-    node->options.hooks.send(node->options.hooks.ctx, &message, 1);
-}
-
-static void return_to_origin(void *ctx, const struct proposal *proposal)
-{
-    const struct forward_stamp stamp = {
-        .kind = FORWARD_NOT_LEADER, .origin = proposal->origin, .term = proposal->term};
-    send_stamped(ctx, stamp.origin, &stamp, &(struct raft_entry){.payload = proposal->payload}, 1);
-}
-
-static void prune_proposals(struct node *node)
-{
-    proposal_queue_prune(&node->queue, loop_now(node->options.loop), leading_term(node),
-                         return_to_origin, node);
-}
-
 static void drive(struct node *node)
 {
     while (raft_has_ready(node->raft)) {
@@ -311,7 +240,7 @@ static void drive(struct node *node)
         raft_ready(node->raft, ready);
         if (ready->has_soft_state) {
             node->options.hooks.changed(node->options.hooks.ctx, &ready->soft_state);
-            prune_proposals(node); /* returns proposals before their origins know the next leader */
+            proposer_changed(node->proposer);
         }
         FAILPOINT_IF(raft_leader(node->raft) == node->id, raftBeforeLeaderSend);
         if (ready->message_count > 0) {
@@ -332,137 +261,10 @@ static void drive(struct node *node)
     }
 }
 
-static void report_taken(const struct node *node, const struct proposal *proposal)
-{
-    const struct node_hooks *hooks = &node->options.hooks;
-    if (hooks->taken != NULL && proposal->is_wanted && proposal->payload->attached != NULL) {
-        hooks->taken(hooks->ctx, proposal->payload->attached);
-    }
-}
-
-/* One after the other: a leader puts an empty entry in the place of a change that comes before the
- * one in front of it is applied, and a client would wait for that in vain. */
-static void propose_changes(struct node *node)
-{
-    while (node->change_count > 0 && raft_takes_conf_change(node->raft)) {
-        struct proposal *first = &node->changes[0];
-        if (!proposal_is_unwanted(first) &&
-            raft_propose_conf_change_data(node->raft, RAFT_ENTRY_CONF_CHANGE, first->payload) ==
-                ERR_AGAIN) {
-            return;
-        }
-        report_taken(node, first);
-        raft_payload_unref(&first->payload);
-        node->change_count--;
-        memmove(node->changes, node->changes + 1, node->change_count * sizeof(node->changes[0]));
-    }
-}
-
-/* The limit of unapplied payload: about what the cluster commits in an election timeout. An appended
- * entry is replicated even if its request times out, so a longer wait belongs in the queue. */
-static uint64_t window_bytes(const struct node *node)
-{
-    const struct throughput *recent = &node->throughput;
-    uint64_t bytes = recent->bytes > recent->bytes_before ? recent->bytes : recent->bytes_before;
-    bytes = bytes > WINDOW_BYTES_MIN ? bytes : WINDOW_BYTES_MIN;
-    return budget_least(bytes, node->options.unapplied_bytes_max);
-}
-
-/* True if this member leads, and its followers or its state machine have to catch up first. */
-static bool is_log_full(const struct node *node)
-{
-    uint64_t max = window_bytes(node);
-    return max > 0 && (raft_unapplied_bytes(node->raft) >= max || node->pacer.waits) &&
-           !PLANTED(unbounded_log);
-}
-
-/* True if there is a leader, and it or the connection to it can take another batch. */
-static bool has_room(const struct node *node)
-{
-    const struct node_hooks *hooks = &node->options.hooks;
-    raft_id leader = raft_leader(node->raft);
-    if (leader == node->id) {
-        return !is_log_full(node);
-    }
-    return leader != RAFT_NONE && node->refused_term != raft_current_term(node->raft) &&
-           (hooks->may_forward == NULL || hooks->may_forward(hooks->ctx, leader));
-}
-
-/* Sends the first `count` payloads of node->batch to the leader. */
-static void forward_stamped(struct node *node, size_t count)
-{
-    const struct forward_stamp stamp = {.kind = FORWARD_PROPOSED,
-                                        .origin = node->id,
-                                        .term = raft_current_term(node->raft),
-                                        .sequence = ++node->forward_sequence};
-    struct raft_entry *entries = mem_array(count, sizeof(*entries));
-    for (size_t i = 0; i < count; i++) {
-        entries[i] = (struct raft_entry){.payload = node->batch[i]};
-    }
-    send_stamped(node, raft_leader(node->raft), &stamp, entries, count);
-    mem_free(entries);
-}
-
-/* Appends or forwards one batch of the waiting proposals, from number `first` on, and returns its size.
- * Only proposals of this member's requests are stamped, because no others could be proposed again. */
-static size_t propose_batch(struct node *node, size_t first)
-{
-    const struct proposal *batch = node->queue.items + first;
-    bool is_leader = leading_term(node) != 0;
-    size_t count = 0;
-    for (uint64_t bytes = 0; first + count < node->queue.count && bytes < BATCH_BYTES &&
-                             (is_leader || batch[count].is_wanted == batch[0].is_wanted);
-         count++) {
-        node->batch[count] = batch[count].payload;
-        bytes += node->batch[count]->len;
-    }
-    if (!is_leader && batch[0].is_wanted && !PLANTED(forward_unstamped)) {
-        forward_stamped(node, count);
-    } else if (raft_propose(node->raft, node->batch, count) != ERR_OK) {
-        return 0;
-    }
-    for (size_t i = 0; i < count; i++) {
-        report_taken(node, &batch[i]);
-    }
-    node->served_term = raft_current_term(node->raft);
-    return count;
-}
-
-/* Serves as much of what waits as there is room for. A follower forwards one batch: the connection's
- * room is known again only when that has been sent. Returns false if nothing was served. */
-static bool propose_all(struct node *node)
-{
-    size_t changes = node->change_count;
-    size_t taken = 0;
-    propose_changes(node);
-    prune_proposals(node);
-    proposal_queue_shed(&node->queue, loop_now(node->options.loop), BATCH_BYTES);
-    if (node->batch_cap < node->queue.count) {
-        node->batch_cap = node->queue.cap;
-        node->batch = mem_realloc(node->batch, node->batch_cap * sizeof(struct raft_payload *));
-    }
-    while (taken < node->queue.count) {
-        size_t count = propose_batch(node, taken);
-        taken += count;
-        if (count == 0 || leading_term(node) == 0 || is_log_full(node)) {
-            break;
-        }
-    }
-    proposal_queue_served(&node->queue, taken, loop_now(node->options.loop));
-    return taken > 0 || node->change_count < changes;
-}
-
-static bool may_propose(const struct node *node)
-{
-    return node->queue.count + node->change_count > 0 && has_room(node);
-}
-
 static void on_step(struct hook *hook)
 {
     struct node *node = CONTAINER_OF(hook, struct node, step_hook);
-    if (may_propose(node)) {
-        (void)propose_all(node);
-    }
+    (void)proposer_serve(node->proposer);
 }
 
 static void on_persist(struct hook *hook)
@@ -473,7 +275,7 @@ static void on_persist(struct hook *hook)
     }
     drive(node);
     /* Leadership or room came in this very turn: what waited for it need not wait for the next. */
-    while (!node->is_stopping && may_propose(node) && propose_all(node)) {
+    while (!node->is_stopping && proposer_serve(node->proposer)) {
         drive(node);
     }
 }
@@ -505,11 +307,7 @@ static void on_tick(struct timer *timer)
 {
     struct node *node = CONTAINER_OF(timer, struct node, tick);
     tick(node);
-    advance_throughput(node);
-    pacer_tick(&node->pacer, node->raft, node->options.tick_ms * NS_PER_MS, node->options.stall_ns,
-               node->queue.count > 0);
-    node->refused_term = 0;
-    prune_proposals(node); /* also while there is no leader or no room */
+    proposer_tick(node->proposer);
     /* A process that was stopped for a while does not make up for the ticks it missed: they would
      * come in one burst and look like an election timeout. */
     mono_ns next = timer->deadline + node->options.tick_ms * NS_PER_MS;
@@ -532,7 +330,7 @@ struct node *node_new(const struct node_options *options)
     raft_status(node->raft, &status);
     node->id = status.id;
     node->wal = options->wal;
-    node->forward_sequence = options->forward_sequence;
+    node->proposer = proposer_new(&node->options, node->id);
     list_init(&node->free_slots);
     list_init(&node->in_flight);
     loop_hook_add(options->loop, LOOP_STEP, &node->step_hook, on_step);
@@ -546,10 +344,7 @@ void node_stop(struct node *node)
 {
     node->is_stopping = true;
     timer_stop(node->options.loop, &node->tick);
-    proposal_queue_fini(&node->queue);
-    while (node->change_count > 0) {
-        raft_payload_unref(&node->changes[--node->change_count].payload);
-    }
+    proposer_stop(node->proposer);
 }
 
 bool node_is_idle(const struct node *node)
@@ -621,133 +416,56 @@ void node_free(struct node **node)
     }
     wal_close(&n->wal);
     raft_free(&n->raft);
-    mem_free(n->batch);
+    proposer_free(&n->proposer);
     mem_free(n);
     *node = NULL;
 }
 
 /* ---- operations ---------------------------------------------------------------------------- */
 
-static void queue(struct node *node, struct proposal proposal)
-{
-    if (!proposal.is_returned) {
-        proposal.queued_at = loop_now(node->options.loop);
-    }
-    if (!node->is_stopping) {
-        proposal_queue_push(&node->queue, &proposal);
-    }
-}
-
 void node_propose(struct node *node, struct raft_payload *payload, bool is_wanted)
 {
-    queue(node, (struct proposal){.payload = payload, .is_wanted = is_wanted});
+    proposer_add(node->proposer, (struct proposal){.payload = payload, .is_wanted = is_wanted});
 }
 
-void node_propose_again(struct node *node, struct raft_payload *payload, mono_ns started)
+void node_propose_request(struct node *node, struct raft_payload *payload, struct flow flow)
+{
+    proposer_add(
+        node->proposer,
+        (struct proposal){.payload = payload, .is_wanted = true, .member = node->id, .flow = flow});
+}
+
+void node_propose_again(struct node *node, struct raft_payload *payload, struct flow flow,
+                        mono_ns started)
 {
     mono_ns now = loop_now(node->options.loop);
-    queue(node, (struct proposal){.payload = payload,
-                                  .is_wanted = true,
-                                  .is_returned = true,
-                                  .queued_at = started < now ? started : now});
+    proposer_add(node->proposer, (struct proposal){.payload = payload,
+                                                   .is_wanted = true,
+                                                   .is_returned = true,
+                                                   .member = node->id,
+                                                   .flow = flow,
+                                                   .queued_at = started < now ? started : now});
 }
 
 void node_propose_leading(struct node *node, struct raft_payload *payload, raft_term term)
 {
     ASSERT(term != 0);
-    queue(node, (struct proposal){.payload = payload, .term = term});
-}
-
-static void queue_change(struct node *node, struct raft_payload *payload, bool is_wanted)
-{
-    if (!node->is_stopping && node->change_count < ARRAY_LEN(node->changes)) {
-        node->changes[node->change_count++] =
-            (struct proposal){.payload = raft_payload_ref(payload), .is_wanted = is_wanted};
-    }
+    proposer_add(node->proposer, (struct proposal){.payload = payload, .term = term});
 }
 
 void node_propose_change(struct node *node, struct raft_payload *payload)
 {
-    queue_change(node, payload, true);
+    proposer_add_change(node->proposer, payload, true);
 }
 
-/* Compatibility: etcd's leader drops what is forwarded to it during a transfer, and a change of the
- * members that comes too early, and the client learns nothing until it gives up. */
-static void keep_forwarded(struct node *node, const struct raft_message *message,
-                           const struct forward_stamp *stamp)
+void node_request_ended(struct node *node, uint64_t position)
 {
-    uint64_t lifetime_ns = node->options.forwarded_ns;
-    struct proposal proposal = {
-        .term = stamp->term,
-        .origin = stamp->origin,
-        .expires_at = lifetime_ns == 0 ? 0 : loop_now(node->options.loop) + lifetime_ns,
-    };
-    for (size_t i = 0; i < message->entry_count; i++) {
-        const struct raft_entry *entry = &message->entries[i];
-        proposal.payload = entry->payload;
-        if (entry->payload == NULL || entry->type == RAFT_ENTRY_CONF_CHANGE_V2) {
-            continue;
-        }
-        if (entry->type == RAFT_ENTRY_CONF_CHANGE) {
-            queue_change(node, entry->payload, false);
-        } else if (entry->type == RAFT_ENTRY_NORMAL && node->queue.bytes < FORWARDED_BYTES_MAX) {
-            queue(node, proposal);
-        } else {
-            node->queue.forwarded_dropped++;
-        }
-    }
+    proposer_request_ended(node->proposer, position);
 }
 
-/* A forwarded proposal never overtakes one of its kind that waits, even if there is room now. */
-static bool must_wait(const struct node *node, const struct raft_message *message)
+void node_charge(struct node *node, struct flow flow, uint64_t cost)
 {
-    if (message->entry_count == 1 && message->entries[0].type == RAFT_ENTRY_CONF_CHANGE) {
-        return node->change_count > 0 || !raft_takes_conf_change(node->raft) || is_log_full(node);
-    }
-    return node->queue.count > 0 || is_log_full(node);
-}
-
-/* Handles proposals of this member that another one has not appended and never will. */
-static void take_back(struct node *node, const struct raft_message *message,
-                      const struct forward_stamp *stamp)
-{
-    const struct node_hooks *hooks = &node->options.hooks;
-    bool is_overtaken = stamp->kind == FORWARD_OVERTAKEN || node->served_term > stamp->term;
-    if (stamp->sequence > node->forward_sequence) {
-        node->forward_sequence = stamp->sequence; /* the clock went back during a restart */
-    }
-    if (stamp->term == raft_current_term(node->raft)) {
-        node->refused_term = stamp->term; /* or they would bounce until the next leader is known */
-    }
-    for (size_t i = 0; i < message->entry_count && hooks->returned != NULL; i++) {
-        hooks->returned(hooks->ctx, &message->entries[i], is_overtaken);
-    }
-}
-
-static FALLIBLE step_proposal(struct node *node, const struct raft_message *message)
-{
-    struct forward_stamp stamp = {0};
-    bool is_stamped = forward_stamp_decode(message->context, &stamp);
-    if (is_stamped && stamp.kind != FORWARD_PROPOSED) {
-        if (stamp.origin == node->id) {
-            take_back(node, message, &stamp);
-        }
-        return ERR_AGAIN;
-    }
-    if (is_stamped && !forward_order_admit(&node->forward_order, leading_term(node), &stamp)) {
-        if (stamp.origin == node->id) { /* an upstream member has relayed it */
-            take_back(node, message, &stamp);
-        } else {
-            send_stamped(node, stamp.origin, &stamp, message->entries, message->entry_count);
-        }
-        return ERR_AGAIN;
-    }
-    pacer_forwarded(&node->pacer, message->from);
-    enum err err = must_wait(node, message) ? ERR_AGAIN : raft_step(node->raft, message);
-    if (err == ERR_AGAIN) {
-        keep_forwarded(node, message, &stamp);
-    }
-    return err;
+    proposer_charge(node->proposer, flow, cost);
 }
 
 FALLIBLE node_step(struct node *node, const struct raft_message *message)
@@ -761,7 +479,7 @@ FALLIBLE node_step(struct node *node, const struct raft_message *message)
     if (message->type == RAFT_MSG_TIMEOUT_NOW && is_stalled(node)) {
         return ERR_AGAIN; /* it is to lead, and cannot */
     }
-    return message->type == RAFT_MSG_PROP ? step_proposal(node, message)
+    return message->type == RAFT_MSG_PROP ? proposer_step(node->proposer, message)
                                           : raft_step(node->raft, message);
 }
 
@@ -774,9 +492,7 @@ void node_read_index(struct node *node, struct slice context)
 
 void node_applied(struct node *node, raft_index index)
 {
-    uint64_t unapplied = raft_unapplied_bytes(node->raft);
-    raft_applied(node->raft, index);
-    node->throughput.bytes += unapplied - raft_unapplied_bytes(node->raft);
+    proposer_applied(node->proposer, index);
 }
 
 static void snapshot_saved(struct wal_write *write)
@@ -857,11 +573,10 @@ struct wal *node_wal(struct node *node)
 
 size_t node_pending(const struct node *node)
 {
-    return node->queue.count;
+    return proposer_pending(node->proposer);
 }
 
 struct node_stats node_stats(const struct node *node)
 {
-    return (struct node_stats){.waiting_bytes = node->queue.bytes,
-                               .forwarded_dropped = node->queue.forwarded_dropped};
+    return proposer_stats(node->proposer);
 }

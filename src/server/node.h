@@ -11,11 +11,11 @@
  * Several writes may be in flight; their completions come back as loop events, in order. A commit
  * index that moved alone is not worth a sync: it travels with the next write.
  *
- * Backpressure: proposals wait here, in order, while the leader has too much unapplied or the
- * connection to it is full. One whose request has timed out meanwhile is dropped and costs no
- * bandwidth. This member's own are bounded by admission control (net/server/admission.h). Under overload,
- * stale proposals are dropped (server/proposal_queue.h). A write whose request has ended is never
- * appended after a later write of the same member (server/forwarding.h).
+ * Backpressure: proposals wait here while too much is in flight (server/write_window.h), the leader has too
+ * much unapplied or the connection to it is full. They leave fairly among clients (server/proposal_queue.h).
+ * One whose request has timed out meanwhile is dropped and costs no bandwidth. This member's own are bounded
+ * by admission control (net/server/admission.h). A write whose request has ended is never appended after a
+ * later write of the same member (server/forwarding.h).
  *
  * Ticks never wait for the disk, so a leader whose disk hangs goes on sending heartbeats. Whoever
  * notices that with node_stalled_ns() may hand leadership over; a stalled node does not campaign:
@@ -30,6 +30,7 @@
 
 #include "env/loop.h"
 #include "raft/raft.h"
+#include "server/flow.h"
 #include "storage/wal/wal.h"
 
 struct node;
@@ -49,8 +50,10 @@ struct node_hooks {
     void (*save_snapshot)(void *ctx, const struct raft_snapshot *snapshot);
     void (*install_snapshot)(void *ctx, const struct raft_snapshot *snapshot);
     /* Raft has appended or forwarded an `is_wanted` proposal; `attached` is its payload's. Called
-     * in the step phase, too. May be NULL. */
-    void (*taken)(void *ctx, void *attached);
+     * in the step phase, too. `position` is for node_request_ended(). May be NULL. */
+    void (*taken)(void *ctx, void *attached, uint64_t position);
+    /* Returns the bytes that can be applied before applying pauses for the database. NULL: any. */
+    uint64_t (*apply_room)(void *ctx);
     /* A forwarded `is_wanted` proposal has come back unappended, and may be given to
      * node_propose_again(). `is_overtaken`: newer ones may have been appended. Called from
      * node_step(). May be NULL. */
@@ -108,8 +111,15 @@ uint64_t node_stalled_ns(const struct node *node);
 /* Queues a proposal; takes its own reference. While no leader is there and reached it waits. Dropped when
  * `payload->attached` has become NULL before raft has seen it and `is_wanted` was given. */
 void node_propose(struct node *node, struct raft_payload *payload, bool is_wanted);
-/* Queues a returned proposal before all that were queued after its request `started`. */
-void node_propose_again(struct node *node, struct raft_payload *payload, mono_ns started);
+/* Queues the proposal of a client's request, as node_propose() does with `is_wanted`. */
+void node_propose_request(struct node *node, struct raft_payload *payload, struct flow flow);
+/* Queues a returned proposal before all of its flow that were queued after its request `started`. */
+void node_propose_again(struct node *node, struct raft_payload *payload, struct flow flow,
+                        mono_ns started);
+/* The request of a taken proposal has been applied, or given up. */
+void node_request_ended(struct node *node, uint64_t position);
+/* Applying a proposal of `flow` has cost this much more than its size, in bytes of payload. */
+void node_charge(struct node *node, struct flow flow, uint64_t cost);
 /* Queues a proposal that only the leader of `term` may make: dropped when this member does not lead
  * in that term at the moment when raft gets it. It is never forwarded to another leader. */
 void node_propose_leading(struct node *node, struct raft_payload *payload, raft_term term);
@@ -151,6 +161,7 @@ size_t node_pending(const struct node *node); /* proposals that raft has not tak
 
 struct node_stats {
     uint64_t waiting_bytes; /* memory of the proposals that raft has not taken yet */
+    uint64_t window_cost;   /* the limit of what is in flight: see server/write_window.h */
     /* Proposals of other members that found no room, or waited too long. */
     uint64_t forwarded_dropped;
 };

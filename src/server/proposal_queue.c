@@ -10,10 +10,20 @@
 /* The client of a dropped proposal is expected to retry within this time, which is the default request
  * timeout. Until then, an empty queue does not show that the overload has ended. */
 #define RETRY_NS (7 * NS_PER_SEC)
+/* One part in this many of the cost goes to the oldest proposal, if it has waited for OLD_NS. */
+#define OLDEST_PARTS 16
+#define OLD_NS (100 * NS_PER_MS)
 
-static uint64_t memory_of(const struct proposal *proposal)
+struct queued {
+    struct proposal proposal;
+    struct list link; /* in proposal_queue.by_age */
+    struct fair_item item;
+    uint64_t serial; /* orders proposals of the same time */
+};
+
+static struct queued *queued_at(struct list *link)
 {
-    return sizeof(*proposal) + sizeof(*proposal->payload) + proposal->payload->len;
+    return CONTAINER_OF(link, struct queued, link);
 }
 
 static bool is_forwarded(const struct proposal *proposal)
@@ -28,71 +38,129 @@ static bool is_stale(const struct proposal *proposal, mono_ns now)
            now - proposal->queued_at >= PROPOSAL_STALE_NS;
 }
 
-static void release(struct proposal_queue *queue, struct proposal *proposal)
+static struct fair_path path_of(raft_id member, struct flow flow)
 {
-    queue->bytes -= memory_of(proposal);
-    raft_payload_unref(&proposal->payload);
+    return (struct fair_path){{member, flow.client, flow.connection}};
 }
 
-static void drop(struct proposal_queue *queue, struct proposal *proposal)
+static void leave_fair_queue(struct proposal_queue *queue, struct queued *queued)
 {
-    queue->forwarded_dropped += is_forwarded(proposal);
-    release(queue, proposal);
+    if (queued->item.leaf != NULL) {
+        fair_queue_remove(queue->fair, &queued->item);
+        queue->fair_count--;
+    }
+}
+
+static void release(struct proposal_queue *queue, struct queued *queued)
+{
+    leave_fair_queue(queue, queued);
+    list_del(&queued->link);
+    queue->count--;
+    queue->payload_bytes -= queued->proposal.payload->len;
+    raft_payload_unref(&queued->proposal.payload);
+    mem_free(queued);
+}
+
+static void drop(struct proposal_queue *queue, struct queued *queued)
+{
+    queue->forwarded_dropped += is_forwarded(&queued->proposal);
+    release(queue, queued);
+}
+
+void proposal_queue_init(struct proposal_queue *queue, proposal_return_fn *give_back, void *ctx)
+{
+    *queue = (struct proposal_queue){.fair = fair_queue_new(), .give_back = give_back, .ctx = ctx};
+    list_init(&queue->by_age);
+}
+
+void proposal_queue_clear(struct proposal_queue *queue)
+{
+    LIST_FOR_EACH (&queue->by_age, link) {
+        release(queue, queued_at(link));
+    }
+    ASSERT(queue->payload_bytes == 0);
 }
 
 void proposal_queue_fini(struct proposal_queue *queue)
 {
-    for (size_t i = 0; i < queue->count; i++) {
-        release(queue, &queue->items[i]);
-    }
-    ASSERT(queue->bytes == 0);
-    mem_free(queue->items);
-    *queue = (struct proposal_queue){.forwarded_dropped = queue->forwarded_dropped};
+    proposal_queue_clear(queue);
+    fair_queue_free(&queue->fair);
 }
 
 void proposal_queue_push(struct proposal_queue *queue, const struct proposal *proposal)
 {
     ASSERT(proposal->payload != NULL);
-    if (queue->count == queue->cap) {
-        queue->cap = queue->cap == 0 ? 256 : queue->cap * 2;
-        queue->items = mem_realloc(queue->items, queue->cap * sizeof(*queue->items));
-    }
-    struct proposal *item = &queue->items[queue->count++];
-    *item = *proposal;
-    item->serial = queue->next_serial++;
-    raft_payload_ref(item->payload);
-    queue->bytes += memory_of(item);
-    queue->is_unsorted |= item->is_returned;
+    struct queued *queued = mem_alloc(sizeof(*queued));
+    queued->proposal = *proposal;
+    queued->item = (struct fair_item){.cost = proposal_cost(1, proposal->payload->len)};
+    queued->serial = queue->next_serial++;
+    raft_payload_ref(proposal->payload);
+    list_add_tail(&queue->by_age, &queued->link);
+    queue->count++;
+    queue->payload_bytes += proposal->payload->len;
+    queue->is_unsorted |= proposal->is_returned;
 }
 
-void proposal_queue_served(struct proposal_queue *queue, size_t count, mono_ns now)
+uint64_t proposal_queue_bytes(const struct proposal_queue *queue)
 {
-    ASSERT(count <= queue->count);
-    ASSERT(!queue->is_unsorted);
-    for (size_t i = 0; i < count; i++) {
-        queue->served_bytes += queue->items[i].payload->len;
-        release(queue, &queue->items[i]);
-    }
-    queue->count -= count;
-    if (queue->count == 0 && now >= queue->retries_until) {
-        queue->served_bytes = 0;
-        queue->abandoned_bytes = 0;
-    } else if (count > 0) {
-        memmove(queue->items, queue->items + count, queue->count * sizeof(*queue->items));
-    }
+    return queue->count * (sizeof(struct queued) + sizeof(struct raft_payload)) +
+           queue->payload_bytes;
 }
+
+/* ---- order ----------------------------------------------------------------------------------- */
 
 static int compare_age(const void *left, const void *right)
 {
-    const struct proposal *a = left;
-    const struct proposal *b = right;
-    if (a->queued_at != b->queued_at) {
-        return a->queued_at < b->queued_at ? -1 : 1;
+    const struct queued *a = *(struct queued *const *)left;
+    const struct queued *b = *(struct queued *const *)right;
+    if (a->proposal.queued_at != b->proposal.queued_at) {
+        return a->proposal.queued_at < b->proposal.queued_at ? -1 : 1;
     }
-    if (a->is_returned != b->is_returned) {
-        return a->is_returned ? -1 : 1;
+    if (a->proposal.is_returned != b->proposal.is_returned) {
+        return a->proposal.is_returned ? -1 : 1;
     }
     return (a->serial > b->serial) - (a->serial < b->serial);
+}
+
+/* Moves returned proposals before those that their connections have made since. */
+static void restore_order(struct proposal_queue *queue)
+{
+    if (!queue->is_unsorted || queue->count == 0) {
+        return;
+    }
+    struct queued **all = mem_array(queue->count, sizeof(struct queued *));
+    for (size_t i = 0; i < queue->count; i++) {
+        all[i] = queued_at(list_pop(&queue->by_age));
+        leave_fair_queue(queue, all[i]);
+    }
+    qsort((void *)all, queue->count, sizeof(struct queued *), compare_age);
+    for (size_t i = 0; i < queue->count; i++) {
+        list_add_tail(&queue->by_age, &all[i]->link);
+    }
+    mem_free((void *)all);
+    queue->is_unsorted = false;
+}
+
+/* Proposals enter the fair queue only when they compete, so an idle member pays nothing for it. */
+static void fill_fair_queue(struct proposal_queue *queue)
+{
+    struct list *link = &queue->by_age;
+    for (size_t i = queue->fair_count; i < queue->count; i++) {
+        link = link->prev;
+    }
+    for (; link != &queue->by_age; link = link->next) {
+        struct queued *queued = queued_at(link);
+        const struct fair_path path = path_of(queued->proposal.member, queued->proposal.flow);
+        fair_queue_push(queue->fair, &path, &queued->item);
+    }
+    queue->fair_count = queue->count;
+}
+
+/* ---- proposals that must not be served ------------------------------------------------------- */
+
+static mono_ns *quits_until(struct proposal_queue *queue, const struct proposal *proposal)
+{
+    return &queue->quits_until[(proposal->member ^ proposal->flow.client) % PROPOSAL_QUITTER_SLOTS];
 }
 
 /* The leader is not notified when the client of another member gives up. Most do before the server's
@@ -105,11 +173,12 @@ static bool seems_abandoned(const struct proposal *proposal, mono_ns now)
     return now - proposal->queued_at >= (proposal->expires_at - proposal->queued_at) / 3 * 2;
 }
 
-static void count_abandoned(struct proposal_queue *queue, struct proposal *proposal)
+static void count_abandoned(struct proposal_queue *queue, struct proposal *proposal, mono_ns now)
 {
     if (!proposal->is_abandoned) {
         proposal->is_abandoned = true;
         queue->abandoned_bytes += proposal->payload->len;
+        *quits_until(queue, proposal) = now + 2 * RETRY_NS;
     }
 }
 
@@ -122,60 +191,68 @@ static bool is_expired(const struct proposal *proposal, mono_ns now, raft_term l
             (leading_term == 0 && proposal->origin == RAFT_NONE && is_stale(proposal, now)));
 }
 
-void proposal_queue_prune(struct proposal_queue *queue, mono_ns now, raft_term leading_term,
-                          proposal_return_fn *give_back, void *ctx)
+/* Returns true if the proposal has been removed. */
+static bool prune_one(struct proposal_queue *queue, struct queued *queued, mono_ns now,
+                      raft_term leading_term)
 {
-    size_t kept = 0;
-    if (queue->is_unsorted) {
-        qsort(queue->items, queue->count, sizeof(*queue->items), compare_age);
-        queue->is_unsorted = false;
+    struct proposal *proposal = &queued->proposal;
+    if (seems_abandoned(proposal, now)) {
+        count_abandoned(queue, proposal, now);
     }
-    for (size_t i = 0; i < queue->count; i++) {
-        struct proposal *proposal = &queue->items[i];
-        if (seems_abandoned(proposal, now)) {
-            count_abandoned(queue, proposal);
-        }
-        if (is_expired(proposal, now, leading_term) || proposal_is_unwanted(proposal)) {
-            drop(queue, proposal);
-        } else if (proposal->term == 0 || proposal->term == leading_term) {
-            queue->items[kept++] = *proposal;
-        } else {
-            if (proposal->origin != RAFT_NONE) {
-                give_back(ctx, proposal);
-            }
-            release(queue, proposal);
-        }
+    if (is_expired(proposal, now, leading_term) || proposal_is_unwanted(proposal)) {
+        drop(queue, queued);
+        return true;
     }
-    queue->count = kept;
+    if (proposal->term == 0 || proposal->term == leading_term) {
+        return false;
+    }
+    if (proposal->origin != RAFT_NONE) {
+        queue->give_back(queue->ctx, proposal);
+    }
+    release(queue, queued);
+    return true;
+}
+
+void proposal_queue_prune(struct proposal_queue *queue, mono_ns now, raft_term leading_term)
+{
+    restore_order(queue);
+    LIST_FOR_EACH (&queue->by_age, link) {
+        (void)prune_one(queue, queued_at(link), now, leading_term);
+    }
+}
+
+bool proposal_queue_sweep(struct proposal_queue *queue)
+{
+    return fair_queue_sweep(queue->fair);
 }
 
 void proposal_queue_shed(struct proposal_queue *queue, mono_ns now, uint64_t batch_bytes)
 {
-    size_t kept = 0;
-    /* A few impatient clients are no overload: shedding for them would fail the patient ones. */
-    if (2 * queue->abandoned_bytes <= queue->served_bytes) {
+    /* A few impatient clients are no overload: shedding for them would fail the patient ones. That
+     * holds also just after a burst, when little has been served yet. */
+    if (2 * queue->abandoned_bytes <= queue->served_bytes ||
+        queue->abandoned_bytes < queue->payload_bytes / 64) {
         return;
     }
-    size_t spared = queue->count;
-    for (uint64_t bytes = 0; spared > 0 && bytes < batch_bytes;) {
-        bytes += queue->items[--spared].payload->len;
-    }
-    for (size_t i = 0; i < queue->count; i++) {
-        struct proposal *proposal = &queue->items[i];
-        if (i >= spared || !is_stale(proposal, now)) {
-            queue->items[kept++] = *proposal;
-        } else if (PLANTED(stale_served_late)) {
-            proposal->queued_at = now;
-            queue->items[kept++] = *proposal;
-        } else {
-            count_abandoned(queue, proposal); /* its client will time out */
-            queue->retries_until = now + RETRY_NS;
-            drop(queue, proposal);
+    restore_order(queue);
+    uint64_t newer_bytes = queue->payload_bytes;
+    LIST_FOR_EACH (&queue->by_age, link) {
+        struct proposal *proposal = &queued_at(link)->proposal;
+        newer_bytes -= proposal->payload->len;
+        if (newer_bytes < batch_bytes || now - proposal->queued_at < PROPOSAL_STALE_NS) {
+            break;
         }
-    }
-    queue->count = kept;
-    if (PLANTED(stale_served_late)) {
-        qsort(queue->items, queue->count, sizeof(*queue->items), compare_age);
+        if (!is_stale(proposal, now) || now >= *quits_until(queue, proposal)) {
+            continue;
+        }
+        if (PLANTED(stale_served_late)) {
+            proposal->queued_at = now;
+            queue->is_unsorted = true;
+            continue;
+        }
+        count_abandoned(queue, proposal, now); /* its client will time out */
+        queue->retries_until = now + RETRY_NS;
+        drop(queue, queued_at(link));
     }
 }
 
@@ -183,4 +260,79 @@ void proposal_queue_decay(struct proposal_queue *queue)
 {
     queue->served_bytes -= queue->served_bytes / DECAY_PARTS;
     queue->abandoned_bytes -= queue->abandoned_bytes / DECAY_PARTS;
+}
+
+/* ---- serving --------------------------------------------------------------------------------- */
+
+static bool fits(const struct queued *queued, const struct proposal_batch *batch)
+{
+    if (queued->proposal.is_wanted && queued->proposal.payload->len > batch->request_bytes_max) {
+        return false;
+    }
+    return !batch->is_for_light || (queued->item.leaf != NULL && fair_item_is_light(&queued->item));
+}
+
+static struct queued *choose(struct proposal_queue *queue, const struct proposal_batch *batch)
+{
+    struct queued *oldest = queued_at(queue->by_age.next);
+    if (batch->takes_all || PLANTED(writes_by_arrival)) {
+        return oldest;
+    }
+    fill_fair_queue(queue);
+    if (queue->oldest_credit > 0 && batch->now - oldest->proposal.queued_at >= OLD_NS &&
+        fits(oldest, batch)) {
+        return oldest;
+    }
+    return CONTAINER_OF(fair_queue_peek(queue->fair), struct queued, item);
+}
+
+const struct proposal *proposal_queue_next(struct proposal_queue *queue,
+                                           const struct proposal_batch *batch)
+{
+    restore_order(queue);
+    while (queue->count > 0) {
+        struct queued *queued = choose(queue, batch);
+        if (!prune_one(queue, queued, batch->now, batch->leading_term)) {
+            return fits(queued, batch) ? &queued->proposal : NULL;
+        }
+    }
+    return NULL;
+}
+
+void proposal_queue_served(struct proposal_queue *queue, const struct proposal *proposal,
+                           mono_ns now)
+{
+    struct queued *queued =
+        CONTAINER_OF((struct proposal *)(uintptr_t)proposal, struct queued, proposal);
+    if (queued->item.leaf != NULL) {
+        int64_t cost = (int64_t)queued->item.cost;
+        if (queue->oldest_credit > 0 && queue->by_age.next == &queued->link) {
+            queue->oldest_credit -= cost;
+        }
+        if (queue->oldest_credit <= 0) {
+            queue->oldest_credit += cost / OLDEST_PARTS;
+        }
+        fair_queue_serve(queue->fair, &queued->item);
+        queue->fair_count--;
+    }
+    queue->served_bytes += proposal->payload->len;
+    release(queue, queued);
+    if (queue->count == 0 && now >= queue->retries_until) {
+        queue->served_bytes = 0;
+        queue->abandoned_bytes = 0;
+    }
+}
+
+void proposal_queue_note(struct proposal_queue *queue, raft_id member, struct flow flow,
+                         uint64_t cost)
+{
+    const struct fair_path path = path_of(member, flow);
+    fair_queue_note(queue->fair, &path, cost);
+}
+
+void proposal_queue_charge(struct proposal_queue *queue, raft_id member, struct flow flow,
+                           uint64_t cost)
+{
+    const struct fair_path path = path_of(member, flow);
+    fair_queue_charge(queue->fair, &path, cost);
 }

@@ -89,6 +89,7 @@ struct server_metrics {
     struct metric *proposals_pending;
     struct metric *proposals_failed;
     struct metric *proposal_queue_bytes;
+    struct metric *write_window;
     struct metric *forwarded_dropped;
     struct metric *unapplied_bytes;
     struct metric *lease_forwards;
@@ -229,6 +230,7 @@ static void collect(void *ctx)
     metric_set(m->proposals_committed, (double)raft.hard_state.commit);
     struct node_stats node = node_stats(server->node);
     metric_set(m->proposal_queue_bytes, (double)node.waiting_bytes);
+    metric_set(m->write_window, (double)node.window_cost);
     metric_set(m->forwarded_dropped, (double)node.forwarded_dropped);
     metric_set(m->unapplied_bytes, (double)raft_unapplied_bytes(node_raft(server->node)));
     metric_set(m->is_learner, raft.is_learner);
@@ -362,6 +364,8 @@ static void add_server(struct server_metrics *m)
     m->proposal_queue_bytes = gauge(s, "etcdc_server_proposal_queue_bytes",
                                     "Bytes of proposals waiting for a leader, for space in its "
                                     "Raft log, or for the connection to it.");
+    m->write_window = gauge(s, "etcdc_server_write_window_bytes",
+                            "Limit of the proposals in flight, counting 1 KiB more for each.");
     m->forwarded_dropped =
         counter(s, "etcdc_server_forwarded_proposals_dropped_total",
                 "Proposals of other members dropped because the queue was full or they timed out "

@@ -82,6 +82,7 @@ void server__detach(struct server *server, struct server_request *request)
         payload->attached = NULL;
         raft_payload_unref(&payload);
         request->attachment = NULL;
+        node_request_ended(server->node, request->position);
     }
     if (request->by_id.hash != 0) {
         map_remove(&server->requests->proposed, &request->by_id);
@@ -126,7 +127,8 @@ void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, boo
         return;
     }
     request->handed_at = 0;
-    node_propose_again(server->node, request->attachment, request->started);
+    request->position = 0;
+    node_propose_again(server->node, request->attachment, request->flow, request->started);
 }
 
 /* ---- ends ------------------------------------------------------------------------------------- */

@@ -19,7 +19,7 @@ static void propose(struct server *server, struct server_request *request)
     }
     server__attach(server, request, payload);
     server__move(server, request, REQUEST_PROPOSED);
-    node_propose(server->node, payload, true);
+    node_propose_request(server->node, payload, request->flow);
 }
 
 /* Before it was done. Compatibility: only a write whose outcome stays unknown is a failed proposal;
@@ -112,6 +112,7 @@ void server_submit(struct server *server, struct server_request *request)
     request->call = NULL;
     request->handed_at = request->began_at = request->ended_at = 0;
     request->wal_queued_at = request->wal_synced_at = request->committed_at = 0;
+    request->position = 0;
     request->reply = SLICE_EMPTY;
     request->source = (struct reply_source){0};
     request->state = REQUEST_NEW;

@@ -34,11 +34,18 @@ static void on_step(struct hook *hook)
 }
 
 /* From now on the request's outcome is unknown until its entry is applied. */
-static void on_proposal_taken(void *ctx, void *attached)
+static void on_proposal_taken(void *ctx, void *attached, uint64_t position)
 {
     const struct server *server = ctx;
     struct server_request *request = attached;
     request->handed_at = loop_now(server->loop);
+    request->position = position;
+}
+
+static uint64_t apply_room(void *ctx)
+{
+    const struct server *server = ctx;
+    return backend_room(server->machine->backend);
 }
 
 /* Runs after node's own hook of this phase, when committed entries are applied. */
@@ -173,6 +180,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .written = is_traced ? server__time_written : NULL,
         .read_index = server__on_read_index,
         .taken = on_proposal_taken,
+        .apply_room = apply_room,
         .returned = server__on_proposal_returned,
         .changed = on_changed,
         .reaches = server__reaches,

@@ -14,6 +14,8 @@
 #define STEP_UNITS ((uint64_t)1000)
 /* What an entry may take of a turn that has no units left, so that a small one is never cut. */
 #define FIRST_UNITS ((uint64_t)256)
+/* A byte of payload takes about 4 ns, and a unit 100 ns. */
+#define COST_PER_UNIT 25
 
 /* What raft may be told to be applied: it does not know yet of what came with another's state. */
 static raft_index applied_of(const struct server *server, raft_index handed)
@@ -29,6 +31,7 @@ static bool continue_entry(struct server *server, bool is_first)
 {
     struct server_request *request = server->machine->entry.request.owner;
     bool is_done = false;
+    uint64_t spent = 0;
     ASSERT(server->machine->entry.is_on);
     if (!is_first && server->runtime->entry_turn == server->runtime->turn &&
         !server__has_time(server)) {
@@ -48,7 +51,11 @@ static bool continue_entry(struct server *server, bool is_first)
         is_first = false;
         budget_spend(&server->left.apply, units - left);
         server__meter_end(&meter);
+        spent += units - left;
     } while (!is_done && server->left.apply > 0 && server__has_time(server));
+    if (request != NULL && spent > FIRST_UNITS) {
+        node_charge(server->node, request->flow, spent * COST_PER_UNIT);
+    }
     if (!is_done && request != NULL && request->state != REQUEST_WORKING) {
         server__move(server, request, REQUEST_WORKING);
     }

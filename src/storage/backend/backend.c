@@ -465,6 +465,16 @@ bool backend_is_congested(const struct backend *backend)
            backend->space != BACKEND_SPACE_OUT;
 }
 
+uint64_t backend_room(const struct backend *backend)
+{
+    uint64_t pending = backend->sealed_weight + backend->open->weight;
+    uint64_t max = backend->options.pending_bytes_max;
+    if (pending < max / 2 || backend->space == BACKEND_SPACE_OUT) {
+        return UINT64_MAX;
+    }
+    return pending < max ? max - pending : 0;
+}
+
 enum backend_space backend_space(const struct backend *backend)
 {
     return backend->space;

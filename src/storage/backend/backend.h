@@ -224,6 +224,9 @@ void backend_retry(struct backend *backend);
  * begins when the entry being applied ends. Never true on a full disk, where only further entries
  * (deletions, a compaction) can make room. */
 bool backend_is_congested(const struct backend *backend);
+/* Returns the bytes that can be written before that, or UINT64_MAX while the pending set is below half of
+ * its limit: the commits keep up then. */
+uint64_t backend_room(const struct backend *backend);
 enum backend_space backend_space(const struct backend *backend);
 
 /* Lets go of the file's pages that reading has made resident. For whoever has read very much on

@@ -1,0 +1,339 @@
+#include "server/fair_queue.h"
+
+#include "base/budget.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+#define PERIODS 3
+/* A share is light if its siblings average this many percent of its arrivals, by level. The members and the
+ * connections of a single client often differ by chance. */
+static const uint64_t light_percent[FAIR_LEVELS] = {400, 150, 400};
+
+struct fair_share {
+    struct fair_share *parent; /* NULL for the root */
+    struct fair_path path;     /* up to its level, and zero below */
+    size_t level;              /* 0 for the root */
+    struct map_node by_id;
+    struct list link; /* in fair_queue.shares */
+
+    /* Its place among its siblings, in the virtual time of the parent. */
+    struct heap_node in_parent; /* while it has items */
+    uint64_t start;
+    uint64_t next_cost;
+    uint64_t serial; /* of its last move in the heap; equal shares take turns by it */
+
+    /* The cost that has arrived in the last periods between sweeps; the current one is first. */
+    uint64_t arrived[PERIODS];
+    size_t active_count; /* children with arrivals, as counted by the last sweep */
+
+    /* A leaf has items, and any other share has children. */
+    struct list items;
+    uint64_t items_cost;
+    struct heap waiting;
+    size_t child_count; /* idle ones included */
+    uint64_t now;       /* the virtual time of the children */
+};
+
+struct fair_queue {
+    struct fair_share root;
+    struct map by_id;
+    struct list shares; /* children precede their parents */
+    uint64_t next_serial;
+    struct fair_share *last_leaf; /* a cache of find_leaf() */
+    /* The leaf that was last served or pushed to. The heaps are out of date until end_run(). */
+    struct fair_share *run;
+    uint64_t run_cost; /* served in this run */
+};
+
+static struct fair_share *share_at(const struct heap_node *node)
+{
+    return CONTAINER_OF((struct heap_node *)(uintptr_t)node, struct fair_share, in_parent);
+}
+
+static bool finishes_first(const struct heap_node *left, const struct heap_node *right)
+{
+    const struct fair_share *a = share_at(left);
+    const struct fair_share *b = share_at(right);
+    if (a->start + a->next_cost != b->start + b->next_cost) {
+        return a->start + a->next_cost < b->start + b->next_cost;
+    }
+    return a->serial < b->serial;
+}
+
+static struct fair_item *first_item(const struct fair_share *share)
+{
+    return list_empty(&share->items) ? NULL
+                                     : CONTAINER_OF(share->items.next, struct fair_item, link);
+}
+
+static void share_init(struct fair_share *share)
+{
+    list_init(&share->items);
+    heap_init(&share->waiting, finishes_first);
+}
+
+struct share_key {
+    struct fair_path path;
+    size_t level;
+};
+
+static bool same_path(const struct fair_path *a, const struct fair_path *b)
+{
+    return memcmp(a->ids, b->ids, sizeof(a->ids)) == 0;
+}
+
+static bool has_key(const struct map_node *node, const void *arg)
+{
+    const struct fair_share *share = CONTAINER_OF_CONST(node, struct fair_share, by_id);
+    const struct share_key *key = arg;
+    return share->level == key->level && same_path(&share->path, &key->path);
+}
+
+/* The IDs are hashes already. */
+static uint64_t hash_of(const struct share_key *key)
+{
+    uint64_t hash = key->level;
+    for (size_t i = 0; i < FAIR_LEVELS; i++) {
+        hash = hash * 31 + key->path.ids[i];
+    }
+    return hash;
+}
+
+static struct fair_share *find(const struct fair_queue *queue, const struct share_key *key)
+{
+    struct map_node *node = map_find(&queue->by_id, hash_of(key), has_key, key);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct fair_share, by_id);
+}
+
+static struct fair_share *create_leaf(struct fair_queue *queue, const struct fair_path *path)
+{
+    struct fair_share *parent = &queue->root;
+    struct share_key key = {0};
+    while (key.level < FAIR_LEVELS) {
+        key.path.ids[key.level] = path->ids[key.level];
+        key.level++;
+        struct fair_share *share = find(queue, &key);
+        if (share == NULL) {
+            share = NEW(struct fair_share);
+            share_init(share);
+            share->parent = parent;
+            share->path = key.path;
+            share->level = key.level;
+            map_insert(&queue->by_id, &share->by_id, hash_of(&key));
+            list_add_head(&queue->shares, &share->link);
+            parent->child_count++;
+        }
+        parent = share;
+    }
+    return parent;
+}
+
+static struct fair_share *find_leaf(struct fair_queue *queue, const struct fair_path *path)
+{
+    if (queue->last_leaf == NULL || !same_path(&queue->last_leaf->path, path)) {
+        struct fair_share *leaf = find(queue, &(struct share_key){*path, FAIR_LEVELS});
+        queue->last_leaf = leaf != NULL ? leaf : create_leaf(queue, path);
+    }
+    return queue->last_leaf;
+}
+
+/* The cost of a leaf's next run, roughly. */
+static uint64_t next_run_cost(const struct fair_share *leaf)
+{
+    uint64_t first = first_item(leaf)->cost;
+    return first >= FAIR_RUN_COST ? first : budget_least(leaf->items_cost, FAIR_RUN_COST);
+}
+
+/* Charges `cost` to a leaf and its ancestors, and moves them to their places for the next item. */
+static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t cost)
+{
+    for (struct fair_share *share = leaf; share->parent != NULL; share = share->parent) {
+        struct fair_share *parent = share->parent;
+        const struct fair_item *item = first_item(share);
+        const struct heap_node *child = heap_min(&share->waiting);
+        if (!heap_has(&share->in_parent) && share->start < parent->now) {
+            share->start = parent->now;
+        }
+        heap_remove(&parent->waiting, &share->in_parent);
+        share->start += cost;
+        parent->now += cost / parent->child_count;
+        if (item != NULL || child != NULL) {
+            share->next_cost = item != NULL ? next_run_cost(share) : share_at(child)->next_cost;
+            share->serial = queue->next_serial++;
+            heap_push(&parent->waiting, &share->in_parent);
+        }
+    }
+}
+
+static void end_run(struct fair_queue *queue)
+{
+    if (queue->run != NULL) {
+        update(queue, queue->run, queue->run_cost);
+        queue->run = NULL;
+        queue->run_cost = 0;
+    }
+}
+
+struct fair_queue *fair_queue_new(void)
+{
+    struct fair_queue *queue = NEW(struct fair_queue);
+    share_init(&queue->root);
+    map_init(&queue->by_id);
+    list_init(&queue->shares);
+    return queue;
+}
+
+void fair_queue_free(struct fair_queue **queue)
+{
+    if (*queue == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < PERIODS; i++) {
+        (void)fair_queue_sweep(*queue);
+    }
+    ASSERT(list_empty(&(*queue)->shares));
+    heap_fini(&(*queue)->root.waiting);
+    map_fini(&(*queue)->by_id);
+    mem_free(*queue);
+    *queue = NULL;
+}
+
+void fair_queue_push(struct fair_queue *queue, const struct fair_path *path, struct fair_item *item)
+{
+    ASSERT(item->leaf == NULL);
+    ASSERT(item->cost > 0);
+    item->leaf = find_leaf(queue, path);
+    if (queue->run != item->leaf || queue->run_cost > 0) {
+        end_run(queue);
+    }
+    list_add_tail(&item->leaf->items, &item->link);
+    item->leaf->items_cost += item->cost;
+    queue->run = item->leaf;
+}
+
+struct fair_item *fair_queue_peek(struct fair_queue *queue)
+{
+    struct fair_item *next = queue->run_cost == 0 ? NULL : first_item(queue->run);
+    if (next != NULL && queue->run_cost + next->cost <= FAIR_RUN_COST) {
+        return next;
+    }
+    end_run(queue);
+    const struct fair_share *share = &queue->root;
+    while (share->waiting.count > 0) {
+        share = share_at(heap_min(&share->waiting));
+    }
+    return first_item(share);
+}
+
+void fair_queue_serve(struct fair_queue *queue, struct fair_item *item)
+{
+    ASSERT(item == first_item(item->leaf));
+    if (queue->run != item->leaf) {
+        end_run(queue);
+    }
+    queue->run = item->leaf;
+    queue->run_cost += item->cost;
+    item->leaf->items_cost -= item->cost;
+    list_del(&item->link);
+    item->leaf = NULL;
+}
+
+void fair_queue_remove(struct fair_queue *queue, struct fair_item *item)
+{
+    end_run(queue);
+    struct fair_share *leaf = item->leaf;
+    bool was_first = item == first_item(leaf);
+    leaf->items_cost -= item->cost;
+    list_del(&item->link);
+    item->leaf = NULL;
+    if (was_first) {
+        update(queue, leaf, 0);
+    }
+}
+
+void fair_queue_charge(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
+{
+    struct fair_share *leaf = find_leaf(queue, path);
+    end_run(queue);
+    update(queue, leaf, cost);
+}
+
+void fair_queue_note(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
+{
+    find_leaf(queue, path)->arrived[0] += cost;
+}
+
+bool fair_item_is_light(const struct fair_item *item)
+{
+    return item->leaf->items_cost <= FAIR_LIGHT_COST;
+}
+
+/* Idle children slow the virtual time, so it is raised to the earliest start of those that wait. */
+static void catch_up(struct fair_share *share)
+{
+    uint64_t earliest = UINT64_MAX;
+    for (size_t i = 0; i < share->waiting.count; i++) {
+        uint64_t start = share_at(share->waiting.nodes[i])->start;
+        earliest = start < earliest ? start : earliest;
+    }
+    if (earliest != UINT64_MAX && earliest > share->now) {
+        share->now = earliest;
+    }
+}
+
+static uint64_t arrivals_of(const struct fair_share *share)
+{
+    return share->arrived[0] + share->arrived[1] + share->arrived[2];
+}
+
+/* A flow is judged one period after its arrivals, because a heavy one looks light in the period in which it
+ * starts or ends. */
+static bool find_light_share(struct fair_queue *queue)
+{
+    _Static_assert(PERIODS == 3, "the period that is judged lies between two others");
+    bool is_found = false;
+    LIST_FOR_EACH (&queue->shares, link) {
+        const struct fair_share *share = CONTAINER_OF(link, struct fair_share, link);
+        share->parent->arrived[0] += share->arrived[0];
+        share->parent->active_count += arrivals_of(share) > 0;
+    }
+    LIST_FOR_EACH (&queue->shares, link) {
+        const struct fair_share *share = CONTAINER_OF(link, struct fair_share, link);
+        const struct fair_share *parent = share->parent;
+        uint64_t own = arrivals_of(share);
+        is_found |= share->arrived[1] > 0 && parent->active_count > 1 &&
+                    own * light_percent[parent->level] / 100 <=
+                        (arrivals_of(parent) - own) / (parent->active_count - 1);
+    }
+    return is_found;
+}
+
+static void begin_period(struct fair_share *share)
+{
+    memmove(share->arrived + 1, share->arrived, (PERIODS - 1) * sizeof(share->arrived[0]));
+    share->arrived[0] = 0;
+    share->active_count = 0;
+    catch_up(share);
+}
+
+bool fair_queue_sweep(struct fair_queue *queue)
+{
+    end_run(queue);
+    bool has_light_share = find_light_share(queue);
+    queue->last_leaf = NULL;
+    begin_period(&queue->root);
+    LIST_FOR_EACH (&queue->shares, link) {
+        struct fair_share *share = CONTAINER_OF(link, struct fair_share, link);
+        begin_period(share);
+        if (heap_has(&share->in_parent) || arrivals_of(share) > 0) {
+            continue;
+        }
+        ASSERT(share->child_count == 0);
+        share->parent->child_count--;
+        list_del(&share->link);
+        map_remove(&queue->by_id, &share->by_id);
+        heap_fini(&share->waiting);
+        mem_free(share);
+    }
+    return has_light_share;
+}

@@ -1,0 +1,488 @@
+#include "server/proposer.h"
+
+#include "base/budget.h"
+#include "base/knob.h"
+#include "base/mem.h"
+#include "base/planted.h"
+#include "server/forwarding.h"
+#include "server/pacer.h"
+#include "server/write_window.h"
+
+/* Memory of waiting proposals beyond which those of other members are dropped, and their clients
+ * time out. The protocol cannot slow a forwarding member, so this has to absorb its bursts. */
+#define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
+/* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
+#define BATCH_BYTES KNOB(proposal_batch_bytes, (uint64_t)1 << 20)
+/* The least that a leader may have unapplied, whatever its throughput: an idle one starts from here
+ * and doubles it with every commit. */
+#define LOG_BYTES_MIN (2 * BATCH_BYTES)
+
+/* Payload that this member has applied as the leader, in periods of one election timeout. */
+struct throughput {
+    mono_ns period_began;
+    uint64_t bytes;
+    uint64_t bytes_before; /* in the previous period */
+};
+
+struct proposer {
+    const struct node_options *options;
+    struct raft *raft;
+    raft_id id;
+    bool is_stopping;
+    struct proposal_queue queue;
+    struct write_window window;
+    raft_index applied;
+    struct forward_order forward_order;
+    uint64_t forward_sequence; /* of the last message that this member has stamped */
+    raft_term served_term;     /* in which a client's proposal last left the queue */
+    raft_term refused_term;    /* whose leader has returned proposals since the last tick, or 0 */
+    struct throughput throughput;
+    struct pacer pacer;
+    struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
+    size_t change_count;
+    struct raft_payload **batch; /* scratch: the payloads of one raft_propose() */
+    size_t batch_cap;
+};
+
+static void advance_throughput(struct proposer *proposer)
+{
+    struct throughput *throughput = &proposer->throughput;
+    mono_ns now = loop_now(proposer->options->loop);
+    if (now - throughput->period_began >= proposer->options->stall_ns) {
+        *throughput = (struct throughput){.period_began = now, .bytes_before = throughput->bytes};
+        proposal_queue_decay(&proposer->queue);
+    }
+}
+
+static raft_term leading_term(const struct proposer *proposer)
+{
+    return raft_get_state(proposer->raft) == RAFT_LEADER ? raft_current_term(proposer->raft) : 0;
+}
+
+static void send_stamped(const struct proposer *proposer, raft_id to,
+                         const struct forward_stamp *stamp, struct raft_entry *entries,
+                         size_t count)
+{
+    uint8_t context[FORWARD_STAMP_LEN];
+    const struct raft_message message = {
+        .type = RAFT_MSG_PROP,
+        .to = to,
+        .from = proposer->id,
+        .entries = entries,
+        .entry_count = count,
+        .context = forward_stamp_encode(stamp, context),
+    };
+    proposer->options->hooks.send(proposer->options->hooks.ctx, &message, 1);
+}
+
+static void return_to_origin(void *ctx, const struct proposal *proposal)
+{
+    const struct forward_stamp stamp = {
+        .kind = FORWARD_NOT_LEADER, .origin = proposal->origin, .term = proposal->term};
+    send_stamped(ctx, stamp.origin, &stamp, &(struct raft_entry){.payload = proposal->payload}, 1);
+}
+
+/* `position` is the window's, including this proposal; 0 if the window does not count it. */
+static void report_taken(const struct proposer *proposer, const struct proposal *proposal,
+                         uint64_t position)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    if (hooks->taken != NULL && proposal->is_wanted && proposal->payload->attached != NULL) {
+        hooks->taken(hooks->ctx, proposal->payload->attached, position);
+    }
+}
+
+/* One after the other: a leader puts an empty entry in the place of a change that comes before the
+ * one in front of it is applied, and a client would wait for that in vain. */
+static void propose_changes(struct proposer *proposer)
+{
+    while (proposer->change_count > 0 && raft_takes_conf_change(proposer->raft)) {
+        struct proposal *first = &proposer->changes[0];
+        if (!proposal_is_unwanted(first) &&
+            raft_propose_conf_change_data(proposer->raft, RAFT_ENTRY_CONF_CHANGE, first->payload) ==
+                ERR_AGAIN) {
+            return;
+        }
+        report_taken(proposer, first, 0);
+        raft_payload_unref(&first->payload);
+        proposer->change_count--;
+        memmove(proposer->changes, proposer->changes + 1,
+                proposer->change_count * sizeof(proposer->changes[0]));
+    }
+}
+
+/* The limit of unapplied payload: about what the cluster commits in an election timeout. An appended
+ * entry is replicated even if its request times out, so a longer wait belongs in the queue. */
+static uint64_t log_bytes_max(const struct proposer *proposer)
+{
+    const struct throughput *recent = &proposer->throughput;
+    uint64_t bytes = recent->bytes > recent->bytes_before ? recent->bytes : recent->bytes_before;
+    bytes = bytes > LOG_BYTES_MIN ? bytes : LOG_BYTES_MIN;
+    return budget_least(bytes, proposer->options->unapplied_bytes_max);
+}
+
+/* True if this member leads, and its followers or its state machine have to catch up first. */
+static bool is_log_full(const struct proposer *proposer)
+{
+    uint64_t max = log_bytes_max(proposer);
+    return max > 0 && (raft_unapplied_bytes(proposer->raft) >= max || proposer->pacer.waits) &&
+           !PLANTED(unbounded_log);
+}
+
+/* True if there is a leader, and it or the connection to it can take another batch. */
+static bool has_room(const struct proposer *proposer)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    raft_id leader = raft_leader(proposer->raft);
+    if (leader == proposer->id) {
+        return !is_log_full(proposer);
+    }
+    return leader != RAFT_NONE && proposer->refused_term != raft_current_term(proposer->raft) &&
+           (hooks->may_forward == NULL || hooks->may_forward(hooks->ctx, leader));
+}
+
+/* Sends the first `count` payloads of proposer->batch to the leader. */
+static void forward_stamped(struct proposer *proposer, size_t count)
+{
+    const struct forward_stamp stamp = {.kind = FORWARD_PROPOSED,
+                                        .origin = proposer->id,
+                                        .term = raft_current_term(proposer->raft),
+                                        .sequence = ++proposer->forward_sequence};
+    struct raft_entry *entries = mem_array(count, sizeof(*entries));
+    for (size_t i = 0; i < count; i++) {
+        entries[i] = (struct raft_entry){.payload = proposer->batch[i]};
+    }
+    send_stamped(proposer, raft_leader(proposer->raft), &stamp, entries, count);
+    mem_free(entries);
+}
+
+/* The largest request whose entry the database would take without pausing. A large one leaves room for
+ * smaller ones, which could otherwise only wait for the next commit behind it. */
+static uint64_t request_bytes_max(const struct proposer *proposer, uint64_t batch_bytes)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    uint64_t room = hooks->apply_room == NULL ? UINT64_MAX : hooks->apply_room(hooks->ctx);
+    budget_spend(&room, write_window_in_flight(&proposer->window) + batch_bytes);
+    return room / 2;
+}
+
+static void batch_add(struct proposer *proposer, size_t at, struct raft_payload *payload)
+{
+    if (at == proposer->batch_cap) {
+        proposer->batch_cap = at == 0 ? 256 : 2 * at;
+        proposer->batch = (struct raft_payload **)mem_realloc(
+            (void *)proposer->batch, proposer->batch_cap * sizeof(struct raft_payload *));
+    }
+    proposer->batch[at] = raft_payload_ref(payload);
+}
+
+/* Appends or forwards one batch of the waiting proposals. Returns false if there was none. Only proposals
+ * of this member's requests are stamped, because no others could be proposed again. */
+static bool propose_batch(struct proposer *proposer)
+{
+    struct proposal_queue *queue = &proposer->queue;
+    uint64_t room = write_window_room(&proposer->window, false);
+    uint64_t light_room = write_window_room(&proposer->window, true);
+    struct proposal_batch batch = {.now = loop_now(proposer->options->loop),
+                                   .leading_term = leading_term(proposer)};
+    batch.takes_all =
+        queue->payload_bytes <= budget_least(BATCH_BYTES, request_bytes_max(proposer, 0)) &&
+        proposal_cost(queue->count, queue->payload_bytes) <= room;
+    bool is_leader = batch.leading_term != 0;
+    bool is_wanted = false;
+    size_t count = 0;
+    uint64_t bytes = 0;
+    uint64_t largest = 0;
+    /* The leader stores a message whole before it replicates any of it, so a short window takes several. */
+    uint64_t bytes_max = is_leader || proposer->window.limit == 0
+                             ? BATCH_BYTES
+                             : budget_least(BATCH_BYTES, proposer->window.limit / 4);
+    while (bytes < bytes_max && proposal_cost(count, bytes) < light_room) {
+        batch.is_for_light = proposal_cost(count, bytes) >= room;
+        batch.request_bytes_max = batch.takes_all ? UINT64_MAX : request_bytes_max(proposer, bytes);
+        const struct proposal *next = proposal_queue_next(queue, &batch);
+        if (next == NULL || (!is_leader && count > 0 && next->is_wanted != is_wanted)) {
+            break;
+        }
+        is_wanted = next->is_wanted;
+        batch_add(proposer, count++, next->payload);
+        bytes += next->payload->len;
+        largest = next->payload->len > largest ? next->payload->len : largest;
+        report_taken(proposer, next, proposer->window.sent + proposal_cost(count, bytes));
+        proposal_queue_served(queue, next, batch.now);
+    }
+    if (count == 0) {
+        return false;
+    }
+    if (!is_leader && is_wanted && !PLANTED(forward_unstamped)) {
+        forward_stamped(proposer, count);
+    } else {
+        enum err err = raft_propose(proposer->raft, proposer->batch, count);
+        ASSERT(err == ERR_OK); /* raft_takes_proposals() */
+    }
+    if (is_leader || is_wanted) { /* a follower does not learn when any other is applied */
+        write_window_sent(&proposer->window, proposal_cost(count, bytes), proposal_cost(1, largest),
+                          batch.now);
+    }
+    while (count > 0) {
+        raft_payload_unref(&proposer->batch[--count]);
+    }
+    proposer->served_term = raft_current_term(proposer->raft);
+    return true;
+}
+
+/* A follower forwards one batch: the connection's room is known again only when that has been sent. */
+bool proposer_serve(struct proposer *proposer)
+{
+    size_t changes = proposer->change_count;
+    bool has_served = false;
+    if (proposer->queue.count + changes == 0 || !has_room(proposer)) {
+        return false;
+    }
+    propose_changes(proposer);
+    if (raft_takes_proposals(proposer->raft) && write_window_room(&proposer->window, true) > 0) {
+        proposal_queue_shed(&proposer->queue, loop_now(proposer->options->loop), BATCH_BYTES);
+        while (propose_batch(proposer)) {
+            has_served = true;
+            if (leading_term(proposer) == 0 || is_log_full(proposer)) {
+                break;
+            }
+        }
+    }
+    return has_served || proposer->change_count < changes;
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static void prune(struct proposer *proposer)
+{
+    proposal_queue_prune(&proposer->queue, loop_now(proposer->options->loop),
+                         leading_term(proposer));
+}
+
+void proposer_changed(struct proposer *proposer)
+{
+    write_window_reset(&proposer->window);
+    prune(proposer); /* returns proposals before their origins know the next leader */
+}
+
+void proposer_tick(struct proposer *proposer)
+{
+    const struct node_options *options = proposer->options;
+    advance_throughput(proposer);
+    pacer_tick(&proposer->pacer, proposer->raft, options->tick_ms * NS_PER_MS, options->stall_ns,
+               proposer->queue.count > 0);
+    write_window_tick(&proposer->window, proposal_queue_sweep(&proposer->queue),
+                      loop_now(options->loop));
+    proposer->refused_term = 0;
+    prune(proposer); /* also while there is no leader or no room */
+}
+
+/* Entries that did not pass the window are credited too, which opens it early at worst. */
+void proposer_applied(struct proposer *proposer, raft_index index)
+{
+    struct write_window *window = &proposer->window;
+    uint64_t unapplied = raft_unapplied_bytes(proposer->raft);
+    raft_applied(proposer->raft, index);
+    uint64_t bytes = unapplied - raft_unapplied_bytes(proposer->raft);
+    proposer->throughput.bytes += bytes;
+    if (index <= proposer->applied) {
+        return;
+    }
+    if (leading_term(proposer) != 0) {
+        uint64_t cost = budget_least(proposal_cost(index - proposer->applied, bytes),
+                                     write_window_in_flight(window));
+        write_window_done(window, window->done + cost, loop_now(proposer->options->loop));
+    }
+    proposer->applied = index;
+}
+
+/* The leader appends a follower's proposals in order, so the earlier ones are applied or lost. */
+void proposer_request_ended(struct proposer *proposer, uint64_t position)
+{
+    if (leading_term(proposer) == 0) {
+        write_window_done(&proposer->window, position, loop_now(proposer->options->loop));
+    }
+}
+
+void proposer_charge(struct proposer *proposer, struct flow flow, uint64_t cost)
+{
+    proposal_queue_charge(&proposer->queue, proposer->id, flow, cost);
+}
+
+/* ---- new proposals --------------------------------------------------------------------------- */
+
+void proposer_add(struct proposer *proposer, struct proposal proposal)
+{
+    if (proposal.member == proposer->id) {
+        proposal_queue_note(&proposer->queue, proposal.member, proposal.flow,
+                            proposal_cost(1, proposal.payload->len));
+    }
+    if (!proposal.is_returned) {
+        proposal.queued_at = loop_now(proposer->options->loop);
+    }
+    if (!proposer->is_stopping) {
+        proposal_queue_push(&proposer->queue, &proposal);
+    }
+}
+
+void proposer_add_change(struct proposer *proposer, struct raft_payload *payload, bool is_wanted)
+{
+    if (!proposer->is_stopping && proposer->change_count < ARRAY_LEN(proposer->changes)) {
+        proposer->changes[proposer->change_count++] =
+            (struct proposal){.payload = raft_payload_ref(payload), .is_wanted = is_wanted};
+    }
+}
+
+/* Returns the member whose clients have made the proposals of a message. */
+static raft_id member_of(const struct raft_message *message, const struct forward_stamp *stamp)
+{
+    return stamp->origin != RAFT_NONE ? stamp->origin : message->from;
+}
+
+/* Compatibility: etcd's leader drops what is forwarded to it during a transfer, and a change of the
+ * members that comes too early, and the client learns nothing until it gives up. */
+static void keep_forwarded(struct proposer *proposer, const struct raft_message *message,
+                           const struct forward_stamp *stamp)
+{
+    uint64_t lifetime_ns = proposer->options->forwarded_ns;
+    struct proposal proposal = {
+        .term = stamp->term,
+        .origin = stamp->origin,
+        .member = member_of(message, stamp),
+        .expires_at = lifetime_ns == 0 ? 0 : loop_now(proposer->options->loop) + lifetime_ns,
+    };
+    for (size_t i = 0; i < message->entry_count; i++) {
+        const struct raft_entry *entry = &message->entries[i];
+        proposal.payload = entry->payload;
+        if (entry->payload == NULL || entry->type == RAFT_ENTRY_CONF_CHANGE_V2) {
+            continue;
+        }
+        if (entry->type == RAFT_ENTRY_CONF_CHANGE) {
+            proposer_add_change(proposer, entry->payload, false);
+        } else if (entry->type == RAFT_ENTRY_NORMAL &&
+                   proposal_queue_bytes(&proposer->queue) < FORWARDED_BYTES_MAX) {
+            proposer_add(proposer, proposal);
+        } else {
+            proposer->queue.forwarded_dropped++;
+        }
+    }
+}
+
+/* Passes a forwarded message to Raft. ERR_AGAIN: it has to wait. It never overtakes a proposal of its kind
+ * that waits, even if there is room now. */
+static FALLIBLE step_at_once(struct proposer *proposer, const struct raft_message *message,
+                             raft_id member)
+{
+    if (message->entry_count == 1 && message->entries[0].type == RAFT_ENTRY_CONF_CHANGE) {
+        bool must_wait = proposer->change_count > 0 || !raft_takes_conf_change(proposer->raft) ||
+                         is_log_full(proposer);
+        return must_wait ? ERR_AGAIN : raft_step(proposer->raft, message);
+    }
+    uint64_t cost = 0;
+    uint64_t largest = 0;
+    for (size_t i = 0; i < message->entry_count; i++) {
+        uint64_t one = proposal_cost(1, raft_payload_slice(message->entries[i].payload).len);
+        cost += one;
+        largest = one > largest ? one : largest;
+    }
+    bool is_leader = leading_term(proposer) != 0;
+    proposal_queue_note(&proposer->queue, member, (struct flow){0}, cost);
+    if (proposer->queue.count > 0 || is_log_full(proposer) ||
+        (is_leader && cost > write_window_room(&proposer->window, false))) {
+        return ERR_AGAIN;
+    }
+    TRY(raft_step(proposer->raft, message));
+    if (is_leader && cost > 0) {
+        write_window_sent(&proposer->window, cost, largest, loop_now(proposer->options->loop));
+    }
+    return ERR_OK;
+}
+
+/* Handles proposals of this member that another one has not appended and never will. */
+static void take_back(struct proposer *proposer, const struct raft_message *message,
+                      const struct forward_stamp *stamp)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    bool is_overtaken = stamp->kind == FORWARD_OVERTAKEN || proposer->served_term > stamp->term;
+    if (stamp->sequence > proposer->forward_sequence) {
+        proposer->forward_sequence = stamp->sequence; /* the clock went back during a restart */
+    }
+    if (stamp->term == raft_current_term(proposer->raft)) {
+        proposer->refused_term =
+            stamp->term; /* or they would bounce until the next leader is known */
+    }
+    for (size_t i = 0; i < message->entry_count && hooks->returned != NULL; i++) {
+        hooks->returned(hooks->ctx, &message->entries[i], is_overtaken);
+    }
+}
+
+FALLIBLE proposer_step(struct proposer *proposer, const struct raft_message *message)
+{
+    struct forward_stamp stamp = {0};
+    bool is_stamped = forward_stamp_decode(message->context, &stamp);
+    if (is_stamped && stamp.kind != FORWARD_PROPOSED) {
+        if (stamp.origin == proposer->id) {
+            take_back(proposer, message, &stamp);
+        }
+        return ERR_AGAIN;
+    }
+    if (is_stamped &&
+        !forward_order_admit(&proposer->forward_order, leading_term(proposer), &stamp)) {
+        if (stamp.origin == proposer->id) { /* an upstream member has relayed it */
+            take_back(proposer, message, &stamp);
+        } else {
+            send_stamped(proposer, stamp.origin, &stamp, message->entries, message->entry_count);
+        }
+        return ERR_AGAIN;
+    }
+    pacer_forwarded(&proposer->pacer, message->from);
+    enum err err = step_at_once(proposer, message, member_of(message, &stamp));
+    if (err == ERR_AGAIN) {
+        keep_forwarded(proposer, message, &stamp);
+    }
+    return err;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct proposer *proposer_new(const struct node_options *options, raft_id id)
+{
+    struct proposer *proposer = NEW(struct proposer);
+    proposer->options = options;
+    proposer->raft = options->raft;
+    proposer->id = id;
+    proposer->forward_sequence = options->forward_sequence;
+    proposal_queue_init(&proposer->queue, return_to_origin, proposer);
+    return proposer;
+}
+
+void proposer_stop(struct proposer *proposer)
+{
+    proposer->is_stopping = true;
+    proposal_queue_clear(&proposer->queue);
+    while (proposer->change_count > 0) {
+        raft_payload_unref(&proposer->changes[--proposer->change_count].payload);
+    }
+}
+
+void proposer_free(struct proposer **proposer)
+{
+    ASSERT((*proposer)->is_stopping);
+    proposal_queue_fini(&(*proposer)->queue);
+    mem_free((void *)(*proposer)->batch);
+    mem_free(*proposer);
+    *proposer = NULL;
+}
+
+size_t proposer_pending(const struct proposer *proposer)
+{
+    return proposer->queue.count;
+}
+
+struct node_stats proposer_stats(const struct proposer *proposer)
+{
+    return (struct node_stats){.waiting_bytes = proposal_queue_bytes(&proposer->queue),
+                               .window_cost = write_window_limit(&proposer->window),
+                               .forwarded_dropped = proposer->queue.forwarded_dropped};
+}

@@ -1,0 +1,159 @@
+#include "server/write_window.h"
+
+#include "base/budget.h"
+#include "base/planted.h"
+
+/* Below this target, the system calls of more batches would outweigh the gain. */
+#define TARGET_MIN_NS (5 * NS_PER_MS)
+/* The network and the disks work at the same time only if several proposals are in flight. So this many large
+ * ones are admitted, and one more, as far as they take at most this many times the target. */
+#define OVERLAP 3
+/* Less in flight delays nobody much. It is about 150 small puts. */
+#define BACKLOG_COST ((uint64_t)192 << 10)
+/* The fastest small round of such a time is a sample of the base. */
+#define SAMPLE_NS (500 * NS_PER_MS)
+#define SAMPLE_ROUNDS 3
+/* A large proposal may take this long (25 MB/s) before the rest of its latency counts as the base. */
+#define TRANSFER_NS_PER_BYTE 40
+/* A raised base is halved this often, because a backlog hides that the disk has recovered. */
+#define RAISED_NS (60 * NS_PER_SEC)
+#define BACKLOG_NS NS_PER_SEC
+/* A flight that makes no progress for so long, and for twice the last round, may be lost. Or it waits for
+ * a hung disk, which the other members do not need. It no longer counts then. */
+#define STALL_MIN_NS (200 * NS_PER_MS)
+#define STALL_MAX_NS (2 * NS_PER_SEC)
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+uint64_t write_window_room(const struct write_window *window, bool is_light)
+{
+    uint64_t room = write_window_limit(window);
+    uint64_t in_flight = write_window_in_flight(window);
+    if (is_light) { /* the reserve lies beyond the last proposal's excess */
+        room += window->largest + WINDOW_RESERVE;
+    }
+    budget_spend(&room, in_flight);
+    return room;
+}
+
+void write_window_sent(struct write_window *window, uint64_t cost, uint64_t largest, mono_ns now)
+{
+    ASSERT(largest > 0 && largest <= cost);
+    if (write_window_in_flight(window) == 0) {
+        window->progressed_at = now;
+    }
+    window->sent += cost;
+    window->period_largest = larger(window->period_largest, largest);
+    window->largest = larger(window->largest, largest);
+    bool is_full = write_window_room(window, false) == 0;
+    window->was_full |= is_full;
+    if (is_full || write_window_in_flight(window) >= BACKLOG_COST) {
+        window->backlog_until = now + BACKLOG_NS;
+    }
+    if (window->round_end <= window->done) {
+        window->round_end = window->sent;
+        window->round_began = now;
+        window->is_round_small = write_window_in_flight(window) <=
+                                 WINDOW_COST_MIN + 2 * WINDOW_RESERVE + window->largest;
+        window->round_largest = budget_least(window->largest, write_window_in_flight(window));
+    }
+}
+
+static void keep_least(uint64_t *least, uint64_t ns)
+{
+    *least = *least == 0 ? ns : budget_least(*least, ns);
+}
+
+static void end_round(struct write_window *window)
+{
+    uint64_t ns = window->last_round_ns;
+    window->base_ns = budget_least(window->base_ns, ns);
+    window->raised_base_ns = budget_least(window->raised_base_ns, ns);
+    if (window->is_round_small) {
+        uint64_t transfer_ns =
+            budget_least(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);
+        keep_least(&window->fastest_ns, larger(ns - transfer_ns, 1));
+        window->small_rounds++;
+    }
+}
+
+void write_window_done(struct write_window *window, uint64_t position, mono_ns now)
+{
+    ASSERT(position <= window->sent);
+    if (position <= window->done) {
+        return;
+    }
+    if (window->done < window->round_end && position >= window->round_end) {
+        window->last_round_ns = larger(now - window->round_began, 1);
+        end_round(window);
+    }
+    window->period_cost += position - window->done;
+    window->done = position;
+    window->progressed_at = now;
+}
+
+static void sample_base(struct write_window *window, mono_ns now)
+{
+    if (now >= window->raised_until) {
+        window->raised_base_ns /= 2;
+        window->raised_until = now + RAISED_NS;
+    }
+    if (now - window->sampled_at < SAMPLE_NS || window->small_rounds < SAMPLE_ROUNDS) {
+        return;
+    }
+    if (now >= window->backlog_until) {
+        window->base_ns = window->fastest_ns;
+    } else if (window->fastest_ns >
+               (WINDOW_BASES - 2) * larger(window->base_ns, window->raised_base_ns)) {
+        window->raised_base_ns = window->fastest_ns;
+        window->raised_until = now + RAISED_NS;
+    }
+    window->fastest_ns = 0;
+    window->small_rounds = 0;
+    window->sampled_at = now;
+}
+
+static void end_period(struct write_window *window, mono_ns now)
+{
+    double rate = (double)window->period_cost / (double)(now - window->period_began);
+    double best_rate = rate > window->rate_before ? rate : window->rate_before;
+    uint64_t target_ns =
+        larger(WINDOW_BASES * larger(window->base_ns, window->raised_base_ns), TARGET_MIN_NS);
+    uint64_t cost = (uint64_t)(best_rate * (double)target_ns);
+    cost = larger(cost, OVERLAP * budget_least(cost, window->period_largest + WINDOW_RESERVE / 4));
+    window->short_limit = budget_least(larger(cost, WINDOW_COST_MIN), WINDOW_COST_MAX);
+    /* A period in which the clients were the limit says nothing against the capacity. */
+    window->rate_before = window->was_full ? rate : best_rate;
+    window->was_full = false;
+    window->largest = window->period_largest;
+    window->period_began = now;
+    window->period_cost = 0;
+    window->period_largest = 0;
+}
+
+void write_window_tick(struct write_window *window, bool has_light_flow, mono_ns now)
+{
+    sample_base(window, now);
+    if (window->period_cost > 0 && now - window->period_began > window->last_round_ns) {
+        end_period(window, now);
+    } else if (write_window_in_flight(window) == 0 && window->period_cost == 0) {
+        window->period_began = now;
+    }
+    if (has_light_flow && now < window->backlog_until && !PLANTED(window_never_short)) {
+        window->short_until = now + WINDOW_SHORT_NS;
+    }
+    window->limit = now < window->short_until ? window->short_limit : 0;
+    uint64_t stall_ns = budget_least(larger(2 * window->last_round_ns, STALL_MIN_NS), STALL_MAX_NS);
+    if (write_window_room(window, false) == 0 && now - window->progressed_at >= stall_ns) {
+        window->last_round_ns = now - window->progressed_at;
+        window->done = window->sent;
+    }
+}
+
+void write_window_reset(struct write_window *window)
+{
+    *window = (struct write_window){.sent = window->sent, .done = window->sent};
+}
