@@ -75,7 +75,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
-        bench-conditions bench-kubernetes bench-replicas bench-instructions cover cover-build clean deps deps-test deb dist image
+        bench-conditions bench-kubernetes bench-replicas bench-fairness bench-instructions cover cover-build clean deps deps-test deb dist image
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -250,6 +250,9 @@ bench-kubernetes: deps-test release ## compare with upstream etcd under a Kubern
 
 bench-replicas: deps-test release ## measure the CPU time that read replicas take off the voters
 	@bench/bench-replicas $(ARGS)
+
+bench-fairness: deps-test release ## measure a quiet client beside a flood of puts, with upstream etcd
+	@bench/bench-fairness $(ARGS)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
 	$(call configure,instructions)
