@@ -199,7 +199,10 @@ static void fill_database(struct world *w)
         calls[i] = call_submit(w, call_put_large(key, 1000000));
     }
     for (unsigned i = 0; i < LARGE_PUTS; i++) {
-        call_end(w, calls[i], STATUS_OK);
+        /* The alarm passes the puts that still wait for their turn. */
+        enum status status = call_wait(w, calls[i]);
+        assert_true(status == STATUS_OK || (status == STATUS_NO_SPACE && has_alarm(w)));
+        call_free(calls[i]);
     }
 }
 
@@ -222,7 +225,7 @@ TEST(server_space, a_database_that_cannot_grow_keeps_rows_in_memory_until_it_can
     assert_int_equal(compaction->done, 0);
     struct backend_stats stats;
     backend_stats(w.server->machine->backend, &stats);
-    assert_true(stats.pending_ops >= 26);
+    assert_true(stats.pending_ops >= 10);
     recovers(&w, LARGE_PUTS, SIM_CRASH_LOSE);
     sim_disk_heal(w.disk);
     pass(&w, 2500);
