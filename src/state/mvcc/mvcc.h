@@ -259,6 +259,11 @@ void mvcc_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_h
  * and true may be a guess. */
 bool mvcc_may_have_changed(const struct mvcc *store, const struct key_range *range, int64_t since);
 
+/* Counts the first `limit` live keys of `range`, or all if it is 0, in O(log n). It also sees a transaction that
+ * is suspended. */
+struct key_count mvcc_count(const struct mvcc *store, const struct key_range *range,
+                            uint64_t limit);
+
 /* keyindex_search_step(). search->last must not exceed the store's revision. */
 bool mvcc_search_step(const struct mvcc *store, const struct key_range *range,
                       struct keyindex_search *search, uint64_t *budget, keyindex_change_fn *each,

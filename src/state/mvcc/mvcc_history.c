@@ -207,3 +207,8 @@ void mvcc_try_changes(struct mvcc *store, const struct key_change *changes, size
         }
     }
 }
+
+struct key_count mvcc_count(const struct mvcc *store, const struct key_range *range, uint64_t limit)
+{
+    return keyindex_count_first(store->index, range, limit == 0 ? UINT64_MAX : limit);
+}
