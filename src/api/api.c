@@ -93,6 +93,7 @@ struct api *api_new(const struct api_options *options)
     metrics_on_collect(options->metrics, collect, api);
     rpc_lastings_init(api);
     rpc_guards_init(api);
+    limits_init(&api->limits, options->env, options->loop, options->server, options->metrics);
     api__passwords_init(api);
     list_init(&api->held_calls);
     api->watch = rpc_watch_new(api);
@@ -105,6 +106,7 @@ void api_free(struct api **api)
     if (*api != NULL) {
         rpc_lastings_fini(*api);
         rpc_guards_fini(*api);
+        limits_fini(&(*api)->limits);
         api__passwords_fini(*api);
         rpc_watch_free(&(*api)->watch);
         activity_free(&(*api)->activity);

@@ -4,6 +4,7 @@
 
 #include "api/api.h"
 #include "api/caller.h"
+#include "api/limits/limits.h"
 #include "net/json_gateway/gateway.h"
 #include "net/server/rpc_metrics.h"
 
@@ -63,6 +64,7 @@ struct api {
     struct rpc_watch *watch;
     struct rpc_lastings lasting;
     struct rpc_guards guards;
+    struct limits limits;
     struct web client_web;
     struct gateway_host gateway; /* of client_web */
     struct web metrics_web;

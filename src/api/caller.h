@@ -12,10 +12,13 @@
 
 struct api;
 
-/* Both fields are borrowed from the call or the HTTP request. */
+/* The origin and the user are borrowed from the call or the HTTP request. */
 struct caller {
     struct http_origin *origin;
     struct slice user; /* authenticated by the v3 or the v2 API; may be empty */
+    /* The request continues a call that limits have admitted, such as a Lock that waits, or is exempt from
+     * them. Quotas still apply. */
+    bool is_prepaid;
 };
 
 /* Returns the user, else the certificate's common name. It is empty if the client has only a host. */
@@ -24,7 +27,7 @@ static inline struct slice caller_name(const struct caller *caller)
     return caller->user.len > 0 ? caller->user : caller->origin->common_name;
 }
 
-/* server_submit() for a request that a client has caused. */
+/* server_submit() for a request that a client has caused. Limits and quotas may reject it. */
 void api__submit(struct api *api, const struct caller *caller, struct server_request *request);
 
 #endif

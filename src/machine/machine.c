@@ -1,5 +1,6 @@
 #include "machine/machine_priv.h"
 
+#include "state/rule.h"
 #include "storage/bolt/bolt.h"
 
 struct machine *machine_new(const struct machine_options *options)
@@ -116,17 +117,36 @@ FALLIBLE machine_load_document(struct machine *machine, struct slice document, s
 
 /* ---- the store ------------------------------------------------------------------------------ */
 
+void machine_on_rule_change(struct machine *machine, void (*changed)(void *ctx), void *ctx)
+{
+    machine->rules_changed = changed;
+    machine->rules_changed_ctx = ctx;
+}
+
+static void report_rule_change(struct machine *machine)
+{
+    machine->has_changed_rule = false;
+    if (machine->rules_changed != NULL) {
+        machine->rules_changed(machine->rules_changed_ctx);
+    }
+}
+
 /* While another member's state is being read nothing is applied here: the keys are that one's. */
 static void on_attach(void *ctx, struct slice key, lease_id lease)
 {
-    const struct machine *machine = ctx;
+    struct machine *machine = ctx;
     struct lessor *coming = machine->coming.lessor;
+    machine->has_changed_rule |= rule_is_key(key);
     lessor_attach(coming != NULL ? coming : machine->lessor, key, lease);
 }
 
 static void on_changed(void *ctx, int64_t revision, const struct mvcc_change *changes, size_t count)
 {
-    watch_hub_changed(((struct machine *)ctx)->watch, revision, changes, count);
+    struct machine *machine = ctx;
+    watch_hub_changed(machine->watch, revision, changes, count);
+    if (machine->has_changed_rule) {
+        report_rule_change(machine);
+    }
 }
 
 static void on_compacted(void *ctx, int64_t revision)
@@ -228,6 +248,7 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
     };
     machine->apply = apply_new(&apply);
     machine->applied_term = backend_term(machine->backend);
+    report_rule_change(machine);
     return ERR_OK;
 }
 

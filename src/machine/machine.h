@@ -162,6 +162,10 @@ struct machine {
         struct auth *auth;
     } coming;
     struct list replaced; /* struct replaced_state: still read */
+
+    bool has_changed_rule; /* The store's current transaction has written under RULE_PREFIX. */
+    void (*rules_changed)(void *ctx);
+    void *rules_changed_ctx;
 };
 
 struct machine *machine_new(const struct machine_options *options);
@@ -181,6 +185,10 @@ void machine_start_at(struct machine *machine, raft_index index,
                       const struct raft_conf_state *conf_state);
 /* Builds the store over the database. ERR_CORRUPT. */
 FALLIBLE machine_load(struct machine *machine, struct errbuf *why);
+/* changed() is called after each revision that writes a key of state/rule.h, and after a snapshot has replaced the
+ * store. It may only count keys and take a note. There is one listener, and `ctx` must stay valid while entries
+ * are applied. */
+void machine_on_rule_change(struct machine *machine, void (*changed)(void *ctx), void *ctx);
 /* Raft has begun this term: replies name it. */
 void machine_set_term(struct machine *machine, raft_term term);
 /* Commits all, and leaves the key index in a file for the next machine_load() (index_file.c). Nothing

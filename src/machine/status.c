@@ -1,5 +1,7 @@
 #include "machine/status.h"
 
+#include "state/rule.h"
+
 static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_OK] = {GRPC_OK, ""},
     [STATUS_CANCELED] = {GRPC_CANCELED, "context canceled"},
@@ -120,6 +122,11 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_REAUTHENTICATE] = {GRPC_UNAVAILABLE,
                                "etcdserver: authentication has changed; open a new stream"},
     [STATUS_MEMORY_SHORT] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: memory is short"},
+    [STATUS_LIMIT_EXCEEDED] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: limit exceeded"},
+    [STATUS_DELETES_RULES] = {GRPC_FAILED_PRECONDITION,
+                              "etcdserver: the range includes limits or quotas; delete the keys "
+                              "before and after the prefix " RULE_PREFIX " separately, or that "
+                              "prefix first"},
     [STATUS_TOLD] = {GRPC_UNKNOWN, "etcdserver: failed"},
 };
 

@@ -81,7 +81,9 @@ enum status {
     STATUS_FENCED,
     STATUS_REAUTHENTICATE, /* ends a stream whose user has to be checked from the start */
     STATUS_MEMORY_SHORT,   /* with the request's own text */
-    STATUS_TOLD,           /* the request's own text: what the system said about a file */
+    STATUS_LIMIT_EXCEEDED, /* a limit or a quota, which the request's own text names */
+    STATUS_DELETES_RULES,
+    STATUS_TOLD, /* the request's own text: what the system said about a file */
     STATUS_COUNT,
 };
 

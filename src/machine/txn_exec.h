@@ -146,4 +146,9 @@ enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,
 /* Gives up what only reads, between two steps. */
 void txn_exec_close(struct txn_exec *exec);
 
+/* Predicts the compares of `txn` from the current state, without waiting for the disk. A compare of a range, or
+ * of a large or cold value, is not known. */
+enum compare_guess { COMPARE_FAILS, COMPARE_HOLDS, COMPARE_NOT_KNOWN };
+enum compare_guess txn_exec_predict(struct mvcc *mvcc, const Etcdserverpb__TxnRequest *txn);
+
 #endif

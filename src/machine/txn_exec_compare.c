@@ -7,6 +7,8 @@ typedef Etcdserverpb__Compare Compare;
 
 /* A compare of one key that is looked at: its place in the index, and perhaps its row. */
 #define COMPARE_UNITS ((uint64_t)4)
+/* A prediction reads no longer row. */
+#define PREDICT_ROW_MAX ((size_t)16 << 10)
 
 static int compare_int(int64_t a, int64_t b)
 {
@@ -93,6 +95,31 @@ enum compare_guess txn_exec__guess(struct mvcc *mvcc, const Compare *compare)
     }
     struct mvcc_row row = row_of_version(&version);
     return holds_for(compare, &row) ? COMPARE_HOLDS : COMPARE_FAILS;
+}
+
+static enum compare_guess predict_compare(struct mvcc *mvcc, const Compare *compare)
+{
+    struct slice raw;
+    struct mvcc_row row = {0};
+    if (compare->range_end.len > 0 || !txn_exec__needs_row(compare)) {
+        return txn_exec__guess(mvcc, compare);
+    }
+    if (!mvcc_read_one(mvcc, pb_bytes(compare->key), PREDICT_ROW_MAX, &raw) ||
+        (raw.len > 0 && mvcc_row_parse(raw, &row) != ERR_OK)) {
+        return COMPARE_NOT_KNOWN;
+    }
+    bool holds = raw.len == 0 ? holds_for_none(compare) : holds_for(compare, &row);
+    return holds ? COMPARE_HOLDS : COMPARE_FAILS;
+}
+
+enum compare_guess txn_exec_predict(struct mvcc *mvcc, const Etcdserverpb__TxnRequest *txn)
+{
+    enum compare_guess all = COMPARE_HOLDS;
+    for (size_t i = 0; i < txn->n_compare && all != COMPARE_FAILS; i++) {
+        enum compare_guess one = predict_compare(mvcc, txn->compare[i]);
+        all = one == COMPARE_HOLDS ? all : one;
+    }
+    return all;
 }
 
 /* What the index does not tell is in the row. One that only reads may meet another's transaction

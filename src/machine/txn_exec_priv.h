@@ -14,7 +14,6 @@
 bool txn_exec__compare(struct txn_exec *exec, const Etcdserverpb__TxnRequest *txn, uint64_t *budget,
                        bool *holds_out);
 /* What the index alone says about a compare in the current state. */
-enum compare_guess { COMPARE_FAILS, COMPARE_HOLDS, COMPARE_NOT_KNOWN };
 enum compare_guess txn_exec__guess(struct mvcc *mvcc, const Etcdserverpb__Compare *compare);
 bool txn_exec__needs_row(const Etcdserverpb__Compare *compare);
 /* txn_exec_reply.c: the stages TXN_EXEC_MEASURE and TXN_EXEC_LAY_OUT. */

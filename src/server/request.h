@@ -20,6 +20,7 @@
 struct backend_read;
 struct peer_call;
 struct server_request;
+struct limit_ticket;
 struct txn_summary;
 typedef void request_done_fn(struct server_request *request);
 
@@ -85,6 +86,7 @@ struct server_request {
     struct arena *arena;
     mono_ns started;
     request_done_fn *done;
+    struct limit_ticket *ticket; /* what api/limits settles before done() */
 
     /* The server's. */
     struct list link;
@@ -115,7 +117,7 @@ struct server_request {
     enum status status;
     int64_t revision;                  /* that a write has made; 0: no key has changed */
     const struct txn_summary *summary; /* in the arena, or NULL: see machine_done.summary */
-    const char *text; /* STATUS_TOLD, STATUS_MEMORY_SHORT: what happened; in the arena */
+    const char *text; /* replaces the text of the status, or is NULL; in the arena */
     struct slice reply;
     struct reply_source source;
 };

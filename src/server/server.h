@@ -26,6 +26,7 @@
 
 struct admission;
 struct joined;
+struct machine;
 struct server;
 struct peers;
 struct v2store;
@@ -74,6 +75,8 @@ void server_free(struct server **server);
 
 /* The request is answered by its done(), exactly once and never from inside. */
 void server_submit(struct server *server, struct server_request *request);
+/* Completes a new request with `status` instead of serving it. done() follows as for server_submit(). */
+void server_reject(struct server *server, struct server_request *request, enum status status);
 /* Cancels a request that nobody waits for any more. done() comes as soon as the server can let go
  * of the request, at the latest when what it started has ended. A write that raft has seen may
  * still happen. */
@@ -102,6 +105,9 @@ struct watch_hub *server_watch_hub(struct server *server);
 /* The v2 store, to look at and to watch (state/v2store/v2store.h); REQUEST_V2 changes it. Another one takes
  * its place with another member's state, and has its watchers: ask again in each turn. */
 struct v2store *server_v2store(struct server *server);
+
+/* The replicated state, to read only. A snapshot replaces its parts: look them up in each iteration. */
+struct machine *server_machine(struct server *server);
 
 /* The connections to other members: for the HTTP server of the peer port. */
 struct peers *server_peers(struct server *server);

@@ -129,3 +129,8 @@ uint64_t server_auth_revision(const struct server *server)
 {
     return auth_revision(server->machine->auth);
 }
+
+struct machine *server_machine(struct server *server)
+{
+    return server->machine;
+}

@@ -81,6 +81,18 @@ void v2__reply_message(const struct web *web, struct http_request *request, unsi
     buf_fini(&text);
 }
 
+/* The v2 client shows an error only if it has this form. */
+void v2__reply_limited(const struct web *web, struct http_request *request, const char *why)
+{
+    struct buf text = {0};
+    buf_printf(&text, "{\"errorCode\":%d,\"message\":\"Too Many Requests\",\"cause\":",
+               (int)V2_RAFT_INTERNAL);
+    json_append_string(&text, slice_str(why));
+    buf_append_str(&text, ",\"index\":0}");
+    v2__reply_json(web, request, 429, &text);
+    buf_fini(&text);
+}
+
 void v2__reply_json(const struct web *web, struct http_request *request, unsigned status,
                     struct buf *text)
 {

@@ -240,9 +240,16 @@ bool v2_access_still_allows(struct v2_access *access)
     return is_allowed;
 }
 
+struct caller v2_access_caller(const struct v2_access *access)
+{
+    /* A request without a key administers users or members. Like those of v3, it is exempt from limits. */
+    return (struct caller){.origin = http_request_origin(access->http),
+                           .user = access->is_good ? access->user : SLICE_EMPTY,
+                           .is_prepaid = access->key.data == NULL};
+}
+
 void v2_access_submit(const struct v2_access *access, struct server_request *request)
 {
-    const struct caller caller = {.origin = http_request_origin(access->http),
-                                  .user = access->is_good ? access->user : SLICE_EMPTY};
+    const struct caller caller = v2_access_caller(access);
     api__submit(access->web->api, &caller, request);
 }

@@ -56,6 +56,10 @@ static void create(struct token_call *call);
 static void on_done(struct server_request *request)
 {
     struct token_call *call = CONTAINER_OF(request, struct token_call, request);
+    if (request->status == STATUS_LIMIT_EXCEEDED) {
+        v2__reply_limited(call->web, call->http, request->text);
+        return;
+    }
     if (request->status != STATUS_OK) {
         refuse(call,
                request->status == STATUS_TOLD ? request->text : status_row(request->status)->text);

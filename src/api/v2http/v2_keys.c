@@ -211,6 +211,10 @@ static void on_done(struct server_request *request)
     struct keys_call *call = CONTAINER_OF(request, struct keys_call, request);
     struct server *server = call->web->api->server;
     struct arena *arena = http_arena(call->http);
+    if (request->status == STATUS_LIMIT_EXCEEDED) {
+        v2__reply_limited(call->web, call->http, request->text);
+        return;
+    }
     if (request->status != STATUS_OK) {
         const char *text =
             request->status == STATUS_TOLD ? request->text : status_row(request->status)->text;
@@ -226,7 +230,7 @@ static void on_done(struct server_request *request)
         v2__number_field(call->http, SLICE("X-Raft-Term"), server_header(server).raft_term),
     };
     if (answer->image != NULL) {
-        v2__reply_listing(call->web, call->http, fields, ARRAY_LEN(fields), answer->image);
+        v2__reply_listing(&call->access, fields, ARRAY_LEN(fields), answer->image);
         return;
     }
     bool is_good = answer->error == V2_OK;
@@ -234,6 +238,10 @@ static void on_done(struct server_request *request)
                             ? slice_str(arena_printf(arena, "{\"action\":\"%s\"}\n",
                                                      v2_action_name(answer->action)))
                             : answer->text;
+    if (request->kind == REQUEST_V2_READ || strcmp(call->message.method, "QGET") == 0) {
+        const struct caller caller = v2_access_caller(&call->access);
+        limits_charge_read(&call->web->api->limits, &caller, text.len);
+    }
     web__reply_fields(call->web, call->http,
                       !is_good          ? v2_error_status(answer->error)
                       : answer->creates ? 201

@@ -10,6 +10,7 @@
 
 struct listing {
     struct env *env;
+    const struct v2_access *access;
     struct http_request *http;
     struct v2_image *image; /* freed on the pool, with the last piece; NULL then */
     struct job job;
@@ -38,7 +39,9 @@ static void make_piece(struct listing *listing)
 static void piece_done(struct job *job)
 {
     struct listing *listing = CONTAINER_OF(job, struct listing, job);
+    const struct caller caller = v2_access_caller(listing->access);
     listing->is_working = false;
+    limits_charge_read(&listing->access->web->api->limits, &caller, listing->text.len);
     http_reply_write(listing->http, buf_slice(&listing->text));
     if (listing->image == NULL) {
         buf_fini(&listing->text);
@@ -67,11 +70,14 @@ static void on_copied(void *ctx)
     make_piece(ctx);
 }
 
-void v2__reply_listing(const struct web *web, struct http_request *request,
-                       const struct http_field *fields, size_t count, struct v2_image *image)
+void v2__reply_listing(const struct v2_access *access, const struct http_field *fields,
+                       size_t count, struct v2_image *image)
 {
+    const struct web *web = access->web;
+    struct http_request *request = access->http;
     struct listing *listing = ARENA_NEW(http_arena(request), struct listing);
     listing->env = web->api->options.env;
+    listing->access = access;
     listing->http = request;
     listing->image = image;
     listing->job = (struct job){.run = piece_run, .done = piece_done};

@@ -62,6 +62,8 @@ void v2__reply_error(const struct web *web, struct http_request *request, enum v
 /* {"message":…}, as all but /v2/keys answer. Without the cluster's id when `is_early`. */
 void v2__reply_message(const struct web *web, struct http_request *request, unsigned status,
                        bool is_early, const char *message);
+/* Responds with 429, because a limit has rejected the request. */
+void v2__reply_limited(const struct web *web, struct http_request *request, const char *why);
 /* JSON with a newline behind it, and the cluster's id. */
 void v2__reply_json(const struct web *web, struct http_request *request, unsigned status,
                     struct buf *text);
@@ -90,6 +92,7 @@ void v2_access_check(struct v2_access *access);
 /* Is a request that v2_access_check() has allowed still allowed? It does not count in the store's
  * statistics. */
 bool v2_access_still_allows(struct v2_access *access);
+struct caller v2_access_caller(const struct v2_access *access);
 /* api__submit() for a request that v2_access_check() has allowed. */
 void v2_access_submit(const struct v2_access *access, struct server_request *request);
 bool v2_auth_is_enabled(const struct web *web);
@@ -105,9 +108,9 @@ void v2__new_token(const struct web *web, struct http_request *request);
 bool v2__stats(const struct web *web, struct http_request *request, struct slice name);
 bool v2__auth(const struct web *web, struct http_request *request, struct slice rest);
 
-/* v2_listing.c: takes the image. */
-void v2__reply_listing(const struct web *web, struct http_request *request,
-                       const struct http_field *fields, size_t count, struct v2_image *image);
+/* v2_listing.c: takes the image, and borrows `access` until the response ends. */
+void v2__reply_listing(const struct v2_access *access, const struct http_field *fields,
+                       size_t count, struct v2_image *image);
 
 /* v2_watch.c: answers until the client leaves, or until `access`, which is borrowed, is no longer allowed.
  * `path` is the store's. */

@@ -4,6 +4,8 @@
  * A client that does not take its events is let go of when EVENTS_MAX of them wait in front of a full
  * socket. Compatibility: etcd's channel has as many.
  *
+ * The v2 store keeps too little history to slow a stream, so one that exceeds a limit on bytes read ends too.
+ *
  * The permission is checked again before each event; without it the response ends. */
 #include "api/v2http/v2_priv.h"
 #include "api/v3rpc/rpc_priv.h"
@@ -18,6 +20,7 @@ struct watch_call {
     struct v2_access *access;
     struct v2_watcher watcher;
     struct rpc_lasting lasting;
+    struct limit_stream limit;
     unsigned waiting; /* events since there was room last */
 };
 
@@ -25,6 +28,7 @@ static void end(struct watch_call *call)
 {
     v2store_unwatch(server_v2store(call->web->api->server), &call->watcher);
     rpc__lasting_end(&call->lasting);
+    limit_stream_end(&call->limit);
     http_reply_end(call->http); /* frees the call */
 }
 
@@ -40,8 +44,9 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     v2_event_write(event, SLICE(V2_KEYS), &text);
     buf_append_byte(&text, '\n');
     http_reply_write(call->http, buf_slice(&text));
+    limit_stream_charge(&call->limit, text.len);
     buf_fini(&text);
-    if (!watcher->is_stream) {
+    if (!watcher->is_stream || !limit_stream_may_send(&call->limit)) {
         end(call);
     }
 }
@@ -73,10 +78,19 @@ void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint
     call->web = web;
     call->http = request;
     call->access = access;
+    const struct caller caller = v2_access_caller(access);
+    struct errbuf why;
+    if (!limit_stream_admit(&call->limit, &web->api->limits, &caller, NULL, &why)) {
+        limit_stream_end(&call->limit);
+        v2__reply_limited(web, request, why.text);
+        return;
+    }
+    limit_stream_add_watcher(&call->limit);
     call->watcher = (struct v2_watcher){
         .on_event = on_event, .is_recursive = access->is_recursive, .is_stream = is_stream};
     v2store_watch(server_v2store(server), path, since, &call->watcher, &outcome);
     if (outcome.error != V2_OK) {
+        limit_stream_end(&call->limit);
         v2__reply_error(web, request, outcome.error, buf_cstr(&outcome.cause), outcome.index);
         v2_outcome_fini(&outcome);
         return;

@@ -49,7 +49,10 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         /* The status must not wait for a leader, because it is how clients learn that there is none. */
         .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };
-    rpc__submit(errand->call, &errand->request);
+    struct caller caller = rpc__caller(errand->call, &who);
+    caller.is_prepaid = errand->is_prepaid;
+    errand->is_prepaid |= kind == REQUEST_TXN;
+    api__submit(errand->api, &caller, &errand->request);
 }
 
 void errand_range(struct errand *errand, const Etcdserverpb__RangeRequest *range,
@@ -87,6 +90,12 @@ void errand_status(struct errand *errand, errand_next_fn *next)
     submit(errand, REQUEST_STATUS, &request, next);
 }
 
+void errand_catch_up(struct errand *errand, errand_next_fn *next)
+{
+    static const Etcdserverpb__AuthStatusRequest request = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    submit(errand, REQUEST_AUTH_STATUS, &request, next);
+}
+
 void *errand_reply(struct errand *errand, const ProtobufCMessageDescriptor *type)
 {
     void *reply = NULL;
@@ -96,10 +105,13 @@ void *errand_reply(struct errand *errand, const ProtobufCMessageDescriptor *type
     return reply;
 }
 
-void errand_fail(struct grpc_call *call, enum status status)
+void errand_fail(struct errand *errand, enum status status)
 {
-    if (status == STATUS_CANCELED || status == STATUS_DEADLINE_EXCEEDED ||
-        status == STATUS_STOPPED) {
+    struct grpc_call *call = errand->call;
+    if (status == STATUS_LIMIT_EXCEEDED) {
+        rpc__finish_request(&errand->request, call);
+    } else if (status == STATUS_CANCELED || status == STATUS_DEADLINE_EXCEEDED ||
+               status == STATUS_STOPPED) {
         rpc__finish_status(call, status); /* nobody reads it, or it is the truth about us */
     } else {
         rpc__finish(call, GRPC_UNKNOWN, status_row(status)->text);
@@ -246,7 +258,8 @@ static void finish(struct contender *c)
     if (c->canceled != STATUS_OK) {
         rpc__finish_status(c->errand.call, c->canceled);
     } else {
-        rpc__finish(c->errand.call, GRPC_UNKNOWN, c->failure);
+        rpc__finish(c->errand.call, c->is_limited ? GRPC_RESOURCE_EXHAUSTED : GRPC_UNKNOWN,
+                    c->failure);
     }
 }
 
@@ -282,7 +295,8 @@ static bool goes_on(struct contender *c, enum status status)
     if (c->canceled == STATUS_OK && status == STATUS_STOPPED) {
         c->canceled = STATUS_STOPPED;
     }
-    c->failure = status_row(status)->text;
+    c->is_limited = status == STATUS_LIMIT_EXCEEDED;
+    c->failure = c->is_limited ? c->errand.request.text : status_row(status)->text;
     give_up(c);
     return false;
 }

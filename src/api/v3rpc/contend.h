@@ -40,7 +40,8 @@ struct errand {
     struct grpc_call *call;
     struct api *api;
     struct server_request request;
-    bool is_out; /* the server has it */
+    bool is_out;     /* the server has it */
+    bool is_prepaid; /* Limits have admitted its Txn, and do not reject what follows from it. */
     /* Called with the answer, or with the status that the request was refused with. */
     void (*next)(struct errand *errand, enum status status);
 };
@@ -53,11 +54,13 @@ void errand_range(struct errand *errand, const Etcdserverpb__RangeRequest *range
 void errand_txn(struct errand *errand, const Etcdserverpb__TxnRequest *txn, errand_next_fn *next);
 void errand_delete(struct errand *errand, struct slice key, errand_next_fn *next);
 void errand_status(struct errand *errand, errand_next_fn *next);
+/* Waits for a read index. */
+void errand_catch_up(struct errand *errand, errand_next_fn *next);
 /* Decodes the reply into the call's arena. */
 void *errand_reply(struct errand *errand, const ProtobufCMessageDescriptor *type);
 /* Ends the call as etcd's own client inside the server does: its error is a bare text, and gRPC
- * calls that Unknown. */
-void errand_fail(struct grpc_call *call, enum status status);
+ * calls that Unknown. A rejection by a limit keeps its code. */
+void errand_fail(struct errand *errand, enum status status);
 #define ERRAND_NOT_LEADER "election: not leader"
 #define ERRAND_NO_LEADER "election: no leader"
 #define ERRAND_NO_LEADER_FIELD "\"leader\" field must be provided"
@@ -92,6 +95,7 @@ struct contender {
     struct watch_stream *stream;
     enum status canceled; /* STATUS_OK: not */
     const char *failure;  /* what the call ends with after the key was taken away */
+    bool is_limited;      /* `failure` is a rejection by a limit or a quota */
     /* Won; the call is for this to finish. */
     void (*won)(struct contender *contender);
 };

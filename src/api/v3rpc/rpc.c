@@ -137,6 +137,7 @@ static const struct grpc_handler *const handlers[METHOD_COUNT] = {
     [METHOD_OBSERVE] = &rpc__observe_handler,
     [METHOD_RESIGN] = &rpc__resign_handler,
     [METHOD_REPORT] = &rpc__report_handler,
+    [METHOD_RULES] = &rpc__rules_handler,
 };
 
 const struct method_spec *api__find_http(struct slice path)
@@ -223,6 +224,12 @@ void rpc__finish_request(const struct server_request *request, struct grpc_call 
     rpc__finish(call, row->code, request->text != NULL ? request->text : row->text);
 }
 
+void rpc__finish_limited(struct grpc_call *call, const struct errbuf *why)
+{
+    rpc__finish(call, status_row(STATUS_LIMIT_EXCEEDED)->code,
+                arena_printf(grpc_call_arena(call), "%s", why->text));
+}
+
 void rpc__reply(struct grpc_call *call, struct slice message)
 {
     rpc_counters_sent(rpc__counters(call));
@@ -273,7 +280,7 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
 
 void rpc__submit(struct grpc_call *call, struct server_request *request)
 {
-    const struct caller caller = {.origin = grpc_call_origin(call), .user = request->who.user};
+    const struct caller caller = rpc__caller(call, &request->who);
     api__submit(rpc__api(call), &caller, request);
 }
 
@@ -390,8 +397,16 @@ static void on_caught_up(struct server_request *request)
 
 /* A login begins with a read index, as in etcd: a member that is late, or new, would refuse good passwords and
  * take old ones. */
-static void catch_up(struct api *api, struct server_request *request)
+static void begin_login(struct api *api, struct rpc_call *rpc)
 {
+    struct server_request *request = &rpc->request;
+    const Etcdserverpb__AuthenticateRequest *login = request->message;
+    struct errbuf why;
+    if (!limits_admit_login(&api->limits, grpc_call_origin(rpc->call), slice_str(login->name),
+                            &why)) {
+        rpc__finish_limited(rpc->call, &why);
+        return;
+    }
     request->kind = REQUEST_AUTH_STATUS;
     request->who = (struct identity){.is_member = true};
     request->done = on_caught_up;
@@ -471,7 +486,7 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
         return;
     }
     if (rpc->request.kind == REQUEST_AUTHENTICATE) {
-        catch_up(api, &rpc->request);
+        begin_login(api, rpc);
     } else if (rpc->wait == NULL) {
         submit(rpc);
     }

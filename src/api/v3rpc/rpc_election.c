@@ -74,7 +74,7 @@ static struct errand *errand_new(struct grpc_call *call)
 static void on_proclaimed(struct errand *errand, enum status status)
 {
     if (status != STATUS_OK) {
-        errand_fail(errand->call, status);
+        errand_fail(errand, status);
         return;
     }
     const Etcdserverpb__TxnResponse *done =
@@ -107,7 +107,7 @@ static void on_proclaim(struct grpc_call *call, struct slice bytes)
 static void on_resigned(struct errand *errand, enum status status)
 {
     if (status != STATUS_OK) {
-        errand_fail(errand->call, status);
+        errand_fail(errand, status);
         return;
     }
     const Etcdserverpb__TxnResponse *done =
@@ -137,7 +137,7 @@ static void on_resign(struct grpc_call *call, struct slice bytes)
 static void on_leader_known(struct errand *errand, enum status status)
 {
     if (status != STATUS_OK) {
-        errand_fail(errand->call, status);
+        errand_fail(errand, status);
         return;
     }
     const Etcdserverpb__RangeResponse *range =

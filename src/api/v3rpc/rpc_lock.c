@@ -32,7 +32,7 @@ static void on_lock(struct grpc_call *call, struct slice bytes)
 static void on_unlocked(struct errand *errand, enum status status)
 {
     if (status != STATUS_OK) {
-        errand_fail(errand->call, status);
+        errand_fail(errand, status);
         return;
     }
     const Etcdserverpb__DeleteRangeResponse *deleted =

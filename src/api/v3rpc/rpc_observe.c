@@ -23,6 +23,7 @@ struct observer {
     struct rpc_lasting lasting;
     struct identity who; /* the guard's; in the call's arena */
     struct rpc_guard guard;
+    struct limit_stream limit;
     bool is_over; /* finished; only the request is waited for */
 };
 
@@ -46,6 +47,7 @@ static void end(struct observer *o, enum grpc_status code, const char *text)
     watch_stream_close(&o->stream);
     rpc__lasting_end(&o->lasting);
     rpc__guard_end(&o->guard);
+    limit_stream_end(&o->limit);
     if (o->is_out) {
         server_cancel(o->api->server, &o->request, STATUS_CANCELED);
     }
@@ -90,13 +92,15 @@ static void tell(struct observer *o, int64_t revision, struct slice kv)
     reply_put_header(&out, 1, &header);
     reply_put_bytes(&out, 2, kv);
     rpc_counters_sent(rpc__counters(o->call));
+    limit_stream_charge(&o->limit, out.len);
     grpc_call_send_copy(o->call, buf_slice(&out));
     buf_fini(&out);
 }
 
 static bool is_writable(void *ctx)
 {
-    return grpc_call_writable(((struct observer *)ctx)->call);
+    struct observer *o = ctx;
+    return grpc_call_writable(o->call) && limit_stream_may_send(&o->limit);
 }
 
 /* ---- following ------------------------------------------------------------------------------ */
@@ -243,7 +247,9 @@ static void ask(struct observer *o)
         .done = on_answer,
     };
     (void)rpc__who_in(o->call, &o->arena, &o->request.who); /* a bad token: no user */
-    rpc__submit(o->call, &o->request);
+    struct caller caller = rpc__caller(o->call, &o->request.who);
+    caller.is_prepaid = true;
+    api__submit(o->api, &caller, &o->request);
 }
 
 /* ---- events --------------------------------------------------------------------------------- */
@@ -252,6 +258,29 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
 {
     const struct status_row *row = status_row(why);
     end(CONTAINER_OF(lasting, struct observer, lasting), row->code, row->text);
+}
+
+static void observer_unthrottled(struct limit_stream *limit)
+{
+    struct observer *o = CONTAINER_OF(limit, struct observer, limit);
+    if (o->stream != NULL) {
+        watch_stream_writable(o->stream);
+    }
+}
+
+/* To limits, the whole call is one watcher. */
+static bool admit(struct observer *o)
+{
+    struct identity who;
+    struct errbuf why;
+    (void)rpc__who(o->call, &who); /* a bad token: no user */
+    const struct caller caller = rpc__caller(o->call, &who);
+    if (!limit_stream_admit(&o->limit, &o->api->limits, &caller, observer_unthrottled, &why)) {
+        end(o, GRPC_RESOURCE_EXHAUSTED, arena_printf(grpc_call_arena(o->call), "%s", why.text));
+        return false;
+    }
+    limit_stream_add_watcher(&o->limit);
+    return true;
 }
 
 static void on_message(struct grpc_call *call, struct slice bytes)
@@ -273,8 +302,10 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     arena_init(&o->arena);
     rpc__lasting_begin(call, &o->lasting, on_stop);
     grpc_call_set_data(call, o);
-    grpc_call_send_headers(call);
-    ask(o);
+    if (admit(o)) {
+        grpc_call_send_headers(call);
+        ask(o);
+    }
 }
 
 static void on_cancel(struct grpc_call *call, enum grpc_status why)

@@ -33,6 +33,12 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
                  const ProtobufCMessageDescriptor *type, struct slice bytes, void *message_out);
 /* api__submit() for a request of this call, on behalf of `request->who`. */
 void rpc__submit(struct grpc_call *call, struct server_request *request);
+static inline struct caller rpc__caller(const struct grpc_call *call, const struct identity *who)
+{
+    return (struct caller){.origin = grpc_call_origin(call), .user = who->user};
+}
+/* Ends the call because of a limit. */
+void rpc__finish_limited(struct grpc_call *call, const struct errbuf *why);
 /* Count and end the call; it must not be touched afterwards. `text` may be NULL. */
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text);
 void rpc__finish_status(struct grpc_call *call, enum status status);
@@ -179,6 +185,9 @@ extern const struct grpc_handler rpc__watch_handler;
 extern const struct grpc_handler rpc__report_handler;
 void rpc__count_use(const struct grpc_call *call, const struct server_request *request);
 void rpc__note_user(const struct grpc_call *call, struct slice user);
+
+/* rpc_rules.c: etcdcpb.Rules */
+extern const struct grpc_handler rpc__rules_handler;
 
 /* rpc_health.c: grpc.health.v1.Health */
 extern const struct rpc_method rpc__health_methods[];

@@ -257,6 +257,9 @@ static void on_pinned(void *ctx, struct bolt_tx *tx)
     stream->tx = tx;
     stream->size = bolt_tx_size(tx);
     stream->download.size = stream->size;
+    /* The download is charged and not slowed, because the file grows for as long as it is pinned. */
+    const struct caller caller = rpc__caller(stream->call, &stream->who);
+    limits_charge_read(&stream->api->limits, &caller, stream->size);
     rpc__audit_snapshot_start(stream->call);
     LOG_INFO(server_log(stream->api->server), "sending database snapshot to client",
              log_u64("total-bytes", stream->size),
@@ -288,6 +291,12 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     }
     if (api->snapshot_streams == SNAPSHOT_STREAMS_MAX) {
         rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, "etcdserver: too many requests");
+        return;
+    }
+    const struct caller caller = rpc__caller(call, &who);
+    struct errbuf why;
+    if (!limits_admit_read(&api->limits, &caller, &why)) {
+        rpc__finish_limited(call, &why);
         return;
     }
     struct snapshot_stream *stream = NEW(struct snapshot_stream);

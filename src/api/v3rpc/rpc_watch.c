@@ -78,6 +78,7 @@ struct watch_call {
     uint64_t interval_ns; /* between progress notes; 0: not chosen yet */
     struct timer tick;
     struct rpc_lasting lasting;
+    struct limit_stream limit;
     uint64_t unsent; /* events sent since the stream's output was empty */
 };
 
@@ -112,6 +113,7 @@ static void forget(struct watch_call *w)
     rpc__forget_token(&w->wait);
     rpc__lasting_end(&w->lasting);
     rpc__guard_end(&w->guard);
+    limit_stream_end(&w->limit);
     mem_free(w);
 }
 
@@ -143,7 +145,13 @@ static void watch_call_revoked(struct rpc_guard *guard)
 
 static bool sink_writable(void *ctx)
 {
-    return grpc_call_writable(((struct watch_call *)ctx)->call);
+    struct watch_call *w = ctx;
+    return grpc_call_writable(w->call) && limit_stream_may_send(&w->limit);
+}
+
+static void watch_call_unthrottled(struct limit_stream *limit)
+{
+    watch_stream_writable(CONTAINER_OF(limit, struct watch_call, limit)->stream);
 }
 
 struct part {
@@ -258,6 +266,7 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
         w->unsent = 0;
     }
     w->unsent += batch->body->event_count;
+    limit_stream_charge(&w->limit, batch->body->len);
     if (send_small(w, &reply.header, batch->id, batch->body)) {
         return;
     }
@@ -291,6 +300,7 @@ static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, cons
         .compact_revision = compact_revision,
         .cancel_reason = reason,
     };
+    limit_stream_remove_watcher(&w->limit);
     if (!must_reauthenticate(w)) {
         send_timed(w, &reply, w->watch->times.control);
     }
@@ -374,7 +384,7 @@ static const char *refusal(enum err err, const char *why)
     if (err == ERR_COMPACTED) {
         return "etcdserver: mvcc: required revision has been compacted";
     }
-    if (err == ERR_PERM) {
+    if (err == ERR_PERM || err == ERR_AGAIN) {
         return why;
     }
     return "etcdserver: too many watchers on one stream";
@@ -394,6 +404,19 @@ static bool identify(struct watch_call *w)
     }
     w->who.auth_revision = who.auth_revision;
     return true;
+}
+
+/* Returns the cancel reason if a limit rejects a new watcher, and otherwise NULL. */
+static const char *limit_refusal(struct watch_call *w)
+{
+    const struct caller caller = rpc__caller(w->call, &w->who);
+    struct errbuf why;
+    if (limit_stream_admit(&w->limit, &w->watch->api->limits, &caller, watch_call_unthrottled,
+                           &why)) {
+        return NULL;
+    }
+    return arena_printf(&w->watch->arena, "rpc error: code = ResourceExhausted desc = %s",
+                        why.text);
 }
 
 static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest *message)
@@ -418,7 +441,11 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     } else if (!admission_has_memory(w->watch->api->options.admission, ADMISSION_READ, &text)) {
         why = text.text;
     } else {
-        err = watch_create(w->stream, &request, &reply.id, &why);
+        why = limit_refusal(w);
+        err = why != NULL ? ERR_AGAIN : watch_create(w->stream, &request, &reply.id, &why);
+    }
+    if (err == ERR_OK) {
+        limit_stream_add_watcher(&w->limit);
     }
     if (err != ERR_OK) {
         reply.canceled = true;
@@ -452,6 +479,7 @@ static void cancel(struct watch_call *w, const Etcdserverpb__WatchCancelRequest 
             .id = message->watch_id,
             .canceled = true,
         };
+        limit_stream_remove_watcher(&w->limit);
         send(w, &reply);
     }
 }

@@ -146,6 +146,7 @@ static void on_dispose(struct stream *stream)
     buf_fini(&conn->pending);
     buf_fini(&conn->use.user);
     http__h1_guard(conn, false);
+    http_origin_close(conn->origin);
     http_origin_unref(&conn->origin);
     mem_free(conn);
     http__stop_check(server);

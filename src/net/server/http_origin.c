@@ -31,6 +31,7 @@ struct http_origin *http_origin_new(const char *address, struct slice common_nam
         .host = host_of(text),
         .common_name = slice_of(text + address_size, common_name.len),
     };
+    list_init(&origin->close_hooks);
     return origin;
 }
 
@@ -41,9 +42,28 @@ struct http_origin *http_origin_ref(struct http_origin *origin)
     return origin;
 }
 
+void http_origin_on_close(struct http_origin *origin, struct http_close_hook *hook,
+                          void (*closed)(struct http_close_hook *hook))
+{
+    ASSERT(!origin->is_closed);
+    hook->closed = closed;
+    list_add_tail(&origin->close_hooks, &hook->link);
+}
+
+void http_origin_close(struct http_origin *origin)
+{
+    origin->is_closed = true;
+    while (!list_empty(&origin->close_hooks)) {
+        struct http_close_hook *hook =
+            CONTAINER_OF(list_pop(&origin->close_hooks), struct http_close_hook, link);
+        hook->closed(hook);
+    }
+}
+
 void http_origin_unref(struct http_origin **origin)
 {
     if (*origin != NULL && --(*origin)->refs == 0) {
+        http_origin_close(*origin);
         mem_free(*origin);
     }
     *origin = NULL;

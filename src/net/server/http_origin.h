@@ -6,7 +6,13 @@
 #ifndef NET_HTTP_ORIGIN_H
 #define NET_HTTP_ORIGIN_H
 
-#include "base/bytes.h"
+#include "base/coll.h"
+
+/* Embed it; list_del() of `link` cancels it. */
+struct http_close_hook {
+    struct list link;
+    void (*closed)(struct http_close_hook *hook);
+};
 
 struct http_origin {
     size_t refs;
@@ -14,11 +20,18 @@ struct http_origin {
     const char *address;      /* "127.0.0.1:41234", "[::1]:41234" or the path of a Unix socket */
     struct slice host;        /* "127.0.0.1", "::1" or that path */
     struct slice common_name; /* of the client's certificate; empty without one */
+    bool is_closed;
+    struct list close_hooks;
 };
 
 /* Copies the strings. `serial` numbers the connections of one listener. */
 struct http_origin *http_origin_new(const char *address, struct slice common_name, uint64_t serial);
 struct http_origin *http_origin_ref(struct http_origin *origin);
+/* Has closed() called once, when the connection closes. It must be open. */
+void http_origin_on_close(struct http_origin *origin, struct http_close_hook *hook,
+                          void (*closed)(struct http_close_hook *hook));
+/* The connection calls this when it closes. */
+void http_origin_close(struct http_origin *origin);
 /* Sets the pointer to NULL; safe on NULL. */
 void http_origin_unref(struct http_origin **origin);
 

@@ -98,7 +98,7 @@ static void begin(struct server *server, struct server_request *request)
     }
 }
 
-void server_submit(struct server *server, struct server_request *request)
+static void reset(struct server_request *request)
 {
     ASSERT(request->done != NULL);
     ASSERT(request->arena != NULL);
@@ -116,6 +116,19 @@ void server_submit(struct server *server, struct server_request *request)
     request->reply = SLICE_EMPTY;
     request->source = (struct reply_source){0};
     request->state = REQUEST_NEW;
+}
+
+void server_reject(struct server *server, struct server_request *request, enum status status)
+{
+    ASSERT(status != STATUS_OK);
+    reset(request);
+    server__finish(server, request, status);
+    server__kick(server);
+}
+
+void server_submit(struct server *server, struct server_request *request)
+{
+    reset(request);
     server->requests->asked_at = loop_now(server->loop);
     enum status status = refusal(server, request);
     if (status == STATUS_OK) {

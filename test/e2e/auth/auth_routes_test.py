@@ -66,6 +66,7 @@ RPCS = {
     "Maintenance/Downgrade": (PERMITTED,),
     "Timeline/Points": (ANY_USER,),
     "Activity/Report": (ANY_USER,),
+    "Rules/List": (PERMITTED,),
     "Health/Check": (ANYONE,),
     "Health/List": (ANYONE,),
     "Health/Watch": (ANYONE,),

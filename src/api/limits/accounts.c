@@ -1,0 +1,363 @@
+/* What clients have used of their limits.
+ *
+ * The rule of a user and that of an address range have one account each, and all that match a client apply. The
+ * default has an account per client, and applies to each bound that no enforced rule of that client sets. So a
+ * rule for watchers, or a report-only rule, never lifts the default's request rate. */
+#include "api/limits/limits_priv.h"
+
+#include "base/digest.h"
+
+#include <inttypes.h>
+
+/* Beyond this many accounts (3 MB), the default forgets those that were used least recently and have no request,
+ * stream or counted connection. Such a client starts again with a full bucket. */
+#define IDLE_ACCOUNTS_MAX 10000
+#define EVICTION_STEPS 4
+
+/* A connection that counts against an account, from its first request that can be limited until it closes. A
+ * connection without a seat stays open, because it may carry renewals or the command that lifts the limit. */
+struct seat {
+    struct map_node node;
+    struct list link;
+    struct http_close_hook hook;
+    struct limit_account *account; /* holds a reference */
+};
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void account_unref(struct limit_account *account)
+{
+    ASSERT(account->refs > 0);
+    if (--account->refs == 0) {
+        ASSERT(list_empty(&account->waiters));
+        ASSERT(account->watchers == 0);
+        timer_stop(account->rule->state->loop, &account->wake);
+        rules__unref(&account->rule);
+        mem_free(account);
+    }
+}
+
+static void seat_free(struct seat *seat)
+{
+    struct limit_account *account = seat->account;
+    map_remove(&account->rule->state->seats, &seat->node);
+    list_del(&seat->link);
+    list_del(&seat->hook.link);
+    mem_free(seat);
+    account->seat_count--;
+    account_unref(account);
+}
+
+static void account_forget(struct limit_account *account)
+{
+    LIST_FOR_EACH (&account->seats, link) {
+        seat_free(CONTAINER_OF(link, struct seat, link));
+    }
+    map_remove(&account->rule->accounts, &account->node);
+    list_del(&account->link);
+    account_unref(account);
+}
+
+void accounts__retire(struct loaded_rule *rule)
+{
+    LIST_FOR_EACH (&rule->account_list, link) {
+        account_forget(CONTAINER_OF(link, struct limit_account, link));
+    }
+}
+
+static void evict_idle_accounts(struct loaded_rule *rule)
+{
+    for (unsigned i = 0; i < EVICTION_STEPS && rule->accounts.count >= IDLE_ACCOUNTS_MAX; i++) {
+        struct limit_account *oldest =
+            CONTAINER_OF(list_pop(&rule->account_list), struct limit_account, link);
+        if (oldest->refs == 1) {
+            account_forget(oldest);
+        } else {
+            list_add_tail(&rule->account_list, &oldest->link);
+        }
+    }
+}
+
+/* Keys are seeded hashes of 64 bits, so equal hashes are taken for equal keys. */
+static bool has_hash(const struct map_node *node, const void *hash)
+{
+    return node->hash == *(const uint64_t *)hash;
+}
+
+/* A client that may make no request may still log in once per second. */
+static double login_rate(const struct rule *rule)
+{
+    return rule->max[RULE_REQUESTS] > 0 ? (double)rule->max[RULE_REQUESTS] : 1;
+}
+
+static struct limit_account *account_new(struct loaded_rule *rule, uint64_t client)
+{
+    struct limit_state *state = rule->state;
+    struct limit_account *account = NEW(struct limit_account);
+    mono_ns now = loop_now(state->loop);
+    evict_idle_accounts(rule);
+    account->refs = 1; /* the rule's */
+    account->rule = rules__ref(rule);
+    account->serial = ++state->account_serial;
+    for (size_t i = 0; i < ARRAY_LEN(account->buckets); i++) {
+        account->buckets[i].tokens = (double)rule->rule.max[i];
+        account->buckets[i].filled_at = now;
+    }
+    account->logins.tokens = login_rate(&rule->rule);
+    account->logins.filled_at = now;
+    list_init(&account->link);
+    list_init(&account->seats);
+    list_init(&account->waiters);
+    timer_init(&account->wake, streams__wake_waiters);
+    map_insert(&rule->accounts, &account->node, client);
+    return account;
+}
+
+/* ---- matching -------------------------------------------------------------------------------- */
+
+static void match_add(struct limit_match *match, struct loaded_rule *rule, uint64_t client,
+                      unsigned bounds)
+{
+    struct map_node *node = map_find(&rule->accounts, client, has_hash, &client);
+    struct limit_account *account =
+        node != NULL ? CONTAINER_OF(node, struct limit_account, node) : account_new(rule, client);
+    list_del(&account->link);
+    list_add_tail(&rule->account_list, &account->link);
+    ASSERT(match->count < MATCH_MAX);
+    match->accounts[match->count] = account;
+    match->bounds[match->count++] = bounds;
+}
+
+/* Returns false for a Unix socket. */
+static bool address_of(const struct http_origin *origin, struct address_range *out)
+{
+    struct slice address;
+    (void)slice_split(origin->host, '%', &address); /* without an IPv6 zone */
+    return address_range_parse(address, out);
+}
+
+static uint64_t client_hash(const struct limit_state *state, const struct caller *caller)
+{
+    struct slice name = caller_name(caller);
+    struct address_range address;
+    if (name.len > 0) {
+        return hash64(state->seed, name);
+    }
+    return hash64(state->seed + 1, address_of(caller->origin, &address)
+                                       ? slice_of(address.bytes, sizeof(address.bytes))
+                                       : caller->origin->host);
+}
+
+void accounts__match(struct limit_state *state, const struct caller *caller,
+                     struct limit_match *out)
+{
+    const struct rule_list *ranges = &state->of[RULE_ADDRESS];
+    struct slice name = caller_name(caller);
+    struct loaded_rule *user = rules__floor(&state->of[RULE_USER], name);
+    struct address_range address;
+    out->count = 0;
+    if (user != NULL && slice_eq(user->rule.subject, name)) {
+        match_add(out, user, 0, user->rule.bounds);
+    }
+    if (ranges->count > 0 && address_of(caller->origin, &address)) {
+        for (size_t i = 0; i < ranges->count && out->count < MATCH_MAX - 1; i++) {
+            if (address_range_has(&ranges->items[i]->rule.range, &address)) {
+                match_add(out, ranges->items[i], 0, ranges->items[i]->rule.bounds);
+            }
+        }
+    }
+    if (state->of[RULE_DEFAULT].count == 0) {
+        return;
+    }
+    struct loaded_rule *fallback = state->of[RULE_DEFAULT].items[0];
+    unsigned bounds = fallback->rule.bounds;
+    for (size_t i = 0; i < out->count; i++) {
+        bounds &= out->accounts[i]->rule->rule.is_report_only ? ~0U : ~out->bounds[i];
+    }
+    if (bounds != 0) {
+        match_add(out, fallback, client_hash(state, caller), bounds);
+    }
+}
+
+void accounts__retain(struct limit_match *match)
+{
+    for (size_t i = 0; i < match->count; i++) {
+        match->accounts[i]->refs++;
+    }
+}
+
+void accounts__release(struct limit_match *match)
+{
+    while (match->count > 0) {
+        account_unref(match->accounts[--match->count]);
+    }
+}
+
+/* ---- connections ----------------------------------------------------------------------------- */
+
+static uint64_t seat_hash(const struct limit_account *account, const struct http_origin *origin)
+{
+    return hash64(account->serial, slice_of(&origin->connection, sizeof(origin->connection)));
+}
+
+static bool has_seat(const struct limit_account *account, const struct http_origin *origin)
+{
+    uint64_t hash = seat_hash(account, origin);
+    return map_find(&account->rule->state->seats, hash, has_hash, &hash) != NULL;
+}
+
+static bool has_free_seat(const struct limit_account *account)
+{
+    return account->seat_count < account->rule->rule.max[RULE_CONNECTIONS];
+}
+
+static void seat_closed(struct http_close_hook *hook)
+{
+    seat_free(CONTAINER_OF(hook, struct seat, hook));
+}
+
+void accounts__take_seats(const struct limit_match *match, struct http_origin *origin)
+{
+    for (size_t i = 0; i < match->count && !origin->is_closed; i++) {
+        struct limit_account *account = match->accounts[i];
+        if ((match->bounds[i] & RULE_BIT(RULE_CONNECTIONS)) == 0 || !has_free_seat(account) ||
+            has_seat(account, origin)) {
+            continue;
+        }
+        struct seat *seat = NEW(struct seat);
+        seat->account = account;
+        account->refs++;
+        account->seat_count++;
+        list_add_tail(&account->seats, &seat->link);
+        map_insert(&account->rule->state->seats, &seat->node, seat_hash(account, origin));
+        http_origin_on_close(origin, &seat->hook, seat_closed);
+    }
+}
+
+/* ---- rates ----------------------------------------------------------------------------------- */
+
+static double fill(struct bucket *bucket, double rate, mono_ns now)
+{
+    bucket->tokens += rate * (double)(now - bucket->filled_at) / (double)NS_PER_SEC;
+    bucket->tokens = bucket->tokens < rate ? bucket->tokens : rate;
+    bucket->filled_at = now;
+    return bucket->tokens;
+}
+
+double accounts__balance(struct limit_account *account, enum rule_bound bound)
+{
+    ASSERT(bound < ARRAY_LEN(account->buckets));
+    return fill(&account->buckets[bound], (double)account->rule->rule.max[bound],
+                loop_now(account->rule->state->loop));
+}
+
+static void charge(struct limit_account *account, unsigned bounds, enum rule_bound bound,
+                   double amount)
+{
+    if ((bounds & RULE_BIT(bound)) != 0) {
+        account->buckets[bound].tokens = accounts__balance(account, bound) - amount;
+    }
+}
+
+void accounts__charge_read(const struct limit_match *match, double bytes)
+{
+    for (size_t i = 0; i < match->count; i++) {
+        charge(match->accounts[i], match->bounds[i], RULE_READ_BYTES, bytes);
+    }
+}
+
+/* ---- admission ------------------------------------------------------------------------------- */
+
+static bool is_exhausted(struct limit_account *account, enum rule_bound bound,
+                         const struct http_origin *origin)
+{
+    if (bound == RULE_WATCHERS) {
+        return account->watchers >= account->rule->rule.max[RULE_WATCHERS];
+    }
+    if (bound == RULE_CONNECTIONS) {
+        return !has_free_seat(account) && !has_seat(account, origin);
+    }
+    return accounts__balance(account, bound) < 1;
+}
+
+/* Returns the first of `bounds` that is exhausted, or RULE_BOUND_COUNT. */
+static enum rule_bound first_exhausted(struct limit_account *account, unsigned bounds,
+                                       const struct http_origin *origin)
+{
+    enum rule_bound bound = 0;
+    while (bound < RULE_BOUND_COUNT &&
+           ((bounds & RULE_BIT(bound)) == 0 || !is_exhausted(account, bound, origin))) {
+        bound++;
+    }
+    return bound;
+}
+
+/* Counts the excess. Returns true if the rule rejects. */
+static bool rejects(struct loaded_rule *rule, enum rule_bound bound, const struct caller *caller,
+                    struct errbuf *why)
+{
+    rules__count_excess(rule, bound, caller);
+    if (!rule->rule.is_report_only) {
+        (void)errf(why, ERR_AGAIN, "etcdserver: limit exceeded: %s=%" PRIu64 " (%s)",
+                   rule_bound_flag(bound), rule->rule.max[bound], buf_cstr(&rule->name));
+    }
+    return !rule->rule.is_report_only;
+}
+
+bool accounts__admit(struct limit_match *match, const struct caller *caller,
+                     const struct demand *demand, struct errbuf *why)
+{
+    for (size_t i = 0; i < match->count; i++) {
+        struct limit_account *account = match->accounts[i];
+        match->bounds[i] &= demand->bounds;
+        enum rule_bound bound = first_exhausted(account, match->bounds[i], caller->origin);
+        if (bound == RULE_BOUND_COUNT) {
+            continue;
+        }
+        if (rejects(account->rule, bound, caller, why)) {
+            return false;
+        }
+        match->bounds[i] = 0;
+    }
+    for (size_t i = 0; i < match->count; i++) {
+        charge(match->accounts[i], match->bounds[i], RULE_REQUESTS, (double)demand->requests);
+        charge(match->accounts[i], match->bounds[i], RULE_WRITE_BYTES, (double)demand->write_bytes);
+    }
+    accounts__charge_read(match, (double)demand->read_bytes);
+    accounts__take_seats(match, caller->origin);
+    return true;
+}
+
+/* ---- logins ---------------------------------------------------------------------------------- */
+
+static double login_balance(struct limit_account *account)
+{
+    return fill(&account->logins, login_rate(&account->rule->rule),
+                loop_now(account->rule->state->loop));
+}
+
+bool accounts__allow_login(const struct limit_match *match, const struct caller *caller,
+                           struct errbuf *why)
+{
+    for (size_t i = 0; i < match->count; i++) {
+        struct limit_account *account = match->accounts[i];
+        if ((match->bounds[i] & RULE_BIT(RULE_REQUESTS)) != 0 && login_balance(account) < 1 &&
+            rejects(account->rule, RULE_REQUESTS, caller, why)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void accounts__charge_login(const struct limit_match *match, bool is_by_address)
+{
+    for (size_t i = 0; i < match->count; i++) {
+        struct limit_account *account = match->accounts[i];
+        const struct rule *rule = &account->rule->rule;
+        if ((match->bounds[i] & RULE_BIT(RULE_REQUESTS)) != 0 &&
+            (rule->scope == RULE_ADDRESS) == is_by_address &&
+            (login_balance(account) >= 1 || !rule->is_report_only)) {
+            account->logins.tokens -= 1;
+        }
+    }
+}

@@ -1,0 +1,116 @@
+/* Enforces the limits and quotas of state/rule.h on this member's clients (docs/noisy-clients.md).
+ *
+ * A request is judged once, before the server sees it. Nothing here takes part in applying an entry, so
+ * no rule can make members differ. Rates and counts are this member's own.
+ *
+ *   limits.c     admission of requests and logins
+ *   shape.c      what a request costs, and whether it is exempt
+ *   rules.c      the table of rules, which follows the store; metrics and log lines
+ *   accounts.c   token buckets and counts per rule, or per client under the default rule
+ *   streams.c    watchers, and the pacing of their events
+ *   quotas.c     the growth of a prefix
+ *
+ * A function with a `why` returns false if a rule rejects, and then `why` is the message for the client.
+ *
+ * Threads: loop thread only. */
+#ifndef API_LIMITS_LIMITS_H
+#define API_LIMITS_LIMITS_H
+
+#include "api/caller.h"
+#include "env/loop.h"
+
+struct limit_account;
+struct limit_state;
+struct metrics;
+struct server;
+
+struct limits {
+    bool is_active; /* A rule exists, or the rules have changed and are not loaded yet. */
+    struct limit_state *state;
+};
+
+void limits_init(struct limits *limits, struct env *env, struct loop *loop, struct server *server,
+                 struct metrics *metrics);
+/* Every stream has ended, and the server has stopped; it may have been freed. */
+void limits_fini(struct limits *limits);
+
+/* Returns false if limits_submit() would do no more than server_submit(). The write of an authenticated user
+ * is examined even without rules, because only root may create the first one. */
+static inline bool limits_apply_to(const struct limits *limits,
+                                   const struct server_request *request)
+{
+    return (request->who.user.len | (size_t)limits->is_active) != 0;
+}
+
+/* Calls server_submit(), or server_reject() with a message in request->text. */
+void limits_submit(struct limits *limits, const struct caller *caller,
+                   struct server_request *request);
+/* Judges a login before its password is hashed. */
+bool limits_admit_login(struct limits *limits, struct http_origin *origin, struct slice user,
+                        struct errbuf *why);
+/* Judges a read that is no request to the server. */
+bool limits_admit_read(struct limits *limits, const struct caller *caller, struct errbuf *why);
+/* Charges bytes that were not in the response of a request to the server. */
+void limits_charge_read(struct limits *limits, const struct caller *caller, uint64_t bytes);
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+/* A client has one account for its user, one for the default, and one for each address range that contains
+ * it. Of more nested ranges than fit, the widest do not apply. */
+#define MATCH_MAX 8
+
+struct limit_match {
+    size_t count;
+    struct limit_account *accounts[MATCH_MAX];
+    unsigned bounds[MATCH_MAX]; /* RULE_BIT() of the bounds of each account that apply */
+};
+
+/* A call with watchers. It is registered while no rule exists too, because a new rule counts existing
+ * watchers. Embed it; all zero is the same as ended. The fields are private. */
+struct limit_stream;
+/* It must only note that the stream may send again, and not end any stream. */
+typedef void limit_wake_fn(struct limit_stream *stream);
+struct limit_stream {
+    struct limit_state *state;
+    struct list link;
+    struct caller caller;
+    struct limit_match match; /* holds references */
+    uint64_t watchers;
+    struct list wait_link; /* in the queue of `waits_for`, or in none */
+    struct limit_account *waits_for;
+    bool has_pass;       /* It may send once despite a debt. */
+    limit_wake_fn *wake; /* may be NULL */
+};
+
+/* Judges a new watcher, which is also a request, and begins the stream if necessary. The caller's fields are
+ * borrowed until the next call or limit_stream_end(). */
+bool limit_stream_admit(struct limit_stream *stream, struct limits *limits,
+                        const struct caller *caller, limit_wake_fn *wake, struct errbuf *why);
+/* Call them when an admitted watcher has been created, and when it has ended. */
+void limit_stream_add_watcher(struct limit_stream *stream);
+void limit_stream_remove_watcher(struct limit_stream *stream);
+/* Removes the remaining watchers. Safe to repeat. */
+void limit_stream_end(struct limit_stream *stream);
+
+bool limit_stream__may_send(struct limit_stream *stream);
+void limit_stream__charge(struct limit_stream *stream, uint64_t bytes);
+
+/* Returns false while the client has read too much; wake() follows. */
+static inline bool limit_stream_may_send(struct limit_stream *stream)
+{
+    return stream->match.count == 0 || limit_stream__may_send(stream);
+}
+
+static inline void limit_stream_charge(struct limit_stream *stream, uint64_t bytes)
+{
+    if (stream->match.count > 0) {
+        limit_stream__charge(stream, bytes);
+    }
+}
+
+/* ---- observers ------------------------------------------------------------------------------- */
+
+/* Appends an etcdcpb.RulesResponse. */
+void limits_write_rules(struct limits *limits, struct buf *out);
+
+#endif

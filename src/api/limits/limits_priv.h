@@ -1,0 +1,203 @@
+/* Shared inside api/limits only. */
+#ifndef API_LIMITS_LIMITS_PRIV_H
+#define API_LIMITS_LIMITS_PRIV_H
+
+#include "api/limits/limits.h"
+
+#include "machine/machine.h"
+#include "server/server.h"
+#include "state/rule.h"
+
+/* Signed, because a write can shrink. */
+struct growth {
+    int64_t bytes;
+    int64_t keys;
+};
+
+/* The state of a quota. Its usage is not here: the key index has it, exactly and in O(log n). */
+struct quota {
+    struct key_range range;
+    struct buf range_end;
+    struct loaded_rule *parent; /* the quota with the longest prefix of this one's, or NULL */
+    struct growth in_flight;    /* reserved by this member's writes that have not completed */
+    struct list claims;         /* struct claim: their deletes that have paid for their puts */
+    size_t claim_count;
+    bool has_mispredicted; /* since the usage was last within the quota */
+    /* The remaining fields are scratch space for the request that is being judged. */
+    struct loaded_rule *next_touched;
+    struct growth gross;
+    bool is_touched;
+};
+
+/* One revision of a key under RULE_PREFIX. It is reference-counted, so that requests and streams may outlive it. */
+struct loaded_rule {
+    size_t refs;
+    struct limit_state *state;
+    struct buf key;
+    struct revision mod;
+    char *error;      /* why it is ignored; NULL: it applies */
+    struct rule rule; /* valid without an error */
+    struct buf name;
+    struct metric *exceeded[RULE_BOUND_COUNT];
+    struct metric *used[RULE_BOUND_COUNT]; /* of a quota; may be NULL */
+    mono_ns next_log;
+    /* Accounts by the hash of their client, and from the least recently used. Only the default has several. */
+    struct map accounts;
+    struct list account_list;
+    struct quota quota;
+};
+
+struct rule_list {
+    struct loaded_rule **items;
+    size_t count;
+};
+
+struct limit_state {
+    struct limits *limits;
+    struct env *env;
+    struct loop *loop;
+    struct server *server;
+    struct machine *machine;
+    uint64_t seed; /* of hashes of names from outside; 0 until the first rule */
+
+    bool is_stale;
+    struct task reload;
+    struct rule_list all; /* in key order; holds references */
+    /* The valid rules of each scope: in key order, but address ranges from the narrowest. */
+    struct rule_list of[RULE_SCOPE_COUNT];
+    uint64_t surplus; /* keys beyond RULES_MAX */
+
+    struct metrics *metrics;
+    struct map series; /* struct series, by name and labels */
+    struct metric *active_count;
+    struct metric *ignored_count;
+
+    struct map seats;          /* struct seat, by account and connection */
+    uint64_t account_serial;   /* of the newest account */
+    struct list streams;       /* that match the current rules */
+    struct list stale_streams; /* that still have the accounts of earlier rules */
+    struct task rematch;
+};
+
+/* ---- rules.c --------------------------------------------------------------------------------- */
+
+void rules__init(struct limit_state *state);
+void rules__fini(struct limit_state *state);
+/* Reloads the rules if they have changed. Returns true if any applies. */
+bool rules__refresh(struct limit_state *state);
+struct loaded_rule *rules__ref(struct loaded_rule *rule);
+void rules__unref(struct loaded_rule **rule);
+/* Returns the last rule whose subject is not above `subject`, or NULL. The list is in key order. */
+struct loaded_rule *rules__floor(const struct rule_list *list, struct slice subject);
+/* Counts an excess, and logs it at most once a minute per rule. */
+void rules__count_excess(struct loaded_rule *rule, enum rule_bound bound,
+                         const struct caller *caller);
+
+/* ---- shape.c --------------------------------------------------------------------------------- */
+
+/* One compare, range, put or delete of a request. */
+struct key_op {
+    enum { KEY_OP_COMPARE, KEY_OP_RANGE, KEY_OP_PUT, KEY_OP_DELETE } kind;
+    struct key_range keys;
+    const void *message;
+};
+typedef void key_op_fn(void *ctx, const struct key_op *op);
+/* Visits both branches of every Txn. A request without keys has no operations. */
+void shape__each_op(const struct server_request *request, key_op_fn *each, void *ctx);
+
+/* What a request needs of a client's limits. */
+struct demand {
+    unsigned bounds; /* RULE_BIT() of those that can reject it */
+    uint64_t requests;
+    uint64_t write_bytes;
+    uint64_t read_bytes; /* an estimate, which is corrected when the response is known */
+};
+
+/* Returns STATUS_OK unless the request would change rules in a way that is not allowed. */
+enum status shape__guard_rules(struct machine *machine, struct server_request *request);
+/* Checks one key only, because the permissions for a lease's keys may take long to check. */
+bool shape__may_write(struct machine *machine, const struct server_request *request,
+                      struct slice key);
+/* Returns no bounds for an exempt request. read_bytes is left 0. */
+struct demand shape__demand(struct machine *machine, const struct server_request *request);
+uint64_t shape__estimate_read(struct machine *machine, const struct server_request *request);
+
+/* ---- accounts.c ------------------------------------------------------------------------------ */
+
+/* It fills at its rate up to one second's worth. A charge is never split, so the balance may be negative: a
+ * request that is larger than the allowance is served, and its client waits until the debt is repaid. */
+struct bucket {
+    double tokens;
+    mono_ns filled_at;
+};
+
+struct limit_account {
+    size_t refs;
+    struct loaded_rule *rule;
+    uint64_t serial;
+    struct map_node node;
+    struct list link;
+    struct bucket buckets[RULE_READ_BYTES + 1];
+    struct bucket logins; /* A throttled client must still get the token that renews its leases. */
+    uint64_t watchers;
+    struct list seats; /* struct seat: the connections that it may use */
+    uint64_t seat_count;
+    struct list waiters; /* struct limit_stream, the longest waiting first */
+    struct timer wake;
+};
+
+/* The accounts are borrowed until the next call or rules__refresh(), unless the match is retained. */
+void accounts__match(struct limit_state *state, const struct caller *caller,
+                     struct limit_match *out);
+void accounts__retain(struct limit_match *match);
+void accounts__release(struct limit_match *match);
+/* Drops the accounts of a rule that was changed or deleted. */
+void accounts__retire(struct loaded_rule *rule);
+/* Returns the balance of a rate. */
+double accounts__balance(struct limit_account *account, enum rule_bound bound);
+/* Charges all accounts, or none if one rejects. A report-only account that would have rejected is not charged,
+ * and loses its bounds in `match`. */
+bool accounts__admit(struct limit_match *match, const struct caller *caller,
+                     const struct demand *demand, struct errbuf *why);
+/* Judges a login without charging it. */
+bool accounts__allow_login(const struct limit_match *match, const struct caller *caller,
+                           struct errbuf *why);
+/* Charges a login either to the address ranges or to the other accounts. */
+void accounts__charge_login(const struct limit_match *match, bool is_by_address);
+/* A negative amount is a refund. */
+void accounts__charge_read(const struct limit_match *match, double bytes);
+/* Counts the connection in each account that has a free seat. */
+void accounts__take_seats(const struct limit_match *match, struct http_origin *origin);
+
+/* ---- streams.c ------------------------------------------------------------------------------- */
+
+void streams__init(struct limit_state *state);
+void streams__fini(struct limit_state *state);
+void streams__rules_changed(struct limit_state *state);
+/* This is the function of account.wake. */
+void streams__wake_waiters(struct timer *timer);
+
+/* ---- quotas.c -------------------------------------------------------------------------------- */
+
+/* What one write holds of one quota until it completes. It lives in the request's arena. */
+struct reservation {
+    struct reservation *next;
+    struct loaded_rule *rule;
+    struct growth growth;
+    struct claim *claims;
+    bool is_predicted;
+    struct key_count usage; /* when it was judged */
+};
+
+void quotas__init(struct loaded_rule *rule);
+void quotas__fini(struct loaded_rule *rule);
+/* Sets the parents. */
+void quotas__link(const struct rule_list *quotas);
+struct key_count quotas__usage(const struct loaded_rule *rule);
+/* *out is NULL after a rejection, and if nothing is reserved. */
+bool quotas__admit(struct limit_state *state, const struct caller *caller,
+                   const struct server_request *request, struct reservation **out,
+                   struct errbuf *why);
+void quotas__release(struct reservation *reservations, bool has_succeeded);
+
+#endif

@@ -1,0 +1,425 @@
+/* The table of rules: a cache of the keys under RULE_PREFIX, with their metrics and log lines.
+ *
+ * The machine reports every change of those keys, and every snapshot that it installs. The table is then reloaded
+ * before its next use. A key whose revision is unchanged keeps its accounts, so changing one rule forgives no debt
+ * under another. */
+#include "api/limits/limits_priv.h"
+
+#include "base/digest.h"
+#include "codec/proto/pb.h"
+
+#include "etcdc.pb-c.h"
+
+#include <stdlib.h>
+
+#define LOG_INTERVAL_NS (60 * NS_PER_SEC)
+/* A series cannot be removed, so this bounds those of all rules since the start. Further rules are counted
+ * under the labels "other", and have no gauge. */
+#define SERIES_MAX 512
+
+/* ---- metrics --------------------------------------------------------------------------------- */
+
+struct series {
+    struct map_node node;
+    struct metric *metric;
+};
+
+struct family {
+    const char *name;
+    const char *help;
+    bool is_gauge;
+};
+
+static const struct family limit_exceeded = {
+    "etcdc_limit_exceeded_total",
+    "Requests that a limit rejected and watch streams that it delayed, or would have in report "
+    "mode.",
+    false};
+static const struct family quota_exceeded = {
+    "etcdc_quota_exceeded_total", "Writes that a quota rejected, or would have in report mode.",
+    false};
+static const struct family quota_used = {"etcdc_quota_used_ratio",
+                                         "Usage of a key prefix divided by its quota.", true};
+
+static bool series_has_hash(const struct map_node *node, const void *hash)
+{
+    return node->hash == *(const uint64_t *)hash;
+}
+
+/* Returns NULL if the series would be one too many. */
+static struct metric *find_series(struct limit_state *state, const struct family *family,
+                                  const char *limit, bool is_report_only, struct slice rule)
+{
+    struct buf labels = {0};
+    buf_printf(&labels, "limit=\"%s\",mode=\"%s\",rule=\"", limit,
+               is_report_only ? "report" : "enforce");
+    metrics_escape(rule, &labels);
+    buf_append_byte(&labels, '"');
+    uint64_t hash = hash64(hash64(0, slice_str(family->name)), buf_slice(&labels));
+    struct map_node *node = map_find(&state->series, hash, series_has_hash, &hash);
+    struct series *series = node == NULL ? NULL : CONTAINER_OF(node, struct series, node);
+    if (series == NULL && state->series.count < SERIES_MAX) {
+        series = NEW(struct series);
+        series->metric = (family->is_gauge ? metrics_gauge : metrics_counter)(
+            state->metrics, family->name, family->help, buf_cstr(&labels));
+        map_insert(&state->series, &series->node, hash);
+    }
+    buf_fini(&labels);
+    return series == NULL ? NULL : series->metric;
+}
+
+static struct metric *other_series(struct limit_state *state, const struct family *family,
+                                   bool is_report_only)
+{
+    return find_series(state, family, "other", is_report_only, SLICE("other"));
+}
+
+static void add_series(struct loaded_rule *loaded)
+{
+    const struct rule *rule = &loaded->rule;
+    const struct family *family = rule->scope == RULE_QUOTA ? &quota_exceeded : &limit_exceeded;
+    struct slice name = buf_slice(&loaded->name);
+    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        if (!rule_has(rule, bound)) {
+            continue;
+        }
+        const char *limit = rule_bound_field(bound);
+        struct metric *own = find_series(loaded->state, family, limit, rule->is_report_only, name);
+        loaded->exceeded[bound] =
+            own != NULL ? own : other_series(loaded->state, family, rule->is_report_only);
+        if (rule->scope == RULE_QUOTA) {
+            loaded->used[bound] =
+                find_series(loaded->state, &quota_used, limit, rule->is_report_only, name);
+        }
+    }
+}
+
+static void set_used(const struct loaded_rule *loaded, struct key_count usage)
+{
+    for (enum rule_bound bound = RULE_MAX_BYTES; bound <= RULE_MAX_KEYS; bound++) {
+        double used = (double)(bound == RULE_MAX_KEYS ? usage.keys : usage.wire_bytes);
+        uint64_t max = loaded->rule.max[bound];
+        if (loaded->used[bound] != NULL) {
+            metric_set(loaded->used[bound], used / (double)(max > 0 ? max : 1));
+        }
+    }
+}
+
+static void collect_usage(void *ctx)
+{
+    const struct rule_list *quotas = &((struct limit_state *)ctx)->of[RULE_QUOTA];
+    for (size_t i = 0; i < quotas->count; i++) {
+        set_used(quotas->items[i], quotas__usage(quotas->items[i]));
+    }
+}
+
+void rules__count_excess(struct loaded_rule *rule, enum rule_bound bound,
+                         const struct caller *caller)
+{
+    mono_ns now = loop_now(rule->state->loop);
+    metric_add(rule->exceeded[bound], 1);
+    if (now >= rule->next_log) {
+        rule->next_log = now + LOG_INTERVAL_NS;
+        LOG_WARN(server_log(rule->state->server), "a client exceeds a limit or a quota",
+                 log_slice("rule", buf_slice(&rule->name)),
+                 log_str("limit", rule_bound_flag(bound)), log_u64("max", rule->rule.max[bound]),
+                 log_bool("report-only", rule->rule.is_report_only),
+                 log_slice("user", caller_name(caller)),
+                 log_str("remote", caller->origin->address));
+    }
+}
+
+/* ---- one rule -------------------------------------------------------------------------------- */
+
+struct loaded_rule *rules__ref(struct loaded_rule *rule)
+{
+    ASSERT(rule->refs > 0);
+    rule->refs++;
+    return rule;
+}
+
+void rules__unref(struct loaded_rule **rule)
+{
+    struct loaded_rule *loaded = *rule;
+    *rule = NULL;
+    ASSERT(loaded->refs > 0);
+    if (--loaded->refs == 0) {
+        quotas__fini(loaded);
+        map_fini(&loaded->accounts);
+        buf_fini(&loaded->key);
+        buf_fini(&loaded->name);
+        mem_free(loaded->error);
+        mem_free(loaded);
+    }
+}
+
+static void retire(struct loaded_rule *rule)
+{
+    const struct key_count none = {0};
+    set_used(rule, none);
+    accounts__retire(rule);
+    rules__unref(&rule);
+}
+
+/* A key that is too long for a rule is kept cut, which still sorts and parses as too long. */
+static struct slice bounded_key(struct slice key)
+{
+    const size_t len_max = 2 * (size_t)RULE_SUBJECT_MAX;
+    return slice_of(key.data, key.len < len_max ? key.len : len_max);
+}
+
+static FALLIBLE read_rule(struct mvcc_read *read, const struct key_version *version,
+                          struct loaded_rule *loaded, struct errbuf *why)
+{
+    const struct log *log = server_log(loaded->state->server);
+    struct mvcc_row row;
+    if (version->row_len > 2 * (RULE_SUBJECT_MAX + RULE_VALUE_MAX)) {
+        return errf(why, ERR_INVALID, "the key or the value is too long");
+    }
+    if (mvcc_row_parse(mvcc_read_row(read, version->mod, version->row_len), &row) != ERR_OK) {
+        return errf(why, ERR_INVALID, "the stored record is invalid");
+    }
+    TRY(rule_parse(buf_slice(&loaded->key), row.value, row.lease, &loaded->rule, why));
+    rule_write_name(&loaded->rule, &loaded->name);
+    LOG_INFO(log, "loaded a limit or a quota", log_slice("rule", buf_slice(&loaded->name)),
+             log_slice("value", row.value), log_i64("revision", version->mod.main));
+    return ERR_OK;
+}
+
+static struct loaded_rule *load(struct limit_state *state, struct mvcc_read *read,
+                                const struct key_version *version)
+{
+    struct loaded_rule *loaded = NEW(struct loaded_rule);
+    struct errbuf why;
+    loaded->refs = 1;
+    loaded->state = state;
+    loaded->mod = version->mod;
+    buf_append_slice(&loaded->key, bounded_key(version->key));
+    map_init(&loaded->accounts);
+    list_init(&loaded->account_list);
+    if (read_rule(read, version, loaded, &why) != ERR_OK) {
+        loaded->error = mem_strdup(why.text);
+        LOG_WARN(server_log(state->server), "ignoring an invalid limit or quota",
+                 log_slice("key", buf_slice(&loaded->key)), log_error(why.text));
+        return loaded;
+    }
+    if (loaded->rule.scope == RULE_QUOTA) {
+        quotas__init(loaded);
+    }
+    add_series(loaded);
+    return loaded;
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+static void list_fini(struct rule_list *list)
+{
+    mem_free((void *)list->items);
+    *list = (struct rule_list){0};
+}
+
+static struct rule_list list_with_room(size_t count)
+{
+    return (struct rule_list){.items = count == 0 ? NULL : mem_array(count, sizeof(void *))};
+}
+
+static void retire_deleted(struct loaded_rule *rule)
+{
+    LOG_INFO(server_log(rule->state->server), "removed a limit or a quota",
+             log_slice("key", buf_slice(&rule->key)));
+    retire(rule);
+}
+
+/* Returns the old table's rule for this revision of a key, or NULL. Retires the old rules before it. */
+static struct loaded_rule *take_unchanged(const struct rule_list *old, size_t *at,
+                                          const struct key_version *version)
+{
+    while (*at < old->count) {
+        struct loaded_rule *rule = old->items[*at];
+        int order = slice_cmp(buf_slice(&rule->key), bounded_key(version->key));
+        if (order > 0) {
+            break;
+        }
+        ++*at;
+        if (order < 0) {
+            retire_deleted(rule);
+        } else if (revision_cmp(rule->mod, version->mod) != 0) {
+            retire(rule);
+        } else {
+            return rule;
+        }
+    }
+    return NULL;
+}
+
+/* The read sees whole revisions, also while a large Txn is half applied. */
+static void read_table(struct limit_state *state)
+{
+    const struct key_range keys = key_range_of(SLICE(RULE_PREFIX), SLICE(RULE_PREFIX_END));
+    struct mvcc *store = state->machine->mvcc;
+    struct rule_list old = state->all;
+    size_t at = 0;
+    struct mvcc_read read;
+    struct key_version version;
+    enum err err = mvcc_read_open(store, &keys, 0, &read);
+    ASSERT(err == ERR_OK); /* The current revision is never compacted. */
+    state->all = list_with_room(RULES_MAX);
+    while (state->all.count < RULES_MAX && mvcc_read_key(&read, &version, NULL)) {
+        struct loaded_rule *rule = take_unchanged(&old, &at, &version);
+        state->all.items[state->all.count++] = rule != NULL ? rule : load(state, &read, &version);
+    }
+    mvcc_read_close(&read);
+    for (; at < old.count; at++) {
+        retire_deleted(old.items[at]);
+    }
+    list_fini(&old);
+    uint64_t stored = mvcc_count(store, &keys, 0).keys;
+    state->surplus = stored > RULES_MAX ? stored - RULES_MAX : 0;
+    if (state->surplus > 0) {
+        LOG_WARN(server_log(state->server), "ignoring limits and quotas beyond the maximum number",
+                 log_u64("ignored", state->surplus), log_u64("max", RULES_MAX));
+    }
+}
+
+static int narrowest_first(const void *left, const void *right)
+{
+    const struct rule *a = &(*(struct loaded_rule *const *)left)->rule;
+    const struct rule *b = &(*(struct loaded_rule *const *)right)->rule;
+    if (a->range.bits != b->range.bits) {
+        return a->range.bits > b->range.bits ? -1 : 1;
+    }
+    return slice_cmp(a->subject, b->subject);
+}
+
+/* Returns the number of valid rules. */
+static size_t sort_by_scope(struct limit_state *state)
+{
+    size_t valid = 0;
+    for (enum rule_scope scope = 0; scope < RULE_SCOPE_COUNT; scope++) {
+        struct rule_list *list = &state->of[scope];
+        list_fini(list);
+        *list = list_with_room(state->all.count);
+        for (size_t i = 0; i < state->all.count; i++) {
+            struct loaded_rule *rule = state->all.items[i];
+            if (rule->error == NULL && rule->rule.scope == scope) {
+                list->items[list->count++] = rule;
+            }
+        }
+        valid += list->count;
+    }
+    if (state->of[RULE_ADDRESS].count > 1) {
+        qsort((void *)state->of[RULE_ADDRESS].items, state->of[RULE_ADDRESS].count, sizeof(void *),
+              narrowest_first);
+    }
+    quotas__link(&state->of[RULE_QUOTA]);
+    return valid;
+}
+
+bool rules__refresh(struct limit_state *state)
+{
+    if (state->is_stale) {
+        state->is_stale = false;
+        read_table(state);
+        size_t valid = sort_by_scope(state);
+        metric_set(state->active_count, (double)valid);
+        metric_set(state->ignored_count, (double)(state->all.count - valid + state->surplus));
+        state->limits->is_active = state->all.count > 0;
+        state->seed = state->seed != 0 ? state->seed : env_random_u64(state->env);
+        streams__rules_changed(state);
+    }
+    return state->limits->is_active;
+}
+
+static void reload(struct task *task)
+{
+    (void)rules__refresh(CONTAINER_OF(task, struct limit_state, reload));
+}
+
+/* A member that has no rules, before or after a snapshot, does nothing at all. */
+static void rules_changed(void *ctx)
+{
+    struct limit_state *state = ctx;
+    const struct key_range keys = key_range_of(SLICE(RULE_PREFIX), SLICE(RULE_PREFIX_END));
+    if (state->all.count > 0 || mvcc_count(state->machine->mvcc, &keys, 0).keys > 0) {
+        state->is_stale = true;
+        state->limits->is_active = true;
+        loop_task_add(state->loop, LOOP_STEP, &state->reload);
+    }
+}
+
+void rules__init(struct limit_state *state)
+{
+    static const char help[] = "Stored limits and quotas. An invalid one is ignored.";
+    task_init(&state->reload, reload);
+    map_init(&state->series);
+    for (int is_report_only = 0; is_report_only <= 1; is_report_only++) {
+        (void)other_series(state, &limit_exceeded, is_report_only);
+        (void)other_series(state, &quota_exceeded, is_report_only);
+    }
+    (void)other_series(state, &quota_used, false);
+    state->active_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"active\"");
+    state->ignored_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"ignored\"");
+    metrics_on_collect(state->metrics, collect_usage, state);
+    machine_on_rule_change(state->machine, rules_changed, state);
+    rules_changed(state);
+}
+
+void rules__fini(struct limit_state *state)
+{
+    loop_task_remove(&state->reload);
+    for (size_t i = 0; i < state->all.count; i++) {
+        retire(state->all.items[i]);
+    }
+    list_fini(&state->all);
+    for (enum rule_scope scope = 0; scope < RULE_SCOPE_COUNT; scope++) {
+        list_fini(&state->of[scope]);
+    }
+    while (state->series.count > 0) {
+        struct map_node *node = map_any(&state->series);
+        map_remove(&state->series, node);
+        mem_free(CONTAINER_OF(node, struct series, node));
+    }
+    map_fini(&state->series);
+}
+
+struct loaded_rule *rules__floor(const struct rule_list *list, struct slice subject)
+{
+    size_t low = 0;
+    size_t high = list->count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (slice_cmp(list->items[middle]->rule.subject, subject) <= 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low == 0 ? NULL : list->items[low - 1];
+}
+
+void limits_write_rules(struct limits *limits, struct buf *out)
+{
+    struct limit_state *state = limits->state;
+    Etcdcpb__RulesResponse reply = ETCDCPB__RULES_RESPONSE__INIT;
+    struct arena arena;
+    arena_init(&arena);
+    (void)rules__refresh(state);
+    reply.member_id = server_member_id(state->server);
+    reply.rules = arena_alloc(&arena, (state->all.count + 1) * sizeof(*reply.rules));
+    for (size_t i = 0; i < state->all.count; i++) {
+        const struct loaded_rule *rule = state->all.items[i];
+        if (rule->error != NULL) {
+            continue;
+        }
+        Etcdcpb__RuleStatus *status = pb_new(&arena, &etcdcpb__rule_status__descriptor);
+        status->key = pb_binary(buf_slice(&rule->key));
+        if (rule->rule.scope == RULE_QUOTA) {
+            struct key_count usage = quotas__usage(rule);
+            status->used_bytes = usage.wire_bytes;
+            status->used_keys = usage.keys;
+        }
+        reply.rules[reply.n_rules++] = status;
+    }
+    pb_encode(&reply, out);
+    arena_fini(&arena);
+}

@@ -1,0 +1,329 @@
+/* What a request means to limits: its keys, its cost, and whether it is exempt.
+ *
+ * The recursion into a Txn is bounded by the depth that the decoder accepts from clients. */
+#include "api/limits/limits_priv.h"
+
+#include "codec/proto/pb.h"
+
+/* An exemption that depends on a key's name holds only up to this size, so that it moves no bulk data. */
+#define EXEMPT_BYTES_MAX 1024
+
+static const char rule_prefix[] = RULE_PREFIX;
+static const char rule_prefix_end[] = RULE_PREFIX_END;
+
+/* ---- operations ------------------------------------------------------------------------------ */
+
+static void visit_range(const Etcdserverpb__RangeRequest *range, key_op_fn *each, void *ctx)
+{
+    const struct key_op op = {
+        KEY_OP_RANGE, key_range_of(pb_bytes(range->key), pb_bytes(range->range_end)), range};
+    each(ctx, &op);
+}
+
+static void visit_put(const Etcdserverpb__PutRequest *put, key_op_fn *each, void *ctx)
+{
+    const struct key_op op = {KEY_OP_PUT, key_range_of(pb_bytes(put->key), SLICE_EMPTY), put};
+    each(ctx, &op);
+}
+
+static void visit_delete(const Etcdserverpb__DeleteRangeRequest *del, key_op_fn *each, void *ctx)
+{
+    const struct key_op op = {KEY_OP_DELETE,
+                              key_range_of(pb_bytes(del->key), pb_bytes(del->range_end)), del};
+    each(ctx, &op);
+}
+
+static void visit_txn(const Etcdserverpb__TxnRequest *txn, key_op_fn *each, void *ctx)
+{
+    for (size_t i = 0; i < txn->n_compare; i++) {
+        const Etcdserverpb__Compare *compare = txn->compare[i];
+        const struct key_op op = {
+            KEY_OP_COMPARE, key_range_of(pb_bytes(compare->key), pb_bytes(compare->range_end)),
+            compare};
+        each(ctx, &op);
+    }
+    for (size_t i = 0; i < txn->n_success + txn->n_failure; i++) {
+        const Etcdserverpb__RequestOp *op =
+            i < txn->n_success ? txn->success[i] : txn->failure[i - txn->n_success];
+        if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE) {
+            visit_range(op->request_range, each, ctx);
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            visit_put(op->request_put, each, ctx);
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
+            visit_delete(op->request_delete_range, each, ctx);
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
+            visit_txn(op->request_txn, each, ctx);
+        }
+    }
+}
+
+static bool is_txn(const struct server_request *request)
+{
+    return request->kind == REQUEST_TXN || request->kind == REQUEST_TXN_READ;
+}
+
+void shape__each_op(const struct server_request *request, key_op_fn *each, void *ctx)
+{
+    if (request->kind == REQUEST_RANGE) {
+        visit_range(request->message, each, ctx);
+    } else if (request->kind == REQUEST_PUT) {
+        visit_put(request->message, each, ctx);
+    } else if (request->kind == REQUEST_DELETE_RANGE) {
+        visit_delete(request->message, each, ctx);
+    } else if (is_txn(request)) {
+        visit_txn(request->message, each, ctx);
+    }
+}
+
+/* ---- the keys of the rules ------------------------------------------------------------------- */
+
+static bool has_only_rules(const struct key_range *keys)
+{
+    return rule_is_key(keys->from) &&
+           (keys->kind == KEY_ONE ||
+            (keys->kind == KEY_SPAN && slice_cmp(keys->end, slice_str(rule_prefix_end)) <= 0));
+}
+
+static bool has_stored_rule(const struct machine *machine, const struct key_range *keys)
+{
+    struct key_range common = key_range_of(slice_str(rule_prefix), slice_str(rule_prefix_end));
+    if (slice_cmp(keys->from, common.from) > 0) {
+        common.from = keys->from;
+    }
+    if (keys->kind == KEY_SPAN && slice_cmp(keys->end, common.end) < 0) {
+        common.end = keys->end;
+    }
+    return keys->kind != KEY_ONE && mvcc_count(machine->mvcc, &common, 0).keys > 0;
+}
+
+struct rule_changes {
+    const struct machine *machine;
+    bool is_deliberate; /* An operation writes only under RULE_PREFIX. */
+    bool is_incidental; /* A wider delete includes a rule. */
+};
+
+static void note_rule_change(void *ctx, const struct key_op *op)
+{
+    struct rule_changes *changes = ctx;
+    if (op->kind != KEY_OP_PUT && op->kind != KEY_OP_DELETE) {
+        return;
+    }
+    if (has_only_rules(&op->keys)) {
+        changes->is_deliberate = true;
+    } else if (has_stored_rule(changes->machine, &op->keys)) {
+        changes->is_incidental = true;
+    }
+}
+
+enum status shape__guard_rules(struct machine *machine, struct server_request *request)
+{
+    struct rule_changes changes = {.machine = machine};
+    if (request_is_write(request->kind)) {
+        shape__each_op(request, note_rule_change, &changes);
+    }
+    if (!changes.is_deliberate && !changes.is_incidental) {
+        return STATUS_OK;
+    }
+    enum status status = permit_admin(machine, &request->who);
+    if (status != STATUS_OK) {
+        return status == STATUS_USER_EMPTY ? status : STATUS_PERMISSION_DENIED;
+    }
+    return changes.is_incidental ? STATUS_DELETES_RULES : STATUS_OK;
+}
+
+/* ---- exemptions ------------------------------------------------------------------------------ */
+
+/* Health checks, compaction and administration. A new kind of request is limited unless it is listed here. */
+static const bool is_exempt_kind[REQUEST_KIND_COUNT] = {
+    [REQUEST_STATUS] = true,      [REQUEST_ALARM] = true,       [REQUEST_ALARM_LIST] = true,
+    [REQUEST_AUTH_STATUS] = true, [REQUEST_MEMBER_LIST] = true, [REQUEST_COMPACT] = true,
+    [REQUEST_DEFRAGMENT] = true,  [REQUEST_MOVE_LEADER] = true, [REQUEST_DOWNGRADE] = true,
+    [REQUEST_LEASE_RENEW] = true,
+};
+
+struct survey {
+    size_t counts[KEY_OP_DELETE + 1];
+    size_t total;
+    size_t of_rules;      /* operations that stay under RULE_PREFIX */
+    size_t of_compaction; /* operations on the key through which kube-apiserver compacts */
+    bool returns_rows;
+    struct key_range deleted; /* by the last delete */
+};
+
+static void survey_op(void *ctx, const struct key_op *op)
+{
+    struct survey *survey = ctx;
+    survey->counts[op->kind]++;
+    survey->total++;
+    survey->of_rules += has_only_rules(&op->keys);
+    survey->of_compaction +=
+        op->keys.kind == KEY_ONE && slice_eq(op->keys.from, SLICE("compact_rev_key"));
+    if (op->kind == KEY_OP_RANGE) {
+        survey->returns_rows = true;
+    } else if (op->kind == KEY_OP_PUT) {
+        survey->returns_rows |= ((const Etcdserverpb__PutRequest *)op->message)->prev_kv != 0;
+    } else if (op->kind == KEY_OP_DELETE) {
+        survey->returns_rows |=
+            ((const Etcdserverpb__DeleteRangeRequest *)op->message)->prev_kv != 0;
+        survey->deleted = op->keys;
+    }
+}
+
+bool shape__may_write(struct machine *machine, const struct server_request *request,
+                      struct slice key)
+{
+    return permit_keys_still(machine, &request->who, AUTH_WRITE, key, SLICE_EMPTY) == STATUS_OK;
+}
+
+/* A write that will be denied goes through the log too, and could be repeated forever. So it is never exempt. */
+static bool is_small_and_permitted(struct machine *machine, const struct server_request *request,
+                                   struct slice key)
+{
+    return request->encoded.len <= 2 * key.len + EXEMPT_BYTES_MAX &&
+           shape__may_write(machine, request, key);
+}
+
+static bool is_small_or_absent(const struct machine *machine, struct slice key)
+{
+    struct key_version version;
+    return !mvcc_peek_version(machine->mvcc, key, &version) || version.row_len <= EXEMPT_BYTES_MAX;
+}
+
+/* `etcdctl endpoint health` reads "health", and kube-apiserver "<its prefix>/health", which does not exist. */
+static bool is_health_check(const struct machine *machine, const Etcdserverpb__RangeRequest *range)
+{
+    const struct slice suffix = SLICE("/health");
+    struct slice key = pb_bytes(range->key);
+    struct key_version version;
+    if (range->range_end.len > 0 || range->revision > 0) {
+        return false;
+    }
+    if (slice_eq(key, SLICE("health"))) {
+        return is_small_or_absent(machine, key);
+    }
+    return key.len >= suffix.len && slice_eq(slice_skip(key, key.len - suffix.len), suffix) &&
+           !mvcc_peek_version(machine->mvcc, key, &version);
+}
+
+/* Unlocking and resigning delete one key that has a lease, in clientv3 as in the server. Each such request that
+ * succeeds needs a put before it, which is limited. */
+static bool is_release(struct machine *machine, const struct server_request *request,
+                       const struct survey *survey)
+{
+    lease_id lease = 0;
+    if (survey->counts[KEY_OP_DELETE] != 1 || survey->deleted.kind != KEY_ONE ||
+        survey->total != 1 + survey->counts[KEY_OP_COMPARE] ||
+        !lessor_lease_of(machine->lessor, survey->deleted.from, &lease) || lease == 0 ||
+        survey->returns_rows || !is_small_and_permitted(machine, request, survey->deleted.from)) {
+        return false;
+    }
+    if (request->kind == REQUEST_DELETE_RANGE) {
+        return true;
+    }
+    const Etcdserverpb__TxnRequest *txn = request->message;
+    return txn->n_compare == 1 && slice_eq(pb_bytes(txn->compare[0]->key), survey->deleted.from) &&
+           txn->n_success == 1 &&
+           txn->success[0]->request_case ==
+               ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE &&
+           txn_exec_predict(machine->mvcc, txn) == COMPARE_HOLDS;
+}
+
+static bool is_exempt(struct machine *machine, const struct server_request *request,
+                      const struct survey *survey)
+{
+    enum request_kind kind = request->kind;
+    if (is_exempt_kind[kind]) {
+        return true;
+    }
+    if (request_changes_members(kind) || request_type(kind)->right == RIGHT_ADMIN_TWICE ||
+        (survey->total > 0 && survey->of_rules == survey->total)) {
+        return request->who.is_member || permit_admin(machine, &request->who) == STATUS_OK;
+    }
+    if (kind == REQUEST_LEASE_REVOKE) {
+        const Etcdserverpb__LeaseRevokeRequest *revoke = request->message;
+        struct slice key;
+        return lessor_has(machine->lessor, revoke->id) &&
+               request->encoded.len <= EXEMPT_BYTES_MAX &&
+               (!lessor_first_key(machine->lessor, revoke->id, &key) ||
+                shape__may_write(machine, request, key));
+    }
+    if (kind == REQUEST_RANGE) {
+        return is_health_check(machine, request->message);
+    }
+    if (kind == REQUEST_TXN && survey->of_compaction == survey->total) {
+        return survey->counts[KEY_OP_PUT] == 1 &&
+               is_small_and_permitted(machine, request, SLICE("compact_rev_key")) &&
+               is_small_or_absent(machine, SLICE("compact_rev_key"));
+    }
+    return is_release(machine, request, survey);
+}
+
+/* ---- cost ------------------------------------------------------------------------------------ */
+
+static uint64_t count_txn_ops(const Etcdserverpb__TxnRequest *txn);
+
+static uint64_t count_branch_ops(Etcdserverpb__RequestOp *const *ops, size_t count)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < count; i++) {
+        bool is_nested = ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+        sum += is_nested ? count_txn_ops(ops[i]->request_txn) : 1;
+    }
+    return sum;
+}
+
+/* Returns the operations of the longer branch, and at least 1. */
+static uint64_t count_txn_ops(const Etcdserverpb__TxnRequest *txn)
+{
+    uint64_t success = count_branch_ops(txn->success, txn->n_success);
+    uint64_t failure = count_branch_ops(txn->failure, txn->n_failure);
+    uint64_t longer = success > failure ? success : failure;
+    return longer > 0 ? longer : 1;
+}
+
+struct demand shape__demand(struct machine *machine, const struct server_request *request)
+{
+    struct survey survey = {0};
+    shape__each_op(request, survey_op, &survey);
+    if (is_exempt(machine, request, &survey)) {
+        return (struct demand){0};
+    }
+    bool writes = request_is_write(request->kind);
+    if (request->kind == REQUEST_V2) { /* A quorum read goes through the log too. */
+        writes = strcmp(((const Etcdserverpb__Request *)request->message)->method, "QGET") != 0;
+    }
+    return (struct demand){
+        .bounds = RULE_BIT(RULE_REQUESTS) | RULE_BIT(RULE_CONNECTIONS) |
+                  (writes ? RULE_BIT(RULE_WRITE_BYTES) : 0) |
+                  (!writes || survey.returns_rows ? RULE_BIT(RULE_READ_BYTES) : 0),
+        .requests = is_txn(request) ? count_txn_ops(request->message) : 1,
+        .write_bytes = writes ? request->encoded.len : 0,
+    };
+}
+
+struct estimate {
+    const struct machine *machine;
+    uint64_t bytes;
+};
+
+static void estimate_op(void *ctx, const struct key_op *op)
+{
+    struct estimate *estimate = ctx;
+    if (op->kind != KEY_OP_RANGE) {
+        return;
+    }
+    const Etcdserverpb__RangeRequest *range = op->message;
+    if (range->count_only) {
+        return;
+    }
+    struct key_count count = mvcc_count(estimate->machine->mvcc, &op->keys,
+                                        range->limit > 0 ? (uint64_t)range->limit : 0);
+    estimate->bytes += range->keys_only ? count.keys * op->keys.from.len : count.wire_bytes;
+}
+
+uint64_t shape__estimate_read(struct machine *machine, const struct server_request *request)
+{
+    struct estimate estimate = {.machine = machine};
+    shape__each_op(request, estimate_op, &estimate);
+    return estimate.bytes;
+}

@@ -1,0 +1,42 @@
+/* etcdcpb.Rules/List: the limits and quotas that this member enforces, for `etcdctl limit` and `etcdctl quota`. */
+#include "api/v3rpc/contend.h"
+
+#include "etcdc.pb-c.h"
+
+static void rules_on_caught_up(struct errand *errand, enum status status)
+{
+    struct buf reply = {0};
+    if (status == STATUS_OK) {
+        status = server_permits_admin(errand->api->server, &errand->request.who);
+    }
+    if (status != STATUS_OK) {
+        rpc__finish_status(errand->call, status);
+        return;
+    }
+    limits_write_rules(&errand->api->limits, &reply);
+    struct slice kept =
+        slice_of(arena_dup(grpc_call_arena(errand->call), reply.data, reply.len), reply.len);
+    buf_fini(&reply);
+    rpc__reply(errand->call, kept);
+}
+
+static void rules_on_message(struct grpc_call *call, struct slice bytes)
+{
+    struct arena *arena = grpc_call_arena(call);
+    Etcdcpb__RulesRequest *request = NULL;
+    enum status status = rpc__start(call);
+    if (!rpc__decode(call, arena, &etcdcpb__rules_request__descriptor, bytes, &request)) {
+        return;
+    }
+    if (status != STATUS_OK) {
+        rpc__finish_status(call, status);
+        return;
+    }
+    struct errand *errand = ARENA_NEW(arena, struct errand);
+    errand_init(errand, call);
+    grpc_call_set_data(call, errand);
+    errand_catch_up(errand, rules_on_caught_up);
+}
+
+const struct grpc_handler rpc__rules_handler = {.message = rules_on_message,
+                                                .cancel = errand_cancel};
