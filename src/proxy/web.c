@@ -56,9 +56,10 @@ struct health {
 static void on_read(void *ctx, const struct client_result *result, void *response)
 {
     const struct health *health = ctx;
-    /* A refusal for want of rights shows that the cluster answers. */
-    bool is_good =
-        result->status == GRPC_OK || strcmp(result->message, "etcdserver: permission denied") == 0;
+    /* A refusal for want of rights, or by a limit, shows that the cluster answers. */
+    bool is_good = result->status == GRPC_OK ||
+                   strcmp(result->message, "etcdserver: permission denied") == 0 ||
+                   slice_starts(slice_str(result->message), SLICE("etcdserver: limit exceeded"));
     struct buf body = {0};
     UNUSED(response);
     buf_printf(&body, "{\"health\":\"%s\",\"reason\":", is_good ? "true" : "false");
