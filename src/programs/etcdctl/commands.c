@@ -3,8 +3,9 @@
 
 #include "programs/etcdctl/ctl.h"
 
-static const char *const groups[] = {GROUP_KEYS,        GROUP_STORED, GROUP_OBSERVE, GROUP_CLUSTER,
-                                     GROUP_CONCURRENCY, GROUP_AUTH,   GROUP_TOOLS,   NULL};
+static const char *const groups[] = {GROUP_KEYS,    GROUP_STORED,      GROUP_OBSERVE,
+                                     GROUP_CLUSTER, GROUP_CONCURRENCY, GROUP_AUTH,
+                                     GROUP_LIMITS,  GROUP_TOOLS,       NULL};
 
 static const struct command help_command = {
     .name = "help",

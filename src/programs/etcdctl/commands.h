@@ -14,6 +14,7 @@
 /* Ours. */
 #define GROUP_STORED "Commands for stored data"
 #define GROUP_OBSERVE "Commands to observe a cluster"
+#define GROUP_LIMITS "Commands to limit clients"
 
 extern const struct command ctl__root;
 /* For a command or a flag of the v2 API: how to use it, and what v3 has instead. NULL for others. */

@@ -11,7 +11,7 @@
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
 
-#include "programs/etcdctl/commands.h"
+#include "programs/etcdctl/rules.h"
 
 static const struct pflag_spec export_flags[] = {
     READ_SOURCE_FLAGS,
@@ -31,6 +31,7 @@ struct export
     bool is_yaml;
     bool has_json_values;
     bool has_details;
+    bool has_skipped_rule;
     uint64_t count;
 };
 
@@ -177,6 +178,9 @@ static int write_all(struct export *export, struct slice prefix, int64_t revisio
     pager_init(&pager, ctl, prefix, revision);
     while (code == CTL_OK && (code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
         for (size_t i = 0; i < page->n_kvs; i++) {
+            if (ctl__skips_rule(ctl, pb_bytes(page->kvs[i]->key), &export->has_skipped_rule)) {
+                continue;
+            }
             (export->is_yaml ? write_yaml : write_json)(export, page->kvs[i], &ctl->out);
             export->count++;
         }

@@ -14,6 +14,7 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
   'make_mirror/mirror_lease.c',
   'make_mirror/mirror_target.c',
   'member_status.c',
+  'rules.c',
   'top/clients.c',
   'top/top.c',
 ), include_directories: inc, dependencies: [proto_dep])

@@ -9,7 +9,7 @@
 #include "cli/environment.h"
 #include "programs/common/input/records.h"
 #include "programs/common/pager.h"
-#include "programs/etcdctl/commands.h"
+#include "programs/etcdctl/rules.h"
 
 #include <inttypes.h>
 #include <strings.h>
@@ -53,6 +53,9 @@ static int sort_records(struct import *import, struct records *records)
     uint64_t flagged_count = 0;
     enum err err;
     while ((err = records_next(records, &record, &why)) == ERR_OK) {
+        if (ctl__skips_rule(import->ctl, record.key, &import->has_skipped_rule)) {
+            continue;
+        }
         struct spool_entry entry = {
             .key = record.key, .value = record.value, .number = (int64_t)record.line};
         if (sorter_add(import->input, &entry, &why) != ERR_OK) {

@@ -7,6 +7,7 @@
 #include "programs/common/output/diff.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
+#include "programs/etcdctl/rules.h"
 
 #include <inttypes.h>
 
@@ -92,7 +93,8 @@ static int plan_deletes(struct planner *planner, const struct slice *kept)
             break;
         }
         planner->page_at++;
-        if (order < 0 && spool_append(&import->deletes, &entry, &why) != ERR_OK) {
+        if (order < 0 && !ctl__skips_rule(import->ctl, entry.key, &import->has_skipped_rule) &&
+            spool_append(&import->deletes, &entry, &why) != ERR_OK) {
             code = import__spool_failed(import, &why);
         }
     }

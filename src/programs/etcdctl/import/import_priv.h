@@ -20,6 +20,7 @@ struct import {
     struct ctl *ctl;
     const char *name; /* of the input, for messages */
     bool is_dry;
+    bool has_skipped_rule;
     bool prunes;
     struct slice prefix; /* of --prune */
     struct spool_options spool_options;

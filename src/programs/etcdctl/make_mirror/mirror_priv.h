@@ -36,6 +36,7 @@ struct mirror {
     struct slice target_prefix; /* what stands there in the destination */
     size_t ops_max;             /* in one transaction; SIZE_MAX: no limit */
     bool prunes;
+    bool has_skipped_rule;
     struct slice checkpoint_key;   /* empty: none */
     struct mirror_leases *leases;  /* NULL: keys are copied without */
     struct mirror_checkpoint done; /* what the next transaction writes down */

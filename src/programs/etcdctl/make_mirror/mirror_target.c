@@ -11,6 +11,7 @@
 #include "base/digest.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
+#include "programs/etcdctl/rules.h"
 
 /* Values up to etcd's limit for a request (1.5 MiB) go alone, small ones together. */
 #define TXN_BYTES_MAX ((size_t)512 * 1024)
@@ -397,6 +398,9 @@ static int add(struct mirror *mirror, const Mvccpb__Event *event)
     if (slice_eq(key, mirror->checkpoint_key)) {
         return CTL_OK; /* a chain of mirrors: each has its own */
     }
+    if (ctl__skips_rule(mirror->ctl, key, &mirror->has_skipped_rule)) {
+        return CTL_OK;
+    }
     if (is_full(mirror) ||
         (mirror->op_count > 0 && mirror->bytes + kv->value.len > TXN_BYTES_MAX)) {
         int code = mirror__flush(mirror);
@@ -430,6 +434,9 @@ int mirror__add(struct mirror *mirror, Mvccpb__Event *const *events, size_t coun
 
 int mirror__delete(struct mirror *mirror, struct slice key)
 {
+    if (ctl__skips_rule(mirror->ctl, key, &mirror->has_skipped_rule)) {
+        return CTL_OK;
+    }
     int code = is_full(mirror) ? mirror__flush(mirror) : CTL_OK;
     if (code == CTL_OK) {
         add_delete(mirror, copied(&mirror->arena, key));

@@ -1,0 +1,468 @@
+/* Rules are read and written as ordinary keys, so they can be listed and deleted through upstream etcd too. Only
+ * etcdcpb.Rules/List tells whether a member enforces them, and how much of a quota is used. */
+#include "programs/etcdctl/rules.h"
+
+#include "codec/proto/pb.h"
+#include "programs/common/output/readable.h"
+#include "programs/common/output/table.h"
+
+#include "etcdc.pb-c.h"
+
+#include <inttypes.h>
+
+#define NOT_SUPPORTED "runs upstream etcd or an older etcd.c, and does not enforce limits or quotas"
+#define KEY_COLUMNS 200
+
+static const Etcdcpb__RulesRequest rules_request = ETCDCPB__RULES_REQUEST__INIT;
+
+/* Moves the text into the run's arena. */
+static char *keep(struct ctl *ctl, struct buf *text)
+{
+    char *kept = arena_strndup(&ctl->arena, buf_cstr(text), text->len);
+    buf_fini(text);
+    return kept;
+}
+
+static struct slice key_of(struct ctl *ctl, const struct rule *rule)
+{
+    struct buf key = {0};
+    rule_write_key(rule, &key);
+    return slice_str(keep(ctl, &key));
+}
+
+static const char *name_of(struct ctl *ctl, const struct rule *rule)
+{
+    struct buf name = {0};
+    rule_write_name(rule, &name);
+    return keep(ctl, &name);
+}
+
+/* Returns the rule's bounds as the flags that set them. */
+static const char *flags_of(struct ctl *ctl, const struct rule *rule)
+{
+    struct buf text = {0};
+    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        if (rule_has(rule, bound)) {
+            buf_printf(&text, "%s--%s=%" PRIu64, text.len == 0 ? "" : " ", rule_bound_flag(bound),
+                       rule->max[bound]);
+        }
+    }
+    buf_append_str(&text, rule->is_report_only ? " --report-only" : "");
+    return keep(ctl, &text);
+}
+
+static FALLIBLE parse_stored(const Mvccpb__KeyValue *kv, struct rule *out, struct errbuf *why)
+{
+    return rule_parse(pb_bytes(kv->key), pb_bytes(kv->value), kv->lease, out, why);
+}
+
+static const char *stored_flags(struct ctl *ctl, const Mvccpb__KeyValue *kv)
+{
+    struct rule rule;
+    struct errbuf why;
+    return parse_stored(kv, &rule, &why) == ERR_OK ? flags_of(ctl, &rule) : "an invalid rule";
+}
+
+/* ---- who enforces ---------------------------------------------------------------------------- */
+
+struct enforcement {
+    const Etcdcpb__RulesResponse *rules; /* from any member; NULL: none has returned them */
+    struct buf warnings;
+};
+
+/* Unlike ctl__ask(), it treats a failed login as that member's problem and not the command's. */
+static void ask_member(struct ctl *ctl, const char *url, struct ctl_rpc *rpc)
+{
+    struct client *client = NULL;
+    rpc->error = "its client URL is invalid";
+    if (ctl__new_client(ctl, &url, 1, &client) != CTL_OK) {
+        return;
+    }
+    rpc->status = ctl__log_in(ctl, client, &rpc->error);
+    if (rpc->status == GRPC_OK) {
+        rpc->deadline = ctl__deadline(ctl);
+        (void)ctl__call(ctl, client, rpc);
+    }
+    client_free(&client);
+}
+
+static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
+                          struct enforcement *enforcement)
+{
+    struct ctl_rpc rpc = {
+        .method = METHOD_RULES, .request = &rules_request, .error = "it has not started"};
+    for (size_t i = 0;
+         i < member->n_clienturls && rpc.reply == NULL && rpc.status != GRPC_UNIMPLEMENTED; i++) {
+        ask_member(ctl, member->clienturls[i], &rpc);
+    }
+    if (rpc.reply != NULL) {
+        enforcement->rules = enforcement->rules != NULL ? enforcement->rules : rpc.reply;
+        return;
+    }
+    struct buf *out = &enforcement->warnings;
+    buf_printf(out, "Warning: member %" PRIx64 " (", member->id);
+    readable_line(slice_str(member->name), KEY_COLUMNS, out);
+    if (rpc.status == GRPC_UNIMPLEMENTED) {
+        buf_append_str(out, ") " NOT_SUPPORTED "\n");
+    } else {
+        buf_printf(out, ") has not confirmed that it enforces limits and quotas: %s\n", rpc.error);
+    }
+}
+
+/* Asks each member but the one whose rules are known already. A member that is down takes --command-timeout. */
+static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
+{
+    uint64_t known = enforcement->rules == NULL ? 0 : enforcement->rules->member_id;
+    struct ctl_rpc rpc;
+    if (!ctl__member_list(ctl, ctl->client, false, &rpc)) {
+        buf_printf(&enforcement->warnings,
+                   "Warning: cannot check whether all members enforce limits and quotas: %s\n",
+                   rpc.error);
+        return;
+    }
+    const Etcdserverpb__MemberListResponse *list = rpc.reply;
+    for (size_t i = 0; i < list->n_members; i++) {
+        if (known == 0 || list->members[i]->id != known) {
+            survey_member(ctl, list->members[i], enforcement);
+        }
+    }
+}
+
+/* Leaves enforcement->rules NULL if the endpoint does not support them. */
+static int ask_endpoint(struct ctl *ctl, struct enforcement *enforcement)
+{
+    struct ctl_rpc rpc = {
+        .method = METHOD_RULES, .request = &rules_request, .deadline = ctl__deadline(ctl)};
+    if (!ctl__call(ctl, ctl->client, &rpc) && rpc.status != GRPC_UNIMPLEMENTED) {
+        return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+    }
+    enforcement->rules = rpc.reply;
+    return CTL_OK;
+}
+
+static void print_warnings(struct ctl *ctl, struct enforcement *enforcement)
+{
+    buf_append_slice(&ctl->err, buf_slice(&enforcement->warnings));
+    buf_fini(&enforcement->warnings);
+}
+
+static const Etcdcpb__RuleStatus *find_status(const Etcdcpb__RulesResponse *rules, struct slice key)
+{
+    for (size_t i = 0; rules != NULL && i < rules->n_rules; i++) {
+        if (slice_eq(pb_bytes(rules->rules[i]->key), key)) {
+            return rules->rules[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- set and del ----------------------------------------------------------------------------- */
+
+/* The client logs nothing, because a call that upstream etcd does not implement is expected here. */
+static int open_quietly(struct ctl *ctl, const struct command_call *call)
+{
+    int code = ctl__setup(ctl, call);
+    ctl->options.log = NULL;
+    return code == CTL_OK ? ctl__connect(ctl) : code;
+}
+
+static int open_for_text(struct ctl *ctl, const struct command_call *call)
+{
+    int code = open_quietly(ctl, call);
+    return code == CTL_OK && ctl->printer.format != PRINT_SIMPLE ? ctl__shown(ctl, ERR_UNSUPPORTED)
+                                                                 : code;
+}
+
+static int read_bounds(struct ctl *ctl, const struct pflag_set *flags, struct rule *rule)
+{
+    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        const struct pflag *flag = pflag_find(flags, slice_str(rule_bound_flag(bound)));
+        if (flag == NULL || !flag->changed) {
+            continue;
+        }
+        if (flag->number < 0) {
+            return ctl__fail(ctl, CTL_BAD_ARGS, "--%s must not be negative", flag->spec->name);
+        }
+        rule->bounds |= RULE_BIT(bound);
+        rule->max[bound] = (uint64_t)flag->number;
+    }
+    rule->is_report_only = pflag_bool(flags, "report-only");
+    if (rule->bounds == 0) {
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS, "no limit is given; set one, such as --%s=1000",
+            rule_bound_flag(rule->scope == RULE_QUOTA ? RULE_MAX_KEYS : RULE_REQUESTS));
+    }
+    if (rule->subject.len > RULE_SUBJECT_MAX) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "the name or prefix is longer than %d bytes",
+                         RULE_SUBJECT_MAX);
+    }
+    return CTL_OK;
+}
+
+static int read_stored(struct ctl *ctl, const Etcdserverpb__RangeResponse **out)
+{
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = pb_binary(SLICE(RULE_PREFIX));
+    range.range_end = pb_binary(SLICE(RULE_PREFIX_END));
+    struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &range};
+    int code = ctl__request(ctl, &rpc);
+    *out = rpc.reply;
+    return code;
+}
+
+/* Fails unless a member would enforce the rule. */
+static int check_before_set(struct ctl *ctl, struct slice key)
+{
+    struct enforcement enforcement = {0};
+    const Etcdserverpb__RangeResponse *stored = NULL;
+    int code = ask_endpoint(ctl, &enforcement);
+    if (code == CTL_OK && enforcement.rules == NULL) {
+        survey_members(ctl, &enforcement);
+    }
+    if (code == CTL_OK && enforcement.rules == NULL) {
+        print_warnings(ctl, &enforcement);
+        return ctl__fail(ctl, CTL_ERROR,
+                         "nothing was set: the endpoint " NOT_SUPPORTED
+                         ", and no other member is known to enforce them");
+    }
+    buf_fini(&enforcement.warnings);
+    code = code == CTL_OK ? read_stored(ctl, &stored) : code;
+    if (code == CTL_OK && stored->count >= RULES_MAX &&
+        find_status(enforcement.rules, key) == NULL) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "nothing was set: the cluster has the maximum of %d limits and quotas",
+                         RULES_MAX);
+    }
+    return code;
+}
+
+/* Prints what is in effect before it asks the other members, one of which may be slow to respond. */
+static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__KeyValue *previous)
+{
+    struct enforcement enforcement = {0};
+    struct slice key = key_of(ctl, rule);
+    int code = ask_endpoint(ctl, &enforcement);
+    bool is_surveyed = code == CTL_OK && enforcement.rules == NULL;
+    if (is_surveyed) {
+        survey_members(ctl, &enforcement);
+    }
+    const Etcdcpb__RuleStatus *status = find_status(enforcement.rules, key);
+    if (status == NULL) {
+        print_warnings(ctl, &enforcement);
+        return ctl__fail(
+            ctl, CTL_ERROR,
+            "the rule was stored, but no member confirms it; if the endpoint is a gRPC "
+            "proxy with --namespace, delete the rule there and connect to a member");
+    }
+    buf_printf(&ctl->out, "Set %s: %s\n", name_of(ctl, rule), flags_of(ctl, rule));
+    if (previous != NULL) {
+        buf_printf(&ctl->out, "It replaces: %s\n", stored_flags(ctl, previous));
+    }
+    if (rule->scope == RULE_QUOTA) {
+        buf_printf(&ctl->out, "Usage: %" PRIu64 " bytes, %" PRIu64 " keys\n", status->used_bytes,
+                   status->used_keys);
+    }
+    ctl__flush(ctl);
+    if (!is_surveyed) {
+        survey_members(ctl, &enforcement);
+    }
+    print_warnings(ctl, &enforcement);
+    return CTL_OK;
+}
+
+int ctl__rule_set(const struct command_call *call, struct rule *rule)
+{
+    struct ctl *ctl = ctl_of(call);
+    int code = read_bounds(ctl, call->flags, rule);
+    code = code == CTL_OK ? open_for_text(ctl, call) : code;
+    code = code == CTL_OK ? check_before_set(ctl, key_of(ctl, rule)) : code;
+    if (code != CTL_OK) {
+        return code;
+    }
+    struct buf value = {0};
+    rule_write_value(rule, &value);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = pb_binary(key_of(ctl, rule));
+    put.value = pb_binary(slice_str(keep(ctl, &value)));
+    put.prev_kv = true;
+    struct ctl_rpc rpc = {.method = METHOD_PUT, .request = &put};
+    code = ctl__request(ctl, &rpc);
+    if (code != CTL_OK) {
+        return code;
+    }
+    return confirm_set(ctl, rule, ((const Etcdserverpb__PutResponse *)rpc.reply)->prev_kv);
+}
+
+int ctl__rule_delete(const struct command_call *call, const struct rule *rule)
+{
+    struct ctl *ctl = ctl_of(call);
+    Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    del.key = pb_binary(key_of(ctl, rule));
+    del.prev_kv = true;
+    struct ctl_rpc rpc = {.method = METHOD_DELETE, .request = &del};
+    int code = open_for_text(ctl, call);
+    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
+    if (code != CTL_OK) {
+        return code;
+    }
+    const Etcdserverpb__DeleteRangeResponse *reply = rpc.reply;
+    if (reply->n_prev_kvs == 0) {
+        return ctl__fail(ctl, CTL_ERROR, "no rule exists for %s; `etcdctl %s list` shows the rules",
+                         name_of(ctl, rule), rule->scope == RULE_QUOTA ? "quota" : "limit");
+    }
+    buf_printf(&ctl->out, "Deleted %s: %s\n", name_of(ctl, rule),
+               stored_flags(ctl, reply->prev_kvs[0]));
+    return CTL_OK;
+}
+
+/* ---- list ------------------------------------------------------------------------------------ */
+
+struct listing {
+    struct ctl *ctl;
+    struct table *table;
+    size_t count;
+};
+
+static const char *mode_of(const struct rule *rule, const Etcdcpb__RuleStatus *status)
+{
+    return status == NULL ? "inactive" : rule->is_report_only ? "report" : "enforce";
+}
+
+static void list_as_json(struct listing *listing, const struct rule *rule,
+                         const Etcdcpb__RuleStatus *status)
+{
+    struct buf *out = &listing->ctl->out;
+    buf_printf(out, "%s{\"scope\":\"%s\",", listing->count == 0 ? "" : ",",
+               rule_scope_name(rule->scope));
+    readable_member(rule->scope == RULE_QUOTA ? "prefix" : "name", rule->subject, out);
+    buf_printf(out, ",\"mode\":\"%s\"", mode_of(rule, status));
+    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        if (rule_has(rule, bound)) {
+            buf_printf(out, ",\"%s\":%" PRIu64, rule_bound_field(bound), rule->max[bound]);
+        }
+    }
+    if (rule->scope == RULE_QUOTA && status != NULL) {
+        buf_printf(out, ",\"used_bytes\":%" PRIu64 ",\"used_keys\":%" PRIu64, status->used_bytes,
+                   status->used_keys);
+    }
+    buf_append_byte(out, '}');
+}
+
+static void add_cell(struct table *table, bool is_known, uint64_t number)
+{
+    if (is_known) {
+        table_cellf(table, "%" PRIu64, number);
+    } else {
+        table_cell(table, SLICE("-"));
+    }
+}
+
+static void list_as_row(struct listing *listing, const struct rule *rule,
+                        const Etcdcpb__RuleStatus *status)
+{
+    bool is_quota = rule->scope == RULE_QUOTA;
+    struct buf name = {0};
+    if (is_quota) {
+        readable_line(rule->subject.len == 0 ? SLICE("''") : rule->subject, SIZE_MAX, &name);
+    } else {
+        rule_write_name(rule, &name);
+    }
+    table_cell(listing->table, buf_slice(&name));
+    buf_fini(&name);
+    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        if ((bound >= RULE_MAX_BYTES) != is_quota) {
+            continue;
+        }
+        if (is_quota) {
+            add_cell(listing->table, status != NULL,
+                     status == NULL            ? 0
+                     : bound == RULE_MAX_BYTES ? status->used_bytes
+                                               : status->used_keys);
+        }
+        add_cell(listing->table, rule_has(rule, bound), rule->max[bound]);
+    }
+    table_cell(listing->table, slice_str(mode_of(rule, status)));
+}
+
+static void list_stored(struct listing *listing, const Etcdserverpb__RangeResponse *stored,
+                        struct enforcement *enforcement, bool lists_quotas)
+{
+    for (size_t i = 0; i < stored->n_kvs; i++) {
+        struct slice key = pb_bytes(stored->kvs[i]->key);
+        struct rule rule;
+        struct errbuf why;
+        if (!rule_is_key(key)) {
+            continue;
+        }
+        if (parse_stored(stored->kvs[i], &rule, &why) != ERR_OK) {
+            buf_append_str(&enforcement->warnings, "Warning: the key ");
+            readable_line(key, KEY_COLUMNS, &enforcement->warnings);
+            buf_printf(&enforcement->warnings, " is ignored: %s\n", why.text);
+        } else if ((rule.scope == RULE_QUOTA) == lists_quotas) {
+            (listing->table == NULL ? list_as_json : list_as_row)(
+                listing, &rule, find_status(enforcement->rules, key));
+            listing->count++;
+        }
+    }
+}
+
+static struct table *table_for(bool lists_quotas)
+{
+    static const char *const limits[] = {"client",   "requests/s",  "write bytes/s", "read bytes/s",
+                                         "watchers", "connections", "mode"};
+    static const char *const quotas[] = {"prefix", "bytes",    "max bytes",
+                                         "keys",   "max keys", "mode"};
+    return lists_quotas ? table_new(quotas, ARRAY_LEN(quotas))
+                        : table_new(limits, ARRAY_LEN(limits));
+}
+
+int ctl__rule_list(const struct command_call *call, bool lists_quotas)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct enforcement enforcement = {0};
+    const Etcdserverpb__RangeResponse *stored = NULL;
+    if (pflag_narg(call->flags) != 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "list takes no arguments");
+    }
+    int code = open_quietly(ctl, call);
+    enum print_format format = ctl->printer.format;
+    if (code == CTL_OK && format != PRINT_SIMPLE && format != PRINT_TABLE && format != PRINT_JSON) {
+        return ctl__shown(ctl, ERR_UNSUPPORTED);
+    }
+    code = code == CTL_OK ? read_stored(ctl, &stored) : code;
+    code = code == CTL_OK ? ask_endpoint(ctl, &enforcement) : code;
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (enforcement.rules == NULL || stored->n_kvs > 0) {
+        survey_members(ctl, &enforcement);
+    }
+    struct listing listing = {.ctl = ctl,
+                              .table = format == PRINT_JSON ? NULL : table_for(lists_quotas)};
+    buf_append_str(&ctl->out, format == PRINT_JSON ? "[" : "");
+    list_stored(&listing, stored, &enforcement, lists_quotas);
+    if (format == PRINT_JSON) {
+        buf_append_str(&ctl->out, "]\n");
+    } else if (listing.count > 0 || format == PRINT_TABLE) {
+        table_draw(listing.table, &ctl->out);
+    }
+    table_free(&listing.table);
+    print_warnings(ctl, &enforcement);
+    return CTL_OK;
+}
+
+/* ---- copies ---------------------------------------------------------------------------------- */
+
+bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_warned)
+{
+    if (!rule_is_key(key)) {
+        return false;
+    }
+    if (!*has_warned) {
+        *has_warned = true;
+        buf_append_str(&ctl->err, "Warning: skipping the limits and quotas under " RULE_PREFIX
+                                  ", which belong to one cluster\n");
+        ctl__flush(ctl);
+    }
+    return true;
+}

@@ -1,0 +1,18 @@
+/* What `etcdctl limit` and `etcdctl quota` share: storing, deleting and listing the keys of state/rule.h.
+ *
+ * Functions return CTL_OK, or the exit code of an error that they have printed. */
+#ifndef CTL_COMMAND_RULES_H
+#define CTL_COMMAND_RULES_H
+
+#include "programs/etcdctl/commands.h"
+#include "state/rule.h"
+
+/* Each takes a rule with its scope and subject. ctl__rule_set() reads the bounds from the command's flags. */
+int ctl__rule_set(const struct command_call *call, struct rule *rule);
+int ctl__rule_delete(const struct command_call *call, const struct rule *rule);
+int ctl__rule_list(const struct command_call *call, bool lists_quotas);
+
+/* For commands that copy keys. Returns true if `key` is a rule, and then warns unless *has_warned is set. */
+bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_warned);
+
+#endif
