@@ -1,0 +1,723 @@
+/* Limits and quotas on whole members, through their gRPC API and in simulated time, so that rates can be asserted.
+ *
+ * SEED and SEEDS choose the runs of the random tests. */
+#include "cluster_fixture.h"
+
+#include "client/client_rpc.h"
+#include "client/watcher.h"
+#include "state/rule.h"
+
+#include "etcdc.pb-c.h"
+#include "unit.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define HOSTS 2
+#define CALL_NS (3 * NS_PER_SEC)
+#define STEP_NS (10 * NS_PER_MS)
+#define VALUE_MAX 200000
+
+/* ---- clients --------------------------------------------------------------------------------- */
+
+struct world {
+    struct cluster cluster;
+    struct sim_host *hosts[HOSTS];
+    struct client *clients[HOSTS][CLUSTER_MEMBERS_MAX];
+    struct sim_rng rng;
+    struct arena arena; /* It holds requests, and is used outside the simulated hosts only. */
+    unsigned host;      /* The next call comes from this host, */
+    unsigned member;    /* and goes to this member. */
+    unsigned pending;
+    unsigned served;
+    unsigned rejected;
+    uint32_t status; /* of the last call that ended */
+    uint8_t reply[1 << 20];
+    size_t reply_len;
+};
+
+static bool clients_main(struct sim_host *host, void *ctx)
+{
+    struct world *w = ctx;
+    sim_net_address(sim_host_env(host), w->host == 0 ? "10.0.1.1" : "10.0.1.2");
+    for (unsigned i = 0; i < w->cluster.count; i++) {
+        char text[32];
+        const char *endpoint = text;
+        struct client_options options = {.endpoints = &endpoint, .endpoint_count = 1};
+        struct errbuf why;
+        snprintf(text, sizeof(text), "10.0.0.%u:2379", i + 1);
+        assert_int_equal(client_new(sim_host_env(host), sim_host_loop(host), &options,
+                                    &w->clients[w->host][i], &why),
+                         ERR_OK);
+    }
+    return true;
+}
+
+static struct world *world_open(uint64_t seed, unsigned members)
+{
+    static const char *const flags[] = {"--snapshot-count=20", "--snapshot-catchup-entries=5",
+                                        "--snapshot-catchup-bytes=1", NULL};
+    struct world *w = NEW(struct world);
+    cluster_open(&w->cluster, seed, members, flags);
+    sim_rng_init(&w->rng, seed);
+    arena_init(&w->arena);
+    for (w->host = 0; w->host < HOSTS; w->host++) {
+        w->hosts[w->host] = sim_host_new(w->cluster.sim, "clients");
+        sim_boot(w->hosts[w->host], clients_main, w);
+    }
+    w->host = 0;
+    return w;
+}
+
+static void world_close(struct world *w)
+{
+    for (unsigned i = 0; i < HOSTS; i++) {
+        sim_kill(w->hosts[i], SIM_DEATH_KILL);
+    }
+    cluster_close(&w->cluster);
+    arena_fini(&w->arena);
+    mem_free(w);
+}
+
+static unsigned below(struct world *w, uint64_t bound)
+{
+    return (unsigned)sim_rng_below(&w->rng, bound);
+}
+
+static void call_ended(void *ctx, const struct client_result *result, void *reply)
+{
+    struct world *w = ctx;
+    w->pending--;
+    w->status = result->status;
+    w->served += result->status == GRPC_OK;
+    w->rejected += result->status == GRPC_RESOURCE_EXHAUSTED;
+    if (reply != NULL && protobuf_c_message_get_packed_size(reply) <= sizeof(w->reply)) {
+        w->reply_len = protobuf_c_message_pack(reply, w->reply);
+    }
+}
+
+static void start(struct world *w, enum method_id method, const void *request)
+{
+    struct sim_host *host = w->hosts[w->host];
+    w->pending++;
+    sim_enter(host);
+    (void)client_rpc_start(w->clients[w->host][w->member], method, request,
+                           sim_now(w->cluster.sim) + CALL_NS, call_ended, w);
+    sim_leave(host);
+}
+
+static void drain(struct world *w)
+{
+    while (w->pending > 0) {
+        cluster_run(&w->cluster, NS_PER_MS);
+    }
+}
+
+static uint32_t call(struct world *w, enum method_id method, const void *request)
+{
+    drain(w);
+    start(w, method, request);
+    drain(w);
+    return w->status;
+}
+
+/* Retries, because the member may just have restarted. */
+static void *fetch(struct world *w, enum method_id method, const void *request,
+                   const ProtobufCMessageDescriptor *type)
+{
+    void *reply = NULL;
+    for (unsigned tries = 0; call(w, method, request) != GRPC_OK; tries++) {
+        assert_true(tries < 20);
+        cluster_run(&w->cluster, NS_PER_SEC);
+    }
+    struct slice bytes = slice_of(arena_dup(&w->arena, w->reply, w->reply_len), w->reply_len);
+    assert_int_equal(pb_decode(&w->arena, type, bytes, &reply, NULL), ERR_OK);
+    return reply;
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static Etcdserverpb__PutRequest *put_text(struct world *w, const char *key, struct slice value)
+{
+    Etcdserverpb__PutRequest *put = pb_new(&w->arena, &etcdserverpb__put_request__descriptor);
+    put->key = pb_binary(slice_str(key));
+    put->value = pb_binary(value);
+    return put;
+}
+
+static Etcdserverpb__PutRequest *put_of(struct world *w, const char *key, size_t len)
+{
+    static const uint8_t zeros[VALUE_MAX];
+    assert_true(len <= VALUE_MAX);
+    return put_text(w, key, slice_of(zeros, len));
+}
+
+static Etcdserverpb__DeleteRangeRequest *delete_of(struct world *w, const char *key, bool is_prefix)
+{
+    Etcdserverpb__DeleteRangeRequest *del =
+        pb_new(&w->arena, &etcdserverpb__delete_range_request__descriptor);
+    del->key = pb_binary(slice_str(key));
+    if (is_prefix) {
+        del->range_end = pb_binary(client_prefix_end(&w->arena, slice_str(key)));
+    }
+    return del;
+}
+
+static Etcdserverpb__RangeRequest *range_of(struct world *w, const char *prefix)
+{
+    Etcdserverpb__RangeRequest *range = pb_new(&w->arena, &etcdserverpb__range_request__descriptor);
+    range->key = pb_binary(slice_str(prefix));
+    range->range_end = pb_binary(client_prefix_end(&w->arena, slice_str(prefix)));
+    return range;
+}
+
+static Etcdserverpb__TxnRequest *txn_new(struct world *w)
+{
+    Etcdserverpb__TxnRequest *txn = pb_new(&w->arena, &etcdserverpb__txn_request__descriptor);
+    txn->compare = arena_alloc(&w->arena, sizeof(void *));
+    txn->success = arena_alloc(&w->arena, 128 * sizeof(void *));
+    txn->failure = arena_alloc(&w->arena, 128 * sizeof(void *));
+    return txn;
+}
+
+static void txn_if_absent(struct world *w, Etcdserverpb__TxnRequest *txn, const char *key)
+{
+    Etcdserverpb__Compare *compare = pb_new(&w->arena, &etcdserverpb__compare__descriptor);
+    compare->key = pb_binary(slice_str(key));
+    compare->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
+    txn->compare[txn->n_compare++] = compare;
+}
+
+/* `request` is a put, a delete or a Txn. */
+static void txn_add(struct world *w, Etcdserverpb__TxnRequest *txn, bool is_success, void *request)
+{
+    const ProtobufCMessageDescriptor *type = ((ProtobufCMessage *)request)->descriptor;
+    Etcdserverpb__RequestOp *op = pb_new(&w->arena, &etcdserverpb__request_op__descriptor);
+    if (type == &etcdserverpb__put_request__descriptor) {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        op->request_put = request;
+    } else if (type == &etcdserverpb__txn_request__descriptor) {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+        op->request_txn = request;
+    } else {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+        op->request_delete_range = request;
+    }
+    *(is_success ? &txn->success[txn->n_success++] : &txn->failure[txn->n_failure++]) = op;
+}
+
+static const char *rule_key(struct world *w, const char *name)
+{
+    return arena_printf(&w->arena, RULE_PREFIX "%s", name);
+}
+
+static void set_rule(struct world *w, const char *name, const char *value)
+{
+    assert_int_equal(call(w, METHOD_PUT, put_text(w, rule_key(w, name), slice_str(value))),
+                     GRPC_OK);
+}
+
+static void lift_rule(struct world *w, const char *name)
+{
+    assert_int_equal(call(w, METHOD_DELETE, delete_of(w, rule_key(w, name), false)), GRPC_OK);
+}
+
+/* Offers the request 100 times per second, and returns how often it was served. */
+static unsigned offer(struct world *w, enum method_id method, const void *request, unsigned seconds)
+{
+    w->served = w->rejected = 0;
+    for (unsigned i = 0; i < 100 * seconds; i++) {
+        start(w, method, request);
+        cluster_run(&w->cluster, STEP_NS);
+    }
+    drain(w);
+    assert_int_equal(w->served + w->rejected, 100 * seconds);
+    return w->served;
+}
+
+/* This is the oracle of a quota's usage: the size of the prefix's keys in a Range response. */
+static struct key_count stored_under(struct world *w, const char *prefix)
+{
+    const Etcdserverpb__RangeResponse *all =
+        fetch(w, METHOD_RANGE, range_of(w, "t"), &etcdserverpb__range_response__descriptor);
+    Etcdserverpb__RangeResponse one = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    struct key_count count = {0};
+    one.n_kvs = 1;
+    for (size_t i = 0; i < all->n_kvs; i++) {
+        if (slice_starts(pb_bytes(all->kvs[i]->key), slice_str(prefix))) {
+            one.kvs = &all->kvs[i];
+            count.keys++;
+            count.wire_bytes += protobuf_c_message_get_packed_size(&one.base);
+        }
+    }
+    return count;
+}
+
+static void for_each_seed(uint64_t count, void (*run)(uint64_t seed))
+{
+    const char *first_text = getenv("SEED");
+    const char *count_text = getenv("SEEDS");
+    uint64_t first = first_text == NULL ? 1 : strtoull(first_text, NULL, 10);
+    count = count_text == NULL ? count : strtoull(count_text, NULL, 10);
+    for (uint64_t seed = first; seed < first + count; seed++) {
+        fprintf(stderr, "SEED=%" PRIu64 "\n", seed);
+        run(seed);
+    }
+}
+
+/* ---- rates ----------------------------------------------------------------------------------- */
+
+TEST(limits, a_rate_holds_at_every_member_within_a_second)
+{
+    struct world *w = world_open(1, 3);
+    set_rule(w, "default", "{\"requests_per_second\":10}");
+    cluster_run(&w->cluster, 200 * NS_PER_MS);
+    for (w->member = 0; w->member < 3; w->member++) {
+        assert_in_range(offer(w, METHOD_PUT, put_of(w, "t", 1), 3), 39, 41);
+    }
+    w->member = 2;
+    lift_rule(w, "default");
+    assert_int_equal(offer(w, METHOD_PUT, put_of(w, "t", 1), 1), 100);
+    world_close(w);
+}
+
+TEST(limits, the_default_is_per_client_and_a_range_is_shared)
+{
+    struct world *w = world_open(1, 1);
+    static const char *const rules[] = {"default", "address/10.0.0.0/8"};
+    for (size_t i = 0; i < ARRAY_LEN(rules); i++) {
+        set_rule(w, rules[i], "{\"requests_per_second\":10}");
+        w->served = 0;
+        for (unsigned n = 0; n < 100; n++) {
+            w->host = n % HOSTS;
+            start(w, METHOD_PUT, put_of(w, "t", 1));
+        }
+        drain(w);
+        assert_int_equal(w->served, i == 0 ? 10 * HOSTS : 10);
+    }
+    world_close(w);
+}
+
+TEST(limits, only_an_enforced_rule_for_the_same_bound_replaces_the_default)
+{
+    struct world *w = world_open(1, 1);
+    const Etcdserverpb__PutRequest *put = put_of(w, "t", 1);
+    set_rule(w, "default", "{\"requests_per_second\":0}");
+    set_rule(w, "address/10.0.0.0/8", "{\"watchers\":5}");
+    set_rule(w, "address/10.0.0.0/9", "{\"requests_per_second\":50,\"report_only\":true}");
+    set_rule(w, "address/11.0.0.0/8", "{\"requests_per_second\":50}");
+    assert_int_equal(offer(w, METHOD_PUT, put, 1), 0);
+    set_rule(w, "address/10.0.0.0/10", "{\"requests_per_second\":20}");
+    assert_in_range(offer(w, METHOD_PUT, put, 1), 39, 41);
+    set_rule(w, "address/0.0.0.0/0", "{\"requests_per_second\":5}");
+    assert_in_range(offer(w, METHOD_PUT, put, 2), 14, 16);
+    world_close(w);
+}
+
+TEST(limits, a_request_above_the_allowance_is_served_and_repaid)
+{
+    struct world *w = world_open(1, 1);
+    Etcdserverpb__TxnRequest *txn = txn_new(w);
+    for (unsigned i = 0; i < 128; i++) {
+        txn_add(w, txn, true, put_of(w, arena_printf(&w->arena, "t/%u", i), 780));
+    }
+    set_rule(w, "default", "{\"requests_per_second\":32}");
+    assert_int_equal(offer(w, METHOD_TXN, txn, 10), 3); /* after 0, 3 and 7 s */
+    set_rule(w, "default", "{\"write_bytes_per_second\":25000}");
+    assert_int_equal(offer(w, METHOD_PUT, put_of(w, "u", 100000), 10), 3);
+    assert_int_equal(call(w, METHOD_RANGE, range_of(w, "t/")), GRPC_OK);
+    set_rule(w, "default", "{\"read_bytes_per_second\":25000}");
+    assert_int_equal(offer(w, METHOD_RANGE, range_of(w, "t/"), 10), 3);
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "u", 1)), GRPC_OK);
+    set_rule(w, "user/other", "{\"watchers\":1}");
+    assert_int_equal(call(w, METHOD_RANGE, range_of(w, "t/")), GRPC_RESOURCE_EXHAUSTED);
+
+    cluster_run(&w->cluster, 10 * NS_PER_SEC);
+    w->served = 0;
+    for (unsigned i = 0; i < 50; i++) {
+        start(w, METHOD_RANGE, range_of(w, "t/"));
+    }
+    drain(w);
+    assert_int_equal(w->served, 1);
+    world_close(w);
+}
+
+/* Replaces the first client by one from the address with this number. */
+static void come_from(struct world *w, unsigned number)
+{
+    const char *endpoint = "10.0.0.1:2379";
+    const struct client_options options = {.endpoints = &endpoint, .endpoint_count = 1};
+    struct sim_host *host = w->hosts[0];
+    struct errbuf why;
+    char address[32];
+    snprintf(address, sizeof(address), "10.1.%u.%u", number / 256, number % 256);
+    sim_enter(host);
+    client_free(&w->clients[0][0]);
+    sim_net_address(sim_host_env(host), address);
+    assert_int_equal(
+        client_new(sim_host_env(host), sim_host_loop(host), &options, &w->clients[0][0], &why),
+        ERR_OK);
+    sim_leave(host);
+}
+
+TEST(limits, the_default_forgets_the_least_recent_of_too_many_clients)
+{
+    enum { CLIENTS = 10010 };
+    struct world *w = world_open(1, 1);
+    Etcdserverpb__RangeRequest *range = range_of(w, "t");
+    range->serializable = true;
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "t", 1000)), GRPC_OK);
+    set_rule(w, "default", "{\"read_bytes_per_second\":1}");
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        come_from(w, i);
+        assert_int_equal(call(w, METHOD_RANGE, range), GRPC_OK);
+    }
+    come_from(w, 100);
+    assert_int_equal(call(w, METHOD_RANGE, range), GRPC_RESOURCE_EXHAUSTED);
+    come_from(w, 0);
+    assert_int_equal(call(w, METHOD_RANGE, range), GRPC_OK);
+    world_close(w);
+}
+
+/* ---- watchers -------------------------------------------------------------------------------- */
+
+struct follower {
+    int64_t next_version;
+    uint64_t bytes;
+};
+
+static void follower_updated(struct client_watch *watch, const struct client_watch_update *update,
+                             void *ctx)
+{
+    struct follower *follower = ctx;
+    assert_false(update->is_end);
+    for (size_t i = 0; i < update->response->n_events; i++) {
+        const Mvccpb__KeyValue *kv = update->response->events[i]->kv;
+        assert_int_equal(kv->version, follower->next_version++);
+        follower->bytes += kv->value.len;
+    }
+}
+
+static void follow(struct world *w, struct follower *follower)
+{
+    const struct client_watch_options options = {.key = SLICE("t")};
+    follower->next_version = 1;
+    sim_enter(w->hosts[0]);
+    (void)client_watch_start(client_watcher_new(w->clients[0][0], false), &options,
+                             follower_updated, follower);
+    sim_leave(w->hosts[0]);
+    cluster_run(&w->cluster, 100 * NS_PER_MS);
+}
+
+TEST(limits, slowed_watchers_lose_nothing_and_share_with_ranges)
+{
+    enum { STREAMS = 3, EVENTS = 200, EVENT_BYTES = 20000, RATE = 500000, SECONDS = 12 };
+    struct world *w = world_open(1, 1);
+    struct follower followers[STREAMS] = {0};
+    for (unsigned i = 0; i < STREAMS; i++) {
+        follow(w, &followers[i]);
+    }
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "u", EVENT_BYTES)), GRPC_OK);
+    set_rule(w, "default", "{\"read_bytes_per_second\":500000}");
+    mono_ns began = sim_now(w->cluster.sim);
+    for (unsigned i = 0; i < EVENTS; i++) {
+        start(w, METHOD_PUT, put_of(w, "t", EVENT_BYTES));
+    }
+    drain(w);
+    uint64_t bytes = (uint64_t)offer(w, METHOD_RANGE, range_of(w, "u"), SECONDS) * EVENT_BYTES;
+    assert_true(bytes > RATE);
+    for (unsigned i = 0; i < STREAMS; i++) {
+        assert_true(followers[i].bytes > RATE);
+        bytes += followers[i].bytes;
+    }
+    /* The burst, and a debt of one response of 512 KiB for each stream at most. */
+    uint64_t allowed = RATE * (sim_now(w->cluster.sim) - began) / NS_PER_SEC;
+    assert_in_range(bytes, allowed - RATE, allowed + (STREAMS + 1) * 550000);
+    lift_rule(w, "default");
+    cluster_run(&w->cluster, NS_PER_SEC);
+    for (unsigned i = 0; i < STREAMS; i++) {
+        assert_int_equal(followers[i].next_version, EVENTS + 1);
+    }
+    world_close(w);
+}
+
+/* ---- quotas ---------------------------------------------------------------------------------- */
+
+static const char *random_key(struct world *w, unsigned group)
+{
+    return arena_printf(&w->arena, "t/%c/%u/%u", 'a' + below(w, 2), group, below(w, 3));
+}
+
+/* Each operation of a branch has keys of its own, from the group `*group` on. */
+static Etcdserverpb__TxnRequest *random_txn(struct world *w, unsigned *group, bool may_nest)
+{
+    Etcdserverpb__TxnRequest *txn = txn_new(w);
+    unsigned first = *group;
+    if (below(w, 3) > 0) {
+        txn_if_absent(w, txn, random_key(w, below(w, 4)));
+    }
+    for (int is_success = 0; is_success <= 1; is_success++) {
+        unsigned next = first;
+        for (unsigned n = below(w, 4); n > 0; n--) {
+            unsigned kind = below(w, may_nest ? 7 : 6);
+            void *op = NULL;
+            if (kind < 4) {
+                op = put_of(w, random_key(w, next++), below(w, 300));
+            } else if (kind == 4) {
+                op = delete_of(w, random_key(w, next++), false);
+            } else if (kind == 5) {
+                op = delete_of(w, arena_printf(&w->arena, "t/a/%u/", next++), true);
+            } else {
+                op = random_txn(w, &next, false);
+            }
+            txn_add(w, txn, is_success, op);
+        }
+        *group = next > *group ? next : *group;
+    }
+    return txn;
+}
+
+static Etcdserverpb__TxnRequest *any_txn(struct world *w)
+{
+    unsigned group = below(w, 2);
+    return random_txn(w, &group, true);
+}
+
+/* The oracle of a rejection is the same Txn without the quota. */
+static void judge_random_txns(uint64_t seed)
+{
+    enum { MAX_KEYS = 7, MAX_BYTES = 1200, METADATA_CREEP = 32 };
+    static const char quota[] = "{\"max_bytes\":1200,\"max_keys\":7}";
+    struct world *w = world_open(seed, 1);
+    unsigned rejections = 0;
+    set_rule(w, "quota/t/a/", quota);
+    for (unsigned i = 0; i < 300; i++) {
+        const Etcdserverpb__TxnRequest *txn = any_txn(w);
+        struct key_count before = stored_under(w, "t/a/");
+        bool is_rejected = call(w, METHOD_TXN, txn) == GRPC_RESOURCE_EXHAUSTED;
+        if (is_rejected) {
+            rejections++;
+            assert_int_equal(stored_under(w, "t/a/").wire_bytes, before.wire_bytes);
+            lift_rule(w, "quota/t/a/");
+            (void)call(w, METHOD_TXN, txn);
+        }
+        assert_int_equal(w->status, GRPC_OK);
+        struct key_count after = stored_under(w, "t/a/");
+        uint64_t creep = is_rejected ? 0 : METADATA_CREEP;
+        assert_int_equal(is_rejected, (after.keys > MAX_KEYS && after.keys > before.keys) ||
+                                          (after.wire_bytes > MAX_BYTES + creep &&
+                                           after.wire_bytes > before.wire_bytes + creep));
+        if (is_rejected) {
+            set_rule(w, "quota/t/a/", quota);
+        }
+        arena_reset(&w->arena);
+    }
+    assert_in_range(rejections, 1, 200);
+    world_close(w);
+}
+
+TEST(limits, a_txn_is_rejected_exactly_if_it_would_grow_beyond_the_quota)
+{
+    for_each_seed(4, judge_random_txns);
+}
+
+TEST(limits, concurrent_writes_overshoot_a_quota_only_across_members)
+{
+    struct world *w = world_open(1, 3);
+    set_rule(w, "quota/t/a/", "{\"max_keys\":10}");
+    set_rule(w, "quota/t/b/", "{\"max_keys\":10}");
+    cluster_run(&w->cluster, NS_PER_SEC);
+    for (unsigned i = 0; i < 300; i++) {
+        w->member = w->cluster.followers[0];
+        start(w, METHOD_PUT, put_of(w, arena_printf(&w->arena, "t/a/%u", i), 1));
+        w->member = i % 3;
+        start(w, METHOD_PUT, put_of(w, arena_printf(&w->arena, "t/b/%u", i), 1));
+    }
+    assert_int_equal(stored_under(w, "t/a/").keys, 10);
+    assert_in_range(stored_under(w, "t/b/").keys, 10, 30);
+    world_close(w);
+}
+
+TEST(limits, neither_a_delete_nor_a_compare_lets_a_full_prefix_keep_growing)
+{
+    struct world *w = world_open(1, 1);
+    set_rule(w, "quota/t/", "{\"max_keys\":1}");
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "t/old", 1)), GRPC_OK);
+    for (unsigned i = 0; i < 50; i++) {
+        Etcdserverpb__TxnRequest *rename = txn_new(w);
+        txn_add(w, rename, true, delete_of(w, "t/old", false));
+        txn_add(w, rename, true, put_of(w, arena_printf(&w->arena, "t/new%u", i), 1));
+        start(w, METHOD_TXN, rename);
+    }
+    assert_int_equal(stored_under(w, "t/").keys, 1);
+    for (unsigned i = 0; i < 20; i++) {
+        const char *flag = arena_printf(&w->arena, "u%u", i);
+        Etcdserverpb__TxnRequest *txn = txn_new(w);
+        txn_if_absent(w, txn, flag);
+        txn_add(w, txn, false, put_of(w, arena_printf(&w->arena, "t/more%u", i), 1));
+        start(w, METHOD_PUT, put_of(w, flag, 1));
+        start(w, METHOD_TXN, txn);
+        drain(w);
+    }
+    assert_int_equal(stored_under(w, "t/").keys, 2);
+    world_close(w);
+}
+
+/* ---- faults ---------------------------------------------------------------------------------- */
+
+static const char *const nested_prefixes[] = {"", "t/", "t/a", "t/a/", "t/a/1/", "t/b/"};
+
+static void start_rule_change(struct world *w)
+{
+    const char *prefix = nested_prefixes[below(w, ARRAY_LEN(nested_prefixes))];
+    bool is_quota = below(w, 4) > 0;
+    const char *key =
+        rule_key(w, is_quota ? arena_printf(&w->arena, "quota/%s", prefix) : "default");
+    const char *value = below(w, 8) == 0 ? "invalid"
+                        : is_quota ? arena_printf(&w->arena, "{\"max_keys\":%u,\"max_bytes\":%u}",
+                                                  3 + below(w, 20), 500 + below(w, 4000))
+                                   : "{\"requests_per_second\":15,\"write_bytes_per_second\":9000}";
+    if (below(w, 4) == 0) {
+        start(w, METHOD_DELETE, delete_of(w, key, false));
+    } else {
+        start(w, METHOD_PUT, put_text(w, key, slice_str(value)));
+    }
+}
+
+static void start_random_request(struct world *w)
+{
+    unsigned kind = below(w, 20);
+    Etcdserverpb__PutRequest *put = put_of(w, random_key(w, below(w, 4)), below(w, 300));
+    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    Etcdserverpb__CompactionRequest compaction = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    w->host = below(w, HOSTS);
+    w->member = below(w, w->cluster.count);
+    if (kind == 0) {
+        start_rule_change(w);
+    } else if (kind == 1) {
+        grant.id = 1 + below(w, 3);
+        grant.ttl = 2;
+        start(w, METHOD_LEASE_GRANT, &grant);
+    } else if (kind == 2 && sim_is_up(w->cluster.members[w->member].host)) {
+        compaction.revision = mvcc_revision(cluster_server(&w->cluster, w->member)->machine->mvcc);
+        start(w, METHOD_COMPACT, &compaction);
+    } else if (kind < 12) {
+        put->lease = below(w, 2) == 0 ? 0 : 1 + below(w, 3);
+        start(w, METHOD_PUT, put);
+    } else {
+        start(w, METHOD_TXN, any_txn(w));
+    }
+}
+
+static void load_for(struct world *w, uint64_t ns)
+{
+    for (uint64_t passed = 0; passed < ns; passed += STEP_NS) {
+        start_random_request(w);
+        cluster_run(&w->cluster, STEP_NS);
+        arena_reset(&w->arena);
+    }
+}
+
+/* Compares what the member enforces with the stored rules, and each usage with the stored keys. */
+static void check_rules(struct world *w)
+{
+    const Etcdcpb__RulesRequest request = ETCDCPB__RULES_REQUEST__INIT;
+    const Etcdserverpb__RangeResponse *stored =
+        fetch(w, METHOD_RANGE, range_of(w, RULE_PREFIX), &etcdserverpb__range_response__descriptor);
+    const Etcdcpb__RulesResponse *loaded =
+        fetch(w, METHOD_RULES, &request, &etcdcpb__rules_response__descriptor);
+    size_t count = 0;
+    for (size_t i = 0; i < stored->n_kvs; i++) {
+        struct rule rule;
+        struct errbuf why;
+        struct slice key = pb_bytes(stored->kvs[i]->key);
+        if (rule_parse(key, pb_bytes(stored->kvs[i]->value), 0, &rule, &why) != ERR_OK) {
+            continue;
+        }
+        assert_true(count < loaded->n_rules);
+        const Etcdcpb__RuleStatus *status = loaded->rules[count++];
+        assert_true(slice_eq(pb_bytes(status->key), key));
+        if (rule.scope != RULE_QUOTA) {
+            continue;
+        }
+        const char *prefix =
+            arena_printf(&w->arena, "%.*s", (int)rule.subject.len, (const char *)rule.subject.data);
+        struct key_count usage = stored_under(w, prefix);
+        assert_int_equal(status->used_keys, usage.keys);
+        assert_int_equal(status->used_bytes, usage.wire_bytes);
+        const char *beyond = arena_printf(&w->arena, "%s~", prefix);
+        assert_int_equal(call(w, METHOD_PUT, put_of(w, beyond, rule.max[RULE_MAX_BYTES])),
+                         GRPC_RESOURCE_EXHAUSTED);
+    }
+    assert_int_equal(count, loaded->n_rules);
+}
+
+static void check_members_agree(struct world *w)
+{
+    const Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    const Etcdserverpb__HashKVResponse *first = NULL;
+    drain(w);
+    cluster_wait_leader(&w->cluster);
+    w->member = w->cluster.leader;
+    (void)fetch(w, METHOD_DELETE, delete_of(w, RULE_PREFIX "default", false),
+                &etcdserverpb__delete_range_response__descriptor);
+    cluster_run(&w->cluster, 10 * NS_PER_SEC); /* All leases expire. */
+    for (w->member = 0; w->member < w->cluster.count; w->member++) {
+        check_rules(w);
+        const Etcdserverpb__HashKVResponse *hash =
+            fetch(w, METHOD_HASH_KV, &request, &etcdserverpb__hash_kvresponse__descriptor);
+        first = first != NULL ? first : hash;
+        assert_int_equal(hash->header->revision, first->header->revision);
+        assert_int_equal(hash->hash, first->hash);
+    }
+    assert_int_equal(w->cluster.fences, 0);
+}
+
+TEST(limits, a_snapshot_brings_and_lifts_rules)
+{
+    struct world *w = world_open(1, 3);
+    struct cluster *cluster = &w->cluster;
+    unsigned late = cluster->followers[0];
+    w->member = cluster->leader;
+    set_rule(w, "quota/t/a/", "{\"max_bytes\":10}");
+    assert_int_equal(sim_member_stop(&cluster->members[late], cluster->sim), 0);
+    lift_rule(w, "quota/t/a/");
+    set_rule(w, "quota/t/b/", "{\"max_bytes\":10}");
+    assert_int_equal(offer(w, METHOD_PUT, put_of(w, "t", 1), 1), 100);
+    cluster_boot(cluster, late);
+    check_members_agree(w);
+    assert_int_equal(cluster->snapshots, 1);
+    world_close(w);
+}
+
+static void run_with_faults(uint64_t seed)
+{
+    struct world *w = world_open(seed, 3);
+    struct cluster *cluster = &w->cluster;
+    for (unsigned round = 0; round < 4; round++) {
+        load_for(w, NS_PER_SEC);
+        cluster_wait_leader(cluster);
+        unsigned victim = round % 2 == 0 ? cluster->leader : cluster->followers[below(w, 2)];
+        struct sim_host *host = cluster->members[victim].host;
+        unsigned fault = below(w, 3);
+        if (fault == 0) {
+            assert_int_equal(sim_member_stop(&cluster->members[victim], cluster->sim), 0);
+        } else {
+            sim_kill(host, fault == 1 ? SIM_DEATH_KILL : SIM_DEATH_POWER);
+        }
+        load_for(w, 4 * NS_PER_SEC);
+        cluster_boot(cluster, victim);
+        load_for(w, below(w, 2) * NS_PER_SEC);
+        check_members_agree(w);
+    }
+    assert_true(w->rejected > 50);
+    assert_true(w->served > 200);
+    assert_true(cluster->snapshots > 0);
+    world_close(w);
+}
+
+TEST(limits, members_agree_through_restarts_snapshots_and_leader_changes)
+{
+    for_each_seed(6, run_with_faults);
+}
