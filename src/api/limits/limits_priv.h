@@ -186,7 +186,9 @@ struct reservation {
     struct growth growth;
     struct claim *claims;
     bool is_predicted;
-    struct key_count usage; /* when it was judged */
+    /* These are the usage and the store's revision when the write was judged. */
+    struct key_count usage;
+    int64_t revision;
 };
 
 void quotas__init(struct loaded_rule *rule);

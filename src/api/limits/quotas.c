@@ -318,6 +318,7 @@ static enum rule_bound estimate(struct judge *judge, struct reservation *reserva
     struct quota *quota = &reservation->rule->quota;
     bool is_txn = judge->request->kind == REQUEST_TXN;
     reservation->usage = quotas__usage(reservation->rule);
+    reservation->revision = mvcc_revision(judge->machine->mvcc);
     reservation->growth = quota->gross;
     if (!exceeds(rule, RULE_MAX_KEYS, reservation->usage.keys, 0) &&
         !exceeds(rule, RULE_MAX_BYTES, reservation->usage.wire_bytes, 0)) {
@@ -386,8 +387,12 @@ bool quotas__admit(struct limit_state *state, const struct caller *caller,
     return is_admitted;
 }
 
+/* Without another write in between the prediction was right, although longer metadata may have added bytes. */
 static bool has_grown_beyond(const struct reservation *reservation)
 {
+    if (mvcc_revision(reservation->rule->state->machine->mvcc) <= reservation->revision + 1) {
+        return false;
+    }
     struct key_count now = quotas__usage(reservation->rule);
     return (int64_t)(now.keys - reservation->usage.keys) > reservation->growth.keys ||
            (int64_t)(now.wire_bytes - reservation->usage.wire_bytes) > reservation->growth.bytes;
