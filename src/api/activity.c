@@ -32,24 +32,26 @@ uint64_t answers_quantile_ns(const struct answers *answers, unsigned percent)
     while (below < wanted && at + 1 < SERVER_ANSWER_BOUNDS) {
         below += answers->recent[++at];
     }
-    return (uint64_t)(server_answer_bounds[at] * (double)NS_PER_SEC + 0.5);
+    return answers_bound_ns(at);
 }
 
-/* ---- connections ----------------------------------------------------------------------------- */
-
-static bool is_busier(const struct http_counts *a, const struct http_counts *b)
+uint64_t answers_bound_ns(size_t bucket)
 {
-    return a->requests != b->requests ? a->requests > b->requests : a->bytes_out > b->bytes_out;
+    ASSERT(bucket < SERVER_ANSWER_BOUNDS);
+    return (uint64_t)(server_answer_bounds[bucket] * (double)NS_PER_SEC + 0.5);
 }
 
-void busiest_offer(struct busiest *busiest, const struct http_use *use)
+/* ---- clients --------------------------------------------------------------------------------- */
+
+void busiest_offer(struct busiest *busiest, const struct account *account)
 {
     size_t at = busiest->count;
+    uint64_t weight = usage_counts_weight(&account->recent);
     ASSERT(busiest->limit <= BUSIEST_MAX);
-    if (use->recent.requests == 0 && use->recent.bytes_out == 0) {
+    if (weight == 0) {
         return;
     }
-    while (at > 0 && is_busier(&use->recent, &busiest->rows[at - 1]->recent)) {
+    while (at > 0 && weight > usage_counts_weight(&busiest->rows[at - 1]->recent)) {
         at--;
     }
     if (at >= busiest->limit) {
@@ -60,5 +62,5 @@ void busiest_offer(struct busiest *busiest, const struct http_use *use)
     }
     memmove(&busiest->rows[at + 1], &busiest->rows[at],
             (busiest->count - 1 - at) * sizeof(busiest->rows[0]));
-    busiest->rows[at] = use;
+    busiest->rows[at] = account;
 }

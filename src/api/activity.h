@@ -1,10 +1,10 @@
-/* The numbers behind etcdcpb.Activity/Report: how long answers took, and which connections are busiest.
+/* The numbers behind etcdcpb.Activity/Report: how long answers took, and which clients are busiest.
  *
  * Threads: any; nothing is shared. */
 #ifndef API_ACTIVITY_H
 #define API_ACTIVITY_H
 
-#include "net/server/http_use.h"
+#include "net/accounts.h"
 #include "server/server.h"
 
 #define ANSWER_BUCKETS (SERVER_ANSWER_BOUNDS + 1)
@@ -20,16 +20,16 @@ uint64_t answers_count(const struct answers *answers);
 /* The least bound that `percent` of the recent ones do not exceed, in ns. 0: there are none. As Prometheus's
  * function histogram_quantile it gives the last bound for what is beyond it. */
 uint64_t answers_quantile_ns(const struct answers *answers, unsigned percent);
+uint64_t answers_bound_ns(size_t bucket);
 
 #define BUSIEST_MAX 100
 
 struct busiest {
     size_t limit; /* set by the caller, up to BUSIEST_MAX */
     size_t count;
-    const struct http_use
-        *rows[BUSIEST_MAX]; /* by requests, then by bytes sent, the largest first */
+    const struct account *rows[BUSIEST_MAX]; /* by the weight of `recent`, the largest first */
 };
-/* Connections without traffic are left out. */
-void busiest_offer(struct busiest *busiest, const struct http_use *use);
+/* Clients without traffic are left out. */
+void busiest_offer(struct busiest *busiest, const struct account *account);
 
 #endif

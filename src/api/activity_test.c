@@ -1,4 +1,4 @@
-/* Times of answers and the order of connections: what etcdcpb.Activity/Report is made of. */
+/* Times of answers and the order of clients: what etcdcpb.Activity/Report is made of. */
 #include "api/activity.h"
 
 #include "unit.h"
@@ -30,17 +30,15 @@ TEST(activity, an_interval_has_what_came_since_the_one_before)
     assert_int_equal(answers_quantile_ns(&answers, 99), 0);
 }
 
-TEST(activity, the_busiest_connections_are_kept_in_order)
+TEST(activity, the_busiest_clients_are_kept_in_order)
 {
     static const uint64_t requests[] = {3, 0, 9, 5, 9, 1};
-    struct http_use uses[ARRAY_LEN(requests)] = {{0}};
+    struct account uses[ARRAY_LEN(requests)] = {{0}};
     struct busiest busiest = {.limit = 3};
     struct busiest none = {.limit = 0};
     for (size_t i = 0; i < ARRAY_LEN(requests); i++) {
-        uses[i].all.requests = 100 + requests[i];
-        uses[i].before.requests = 100;
-        uses[i].all.bytes_out = requests[i] * i;
-        http_use_next(&uses[i]);
+        uses[i].recent.requests = requests[i];
+        uses[i].recent.bytes_out = requests[i] * i;
         busiest_offer(&busiest, &uses[i]);
         busiest_offer(&none, &uses[i]);
     }
@@ -51,9 +49,9 @@ TEST(activity, the_busiest_connections_are_kept_in_order)
     assert_ptr_equal(busiest.rows[2], &uses[3]);
 }
 
-TEST(activity, a_connection_without_traffic_is_not_listed)
+TEST(activity, a_client_without_traffic_is_not_listed)
 {
-    struct http_use idle = {0};
+    struct account idle = {0};
     struct busiest busiest = {.limit = 3};
     busiest_offer(&busiest, &idle);
     assert_int_equal(busiest.count, 0);

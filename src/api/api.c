@@ -97,6 +97,7 @@ struct api *api_new(const struct api_options *options)
     api__passwords_init(api);
     list_init(&api->held_calls);
     api->watch = rpc_watch_new(api);
+    usage_book_init(&api->usage, options->loop);
     api->activity = activity_new(api);
     return api;
 }
@@ -110,6 +111,7 @@ void api_free(struct api **api)
         api__passwords_fini(*api);
         rpc_watch_free(&(*api)->watch);
         activity_free(&(*api)->activity);
+        usage_book_fini(&(*api)->usage);
         api__tables_free(*api);
         rpc_metrics_free(&(*api)->rpc_metrics);
         mem_free((*api)->body_refusal);
@@ -161,11 +163,11 @@ struct http_server *api_http_server(struct api *api, enum api_listener kind)
         .grpc_ctx = api,
         .admission_of = api__admission_of,
         .admission = kind == API_PEER || kind == API_METRICS ? NULL : api->options.admission,
+        .usage = kind == API_PEER || kind == API_METRICS ? NULL : &api->usage,
     };
     struct http_server *server = http_server_new(api->options.env, api->options.loop, &options);
     if (kind != API_METRICS && kind != API_PEER) {
         api__add_services(api, server); /* for the gateway too */
-        api->has_clients[api->server_count] = true;
     }
     ASSERT(api->server_count < ARRAY_LEN(api->servers));
     api->servers[api->server_count++] = server;

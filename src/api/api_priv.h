@@ -9,7 +9,7 @@
 #include "net/server/rpc_metrics.h"
 
 struct activity;
-struct http_use;
+struct caller;
 struct rpc_tables;
 struct rpc_watch;
 
@@ -77,8 +77,8 @@ struct api {
     struct metric *bytes_in;
     struct metric *bytes_out;
     struct activity *activity;
+    struct usage_book usage;
     struct http_server *servers[8]; /* for their statistics */
-    bool has_clients[8];            /* the same: clients call services there */
     size_t server_count;
 };
 
@@ -103,12 +103,14 @@ void api__password_remember(struct api *api, const uint8_t digest[32]);
 struct rpc_watch *rpc_watch_new(struct api *api);
 void rpc_watch_free(struct rpc_watch **watch); /* its calls are gone */
 
-/* Sets `watches` of the connections that have some. */
-void rpc_watch_count(struct rpc_watch *watch);
+/* Adds the open watches to the accounts of their clients, and returns their number. */
+uint64_t rpc_watch_count(struct rpc_watch *watch);
 
 /* rpc_activity.c */
 struct activity *activity_new(struct api *api);
 void activity_free(struct activity **activity);
+/* Counts a request that is about to be submitted, and names the client that pays for it. */
+void api__account(const struct caller *caller, struct server_request *request);
 
 /* rpc_lasting.c */
 void rpc_lastings_init(struct api *api);

@@ -13,6 +13,7 @@ void api__submit(struct api *api, const struct caller *caller, struct server_req
         .client = name.len > 0 ? hash64(SEED_NAME, name) : hash64(SEED_HOST, caller->origin->host),
         .connection = caller->origin->connection,
     };
+    api__account(caller, request);
     if (limits_apply_to(&api->limits, request)) {
         limits_submit(&api->limits, caller, request);
     } else {

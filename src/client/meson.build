@@ -17,6 +17,7 @@ client_lib = static_library('client', files(
   'session.c',
   'snapshot_digest.c',
   'survey.c',
+  'usage.c',
   'watcher.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
@@ -30,6 +31,7 @@ units += [
   ['outage', files('outage_test.c', '../net/link_fixture.c'), client_dep],
   ['range_pager', files('range_pager_test.c'), client_dep],
   ['snapshot_digest', files('snapshot_digest_test.c'), client_dep],
+  ['usage_delta', files('usage_test.c'), client_dep],
   ['watcher', files('watcher_test.c'), client_dep],
 ]
 

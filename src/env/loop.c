@@ -4,6 +4,20 @@
 
 #include <stdatomic.h>
 
+#define CHARGE_WINDOW_NS (50 * NS_PER_MS)
+#define CHARGE_READS_PER_WINDOW 1000
+
+/* The state of loop_charge(). */
+struct charges {
+    uint64_t *counter_ns; /* NULL: the time is not charged */
+    mono_ns since;
+    uint64_t factor; /* by which this iteration counts; 0: it is not measured */
+    uint64_t period; /* one in this many iterations is measured */
+    uint64_t random; /* private, so that sampling does not alter the env's sequence */
+    mono_ns window_began;
+    uint64_t changes; /* of `counter_ns` in this window */
+};
+
 /* Invariants:
  * 1. A timer is in the heap exactly while it runs; equal deadlines are ordered by `sequence`,
  *    which only grows.
@@ -22,6 +36,7 @@ struct loop {
     struct list running; /* tasks of the phase that is on */
     atomic_bool stop;
     struct loop_stats stats;
+    struct charges charges;
 };
 
 static bool timer_less(const struct heap_node *a, const struct heap_node *b)
@@ -44,6 +59,7 @@ struct loop *loop_new(struct env *env)
     }
     list_init(&loop->running);
     loop->now = env_now_mono(env);
+    loop->charges = (struct charges){.factor = 1, .period = 1, .window_began = loop->now};
     return loop;
 }
 
@@ -77,6 +93,7 @@ static void fire_timers(struct loop *loop)
         }
         heap_remove(&loop->timers, node);
         timer->fn(timer);
+        loop_charge(loop, NULL);
     }
     loop->is_firing = false;
 }
@@ -88,6 +105,7 @@ static void run_tasks(struct loop *loop, enum loop_phase phase)
          node = list_pop(&loop->running)) {
         struct task *task = CONTAINER_OF(node, struct task, link);
         task->fn(task);
+        loop_charge(loop, NULL);
     }
 }
 
@@ -103,6 +121,7 @@ static void run_hooks(struct loop *loop, enum loop_phase phase)
         list_add_head(node, &cursor);
         struct hook *hook = CONTAINER_OF(node, struct hook, link);
         hook->fn(hook);
+        loop_charge(loop, NULL);
     }
     list_del(&cursor);
 }
@@ -142,9 +161,26 @@ static void count_stall(struct loop_stats *stats, uint64_t stall_ns)
     }
 }
 
+/* Decides whether the next iteration is measured. A fixed stride could resonate with a periodic load. */
+static void sample_charges(struct charges *charges, mono_ns now)
+{
+    ASSERT(charges->counter_ns == NULL);
+    uint64_t elapsed_ns = now - charges->window_began;
+    if (elapsed_ns >= CHARGE_WINDOW_NS) {
+        charges->period =
+            1 + charges->changes * CHARGE_WINDOW_NS / elapsed_ns / CHARGE_READS_PER_WINDOW;
+        charges->window_began = now;
+        charges->changes = 0;
+    }
+    /* Knuth's linear congruential generator of MMIX. */
+    charges->random = charges->random * 6364136223846793005u + 1442695040888963407u;
+    charges->factor = ((charges->random >> 32) * charges->period) >> 32 == 0 ? charges->period : 0;
+}
+
 static void run_phases(struct loop *loop)
 {
     struct env *env = loop->env;
+    loop_charge(loop, NULL);
     loop->now = env_now_mono(env);
     fire_timers(loop);
     for (unsigned i = 0; i < LOOP_PHASE_COUNT; i++) {
@@ -156,6 +192,7 @@ static void run_phases(struct loop *loop)
     uint64_t steps = loop_turn_steps(loop);
     loop->stats.steps += steps;
     loop->steps_max = steps > loop->steps_max ? steps : loop->steps_max;
+    sample_charges(&loop->charges, end);
 }
 
 void loop_turn(struct loop *loop, bool block)
@@ -163,6 +200,7 @@ void loop_turn(struct loop *loop, bool block)
     bool wait = block && !has_tasks(loop) && !atomic_load(&loop->stop);
     uint64_t mark = work_done();
     loop->work_mark = mark;
+    loop_charge(loop, NULL);
     env_poll(loop->env, wait ? next_deadline(loop) : 0);
     loop->work_mark = mark; /* another thread may have turned the loop during the poll */
     run_phases(loop);
@@ -223,6 +261,30 @@ uint64_t loop_turn_ns(const struct loop *loop)
 uint64_t loop_turn_steps(const struct loop *loop)
 {
     return work_done() - loop->work_mark;
+}
+
+void loop_charge(struct loop *loop, uint64_t *counter_ns)
+{
+    struct charges *charges = &loop->charges;
+    if (counter_ns == charges->counter_ns) {
+        return;
+    }
+    charges->changes++;
+    if (charges->factor > 0) {
+        mono_ns now = env_now_mono(loop->env);
+        if (charges->counter_ns != NULL) {
+            *charges->counter_ns += (now - charges->since) * charges->factor;
+        }
+        charges->since = now;
+    }
+    charges->counter_ns = counter_ns;
+}
+
+void loop_stop_charging(struct loop *loop, const uint64_t *counter_ns)
+{
+    if (counter_ns == loop->charges.counter_ns) {
+        loop_charge(loop, NULL);
+    }
 }
 
 void timer_init(struct timer *timer, timer_fn *fn)

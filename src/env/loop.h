@@ -51,6 +51,15 @@ uint64_t loop_turn_ns(const struct loop *loop);
 /* The work of this turn so far, in the steps of base/work.h. */
 uint64_t loop_turn_steps(const struct loop *loop);
 
+/* Adds the loop's time from now on to `*counter_ns`, until the next call or the end of the current timer,
+ * task or hook. A handler of the poll must end it with NULL.
+ *
+ * The clock is read at most about 20,000 times per second for this. Beyond that, a random 1 in N iterations
+ * is measured and counts N times, so the counter is an unbiased estimate. */
+void loop_charge(struct loop *loop, uint64_t *counter_ns);
+/* Must be called before a counter is freed. */
+void loop_stop_charging(struct loop *loop, const uint64_t *counter_ns);
+
 struct timer;
 typedef void timer_fn(struct timer *timer);
 struct timer {

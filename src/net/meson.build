@@ -1,5 +1,6 @@
 # net: sockets joined to protocols.
 net_lib = static_library('net', files(
+  'accounts.c',
   'server/admission.c',
   'json_gateway/gateway.c',
   'json_gateway/gateway_ws.c',
@@ -19,7 +20,6 @@ net_lib = static_library('net', files(
   'server/http_request.c',
   'client/http_tunnel.c',
   'server/http_origin.c',
-  'server/http_use.c',
   'server/http_web.c',
   'server/rpc_metrics.c',
   'stream.c',
@@ -35,6 +35,7 @@ net_lib = static_library('net', files(
   'tls/tls_probe.c',
   'tls/tls_reload.c',
   'tls/tls_sock.c',
+  'usage.c',
 ), include_directories: inc, dependencies: [base_dep, env_dep, codec_dep, ssl_dep])
 net_dep = declare_dependency(link_with: net_lib, dependencies: [base_dep, env_dep, codec_dep, ssl_dep])
 
@@ -48,6 +49,7 @@ units += [
   ['rpc_metrics', files('server/rpc_metrics_test.c'), net_dep],
   ['slow_link', files('slow_link_test.c', 'link_fixture.c'), net_dep],
   ['stream', files('stream_test.c', 'net_fixture.c'), net_dep],
+  ['usage', files('usage_test.c'), net_dep],
   ['tls', files('tls/tls_test.c'), net_dep],
   ['tls_names', files('tls/tls_names_test.c'), [net_dep, ssl_dep]],
   ['http_web', files('server/http_web_test.c', 'server/http_fixture.c'), net_dep],

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "base/uninitialized.h"
 #include "env/posix/posix_offload.h"
+#include "net/usage.h"
 
 #define IOV_MAX_COUNT 64
 /* Reads of one socket in one turn, so that a fast sender does not keep others waiting. */
@@ -35,6 +36,11 @@ static void note_transfer(struct stream *stream, size_t len);
 static void offload_if_heavy(struct stream *stream);
 static void recall(struct stream *stream);
 
+static void charge_client(const struct stream *stream)
+{
+    usage_charge(stream->group->loop, usage_meter_latest(stream->meter));
+}
+
 /* ---- the group ------------------------------------------------------------------------- */
 
 static void flush_all(struct task *task);
@@ -46,6 +52,7 @@ void stream_group_bury(struct stream_group *group)
         ASSERT(stream->is_dead);
         ASSERT(group->count > 0);
         group->count--;
+        charge_client(stream);
         stream->handler->dispose(stream);
     }
 }
@@ -118,6 +125,7 @@ static void hand_over(struct stream *stream, uint8_t *bytes, size_t len)
 {
     stream->group->bytes_in += len;
     stream->bytes_in += len;
+    usage_meter_received(stream->meter, len);
     note_transfer(stream, len);
     size_t secrets = mem_secrets_ever();
     bool is_heard = !stream->is_finishing;
@@ -154,12 +162,14 @@ static void on_readable(struct sock *sock, void *ctx)
 {
     struct stream *stream = ctx;
     UNUSED(sock);
+    charge_client(stream);
     read_some(stream);
     if (!stream->is_dead) {
         stream->has_written = false;
         update_reading(stream);
         offload_if_heavy(stream);
     }
+    usage_charge(stream->group->loop, NULL);
 }
 
 static void read_offloaded(struct stream *stream)
@@ -234,6 +244,7 @@ static bool finish_write(struct stream *stream, struct outq *queue, enum err err
     }
     stream->group->bytes_out += len;
     stream->bytes_out += len;
+    usage_meter_sent(stream->meter, len);
     stream->sent_at = loop_now(stream->group->loop);
     stream->has_written = true;
     if (timer_running(&stream->timer)) { /* The stall timer runs only after the socket was full. */
@@ -384,6 +395,7 @@ void stream_flush(struct stream *stream)
         return;
     }
     list_del(&stream->dirty_link);
+    charge_client(stream);
     if (flush(stream)) {
         stream_touch(stream);
     }
@@ -458,11 +470,13 @@ static void note_transfer(struct stream *stream, size_t len)
 static void on_offload_event(void *ctx)
 {
     struct stream *stream = ctx;
+    charge_client(stream);
     /* Input comes first: a peer's last message may explain the reset that fails the write. */
     read_offloaded(stream);
     if (!stream->is_dead && collect_write(stream, false) && stream->offload->wants_flush) {
         stream_touch(stream);
     }
+    usage_charge(stream->group->loop, NULL);
 }
 
 /* Continues on the loop after the socket has been recalled. */

@@ -29,6 +29,7 @@
 
 struct stream;
 struct stream_offload;
+struct usage_meter;
 struct stream_handler {
     /* Bytes came; borrowed. May kill or finish the stream. */
     void (*input)(struct stream *stream, struct slice bytes);
@@ -69,6 +70,7 @@ struct stream {
     size_t unsent;    /* The bytes that the kernel held when the timer last checked. */
     uint64_t bytes_in;
     uint64_t bytes_out;
+    struct usage_meter *meter;      /* Set by an owner that accounts for its client; or NULL. */
     struct stream_offload *offload; /* NULL while the loop reads and writes the socket. */
     mono_ns heavy_at;    /* The time of the last transfer that was worth an I/O thread. */
     uint8_t heavy_count; /* The number of such transfers in quick succession. */

@@ -22,6 +22,7 @@ struct peer_call;
 struct server_request;
 struct limit_ticket;
 struct txn_summary;
+struct usage;
 typedef void request_done_fn(struct server_request *request);
 
 /* Bytes that stay until release(ctx), on the loop thread. They may outlive their source. */
@@ -79,6 +80,7 @@ struct server_request {
     bool has_old_leader;  /* The leader cannot judge an automatic removal, so this member does. */
     struct identity who;  /* on whose behalf */
     struct flow flow;     /* of a write */
+    struct usage *usage;  /* pays for the work; the server takes this reference; may be NULL */
     struct slice token;   /* of `who`, to forward to the leader; may be empty */
     const void *message;  /* the decoded protobuf, of the type that kind tells */
     struct slice encoded; /* the same message as bytes */

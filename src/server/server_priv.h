@@ -17,6 +17,7 @@
 #include "bootstrap/ids.h"
 #include "config/startup_log.h"
 #include "machine/machine.h"
+#include "net/usage.h"
 #include "peer/peers.h"
 #include "server/node.h"
 #include "storage/snap.h"
@@ -169,6 +170,12 @@ static inline void server__meter_end(const struct server_meter *meter)
     uint64_t left = meter->left_before;
     budget_spend(&left, (work_done() - meter->mark) / SERVER_UNIT_STEPS);
     *meter->left = budget_least(*meter->left, left);
+}
+
+/* Charges the loop's time from now on to the client of `request`, or to none if that is NULL. */
+static inline void server__charge(const struct server *server, const struct server_request *request)
+{
+    usage_charge(server->loop, request == NULL ? NULL : request->usage);
 }
 
 /* May large work go on in this turn? */

@@ -92,6 +92,7 @@ void server__watch_flush(struct server *server)
 {
     v2store_tell(server->machine->v2);
     watch_hub_flush(server->machine->watch);
+    server__charge(server, NULL); /* The sinks have charged their clients. */
 }
 
 struct watch_hub *server_watch_hub(struct server *server)

@@ -104,6 +104,9 @@ static void answer(struct v2_access *access)
 {
     const struct json *user =
         access->is_good ? read_resource(access, "/2/users/", access->user) : NULL;
+    if (user != NULL) {
+        usage_meter_identify(&http_request_origin(access->http)->meter, access->user);
+    }
     access->done(access, user != NULL && user_may(access, user));
 }
 

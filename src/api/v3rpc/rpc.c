@@ -199,7 +199,6 @@ static void count_handled(struct grpc_call *call, enum grpc_status status, const
     mono_ns now = loop_now(api->options.loop);
     rpc_counters_handled(rpc__counters(call), status, now - grpc_call_started(call));
     rpc__audit(call, request, status, text);
-    rpc__count_use(call, request);
     if (api->options.tracer != NULL) {
         rpc__trace_call(call, request, status, text);
     }

@@ -1,8 +1,10 @@
-/* etcdcpb.Activity/Report: what this member and its clients do, for `etcdctl top`.
+/* etcdcpb.Activity/Report: what this member and its clients do, for `etcdctl top` and `etcdctl diagnose`.
  *
- * A report has what was counted since the last report to any client. One that follows at once repeats the same
- * numbers, since a client may reach a member through two endpoints. */
+ * A report has cumulative counters, which any number of observers can subtract. Older releases of etcdctl
+ * request intervals instead: what was counted since the last such report to any client. One that follows
+ * immediately repeats the same numbers, since a client may reach a member through two endpoints. */
 #include "api/activity.h"
+#include "api/caller.h"
 #include "api/v3rpc/contend.h"
 
 #include "base/mem.h"
@@ -10,11 +12,10 @@
 #include "etcdc.pb-c.h"
 
 #define INTERVAL_MIN_NS (100 * NS_PER_MS)
-/* Longest name of a user that a connection keeps. */
-#define USER_MAX ((size_t)128)
 
 struct activity {
-    struct api *api;
+    uint64_t instance;
+    mono_ns started;
     mono_ns began;        /* the present interval */
     uint64_t interval_ns; /* how long the last one was */
     struct answers reads;
@@ -23,136 +24,182 @@ struct activity {
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-void rpc__count_use(const struct grpc_call *call, const struct server_request *request)
+void api__account(const struct caller *caller, struct server_request *request)
 {
-    struct http_use *use = grpc_call_use(call);
-    if (use != NULL && request != NULL) {
-        use->all.reads += request->kind == REQUEST_RANGE || request->kind == REQUEST_TXN_READ;
-        use->all.writes += request->kind == REQUEST_PUT || request->kind == REQUEST_DELETE_RANGE ||
-                           request->kind == REQUEST_TXN;
+    enum request_kind kind = request->kind;
+    struct usage *usage = usage_meter_identify(&caller->origin->meter, caller->user);
+    request->usage = usage_ref(usage);
+    if (usage != NULL) {
+        usage->counts.reads +=
+            kind == REQUEST_RANGE || kind == REQUEST_TXN_READ || kind == REQUEST_V2_READ;
+        usage->counts.writes += kind == REQUEST_PUT || kind == REQUEST_DELETE_RANGE ||
+                                kind == REQUEST_TXN || kind == REQUEST_V2;
     }
 }
 
-void rpc__note_user(const struct grpc_call *call, struct slice user)
+/* Both arrays must be zeroed. */
+static void count_latencies(const struct api *api, uint64_t reads[ANSWER_BUCKETS],
+                            uint64_t writes[ANSWER_BUCKETS])
 {
-    struct http_use *use = grpc_call_use(call);
-    user.len = user.len < USER_MAX ? user.len : USER_MAX;
-    if (use != NULL && !slice_eq(buf_slice(&use->user), user)) {
-        buf_reset(&use->user);
-        buf_append_slice(&use->user, user);
+    server_add_answers(api->server, REQUEST_RANGE, reads);
+    server_add_answers(api->server, REQUEST_TXN_READ, reads);
+    server_add_answers(api->server, REQUEST_PUT, writes);
+    server_add_answers(api->server, REQUEST_DELETE_RANGE, writes);
+    server_add_answers(api->server, REQUEST_TXN, writes);
+}
+
+/* ---- cumulative counters --------------------------------------------------------------------- */
+
+static Etcdcpb__ClientUsage *write_counts(const struct usage_counts *counts, struct arena *arena)
+{
+    Etcdcpb__ClientUsage *out = pb_new(arena, &etcdcpb__client_usage__descriptor);
+    out->requests = counts->requests;
+    out->reads = counts->reads;
+    out->writes = counts->writes;
+    out->bytes_received = counts->bytes_in;
+    out->bytes_sent = counts->bytes_out;
+    out->loop_time = counts->loop_ns;
+    out->connections_opened = counts->connections_opened;
+    return out;
+}
+
+static Etcdcpb__ClientUsage *write_account(const struct account *account, struct arena *arena)
+{
+    const struct account_key *key = &account->key;
+    Etcdcpb__ClientUsage *out = write_counts(&account->counts, arena);
+    out->id = account->id;
+    out->user.data = (uint8_t *)arena_strndup(arena, (const char *)key->user.data, key->user.len);
+    out->user.len = key->user.len;
+    out->host.data = (uint8_t *)arena_strndup(arena, (const char *)key->host.data, key->host.len);
+    out->host.len = key->host.len;
+    out->connections = account->connections;
+    out->watches = account->watches;
+    return out;
+}
+
+static void write_latencies(const struct api *api, struct arena *arena, Etcdcpb__Usage *out)
+{
+    uint64_t reads[ANSWER_BUCKETS] = {0};
+    uint64_t writes[ANSWER_BUCKETS] = {0};
+    count_latencies(api, reads, writes);
+    out->read_latencies = arena_dup(arena, reads, sizeof(reads));
+    out->n_read_latencies = ANSWER_BUCKETS;
+    out->write_latencies = arena_dup(arena, writes, sizeof(writes));
+    out->n_write_latencies = ANSWER_BUCKETS;
+    out->latency_bounds = arena_alloc(arena, SERVER_ANSWER_BOUNDS * sizeof(uint64_t));
+    out->n_latency_bounds = SERVER_ANSWER_BOUNDS;
+    for (size_t i = 0; i < SERVER_ANSWER_BOUNDS; i++) {
+        out->latency_bounds[i] = answers_bound_ns(i);
     }
+}
+
+static Etcdcpb__Usage *write_usage(struct api *api, bool hides_clients, struct arena *arena)
+{
+    Etcdcpb__Usage *out = pb_new(arena, &etcdcpb__usage__descriptor);
+    out->instance = api->activity->instance;
+    out->uptime = loop_now(api->options.loop) - api->activity->started;
+    out->loop_time = loop_stats(api->options.loop)->stall_sum_ns;
+    out->total = write_counts(&api->usage.accounts.total, arena);
+    write_latencies(api, arena, out);
+    if (!hides_clients) {
+        out->clients = arena_alloc(arena, ACCOUNTS_MAX * sizeof(*out->clients));
+        LIST_FOR_EACH (&api->usage.accounts.list, link) {
+            out->clients[out->n_clients++] =
+                write_account(CONTAINER_OF(link, struct account, link), arena);
+        }
+    }
+    return out;
 }
 
 /* ---- intervals ------------------------------------------------------------------------------- */
 
-static void next_use(void *ctx, struct http_use *use)
+static void next_interval(struct api *api)
 {
-    UNUSED(ctx);
-    http_use_next(use);
-}
-
-static void each_use(const struct api *api, http_use_fn *fn, void *ctx)
-{
-    for (size_t i = 0; i < api->server_count; i++) {
-        if (api->has_clients[i]) {
-            http_server_each_use(api->servers[i], fn, ctx);
-        }
-    }
-}
-
-static void next_answers(const struct api *api, struct answers *answers,
-                         const enum request_kind *kinds, size_t count)
-{
-    uint64_t all[ANSWER_BUCKETS] = {0};
-    for (size_t i = 0; i < count; i++) {
-        server_add_answers(api->server, kinds[i], all);
-    }
-    answers_next(answers, all);
-}
-
-static void next_interval(struct activity *activity)
-{
-    static const enum request_kind reads[] = {REQUEST_RANGE, REQUEST_TXN_READ};
-    static const enum request_kind writes[] = {REQUEST_PUT, REQUEST_DELETE_RANGE, REQUEST_TXN};
-    struct api *api = activity->api;
+    struct activity *activity = api->activity;
+    uint64_t reads[ANSWER_BUCKETS] = {0};
+    uint64_t writes[ANSWER_BUCKETS] = {0};
     mono_ns now = loop_now(api->options.loop);
     if (now - activity->began < INTERVAL_MIN_NS) {
         return;
     }
     activity->interval_ns = now - activity->began;
     activity->began = now;
-    next_answers(api, &activity->reads, reads, ARRAY_LEN(reads));
-    next_answers(api, &activity->writes, writes, ARRAY_LEN(writes));
-    each_use(api, next_use, NULL);
+    count_latencies(api, reads, writes);
+    answers_next(&activity->reads, reads);
+    answers_next(&activity->writes, writes);
+    LIST_FOR_EACH (&api->usage.accounts.list, link) {
+        struct account *account = CONTAINER_OF(link, struct account, link);
+        account->recent = usage_counts_since(&account->counts, &account->before);
+        account->before = account->counts;
+    }
 }
 
-/* ---- the report ------------------------------------------------------------------------------ */
-
-static void write_answers(const struct answers *answers, Etcdcpb__AnswerTimes *out)
+static Etcdcpb__AnswerTimes *write_answers(const struct answers *answers, struct arena *arena)
 {
-    *out = (Etcdcpb__AnswerTimes)ETCDCPB__ANSWER_TIMES__INIT;
+    Etcdcpb__AnswerTimes *out = pb_new(arena, &etcdcpb__answer_times__descriptor);
     out->count = answers_count(answers);
     out->p50 = answers_quantile_ns(answers, 50);
     out->p99 = answers_quantile_ns(answers, 99);
-}
-
-static char *user_of(const struct http_use *use, struct arena *arena)
-{
-    struct buf name = {0};
-    buf_append_slice(&name, buf_slice(&use->user));
-    if (name.len == 0) {
-        http_use_common_name(use, &name);
-    }
-    char *copy = arena_strndup(arena, buf_cstr(&name), name.len);
-    buf_fini(&name);
-    return copy;
-}
-
-static Etcdcpb__ClientActivity *write_client(const struct http_use *use, struct arena *arena)
-{
-    Etcdcpb__ClientActivity *out = pb_new(arena, &etcdcpb__client_activity__descriptor);
-    out->address = arena_strndup(arena, use->peer, strlen(use->peer));
-    out->user = user_of(use, arena);
-    out->requests = use->recent.requests;
-    out->reads = use->recent.reads;
-    out->writes = use->recent.writes;
-    out->watches = use->watches;
-    out->bytes_received = use->recent.bytes_in;
-    out->bytes_sent = use->recent.bytes_out;
     return out;
 }
 
-struct choice {
-    struct busiest busiest;
-    uint64_t connections;
-};
-
-static void choose(void *ctx, struct http_use *use)
+static Etcdcpb__ClientActivity *write_client(const struct account *account, struct arena *arena)
 {
-    struct choice *choice = ctx;
-    choice->connections++;
-    use->watches = 0;
-    busiest_offer(&choice->busiest, use);
+    const struct account_key *key = &account->key;
+    Etcdcpb__ClientActivity *out = pb_new(arena, &etcdcpb__client_activity__descriptor);
+    out->address = arena_strndup(arena, (const char *)key->host.data, key->host.len);
+    out->user = arena_strndup(arena, (const char *)key->user.data, key->user.len);
+    out->requests = account->recent.requests;
+    out->reads = account->recent.reads;
+    out->writes = account->recent.writes;
+    out->watches = account->watches;
+    out->bytes_received = account->recent.bytes_in;
+    out->bytes_sent = account->recent.bytes_out;
+    return out;
 }
 
-static void write_clients(struct api *api, uint32_t limit, struct arena *arena,
-                          Etcdcpb__ReportResponse *out)
+static void write_interval(struct api *api, uint32_t limit, struct arena *arena,
+                           Etcdcpb__ReportResponse *out)
 {
-    struct choice choice = {.busiest.limit = limit < BUSIEST_MAX ? limit : BUSIEST_MAX};
-    each_use(api, choose, &choice);
-    rpc_watch_count(api->watch);
-    out->connections = choice.connections;
-    out->clients = arena_alloc(arena, (choice.busiest.count + 1) * sizeof(*out->clients));
-    for (size_t i = 0; i < choice.busiest.count; i++) {
-        out->clients[out->n_clients++] = write_client(choice.busiest.rows[i], arena);
+    struct busiest busiest = {.limit = limit < BUSIEST_MAX ? limit : BUSIEST_MAX};
+    next_interval(api);
+    out->interval = api->activity->interval_ns;
+    out->reads = write_answers(&api->activity->reads, arena);
+    out->writes = write_answers(&api->activity->writes, arena);
+    LIST_FOR_EACH (&api->usage.accounts.list, link) {
+        busiest_offer(&busiest, CONTAINER_OF(link, struct account, link));
+    }
+    out->clients = arena_alloc(arena, (busiest.count + 1) * sizeof(*out->clients));
+    for (size_t i = 0; i < busiest.count; i++) {
+        out->clients[out->n_clients++] = write_client(busiest.rows[i], arena);
     }
 }
+
+/* ---- the report ------------------------------------------------------------------------------ */
 
 struct report {
     struct errand errand;
     uint32_t limit;
     bool omits_activity;
+    bool wants_usage;
 };
+
+static void write_activity(const struct report *report, Etcdcpb__ReportResponse *out)
+{
+    struct api *api = report->errand.api;
+    struct arena *arena = grpc_call_arena(report->errand.call);
+    out->hides_clients =
+        server_permits_admin(api->server, &report->errand.request.who) != STATUS_OK;
+    out->connections = usage_book_settle(&api->usage);
+    uint64_t watches = rpc_watch_count(api->watch);
+    if (report->wants_usage) {
+        out->usage = write_usage(api, out->hides_clients, arena);
+        out->usage->total->connections = out->connections;
+        out->usage->total->watches = watches;
+    } else {
+        write_interval(api, out->hides_clients ? 0 : report->limit, arena, out);
+    }
+}
 
 /* Returns NULL unless this member leads. */
 static Etcdcpb__FailureTolerance *write_tolerance(const struct api *api, struct arena *arena)
@@ -198,22 +245,12 @@ static void on_status(struct errand *errand, enum status status)
     struct report *report = CONTAINER_OF(errand, struct report, errand);
     struct api *api = errand->api;
     Etcdcpb__ReportResponse reply = ETCDCPB__REPORT_RESPONSE__INIT;
-    Etcdcpb__AnswerTimes reads;
-    Etcdcpb__AnswerTimes writes;
     if (status != STATUS_OK) {
         rpc__finish_status(errand->call, status);
         return;
     }
-    if (!report->omits_activity) {
-        next_interval(api->activity);
-        reply.hides_clients = server_permits_admin(api->server, &errand->request.who) != STATUS_OK;
-        write_clients(api, reply.hides_clients ? 0 : report->limit, grpc_call_arena(errand->call),
-                      &reply);
-        write_answers(&api->activity->reads, &reads);
-        write_answers(&api->activity->writes, &writes);
-        reply.interval = api->activity->interval_ns;
-        reply.reads = &reads;
-        reply.writes = &writes;
+    if (report->wants_usage || !report->omits_activity) {
+        write_activity(report, &reply);
     }
     reply.failure_tolerance = write_tolerance(api, grpc_call_arena(errand->call));
     write_members(api, grpc_call_arena(errand->call), &reply);
@@ -245,6 +282,7 @@ static void on_report(struct grpc_call *call, struct slice bytes)
     struct report *report = ARENA_NEW(grpc_call_arena(call), struct report);
     report->limit = request->limit;
     report->omits_activity = request->omits_activity;
+    report->wants_usage = request->wants_usage;
     errand_init(&report->errand, call);
     grpc_call_set_data(call, &report->errand);
     errand_status(&report->errand, on_status);
@@ -257,8 +295,9 @@ const struct grpc_handler rpc__report_handler = {.message = on_report, .cancel =
 struct activity *activity_new(struct api *api)
 {
     struct activity *activity = NEW(struct activity);
-    activity->api = api;
-    activity->began = loop_now(api->options.loop);
+    activity->instance = (uint64_t)env_now_wall(api->options.env);
+    activity->started = loop_now(api->options.loop);
+    activity->began = activity->started;
     return activity;
 }
 

@@ -180,11 +180,8 @@ extern const struct grpc_handler rpc__lease_keep_alive_handler;
 /* rpc_watch.c */
 extern const struct grpc_handler rpc__watch_handler;
 
-/* rpc_activity.c: etcdcpb.Activity, and what it counts: the end of a call with a request to the server, and whose
- * token a call has shown */
+/* rpc_activity.c: etcdcpb.Activity */
 extern const struct grpc_handler rpc__report_handler;
-void rpc__count_use(const struct grpc_call *call, const struct server_request *request);
-void rpc__note_user(const struct grpc_call *call, struct slice user);
 
 /* rpc_rules.c: etcdcpb.Rules */
 extern const struct grpc_handler rpc__rules_handler;

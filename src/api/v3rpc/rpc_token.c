@@ -39,11 +39,12 @@ enum status rpc__who_in(struct grpc_call *call, struct arena *arena, struct iden
     if (token.len == 0 && api->config->client_tls.client_cert_auth) {
         out->user = grpc_call_common_name(call);
         out->auth_revision = out->user.len == 0 ? 0 : server_auth_revision(api->server);
+        grpc_call_identify(call, out->user);
         return STATUS_OK;
     }
     enum status status = server_identify(api->server, token, arena, out);
     if (status == STATUS_OK) {
-        rpc__note_user(call, out->user);
+        grpc_call_identify(call, out->user);
     }
     return status;
 }

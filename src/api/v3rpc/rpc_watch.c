@@ -18,7 +18,6 @@
 #include "api/v3rpc/watch_reply.h"
 
 #include "base/mem.h"
-#include "net/server/http_use.h"
 
 #include "rpc.pb-c.h"
 
@@ -143,9 +142,11 @@ static void watch_call_revoked(struct rpc_guard *guard)
 
 /* ---- events --------------------------------------------------------------------------------- */
 
+/* The hub asks this before it works for a watcher, so the client pays for what follows. */
 static bool sink_writable(void *ctx)
 {
     struct watch_call *w = ctx;
+    usage_charge(w->watch->api->options.loop, grpc_call_usage(w->call));
     return grpc_call_writable(w->call) && limit_stream_may_send(&w->limit);
 }
 
@@ -659,15 +660,22 @@ struct rpc_watch *rpc_watch_new(struct api *api)
     return watch;
 }
 
-void rpc_watch_count(struct rpc_watch *watch)
+uint64_t rpc_watch_count(struct rpc_watch *watch)
 {
+    uint64_t total = 0;
     LIST_FOR_EACH (&watch->calls, link) {
         const struct watch_call *w = CONTAINER_OF(link, struct watch_call, link);
-        struct http_use *use = grpc_call_use(w->call);
-        if (use != NULL && w->stream != NULL) {
-            use->watches += watch_stream_watchers(w->stream);
+        const struct usage *usage = grpc_call_usage(w->call);
+        if (usage == NULL || w->stream == NULL) {
+            continue;
+        }
+        struct account *account = accounts_find(&watch->api->usage.accounts, usage->key);
+        total += watch_stream_watchers(w->stream);
+        if (account != NULL) {
+            account->watches += watch_stream_watchers(w->stream);
         }
     }
+    return total;
 }
 
 void rpc_watch_free(struct rpc_watch **out)

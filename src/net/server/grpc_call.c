@@ -29,6 +29,7 @@ static void call_recycle(struct outq_owner *owner)
     }
     grpc_call__head_unref(call->head);
     call->head = NULL;
+    usage_unref(&call->usage);
     http_origin_unref(&call->origin);
     outq_clear(&call->body);
     list_add_head(&server->spare_calls, &call->link);
@@ -108,6 +109,7 @@ struct grpc_call *grpc_call__new(struct http_server *server, struct http_origin 
     call->owner = (struct outq_owner){.refs = 1, .release = call_recycle};
     call->server = server;
     call->origin = http_origin_ref(origin);
+    call->usage = usage_ref(usage_meter_latest(&origin->meter));
     call->stage = CALL_HEADERS;
     call->fields = call->fields_inline;
     call->field_cap = CALL_FIELDS_INLINE;
@@ -610,9 +612,19 @@ void grpc_call_local_addr(const struct grpc_call *call, struct sock_addr *out)
     }
 }
 
-struct http_use *grpc_call_use(const struct grpc_call *call)
+struct usage *grpc_call_usage(const struct grpc_call *call)
 {
-    return call->conn == NULL ? NULL : &call->conn->use;
+    return call->usage;
+}
+
+void grpc_call_identify(struct grpc_call *call, struct slice user)
+{
+    struct usage *usage = usage_meter_identify(&call->origin->meter, user);
+    if (user.len > 0 && usage != call->usage) {
+        usage_move_request(call->usage, usage, call->message_len);
+        usage_unref(&call->usage);
+        call->usage = usage_ref(usage);
+    }
 }
 
 struct slice grpc_strip_bearer(struct slice value)

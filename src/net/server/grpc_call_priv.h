@@ -62,7 +62,9 @@ struct grpc_call {
     enum call_stage stage;
     struct arena arena;
     struct http_origin *origin;
-    bool is_relayed; /* by the JSON gateway: the certificate gives the call no rights */
+    struct usage *usage; /* a reference; may be NULL */
+    size_t message_len;  /* of the last message that `usage` has counted */
+    bool is_relayed;     /* by the JSON gateway: the certificate gives the call no rights */
 
     /* The request. */
     const struct grpc_method *method;

@@ -489,7 +489,8 @@ static void on_message(struct grpc_call *call, struct grpc_frame frame)
     }
     call->server->message_bytes_in += frame.data.len;
     if (call->conn != NULL) {
-        call->conn->use.all.requests++;
+        usage_count_request(call->usage);
+        call->message_len = frame.data.len;
     }
     if (is_streaming_in(call)) {
         if (call->has_handler && !call->is_canceled) {

@@ -16,6 +16,20 @@
 
 /* ---- messages --------------------------------------------------------------------------- */
 
+/* A compressed or JSON message has another length on the socket, so it counts only there. */
+static void count_queued(struct grpc_call *call, uint64_t len)
+{
+    if (!call->is_gzip && !grpc_call__is_local(call)) {
+        usage_meter_queued(&call->origin->meter, call->usage, len);
+    }
+}
+
+static void count_sent(struct grpc_call *call, uint64_t len)
+{
+    call->server->message_bytes_out += len;
+    count_queued(call, len);
+}
+
 /* A message on its way out: owner of its pieces, with the prefix inside. */
 struct message {
     struct outq_owner owner;
@@ -124,7 +138,7 @@ uint8_t *grpc_call_send_room(struct grpc_call *call, size_t len)
     if (grpc_call__is_local(call) || call->is_gzip || !begin_send(call)) {
         return NULL;
     }
-    call->server->message_bytes_out += len;
+    count_sent(call, len);
     return message_room(call, len);
 }
 
@@ -140,7 +154,7 @@ void grpc_call_send_copy(struct grpc_call *call, struct slice message)
     }
     ASSERT(message.len <= UINT32_MAX);
     share_fairly(call, message.len);
-    call->server->message_bytes_out += message.len;
+    count_sent(call, message.len);
     if (call->is_gzip) {
         send_gzip(call, message);
         return;
@@ -175,7 +189,7 @@ void grpc_call_send_chunks(struct grpc_call *call, const struct grpc_chunk *chun
     }
     ASSERT(total <= UINT32_MAX);
     share_fairly(call, total);
-    call->server->message_bytes_out += total;
+    count_sent(call, total);
     if (call->is_gzip) {
         struct buf plain = {0};
         for (size_t i = 0; i < count; i++) {
@@ -283,9 +297,11 @@ void grpc_call__serve_sources(struct task *task)
 FALLIBLE grpc_call__source_next(struct grpc_call *call, size_t want, struct grpc_chunk *out)
 {
     size_t ask = want < call->source_left ? want : (size_t)call->source_left;
+    usage_charge(call->server->loop, call->usage);
     TRY(call->source.next(call->source.ctx, ask, out));
     ASSERT(out->bytes.len > 0 && out->bytes.len <= ask);
     call->source_left -= out->bytes.len;
+    count_queued(call, out->bytes.len);
     return ERR_OK;
 }
 

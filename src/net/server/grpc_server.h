@@ -80,6 +80,9 @@ mono_ns grpc_call_started(const struct grpc_call *call);            /* loop time
 mono_ns grpc_call_deadline(const struct grpc_call *call);           /* UINT64_MAX: none */
 const char *grpc_call_peer(const struct grpc_call *call);           /* "127.0.0.1:41234" */
 struct http_origin *grpc_call_origin(const struct grpc_call *call); /* borrowed */
+struct usage *grpc_call_usage(const struct grpc_call *call);        /* borrowed; may be NULL */
+/* Accounts for the call under this authenticated user from now on, unless it is empty. */
+void grpc_call_identify(struct grpc_call *call, struct slice user);
 /* Returns the address that the client connected to, or "" if the call has no connection (any more). */
 void grpc_call_local_addr(const struct grpc_call *call, struct sock_addr *out);
 /* The common name of the client's certificate; empty without one, and for calls that the HTTP gateway

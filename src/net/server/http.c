@@ -144,7 +144,6 @@ static void on_dispose(struct stream *stream)
     http1_free(&conn->http1);
     admission_release(server->options.admission, conn->admitted);
     buf_fini(&conn->pending);
-    buf_fini(&conn->use.user);
     http__h1_guard(conn, false);
     http_origin_close(conn->origin);
     http_origin_unref(&conn->origin);
@@ -181,7 +180,9 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     conn->origin = http_origin_new(peer->text, has_name ? buf_slice(&name) : SLICE_EMPTY,
                                    server->connections_total);
     buf_fini(&name);
-    conn->use.peer = conn->origin->address;
+    const struct account_key client = {.user = conn->origin->common_name,
+                                       .host = conn->origin->host};
+    usage_meter_init(&conn->origin->meter, server->options.usage, client);
     list_init(&conn->calls);
     list_init(&conn->notify);
     list_init(&conn->waiting);
@@ -196,6 +197,7 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     LOG_DEBUG(server->options.log, "connection opened", log_str("remote", conn->origin->address),
               log_bool("tls", conn->is_secure));
     stream_init(&conn->stream, &server->group, sock, &stream_events);
+    conn->stream.meter = &conn->origin->meter;
     if (tls_speaks_h2(sock) && takes_h2(conn)) {
         greet(conn);
     }

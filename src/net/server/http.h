@@ -56,6 +56,7 @@ struct http_options {
     void *grpc_ctx;                /* for grpc_call_server_ctx() */
     const struct log *log;         /* connections at debug level; borrowed; NULL: silent */
     struct admission *admission;   /* counts requests; borrowed; NULL: none is refused */
+    struct usage_book *usage;      /* accounts for clients; borrowed; may be NULL */
     /* Admission class of the requests of a method; NULL: all are ADMISSION_VITAL. */
     enum admission_class (*admission_of)(const struct grpc_method *method);
 };

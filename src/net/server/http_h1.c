@@ -69,7 +69,7 @@ static void serve(struct http_conn *conn, struct http_request *request)
         mem_secret_begin();
     }
     http__h1_guard(conn, false);
-    conn->use.all.requests++;
+    usage_count_request(usage_meter_latest(&conn->origin->meter));
     options->on_request(request, options->ctx);
 }
 

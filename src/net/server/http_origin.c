@@ -53,6 +53,7 @@ void http_origin_on_close(struct http_origin *origin, struct http_close_hook *ho
 void http_origin_close(struct http_origin *origin)
 {
     origin->is_closed = true;
+    usage_meter_close(&origin->meter);
     while (!list_empty(&origin->close_hooks)) {
         struct http_close_hook *hook =
             CONTAINER_OF(list_pop(&origin->close_hooks), struct http_close_hook, link);
@@ -64,6 +65,7 @@ void http_origin_unref(struct http_origin **origin)
 {
     if (*origin != NULL && --(*origin)->refs == 0) {
         http_origin_close(*origin);
+        usage_meter_fini(&(*origin)->meter);
         mem_free(*origin);
     }
     *origin = NULL;

@@ -7,6 +7,7 @@
 #define NET_HTTP_ORIGIN_H
 
 #include "base/coll.h"
+#include "net/usage.h"
 
 /* Embed it; list_del() of `link` cancels it. */
 struct http_close_hook {
@@ -22,6 +23,7 @@ struct http_origin {
     struct slice common_name; /* of the client's certificate; empty without one */
     bool is_closed;
     struct list close_hooks;
+    struct usage_meter meter;
 };
 
 /* Copies the strings. `serial` numbers the connections of one listener. */

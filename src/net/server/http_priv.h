@@ -6,7 +6,6 @@
 #include "codec/http/h2.h"
 #include "codec/http/http1.h"
 #include "net/server/http.h"
-#include "net/server/http_use.h"
 #include "net/stream.h"
 
 /* A connection that says nothing at all; one that has begun to speak has head_timeout_ns. */
@@ -67,7 +66,6 @@ struct http_conn {
     bool is_stopping;
     bool is_secure; /* TLS */
     struct http_origin *origin;
-    struct http_use use;
     struct timer timer; /* head, body or idle timeout; keepalive */
     struct timer pong_timer;
     uint8_t preface[H2_PREFACE_LEN];

@@ -1,7 +1,6 @@
 /* The server end to end over loopback sockets, against our own client. http_raw_test.c speaks to it
  * in raw bytes. */
 #include "net/server/http_fixture.h"
-#include "net/server/http_use.h"
 
 #include "unit.h"
 
@@ -210,32 +209,6 @@ TEST(http, a_lost_connection_cancels_what_waits)
     assert_int_equal(world->cancel_why, GRPC_CANCELED);
     assert_string_not_equal(grpc_call_peer(world->held), "");
     grpc_call_finish(world->held, GRPC_OK, "nobody hears");
-    world_free(world);
-}
-
-static void take_use(void *ctx, struct http_use *use)
-{
-    http_use_next(use);
-    *(struct http_use *)ctx = *use;
-}
-
-TEST(http, a_connection_counts_what_its_client_does_in_each_interval)
-{
-    struct world *world = world_new(NULL);
-    struct http_use use = {.peer = NULL};
-    world_connect(world);
-    for (unsigned i = 1; i <= 3; i++) {
-        for (unsigned k = 0; k < i; k++) {
-            struct answer answer = ask(world, "/test.T/Echo", SLICE("a request"));
-            buf_fini(&answer.reply);
-        }
-        http_server_each_use(world->server, take_use, &use);
-        assert_int_equal(use.recent.requests, i);
-        assert_true(use.recent.bytes_in > i * strlen("a request"));
-        assert_true(use.recent.bytes_out > i * strlen("a request"));
-    }
-    assert_int_equal(use.all.requests, 6);
-    assert_non_null(strstr(use.peer, "127.0.0.1:"));
     world_free(world);
 }
 

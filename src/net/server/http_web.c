@@ -147,7 +147,7 @@ void http__web_run(struct grpc_call *call)
 {
     const struct http_options *options = &call->server->options;
     grpc_call__run_begin(call);
-    call->conn->use.all.requests++;
+    usage_count_request(call->usage);
     options->on_request(hand_over(call), options->ctx);
 }
 

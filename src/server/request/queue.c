@@ -183,6 +183,12 @@ void server__call_done(struct server *server)
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         ASSERT(request->attachment == NULL);
         ASSERT(request->read == NULL);
+        /* done() may free the request, or submit it again. */
+        struct usage *usage = request->usage;
+        server__charge(server, request);
+        request->usage = NULL;
         request->done(request);
+        usage_unref(&usage);
     }
+    server__charge(server, NULL);
 }

@@ -75,6 +75,7 @@ static struct server_request *next_in_lanes(struct requests *requests)
 static void run_metered(struct server *server, struct server_request *request)
 {
     struct server_meter meter = server__meter_begin(&server->left.reads);
+    server__charge(server, request);
     if (request->read == NULL) {
         server->requests->hooks.run_read(server, request);
     } else {

@@ -55,6 +55,7 @@ static void on_persist(struct hook *hook)
     server__continue_entries(server);
     duties_turn(server);
     server__run_reads(server);
+    server__charge(server, NULL);
     duties_turn_late(server);
     server__call_done(server);
     duties_turn_end(server);

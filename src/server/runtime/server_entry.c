@@ -38,6 +38,7 @@ static bool continue_entry(struct server *server, bool is_first)
         return false;
     }
     server->runtime->entry_turn = server->runtime->turn;
+    server__charge(server, request);
     do {
         uint64_t units = budget_least(server->left.apply, STEP_UNITS);
         uint64_t first = budget_least(server->per_turn.apply, FIRST_UNITS);
@@ -70,6 +71,7 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
     if (entry->index <= server->machine->applied) {
         return true; /* another member's state has it */
     }
+    server__charge(server, request);
     if (request != NULL) {
         own = (struct machine_request){
             .kind = request->kind,
@@ -153,6 +155,7 @@ void server__continue_entries(struct server *server)
         backlog_pop(server);
         digests_applied(server);
     }
+    server__charge(server, NULL);
     if (handed != 0) {
         node_applied(server->node, applied_of(server, handed));
         snapshotter_applied(server);
@@ -177,6 +180,7 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
         digests_applied(server);
         i++;
     }
+    server__charge(server, NULL);
     for (; i < count; i++) {
         backlog_add(server, &entries[i]);
     }

@@ -1,0 +1,80 @@
+#include "client/usage.h"
+
+#include "net/accounts.h"
+
+#include <stdlib.h>
+
+/* The samples come from the network, so a counter may decrease. */
+static uint64_t minus(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+static void subtract_counters(Etcdcpb__ClientUsage *row, const Etcdcpb__ClientUsage *other)
+{
+    row->requests = minus(row->requests, other->requests);
+    row->reads = minus(row->reads, other->reads);
+    row->writes = minus(row->writes, other->writes);
+    row->bytes_received = minus(row->bytes_received, other->bytes_received);
+    row->bytes_sent = minus(row->bytes_sent, other->bytes_sent);
+    row->loop_time = minus(row->loop_time, other->loop_time);
+    row->connections_opened = minus(row->connections_opened, other->connections_opened);
+}
+
+static int compare_weights(const void *left, const void *right)
+{
+    const Etcdcpb__ClientUsage *a = left;
+    const Etcdcpb__ClientUsage *b = right;
+    if (usage_weight(a) != usage_weight(b)) {
+        return usage_weight(a) > usage_weight(b) ? -1 : 1;
+    }
+    return (a->id > b->id) - (a->id < b->id);
+}
+
+bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, struct arena *arena,
+                    struct usage_delta *out)
+{
+    if (before == NULL || after == NULL || before->total == NULL || after->total == NULL ||
+        before->instance != after->instance || before->uptime >= after->uptime) {
+        return false;
+    }
+    out->interval_ns = after->uptime - before->uptime;
+    out->loop_ns = minus(after->loop_time, before->loop_time);
+    out->total = *after->total;
+    subtract_counters(&out->total, before->total);
+    out->others = out->total;
+    out->clients = arena_alloc(arena, (after->n_clients + 1) * sizeof(*out->clients));
+    out->count = 0;
+    /* The observer has its own connection, so an empty list was hidden from it. */
+    size_t count = before->n_clients == 0 ? 0 : after->n_clients;
+    size_t at = 0;
+    for (size_t i = 0; i < count; i++) {
+        Etcdcpb__ClientUsage row = *after->clients[i];
+        while (at < before->n_clients && before->clients[at]->id < row.id) {
+            at++;
+        }
+        if (at < before->n_clients && before->clients[at]->id == row.id) {
+            subtract_counters(&row, before->clients[at]);
+        }
+        if (usage_weight(&row) > 0) {
+            subtract_counters(&out->others, &row);
+            out->others.connections = minus(out->others.connections, row.connections);
+            out->others.watches = minus(out->others.watches, row.watches);
+            out->clients[out->count++] = row;
+        }
+    }
+    qsort(out->clients, out->count, sizeof(*out->clients), compare_weights);
+    return true;
+}
+
+uint64_t usage_weight(const Etcdcpb__ClientUsage *client)
+{
+    const struct usage_counts counts = {
+        .requests = client->requests,
+        .bytes_in = client->bytes_received,
+        .bytes_out = client->bytes_sent,
+        .loop_ns = client->loop_time,
+        .connections_opened = client->connections_opened,
+    };
+    return usage_counts_weight(&counts);
+}

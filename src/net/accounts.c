@@ -1,0 +1,157 @@
+#include "net/accounts.h"
+
+#include "base/digest.h"
+#include "base/mem.h"
+
+/* The typical costs that `loop_ns` omits: Raft and the WAL, the kernel, and the I/O threads. A byte weighs
+ * one nanosecond. */
+#define REQUEST_NS ((uint64_t)2000)
+#define CONNECTION_NS ((uint64_t)20000)
+
+static bool is_lighter(const struct heap_node *a, const struct heap_node *b)
+{
+    return CONTAINER_OF_CONST(a, struct account, by_weight)->weight <
+           CONTAINER_OF_CONST(b, struct account, by_weight)->weight;
+}
+
+static bool has_key(const struct map_node *node, const void *wanted)
+{
+    const struct account_key *a = &CONTAINER_OF_CONST(node, struct account, by_key)->key;
+    const struct account_key *b = wanted;
+    return slice_eq(a->user, b->user) && slice_eq(a->host, b->host);
+}
+
+/* The seed is fixed: the size of the table bounds the cost of collisions. */
+static uint64_t hash_key(struct account_key key)
+{
+    return hash64(hash64(0, key.host), key.user);
+}
+
+static struct account *account_new(struct accounts *accounts, struct account_key key,
+                                   uint64_t weight)
+{
+    ASSERT(accounts->by_key.count < ACCOUNTS_MAX);
+    ASSERT(key.user.len <= ACCOUNT_NAME_MAX);
+    ASSERT(key.host.len <= ACCOUNT_NAME_MAX);
+    struct account *account = mem_alloc(sizeof(*account) + key.user.len + key.host.len);
+    uint8_t *text = (uint8_t *)(account + 1);
+    *account = (struct account){.id = ++accounts->last_id, .weight = weight};
+    account->key = account_key_copy(key, text);
+    list_add_tail(&accounts->list, &account->link);
+    map_insert(&accounts->by_key, &account->by_key, hash_key(key));
+    heap_push(&accounts->by_weight, &account->by_weight);
+    return account;
+}
+
+static void account_free(struct accounts *accounts, struct account *account)
+{
+    list_del(&account->link);
+    map_remove(&accounts->by_key, &account->by_key);
+    heap_remove(&accounts->by_weight, &account->by_weight);
+    mem_free(account);
+}
+
+/* A shift keeps the order of the weights, so the heap stays valid. */
+static void decay(struct accounts *accounts, mono_ns now)
+{
+    uint64_t halvings = (now - accounts->halved_at) / ACCOUNTS_HALF_LIFE_NS;
+    if (halvings == 0) {
+        return;
+    }
+    accounts->halved_at += halvings * ACCOUNTS_HALF_LIFE_NS;
+    LIST_FOR_EACH (&accounts->list, link) {
+        struct account *account = CONTAINER_OF(link, struct account, link);
+        account->weight = halvings < 64 ? account->weight >> halvings : 0;
+    }
+}
+
+static void add_counts(struct usage_counts *sum, const struct usage_counts *counts)
+{
+    sum->requests += counts->requests;
+    sum->reads += counts->reads;
+    sum->writes += counts->writes;
+    sum->bytes_in += counts->bytes_in;
+    sum->bytes_out += counts->bytes_out;
+    sum->loop_ns += counts->loop_ns;
+    sum->connections_opened += counts->connections_opened;
+}
+
+void accounts_init(struct accounts *accounts, mono_ns now)
+{
+    *accounts = (struct accounts){.halved_at = now};
+    list_init(&accounts->list);
+    map_init(&accounts->by_key);
+    heap_init(&accounts->by_weight, is_lighter);
+}
+
+void accounts_fini(struct accounts *accounts)
+{
+    LIST_FOR_EACH (&accounts->list, link) {
+        account_free(accounts, CONTAINER_OF(link, struct account, link));
+    }
+    map_fini(&accounts->by_key);
+    heap_fini(&accounts->by_weight);
+}
+
+void accounts_add(struct accounts *accounts, struct account_key key,
+                  const struct usage_counts *counts, mono_ns since, mono_ns now)
+{
+    ASSERT(since <= now);
+    decay(accounts, now);
+    struct account *account = accounts_find(accounts, key);
+    if (account == NULL) {
+        struct account *lightest =
+            CONTAINER_OF(heap_min(&accounts->by_weight), struct account, by_weight);
+        uint64_t weight = lightest->weight;
+        account_free(accounts, lightest);
+        account = account_new(accounts, key, weight);
+    }
+    add_counts(&account->counts, counts);
+    add_counts(&accounts->total, counts);
+    heap_remove(&accounts->by_weight, &account->by_weight);
+    /* Work that was spread over many half-lives weighs as much as that of one. */
+    account->weight += usage_counts_weight(counts) / (1 + (now - since) / ACCOUNTS_HALF_LIFE_NS);
+    heap_push(&accounts->by_weight, &account->by_weight);
+}
+
+struct account *accounts_find(struct accounts *accounts, struct account_key key)
+{
+    struct map_node *node = map_find(&accounts->by_key, hash_key(key), has_key, &key);
+    if (node != NULL) {
+        return CONTAINER_OF(node, struct account, by_key);
+    }
+    return accounts->by_key.count < ACCOUNTS_MAX ? account_new(accounts, key, 0) : NULL;
+}
+
+struct account_key account_key_copy(struct account_key key, uint8_t *text)
+{
+    if (key.user.len > 0) {
+        memcpy(text, key.user.data, key.user.len);
+    }
+    if (key.host.len > 0) {
+        memcpy(text + key.user.len, key.host.data, key.host.len);
+    }
+    key.user.data = text;
+    key.host.data = text + key.user.len;
+    return key;
+}
+
+uint64_t usage_counts_weight(const struct usage_counts *counts)
+{
+    return counts->requests * REQUEST_NS + counts->connections_opened * CONNECTION_NS +
+           counts->bytes_in + counts->bytes_out + counts->loop_ns;
+}
+
+struct usage_counts usage_counts_since(const struct usage_counts *now,
+                                       const struct usage_counts *before)
+{
+    return (struct usage_counts){
+        .requests = now->requests - before->requests,
+        .reads = now->reads - before->reads,
+        .writes = now->writes - before->writes,
+        .bytes_in = now->bytes_in - before->bytes_in,
+        .bytes_out = now->bytes_out - before->bytes_out,
+        .loop_ns = now->loop_ns - before->loop_ns,
+        .connections_opened = now->connections_opened - before->connections_opened,
+    };
+}

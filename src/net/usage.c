@@ -1,0 +1,170 @@
+#include "net/usage.h"
+
+#include "base/mem.h"
+
+static struct slice truncate_name(struct slice name)
+{
+    name.len = name.len < ACCOUNT_NAME_MAX ? name.len : ACCOUNT_NAME_MAX;
+    return name;
+}
+
+/* `key` may point into the usage's present text. */
+static void set_key(struct usage *usage, struct account_key key)
+{
+    uint8_t *text = mem_alloc(key.user.len + key.host.len + 1);
+    usage->key = account_key_copy(key, text);
+    mem_free(usage->text);
+    usage->text = text;
+}
+
+static struct usage *usage_new(struct usage_book *book, struct account_key key)
+{
+    struct usage *usage = NEW(struct usage);
+    usage->refs = 1;
+    usage->book = book;
+    usage->settled_at = loop_now(book->loop);
+    set_key(usage, key);
+    list_add_tail(&book->usages, &usage->link);
+    return usage;
+}
+
+static void settle(struct usage *usage)
+{
+    static const struct usage_counts none;
+    mono_ns now = loop_now(usage->book->loop);
+    if (memcmp(&usage->counts, &none, sizeof(none)) != 0) {
+        accounts_add(&usage->book->accounts, usage->key, &usage->counts, usage->settled_at, now);
+        usage->counts = none;
+    }
+    usage->settled_at = now;
+}
+
+void usage_book_init(struct usage_book *book, struct loop *loop)
+{
+    book->loop = loop;
+    accounts_init(&book->accounts, loop_now(loop));
+    list_init(&book->usages);
+}
+
+void usage_book_fini(struct usage_book *book)
+{
+    ASSERT(list_empty(&book->usages));
+    accounts_fini(&book->accounts);
+}
+
+uint64_t usage_book_settle(struct usage_book *book)
+{
+    uint64_t connections = 0;
+    LIST_FOR_EACH (&book->usages, link) {
+        settle(CONTAINER_OF(link, struct usage, link));
+    }
+    LIST_FOR_EACH (&book->accounts.list, link) {
+        struct account *account = CONTAINER_OF(link, struct account, link);
+        account->connections = 0;
+        account->watches = 0;
+    }
+    LIST_FOR_EACH (&book->usages, link) {
+        const struct usage *usage = CONTAINER_OF(link, struct usage, link);
+        if (usage->has_connection) {
+            struct account *account = accounts_find(&book->accounts, usage->key);
+            connections++;
+            if (account != NULL) {
+                account->connections++;
+            }
+        }
+    }
+    return connections;
+}
+
+void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct account_key key)
+{
+    *meter = (struct usage_meter){0};
+    if (book != NULL) {
+        key.user = truncate_name(key.user);
+        key.host = truncate_name(key.host);
+        meter->users[0] = usage_new(book, key);
+        meter->users[0]->has_connection = true;
+        meter->users[0]->counts.connections_opened = 1;
+    }
+}
+
+void usage_meter_close(struct usage_meter *meter)
+{
+    if (meter->users[0] != NULL) {
+        meter->users[0]->has_connection = false;
+    }
+}
+
+void usage_meter_fini(struct usage_meter *meter)
+{
+    for (size_t i = 0; i < USAGE_METER_USERS; i++) {
+        usage_unref(&meter->users[i]);
+    }
+}
+
+/* Moves `key.user` to the front of the meter's users, in place of the least recent one if it is new. */
+static void switch_user(struct usage_meter *meter, struct account_key key)
+{
+    struct usage *previous = meter->users[0];
+    size_t at = 1;
+    while (at < USAGE_METER_USERS - 1 && meter->users[at] != NULL &&
+           !slice_eq(meter->users[at]->key.user, key.user)) {
+        at++;
+    }
+    struct usage *usage = meter->users[at];
+    if (usage == NULL || !slice_eq(usage->key.user, key.user)) {
+        usage_unref(&usage);
+        usage = usage_new(previous->book, key);
+    }
+    for (; at > 0; at--) {
+        meter->users[at] = meter->users[at - 1];
+    }
+    meter->users[0] = usage;
+    usage->has_connection = previous->has_connection;
+    previous->has_connection = false;
+}
+
+struct usage *usage_meter_identify(struct usage_meter *meter, struct slice user)
+{
+    struct usage *latest = meter->users[0];
+    if (latest == NULL || user.len == 0) {
+        return latest;
+    }
+    struct account_key key = {.user = truncate_name(user), .host = latest->key.host};
+    if (!slice_eq(latest->key.user, key.user)) {
+        if (meter->has_user) {
+            switch_user(meter, key);
+        } else {
+            set_key(latest, key);
+        }
+    }
+    meter->has_user = true;
+    usage_charge(meter->users[0]->book->loop, meter->users[0]);
+    return meter->users[0];
+}
+
+void usage_unref(struct usage **usage)
+{
+    struct usage *last = *usage;
+    *usage = NULL;
+    if (last == NULL || --last->refs > 0) {
+        return;
+    }
+    loop_stop_charging(last->book->loop, &last->counts.loop_ns);
+    settle(last);
+    list_del(&last->link);
+    mem_free(last->text);
+    mem_free(last);
+}
+
+/* What has been settled in between stays where it is: the accounts never decrease. */
+void usage_move_request(struct usage *from, struct usage *to, uint64_t len)
+{
+    if (from != NULL && from->counts.requests > 0) {
+        len = len < from->counts.bytes_in ? len : from->counts.bytes_in;
+        from->counts.requests--;
+        from->counts.bytes_in -= len;
+        to->counts.requests++;
+        to->counts.bytes_in += len;
+    }
+}
