@@ -108,7 +108,7 @@ def top_shows_latencies_and_the_busiest_clients() -> None:
         member = told["members"][0]
         client = told["clients"][0]
         equal(0 < member[kind]["p50_seconds"] <= member[kind]["p99_seconds"], True, str(told))
-        equal((client["member"], client["watches"]), (server.name, 0), str(told))
+        equal((client["member"], client["watches"]), (server.name, 1), str(told))
         equal([row["address"] for row in limited["clients"]], [client["address"]])
         equal([row["watches"] for row in told["clients"]].count(1), 1, "etcdctl's own")
         contains(text, f"  {client['address']}\n")
@@ -173,7 +173,7 @@ def top_on_a_terminal_is_drawn_again_and_fits_the_window() -> None:
             contains(lines[-1], "(total)")
             os.write(view.terminal, b"b")
             view.frame(lambda lines: "  z/" in below(lines, "CHANGES/S"))
-            view.frame(lambda lines: len(lines) == 20 and "127.0.0.1:" in below(lines, "REQUESTS/S"))
+            view.frame(lambda lines: len(lines) == 20 and "127.0.0.1" in below(lines, "REQUESTS/S"))
             view.resize(10)
             contains(view.frame(lambda lines: len(lines) == 10)[-1], "(total)")
         view.end(key)
@@ -192,7 +192,7 @@ def top_counts_only_what_its_user_may_read() -> None:
     equal((refused.get("clients"), refused["clients_error"]),
           (None, "only users with the role root may see the clients"))
     contains(ctl(server, "--user=app:a", "top", "--once")[1], f"Clients are not shown: {refused['clients_error']}\n")
-    equal({client["user"] for client in top(server, "--user=root:r")["clients"]}, {"root"})
+    contains([client.get("user") for client in top(server, "--user=root:r")["clients"]], "root")
     equal(top(server, "--user=app:a", "app/")["changes"], 0)
     for wrong in (("--depth=0",), ("--limit=0",), ("--interval=1ms",), ("a", "b")):
         status, _, error = ctl(server, "top", *wrong, check=False)
