@@ -6,7 +6,7 @@
 #include "config/config.h"
 #include "env/loop.h"
 
-/* Judges what config_load() leaves to the start: the founding of the cluster, certificates, the key of
+/* Judges what config_load() leaves to the start: the founding of the cluster, certificates and their expiry, the key of
  * signed tokens. The log names each fault. Returns the exit status. */
 int etcd_check(struct env *env, struct loop *loop, const struct config *config);
 

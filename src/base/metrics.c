@@ -77,8 +77,8 @@ static void *array_insert(void *array, size_t count, size_t at, void *item)
     return items;
 }
 
-static struct family *family_get(struct metrics *m, enum metric_kind kind, const char *name,
-                                 const char *help)
+/* Sets *at_out to the position that the family has, or would have. */
+static bool family_find(const struct metrics *m, const char *name, size_t *at_out)
 {
     size_t at = 0;
     size_t end = m->count;
@@ -90,7 +90,15 @@ static struct family *family_get(struct metrics *m, enum metric_kind kind, const
             end = middle;
         }
     }
-    if (at < m->count && strcmp(m->families[at]->name, name) == 0) {
+    *at_out = at;
+    return at < m->count && strcmp(m->families[at]->name, name) == 0;
+}
+
+static struct family *family_get(struct metrics *m, enum metric_kind kind, const char *name,
+                                 const char *help)
+{
+    size_t at = 0;
+    if (family_find(m, name, &at)) {
         ASSERT(m->families[at]->kind == kind);
         return m->families[at];
     }
@@ -103,10 +111,8 @@ static struct family *family_get(struct metrics *m, enum metric_kind kind, const
     return family;
 }
 
-static struct series *series_add(struct metrics *m, enum metric_kind kind, const char *name,
-                                 const char *help, const char *labels)
+static bool series_find(const struct family *family, const char *labels, size_t *at_out)
 {
-    struct family *family = family_get(m, kind, name, help);
     size_t at = 0;
     size_t end = family->count;
     while (at < end) {
@@ -117,7 +123,17 @@ static struct series *series_add(struct metrics *m, enum metric_kind kind, const
             end = middle;
         }
     }
-    ASSERT(at == family->count || strcmp(family->series[at]->labels, labels) != 0);
+    *at_out = at;
+    return at < family->count && strcmp(family->series[at]->labels, labels) == 0;
+}
+
+static struct series *series_add(struct metrics *m, enum metric_kind kind, const char *name,
+                                 const char *help, const char *labels)
+{
+    struct family *family = family_get(m, kind, name, help);
+    size_t at = 0;
+    bool exists = series_find(family, labels, &at);
+    ASSERT(!exists);
     struct series *series = NEW(struct series);
     series->labels = mem_strdup(labels);
     family->series = array_insert(family->series, family->count, at, series);
@@ -145,6 +161,28 @@ struct histogram *metrics_histogram(struct metrics *metrics, const char *name, c
     h->bound_count = bound_count;
     h->counts = mem_array(bound_count + 1, sizeof(h->counts[0]));
     return h;
+}
+
+struct metric *metrics_find(struct metrics *metrics, const char *name, const char *labels)
+{
+    size_t family = 0;
+    size_t at = 0;
+    if (!family_find(metrics, name, &family) ||
+        !series_find(metrics->families[family], labels, &at)) {
+        return NULL;
+    }
+    return &metrics->families[family]->series[at]->metric;
+}
+
+void metrics_remove(struct metrics *metrics, const char *name)
+{
+    size_t at = 0;
+    if (family_find(metrics, name, &at)) {
+        family_free(metrics->families[at]);
+        metrics->count--;
+        memmove(metrics->families + at, metrics->families + at + 1,
+                (metrics->count - at) * sizeof(*metrics->families));
+    }
 }
 
 void metrics_on_collect(struct metrics *metrics, metrics_collect_fn *fn, void *ctx)

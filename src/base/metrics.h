@@ -37,13 +37,18 @@ void metrics_free(struct metrics **metrics);
 
 /* Adds a series. `labels` is the text between the braces, e.g. type="unary", or "" for none; its
  * values must be escaped with metrics_escape() when they come from outside. The same name must
- * always come with the same kind and help. The series lives as long as the registry. */
+ * always come with the same kind and help. The series lives until metrics_remove() or metrics_free(). */
 struct metric *metrics_counter(struct metrics *metrics, const char *name, const char *help,
                                const char *labels);
 struct metric *metrics_gauge(struct metrics *metrics, const char *name, const char *help,
                              const char *labels);
 struct histogram *metrics_histogram(struct metrics *metrics, const char *name, const char *help,
                                     const char *labels, const double *bounds, size_t bound_count);
+
+/* Returns the series of a counter or a gauge, or NULL. */
+struct metric *metrics_find(struct metrics *metrics, const char *name, const char *labels);
+/* Removes all series of that name, for labels that change. Pointers to them become invalid. */
+void metrics_remove(struct metrics *metrics, const char *name);
 
 /* Called before every exposition, to refresh gauges that mirror other state. */
 typedef void metrics_collect_fn(void *ctx);

@@ -18,6 +18,7 @@
 #include "config/startup_log.h"
 #include "env/posix/posix.h"
 #include "env/process_metrics.h"
+#include "net/tls/tls_expiry.h"
 #include "peer/peers.h"
 #include "trace/tracer.h"
 
@@ -41,6 +42,7 @@ struct embed {
     struct tls *tls_for_clients; /* NULL where no address wants it, as the next one */
     struct tls *tls_for_peers;
     struct tls *tls_to_peers;
+    struct tls_expiry *expiry;
     struct metrics *metrics;
     struct process_metrics *process; /* NULL without options.process_info */
     struct admission *admission;
@@ -191,7 +193,13 @@ static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
     const struct log *log = &member->log;
     TRY(tls_for_peers(env, loop, config, log, &member->tls_for_peers, why));
     TRY(tls_to_peers(env, loop, config, log, &member->tls_to_peers, why));
-    return tls_for_clients(env, loop, config, log, &member->tls_for_clients, why);
+    TRY(tls_for_clients(env, loop, config, log, &member->tls_for_clients, why));
+    /* Compatibility: a member starts with an expired certificate, as upstream etcd does. */
+    member->expiry = tls_expiry_new(env, loop, log, member->metrics);
+    tls_expiry_add(member->expiry, "peer", member->tls_for_peers);
+    tls_expiry_add(member->expiry, "peer", member->tls_to_peers);
+    tls_expiry_add(member->expiry, "client", member->tls_for_clients);
+    return ERR_OK;
 }
 
 static FALLIBLE bind_all(struct embed *member, struct errbuf *why)
@@ -566,6 +574,7 @@ void embed_free(struct embed **member_ptr)
     tracer_free(&member->tracer);
     audit_close(&member->audit);
     admission_free(&member->admission);
+    tls_expiry_free(&member->expiry);
     tls_free(&member->tls_for_clients);
     tls_free(&member->tls_for_peers);
     tls_free(&member->tls_to_peers);

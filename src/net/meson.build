@@ -26,6 +26,7 @@ net_lib = static_library('net', files(
   'tls/tls_chain.c',
   'tls/tls_context.c',
   'tls/tls_crl.c',
+  'tls/tls_expiry.c',
   'tls/tls_known.c',
   'tls/tls_mixed.c',
   'tls/tls_names.c',

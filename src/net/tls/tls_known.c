@@ -48,7 +48,7 @@ void tls__known_free(struct tls_known **known)
 
 /* ---- how long a chain is good ---------------------------------------------------------------- */
 
-static int64_t seconds_of(const ASN1_TIME *time, int64_t otherwise)
+int64_t tls__seconds_of(const ASN1_TIME *time, int64_t otherwise)
 {
     struct tm parts;
     return ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : otherwise;
@@ -65,8 +65,8 @@ struct tls_validity tls__validity_of(const STACK_OF(X509) * chain)
     struct tls_validity all = {.begins = INT64_MIN, .ends = INT64_MAX};
     for (int i = 0; i < sk_X509_num(chain); i++) {
         const X509 *cert = sk_X509_value(chain, i);
-        int64_t begins = seconds_of(X509_get0_notBefore(cert), INT64_MAX);
-        int64_t ends = seconds_of(X509_get0_notAfter(cert), INT64_MIN);
+        int64_t begins = tls__seconds_of(X509_get0_notBefore(cert), INT64_MAX);
+        int64_t ends = tls__seconds_of(X509_get0_notAfter(cert), INT64_MIN);
         all.begins = begins > all.begins ? begins : all.begins;
         all.ends = ends < all.ends ? ends : all.ends;
     }

@@ -43,6 +43,9 @@ struct tls {
     bool is_ca_changed;               /* during tls__load() */
     struct errbuf why_not;
     struct errbuf told; /* the last why_not in the log: said once */
+    /* Called after `context` has been replaced; may be NULL. */
+    void (*on_reload)(void *ctx, const struct tls *tls);
+    void *on_reload_ctx;
     /* Unfinished handshakes, the oldest first. */
     struct list unfinished;
     size_t unfinished_count;
@@ -90,6 +93,8 @@ struct tls_known *tls__known_new(void);
 void tls__known_free(struct tls_known **known); /* NULLs; safe on NULL */
 /* Returns the result of tls__find_chain(), cached if possible. Any thread. */
 bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer);
+/* Returns seconds since 1970, or `otherwise` for a malformed time. */
+int64_t tls__seconds_of(const ASN1_TIME *time, int64_t otherwise);
 struct tls_validity tls__validity_of(const STACK_OF(X509) * chain);
 /* Lets the clients of a server resume their sessions. */
 void tls__keep_sessions(SSL_CTX *context);

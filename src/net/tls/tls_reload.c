@@ -118,6 +118,9 @@ static void finish_refresh(struct job *job)
         tls->context = tls->next;
         tls->next = NULL;
         tls->generation++;
+        if (tls->on_reload != NULL) {
+            tls->on_reload(tls->on_reload_ctx, tls);
+        }
     }
     report_and_resume(tls);
 }

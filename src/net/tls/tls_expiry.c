@@ -1,0 +1,269 @@
+#include "net/tls/tls_expiry.h"
+
+#include "base/metrics.h"
+#include "net/tls/tls_priv.h"
+
+#include <stdio.h>
+#include <time.h>
+
+#define METRIC_NAME "etcdc_tls_certificate_expiry_timestamp_seconds"
+#define DAY_SECONDS ((int64_t)86400)
+#define SOURCES_MAX 4
+
+struct source {
+    struct tls *tls;
+    const char *use;
+};
+
+struct tls_expiry {
+    struct env *env;
+    struct loop *loop;
+    const struct log *log;
+    struct metrics *metrics;
+    struct timer daily;
+    struct source sources[SOURCES_MAX];
+    size_t count;
+};
+
+struct certificate {
+    const char *use;
+    const char *kind; /* "certificate" for our own and its chain, "ca" for a trusted one */
+    const char *path;
+    char subject[256];
+    char serial[64];
+    int64_t expires; /* seconds since 1970 */
+};
+
+/* ---- the certificates in use ----------------------------------------------------------------- */
+
+static void describe(const X509 *cert, struct certificate *out)
+{
+    const ASN1_INTEGER *serial = X509_get0_serialNumber(cert);
+    const uint8_t *digits = ASN1_STRING_get0_data(serial);
+    size_t count = (size_t)ASN1_STRING_length(serial);
+    X509_NAME_oneline(X509_get_subject_name(cert), out->subject, sizeof(out->subject));
+    out->serial[0] = 0;
+    for (size_t i = 0; i < count && 2 * i + 2 < sizeof(out->serial); i++) {
+        snprintf(out->serial + 2 * i, 3, "%02X", digits[i]);
+    }
+    out->expires = tls__seconds_of(X509_get0_notAfter(cert), 0);
+}
+
+/* Appends a struct certificate for each one in the file. Our own precedes its chain. */
+static void list_file(const struct source *source, enum tls_file file, struct buf *out)
+{
+    const struct tls *tls = source->tls;
+    struct certificate entry = {
+        .use = source->use,
+        .kind = file == TLS_FILE_CA ? "ca" : "certificate",
+        .path = file == TLS_FILE_CA ? tls->options.ca_file : tls->options.cert_file,
+    };
+    if (entry.path[0] == 0) {
+        return;
+    }
+    if (file == TLS_FILE_CERT) {
+        STACK_OF(X509) *chain = NULL;
+        SSL_CTX_get0_chain_certs(tls->context, &chain);
+        for (int i = -1; i < 0 || i < sk_X509_num(chain); i++) {
+            describe(i < 0 ? SSL_CTX_get0_certificate(tls->context) : sk_X509_value(chain, i),
+                     &entry);
+            buf_append(out, &entry, sizeof(entry));
+        }
+        return;
+    }
+    /* Handshakes on other threads sort the store's objects. */
+    X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
+    X509_STORE_lock(store);
+    const STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(store);
+    for (int i = 0; i < sk_X509_OBJECT_num(objects); i++) {
+        const X509 *cert = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(objects, i));
+        if (cert != NULL) {
+            describe(cert, &entry);
+            buf_append(out, &entry, sizeof(entry));
+        }
+    }
+    X509_STORE_unlock(store);
+}
+
+static const struct certificate *certificates_of(const struct buf *list, size_t *count_out)
+{
+    *count_out = list->len / sizeof(struct certificate);
+    return (const struct certificate *)(const void *)list->data;
+}
+
+/* ---- the log --------------------------------------------------------------------------------- */
+
+static void warn(const struct tls_expiry *expiry, const struct certificate *cert, int64_t now)
+{
+    char date[32] = "";
+    struct tm parts;
+    time_t expires = (time_t)cert->expires;
+    if (gmtime_r(&expires, &parts) != NULL) {
+        strftime(date, sizeof(date), "%Y-%m-%dT%H:%M:%SZ", &parts);
+    }
+    LOG_WARN(expiry->log,
+             cert->expires < now ? "a configured certificate has expired; replace it"
+                                 : "a configured certificate expires soon; renew it",
+             log_str("use", cert->use), log_str("kind", cert->kind), log_str("path", cert->path),
+             log_str("subject", cert->subject), log_str("not-after", date));
+}
+
+static bool is_reported_earlier(const struct tls_expiry *expiry, const struct source *source,
+                                enum tls_file file)
+{
+    const struct tls_options *ours = &source->tls->options;
+    for (const struct source *other = expiry->sources; other < source; other++) {
+        const struct tls_options *theirs = &other->tls->options;
+        if (strcmp(other->use, source->use) == 0 &&
+            (file == TLS_FILE_CA ? strcmp(theirs->ca_file, ours->ca_file)
+                                 : strcmp(theirs->cert_file, ours->cert_file)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum tls_expiry_state check_file(const struct tls_expiry *expiry,
+                                        const struct source *source, enum tls_file file)
+{
+    int64_t now = env_now_wall(expiry->env) / (int64_t)NS_PER_SEC;
+    enum tls_expiry_state state = TLS_EXPIRY_FINE;
+    struct buf list = {0};
+    size_t count = 0;
+    size_t expired = 0;
+    if (!is_reported_earlier(expiry, source, file)) {
+        list_file(source, file, &list);
+    }
+    const struct certificate *certs = certificates_of(&list, &count);
+    for (size_t i = 0; i < count; i++) {
+        expired += certs[i].expires < now;
+        if (certs[i].expires < now + TLS_EXPIRY_WARNING_DAYS * DAY_SECONDS) {
+            warn(expiry, &certs[i], now);
+            state = TLS_EXPIRY_WARNING;
+        }
+    }
+    if (count > 0 && (file == TLS_FILE_CA ? expired == count : certs[0].expires < now)) {
+        state = TLS_EXPIRY_EXPIRED;
+    }
+    buf_fini(&list);
+    return state;
+}
+
+static enum tls_expiry_state check_source(const struct tls_expiry *expiry,
+                                          const struct source *source)
+{
+    enum tls_expiry_state own = check_file(expiry, source, TLS_FILE_CERT);
+    enum tls_expiry_state trusted = check_file(expiry, source, TLS_FILE_CA);
+    return own > trusted ? own : trusted;
+}
+
+static void expiry_on_reload(void *ctx, const struct tls *tls)
+{
+    const struct tls_expiry *expiry = ctx;
+    for (size_t i = 0; i < expiry->count; i++) {
+        if (expiry->sources[i].tls == tls) {
+            check_source(expiry, &expiry->sources[i]);
+        }
+    }
+}
+
+static void start_day(struct tls_expiry *expiry)
+{
+    timer_start(expiry->loop, &expiry->daily,
+                loop_now(expiry->loop) + (uint64_t)DAY_SECONDS * NS_PER_SEC);
+}
+
+static void expiry_on_day(struct timer *timer)
+{
+    struct tls_expiry *expiry = CONTAINER_OF(timer, struct tls_expiry, daily);
+    for (size_t i = 0; i < expiry->count; i++) {
+        check_source(expiry, &expiry->sources[i]);
+    }
+    start_day(expiry);
+}
+
+/* ---- the metric ------------------------------------------------------------------------------ */
+
+/* A file may repeat a certificate, and a `struct tls` may share a file with another. */
+static void export_certificate(struct metrics *metrics, const struct certificate *cert)
+{
+    struct buf labels = {0};
+    buf_printf(&labels, "kind=\"%s\",path=\"", cert->kind);
+    metrics_escape(slice_str(cert->path), &labels);
+    buf_printf(&labels, "\",serial=\"%s\",subject=\"", cert->serial);
+    metrics_escape(slice_str(cert->subject), &labels);
+    buf_printf(&labels, "\",use=\"%s\"", cert->use);
+    struct metric *metric = metrics_find(metrics, METRIC_NAME, buf_cstr(&labels));
+    if (metric == NULL) {
+        metric = metrics_gauge(metrics, METRIC_NAME,
+                               "Time at which a configured certificate expires, since 1970.",
+                               buf_cstr(&labels));
+        metric_set(metric, (double)cert->expires);
+    } else if ((double)cert->expires < metric->value) {
+        metric_set(metric, (double)cert->expires);
+    }
+    buf_fini(&labels);
+}
+
+static void expiry_collect(void *ctx)
+{
+    struct tls_expiry *expiry = ctx;
+    struct buf list = {0};
+    size_t count = 0;
+    for (size_t i = 0; i < expiry->count; i++) {
+        list_file(&expiry->sources[i], TLS_FILE_CERT, &list);
+        list_file(&expiry->sources[i], TLS_FILE_CA, &list);
+        tls_refresh(expiry->sources[i].tls);
+    }
+    const struct certificate *certs = certificates_of(&list, &count);
+    metrics_remove(expiry->metrics, METRIC_NAME);
+    for (size_t i = 0; i < count; i++) {
+        export_certificate(expiry->metrics, &certs[i]);
+    }
+    buf_fini(&list);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+struct tls_expiry *tls_expiry_new(struct env *env, struct loop *loop, const struct log *log,
+                                  struct metrics *metrics)
+{
+    struct tls_expiry *expiry = NEW(struct tls_expiry);
+    expiry->env = env;
+    expiry->loop = loop;
+    expiry->log = log;
+    expiry->metrics = metrics;
+    timer_init(&expiry->daily, expiry_on_day);
+    if (metrics != NULL) {
+        metrics_on_collect(metrics, expiry_collect, expiry);
+    }
+    return expiry;
+}
+
+void tls_expiry_free(struct tls_expiry **expiry)
+{
+    if (*expiry == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < (*expiry)->count; i++) {
+        (*expiry)->sources[i].tls->on_reload = NULL;
+    }
+    timer_stop((*expiry)->loop, &(*expiry)->daily);
+    mem_free(*expiry);
+    *expiry = NULL;
+}
+
+enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use, struct tls *tls)
+{
+    if (tls == NULL) {
+        return TLS_EXPIRY_FINE;
+    }
+    ASSERT(expiry->count < SOURCES_MAX);
+    ASSERT(tls->on_reload == NULL);
+    struct source *source = &expiry->sources[expiry->count++];
+    *source = (struct source){.tls = tls, .use = use};
+    tls->on_reload = expiry_on_reload;
+    tls->on_reload_ctx = expiry;
+    start_day(expiry);
+    return check_source(expiry, source);
+}
