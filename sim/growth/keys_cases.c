@@ -1,6 +1,7 @@
 /* Growth cases in the number of keys, revisions and operations. */
 #include "growth.h"
 
+#include "etcdc.pb-c.h"
 #include "rpc.pb-c.h"
 
 static const Etcdserverpb__RangeResponse *range_reply(struct growth *g)
@@ -130,6 +131,20 @@ static void wait_for_compactor(struct growth *g)
 GROWTH_CASE(revisions_of_one_key, .prepare = put_revisions, .run = wait_for_compactor,
             .flags = {"--auto-compaction-retention=3s"},
             .duties = {&compactor_duty, &timekeeper_duty})
+
+/* Every key is a prefix of its own, so the responses are as large as they get. */
+static void measure_space(struct growth *g)
+{
+    const Etcdcpb__PrefixesResponse *page = NULL;
+    size_t rows = 0;
+    do {
+        growth_call(g, "Prefixes key=k/%06zu range_end=l depth=2", rows);
+        page = growth_reply(g, &etcdcpb__prefixes_response__descriptor);
+        rows += page->n_prefixes;
+    } while (page->next_key.len > 0);
+    assert_int_equal(rows, g->n);
+}
+GROWTH_CASE(space_per_prefix, .prepare = growth_put_keys, .run = measure_space)
 
 static void maintain(struct growth *g)
 {

@@ -46,6 +46,7 @@ FALLIBLE machine__load_downgrade(struct machine *machine, struct errbuf *why);
 
 /* permit.c, for the table of kinds: the rights that depend on the message */
 void machine__need_range(struct asker *asker, const void *message);
+void machine__need_prefixes(struct asker *asker, const void *message);
 void machine__need_txn(struct asker *asker, const void *message);
 void machine__need_put(struct asker *asker, const void *message);
 void machine__need_delete(struct asker *asker, const void *message);

@@ -2,6 +2,8 @@
 
 #include "machine/machine_priv.h"
 
+#include "etcdc.pb-c.h"
+
 #include <stdlib.h>
 
 /* One who has shown a token, as the checks need it. */
@@ -103,6 +105,12 @@ void machine__need_range(struct asker *asker, const void *message)
 {
     const Etcdserverpb__RangeRequest *range = message;
     need(asker, AUTH_READ, range->key, range->range_end);
+}
+
+void machine__need_prefixes(struct asker *asker, const void *message)
+{
+    const Etcdcpb__PrefixesRequest *prefixes = message;
+    need(asker, AUTH_READ, prefixes->key, prefixes->range_end);
 }
 
 void machine__need_put(struct asker *asker, const void *message)

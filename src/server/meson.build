@@ -72,6 +72,7 @@ server_lib = static_library('server', files(
   'runtime/admission.c',
   'runtime/local.c',
   'runtime/membership.c',
+  'runtime/prefixes.c',
   'runtime/server.c',
   'runtime/server_applied.c',
   'runtime/server_boot.c',

@@ -20,6 +20,7 @@ state_lib = static_library('state', files(
   'mvcc/mvcc_history.c',
   'mvcc/mvcc_retain.c',
   'rule.c',
+  'mvcc/mvcc_space.c',
   'timeline.c',
   'v2store/v2store.c',
   'v2store/v2store_history.c',

@@ -9,6 +9,8 @@
 #include "base/text/utf8.h"
 #include "net/json_gateway/gateway.h"
 
+#include "etcdc.pb-c.h"
+
 /* One unary call; lives in its arena. */
 struct rpc_call {
     struct server_request request;
@@ -31,6 +33,13 @@ static enum status check_range_call(const struct api *api, struct server_request
     request->is_serializable = range->serializable;
     request->takes_source = true;
     return check_range(range);
+}
+
+static enum status check_prefixes(const struct api *api, struct server_request *request)
+{
+    const Etcdcpb__PrefixesRequest *prefixes = request->message;
+    UNUSED(api);
+    return prefixes->key.len == 0 ? STATUS_EMPTY_KEY : STATUS_OK;
 }
 
 static enum status check_put_call(const struct api *api, struct server_request *request)
@@ -110,13 +119,10 @@ static enum status check_member_add(const struct api *api, struct server_request
 
 /* Other kinds take any message of their type. */
 static check_fn *const checks[REQUEST_KIND_COUNT] = {
-    [REQUEST_RANGE] = check_range_call,
-    [REQUEST_PUT] = check_put_call,
-    [REQUEST_DELETE_RANGE] = check_delete_call,
-    [REQUEST_TXN] = check_txn_call,
-    [REQUEST_ALARM] = check_alarm,
-    [REQUEST_MEMBER_LIST] = check_member_list,
-    [REQUEST_MEMBER_ADD] = check_member_add,
+    [REQUEST_RANGE] = check_range_call,         [REQUEST_PUT] = check_put_call,
+    [REQUEST_DELETE_RANGE] = check_delete_call, [REQUEST_TXN] = check_txn_call,
+    [REQUEST_PREFIXES] = check_prefixes,        [REQUEST_ALARM] = check_alarm,
+    [REQUEST_MEMBER_LIST] = check_member_list,  [REQUEST_MEMBER_ADD] = check_member_add,
     [REQUEST_REPLICA_ADD] = check_member_add,
 };
 

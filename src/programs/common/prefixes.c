@@ -5,17 +5,6 @@
 
 #include <stdlib.h>
 
-struct slice prefixes_part(struct slice key, size_t base_len, size_t depth)
-{
-    size_t level = 0;
-    for (size_t at = base_len; at < key.len; at++) {
-        if (key.data[at] == '/' && at > base_len && ++level == depth) {
-            return slice_of(key.data, at + 1);
-        }
-    }
-    return key;
-}
-
 void prefixes_init(struct prefixes *prefixes, uint64_t seed)
 {
     *prefixes = (struct prefixes){.seed = seed};

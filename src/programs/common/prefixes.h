@@ -8,13 +8,10 @@
 #define CTL_PREFIXES_H
 
 #include "base/coll.h"
+#include "base/text/key_prefix.h"
 
 #define PREFIXES_MAX 10000
 #define PREFIX_BYTES_MAX 1024
-
-/* The part of a key up to the separator that ends level `depth` below its first `base_len` bytes, or all
- * of the key. A separator at the beginning is no level: /registry/pods/a begins with /registry/. */
-struct slice prefixes_part(struct slice key, size_t base_len, size_t depth);
 
 struct prefix_changes {
     struct map_node node;

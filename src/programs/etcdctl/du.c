@@ -1,17 +1,27 @@
 /* du: which prefixes take how much of the store.
  *
  * Keys come in the order of their bytes, so those of one prefix come together: one row is open at a
- * time. Of the closed ones the largest are kept; the others are added up. */
+ * time. Of the closed ones the largest are kept; the others are added up.
+ *
+ * With --history, an etcd.c member sums the rows from its index. Any other endpoint sends all retained
+ * changes, which are sorted by key and counted the same way. */
 #include "cli/humanize.h"
+#include "client/client_rpc.h"
 #include "codec/proto/pb.h"
+#include "programs/common/changes.h"
 #include "programs/common/kubernetes.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
 #include "programs/common/prefixes.h"
 #include "programs/common/read_source.h"
+#include "programs/common/scratch.h"
+#include "programs/spool/sorter.h"
+#include "storage/revision.h"
 
 #include "programs/etcdctl/commands.h"
+
+#include "etcdc.pb-c.h"
 
 #include <stdlib.h>
 
@@ -19,6 +29,8 @@ static const struct pflag_spec du_flags[] = {
     READ_SOURCE_FLAGS,
     {"depth", 0, PFLAG_INT64, "1",
      "group keys by this many path levels (separated by /) below the given prefix", NULL},
+    {"history", 0, PFLAG_BOOL, "false",
+     "count all rows that the database holds, including old revisions and deleted keys", NULL},
     {"limit", 0, PFLAG_INT64, "100",
      "maximum number of rows, largest first; the rest are summed in one row", NULL},
 };
@@ -26,20 +38,26 @@ static const struct pflag_spec du_flags[] = {
 static const char du_long[] =
     "Sums the size of the current keys and values, and the number of writes since each key was "
     "created.\n"
-    "Older revisions are not counted, but also use space until they are compacted.";
+    "Old revisions and deleted keys also use space until they are compacted; --history counts "
+    "them.\n"
+    "With upstream etcd or a proxy, --history downloads all retained revisions of the prefix.";
 
 #define ROWS_MAX 10000 /* shown; twice as many are kept */
 #define PREFIX_COLUMNS 80
+/* A smaller history is not worth a hint. */
+#define HINT_BYTES_MIN ((uint64_t)1000 * 1000)
+#define SORT_MEMORY ((size_t)16 << 20)
 
-struct usage {
-    uint64_t bytes; /* of keys and values */
+struct du_usage {
+    uint64_t bytes;         /* of keys and values; with --history, of all rows */
+    uint64_t current_bytes; /* with --history: of the newest rows of existing keys */
     uint64_t keys;
-    uint64_t writes; /* since the keys were created */
+    uint64_t writes; /* since the keys were created; with --history, the number of rows */
 };
 
 struct row {
     struct buf prefix;
-    struct usage usage;
+    struct du_usage usage;
 };
 
 struct du {
@@ -47,16 +65,18 @@ struct du {
     struct slice prefix;
     size_t depth;
     size_t limit;
+    bool has_history;
     struct row *rows; /* the last one is open */
     size_t count;
-    struct usage total;
-    struct usage others; /* of rows that are not shown */
+    struct du_usage total;
+    struct du_usage others; /* of rows that are not shown */
     uint64_t other_rows;
 };
 
-static void usage_add(struct usage *sum, const struct usage *usage)
+static void usage_add(struct du_usage *sum, const struct du_usage *usage)
 {
     sum->bytes += usage->bytes;
+    sum->current_bytes += usage->current_bytes;
     sum->keys += usage->keys;
     sum->writes += usage->writes;
 }
@@ -95,11 +115,10 @@ static struct slice row_prefix(const struct du *du, struct slice key)
     return part.len > SLICE("/registry/").len && part.len < resource.len ? resource : part;
 }
 
-static void count_key(struct du *du, const Mvccpb__KeyValue *kv)
+/* Keys must come in order. */
+static void count_key(struct du *du, struct slice key, const struct du_usage *usage)
 {
-    struct usage usage = {
-        .bytes = kv->key.len + kv->value.len, .keys = 1, .writes = (uint64_t)kv->version};
-    struct slice prefix = row_prefix(du, pb_bytes(kv->key));
+    struct slice prefix = row_prefix(du, key);
     if (du->count == 0 || !slice_eq(buf_slice(&du->rows[du->count - 1].prefix), prefix)) {
         if (du->count == 2 * du->limit) {
             keep_largest(du);
@@ -107,8 +126,8 @@ static void count_key(struct du *du, const Mvccpb__KeyValue *kv)
         du->rows[du->count] = (struct row){0};
         buf_append_slice(&du->rows[du->count++].prefix, prefix);
     }
-    usage_add(&du->rows[du->count - 1].usage, &usage);
-    usage_add(&du->total, &usage);
+    usage_add(&du->rows[du->count - 1].usage, usage);
+    usage_add(&du->total, usage);
 }
 
 /* Reads at *revision, and replaces a 0 there with the latest revision. */
@@ -121,7 +140,10 @@ static int count_all(struct du *du, int64_t *revision)
     pager_init(&pager, du->ctl, du->prefix, *revision);
     while ((code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
         for (size_t i = 0; i < page->n_kvs; i++) {
-            count_key(du, page->kvs[i]);
+            const Mvccpb__KeyValue *kv = page->kvs[i];
+            const struct du_usage usage = {
+                .bytes = kv->key.len + kv->value.len, .keys = 1, .writes = (uint64_t)kv->version};
+            count_key(du, pb_bytes(kv->key), &usage);
         }
         progress_show(&progress, du->total.keys, du->total.keys + pager.range.left);
     }
@@ -129,6 +151,200 @@ static int count_all(struct du *du, int64_t *revision)
     *revision = pager.range.revision;
     pager_fini(&pager);
     return code;
+}
+
+/* ---- history --------------------------------------------------------------------------------- */
+
+static void count_page(struct du *du, const Etcdcpb__PrefixesResponse *page)
+{
+    for (size_t i = 0; i < page->n_prefixes; i++) {
+        const Etcdcpb__PrefixSpace *row = page->prefixes[i];
+        const struct du_usage usage = {.bytes = row->bytes,
+                                       .current_bytes = row->current_bytes,
+                                       .keys = row->keys,
+                                       .writes = row->revisions};
+        count_key(du, pb_bytes(row->prefix), &usage);
+    }
+}
+
+/* Counts what an etcd.c member has in its index. Returns false with the failed call in *rpc. */
+static bool count_index(struct du *du, int64_t *revision_out, struct ctl_rpc *rpc)
+{
+    struct ctl *ctl = du->ctl;
+    Etcdcpb__PrefixesRequest request = ETCDCPB__PREFIXES_REQUEST__INIT;
+    struct arena arena;
+    struct buf key = {0};
+    struct slice end = client_prefix_end(&ctl->arena, du->prefix);
+    bool is_ok = true;
+    /* row_prefix() may need one more level to recognize a Kubernetes resource. */
+    bool may_be_kubernetes = du->depth > 1 || slice_starts(du->prefix, SLICE("/registry"));
+    uint64_t depth = du->depth == 0 ? 0 : (uint64_t)du->depth + may_be_kubernetes;
+    request.depth = depth < UINT32_MAX ? (uint32_t)depth : UINT32_MAX;
+    request.base_length = (uint32_t)du->prefix.len;
+    buf_append_slice(&key, du->prefix.len > 0 ? du->prefix : SLICE("\0"));
+    request.range_end =
+        (ProtobufCBinaryData){.data = arena_dup(&ctl->arena, end.data, end.len), .len = end.len};
+    arena_init(&arena);
+    while (is_ok && key.len > 0) {
+        request.key = (ProtobufCBinaryData){.data = key.data, .len = key.len};
+        *rpc = (struct ctl_rpc){.method = METHOD_PREFIXES,
+                                .request = &request,
+                                .deadline = ctl__deadline(ctl),
+                                .arena = &arena};
+        is_ok = ctl__call(ctl, ctl->client, rpc);
+        if (is_ok) {
+            const Etcdcpb__PrefixesResponse *page = rpc->reply;
+            count_page(du, page);
+            buf_reset(&key);
+            buf_append_slice(&key, pb_bytes(page->next_key));
+            request.from_revision = page->next_revision;
+            *revision_out = page->revision;
+        }
+        *rpc = (struct ctl_rpc){.status = rpc->status,
+                                .error = is_ok ? "" : arena_printf(&ctl->arena, "%s", rpc->error)};
+        arena_reset(&arena);
+    }
+    arena_fini(&arena);
+    buf_fini(&key);
+    return is_ok;
+}
+
+struct change_sort {
+    struct sorter *sorter;
+    int64_t revision; /* the highest so far */
+    enum err err;
+    struct errbuf why;
+};
+
+/* An entry's number is the size of the row, as in state/mvcc/mvcc_space.h; negative for a tombstone. */
+static bool sort_change(void *ctx, const Mvccpb__Event *event)
+{
+    struct change_sort *sort = ctx;
+    Mvccpb__KeyValue tombstone = MVCCPB__KEY_VALUE__INIT;
+    tombstone.key = event->kv->key;
+    const struct spool_entry entry = {
+        .key = pb_bytes(event->kv->key),
+        .number = event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE
+                      ? -(int64_t)(TOMBSTONE_LEN + mvccpb__key_value__get_packed_size(&tombstone))
+                      : (int64_t)(REVISION_LEN + mvccpb__key_value__get_packed_size(event->kv)),
+    };
+    if (event->kv->mod_revision > sort->revision) {
+        sort->revision = event->kv->mod_revision;
+    }
+    sort->err = sorter_add(sort->sorter, &entry, &sort->why);
+    return sort->err == ERR_OK;
+}
+
+/* The sort is stable, so the last entry of a key is its newest row. */
+static FALLIBLE count_sorted(struct du *du, struct sorter *sorter, struct errbuf *why)
+{
+    struct spool_entry entry;
+    struct du_usage usage = {0};
+    struct buf key = {0};
+    enum err err = sorter_finish(sorter, why);
+    while (err == ERR_OK) {
+        err = sorter_next(sorter, &entry, why);
+        if (usage.writes > 0 && (err != ERR_OK || !slice_eq(entry.key, buf_slice(&key)))) {
+            count_key(du, buf_slice(&key), &usage);
+            usage = (struct du_usage){0};
+        }
+        if (err == ERR_OK) {
+            buf_reset(&key);
+            buf_append_slice(&key, entry.key);
+            usage.bytes += (uint64_t)llabs(entry.number);
+            usage.current_bytes = entry.number > 0 ? (uint64_t)entry.number : 0;
+            usage.keys = entry.number > 0;
+            usage.writes++;
+        }
+    }
+    buf_fini(&key);
+    return err == ERR_EOF ? ERR_OK : err;
+}
+
+/* Reads up to *revision, and replaces a 0 there with the last revision that changed the prefix. */
+static int count_changes(struct du *du, int64_t *revision)
+{
+    const struct spool_options options = {
+        .env = du->ctl->env, .dir = scratch_parent(du->ctl), .memory_max = SORT_MEMORY};
+    struct change_sort sort = {.sorter = sorter_new(&options), .revision = *revision};
+    const struct changes changes = {.key = du->prefix,
+                                    .is_prefix = true,
+                                    .until = *revision,
+                                    .tell = sort_change,
+                                    .ctx = &sort};
+    int code = changes_read(du->ctl, &changes);
+    if (code == CTL_OK &&
+        (sort.err != ERR_OK || count_sorted(du, sort.sorter, &sort.why) != ERR_OK)) {
+        code = ctl__fail(du->ctl, CTL_ERROR, "%s", sort.why.text);
+    }
+    *revision = sort.revision;
+    sorter_free(&sort.sorter);
+    return code;
+}
+
+static int count_history(struct du *du, int64_t *revision)
+{
+    struct ctl_rpc rpc;
+    if (*revision != 0) {
+        return count_changes(du, revision);
+    }
+    if (count_index(du, revision, &rpc)) {
+        return CTL_OK;
+    }
+    if (rpc.status == GRPC_UNIMPLEMENTED && *revision == 0) {
+        return count_changes(du, revision);
+    }
+    return read_source_fail(du->ctl, rpc.error);
+}
+
+static void free_rows(struct du *du)
+{
+    while (du->count > 0) {
+        buf_fini(&du->rows[--du->count].prefix);
+    }
+    mem_free(du->rows);
+}
+
+/* Returns the bytes of old revisions below the prefix, or 0 if they cannot be read. Upstream etcd reports only
+ * the size of its whole database, so *is_exact_out is then false. */
+static uint64_t estimate_history(const struct du *current, bool *is_exact_out)
+{
+    struct ctl *ctl = current->ctl;
+    struct du du = {.ctl = ctl, .prefix = current->prefix, .limit = 1};
+    struct ctl_rpc rpc;
+    int64_t revision = 0;
+    du.rows = mem_array(2 * du.limit, sizeof(*du.rows));
+    *is_exact_out = count_index(&du, &revision, &rpc);
+    free_rows(&du);
+    if (*is_exact_out) {
+        return du.total.bytes - du.total.current_bytes;
+    }
+    if (current->prefix.len > 0 && current->total.writes <= 2 * current->total.keys) {
+        return 0; /* The rest of the database probably belongs to other prefixes. */
+    }
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    rpc = (struct ctl_rpc){
+        .method = METHOD_STATUS, .request = &request, .deadline = ctl__deadline(ctl)};
+    if (!ctl__call(ctl, ctl->client, &rpc)) {
+        return 0;
+    }
+    uint64_t in_use = (uint64_t)((const Etcdserverpb__StatusResponse *)rpc.reply)->dbsizeinuse;
+    return in_use > current->total.bytes ? in_use - current->total.bytes : 0;
+}
+
+static void hint_at_history(const struct du *du)
+{
+    bool is_exact = false;
+    uint64_t bytes = estimate_history(du, &is_exact);
+    struct buf *err = &du->ctl->err;
+    if (bytes >= HINT_BYTES_MIN && bytes > du->total.bytes) {
+        buf_append_str(err, is_exact ? "Old revisions and deleted keys use another "
+                                     : "The database holds another ");
+        humanize_bytes(bytes, err);
+        buf_append_str(err, is_exact
+                                ? "; add --history to count them.\n"
+                                : "; add --history to count old revisions and deleted keys.\n");
+    }
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */
@@ -142,11 +358,17 @@ static void resource_of(struct slice prefix, struct buf *out)
     }
 }
 
-static void show_line(const struct usage *usage, struct slice name, struct buf *out)
+static void show_line(const struct du *du, const struct du_usage *usage, struct slice name,
+                      struct buf *out)
 {
     struct buf size = {0};
     struct buf resource = {0};
     humanize_bytes(usage->bytes, &size);
+    if (du->has_history) {
+        buf_printf(out, "%8s  ", buf_cstr(&size));
+        buf_reset(&size);
+        humanize_bytes(usage->current_bytes, &size);
+    }
     buf_printf(out, "%8s  %9llu  %9llu  ", buf_cstr(&size), (unsigned long long)usage->keys,
                (unsigned long long)usage->writes);
     readable_line(name, PREFIX_COLUMNS, out);
@@ -163,27 +385,31 @@ static void show_line(const struct usage *usage, struct slice name, struct buf *
 
 static void show_lines(const struct du *du, struct buf *out)
 {
-    buf_append_str(out, "    SIZE       KEYS     WRITES  PREFIX\n");
+    buf_append_str(out, du->has_history ? "    SIZE   CURRENT       KEYS  REVISIONS  PREFIX\n"
+                                        : "    SIZE       KEYS     WRITES  PREFIX\n");
     for (size_t i = 0; i < du->count; i++) {
-        show_line(&du->rows[i].usage, buf_slice(&du->rows[i].prefix), out);
+        show_line(du, &du->rows[i].usage, buf_slice(&du->rows[i].prefix), out);
     }
     if (du->other_rows > 0) {
         struct buf name = {0};
         buf_printf(&name, "(%llu others)", (unsigned long long)du->other_rows);
-        show_line(&du->others, buf_slice(&name), out);
+        show_line(du, &du->others, buf_slice(&name), out);
         buf_fini(&name);
     }
-    show_line(&du->total, SLICE("(total)"), out);
+    show_line(du, &du->total, SLICE("(total)"), out);
 }
 
-static void json_usage(const struct usage *usage, struct buf *out)
+static void json_usage(const struct du *du, const struct du_usage *usage, struct buf *out)
 {
-    buf_printf(out, "\"bytes\":%llu,\"keys\":%llu,\"writes\":%llu",
-               (unsigned long long)usage->bytes, (unsigned long long)usage->keys,
-               (unsigned long long)usage->writes);
+    buf_printf(out, "\"bytes\":%llu,", (unsigned long long)usage->bytes);
+    if (du->has_history) {
+        buf_printf(out, "\"current_bytes\":%llu,", (unsigned long long)usage->current_bytes);
+    }
+    buf_printf(out, "\"keys\":%llu,\"%s\":%llu", (unsigned long long)usage->keys,
+               du->has_history ? "revisions" : "writes", (unsigned long long)usage->writes);
 }
 
-static void json_row(const struct row *row, struct buf *out)
+static void json_row(const struct du *du, const struct row *row, struct buf *out)
 {
     struct buf resource = {0};
     resource_of(buf_slice(&row->prefix), &resource);
@@ -194,7 +420,7 @@ static void json_row(const struct row *row, struct buf *out)
         readable_member("resource", buf_slice(&resource), out);
         buf_append_byte(out, ',');
     }
-    json_usage(&row->usage, out);
+    json_usage(du, &row->usage, out);
     buf_append_byte(out, '}');
     buf_fini(&resource);
 }
@@ -202,11 +428,11 @@ static void json_row(const struct row *row, struct buf *out)
 static void show_json(const struct du *du, int64_t revision, struct buf *out)
 {
     buf_printf(out, "{\"revision\":%lld,", (long long)revision);
-    json_usage(&du->total, out);
+    json_usage(du, &du->total, out);
     buf_append_str(out, ",\"prefixes\":[");
     for (size_t i = 0; i < du->count; i++) {
         buf_append_str(out, i == 0 ? "" : ",");
-        json_row(&du->rows[i], out);
+        json_row(du, &du->rows[i], out);
     }
     buf_append_str(out, "]}\n");
 }
@@ -235,17 +461,20 @@ static int du_run(const struct command_call *call)
     }
     struct du du = {.ctl = ctl, .prefix = prefix, .depth = (size_t)depth, .limit = (size_t)limit};
     du.rows = mem_array(2 * du.limit, sizeof(*du.rows));
-    code = count_all(&du, &revision);
+    du.has_history = pflag_bool(call->flags, "history");
+    bool is_present = revision == 0 && ctl->source == NULL;
+    code = du.has_history ? count_history(&du, &revision) : count_all(&du, &revision);
     keep_largest(&du);
     if (code == CTL_OK && is_json) {
         show_json(&du, revision, &ctl->out);
     } else if (code == CTL_OK) {
         show_lines(&du, &ctl->out);
+        if (is_present && !du.has_history) {
+            ctl__flush(ctl);
+            hint_at_history(&du);
+        }
     }
-    while (du.count > 0) {
-        buf_fini(&du.rows[--du.count].prefix);
-    }
-    mem_free(du.rows);
+    free_rows(&du);
     return code;
 }
 
@@ -258,6 +487,7 @@ const struct command ctl__du_command = {
     .example = "etcdctl du\n"
                "etcdctl du /registry --limit=20\n"
                "etcdctl du config/ --depth=2\n"
+               "etcdctl du --history\n"
                "etcdctl du --at '1 hour ago'",
     .long_text = du_long,
     FLAGS(du_flags),

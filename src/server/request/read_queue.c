@@ -103,7 +103,7 @@ static bool has_unknown_cost(const struct server_request *request)
         return ((const Etcdserverpb__RangeRequest *)request->message)->range_end.len > 0;
     }
     return request->kind == REQUEST_TXN_READ || request->kind == REQUEST_USER_LIST ||
-           request->kind == REQUEST_ROLE_LIST;
+           request->kind == REQUEST_ROLE_LIST || request->kind == REQUEST_PREFIXES;
 }
 
 /* Runs the requests that are CONFIRMED or LOCAL, until only `reserve` units are left. Returns false if

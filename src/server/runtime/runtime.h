@@ -76,6 +76,9 @@ void server__run_read(struct server *server, struct server_request *request);
 /* Whether server__run_read() has a function for this kind. */
 bool server__answers(enum request_kind kind);
 
+/* prefixes.c */
+void server__run_prefixes(struct server *server, struct server_request *request);
+
 /* membership.c. REQUEST_MEMBER_*: proposes it, or refuses. */
 void server__change_members(struct server *server, struct server_request *request);
 

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "codec/proto/pbwire.h"
+#include "state/mvcc/mvcc_space.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
 
@@ -172,6 +173,58 @@ TEST(mvcc, a_transaction_is_one_revision_and_reads_its_own_writes)
     assert_true(mvcc_get_at(f.store, change[1].prev, &row));
     assert_true(slice_eq_str(row.value, "1"));
     mvcc_check(f.store);
+    teardown(&f);
+}
+
+static bool add_space(void *ctx, struct slice key, const struct key_space *space)
+{
+    struct key_space *sum = ctx;
+    UNUSED(key);
+    sum->bytes += space->bytes;
+    sum->current_bytes += space->current_bytes;
+    sum->revisions += space->revisions;
+    return true;
+}
+
+static bool add_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
+{
+    struct key_space *sum = ctx;
+    UNUSED(rev);
+    sum->bytes += (is_delete ? TOMBSTONE_LEN : REVISION_LEN) + row.len;
+    sum->revisions++;
+    return true;
+}
+
+TEST(mvcc, the_space_from_the_index_is_that_of_the_rows_in_steps_of_any_size)
+{
+    struct fixture f;
+    char key[8];
+    setup(&f);
+    for (unsigned i = 0; i < 900; i++) {
+        snprintf(key, sizeof(key), "k%u", i % 3 == 0 ? i : i % 3);
+        put(&f, key, i % 2 == 0 ? "a" : "a longer value");
+        if (i % 7 == 0) {
+            delete (&f, key);
+        }
+    }
+    compact(&f, 300);
+    struct key_space rows = {0};
+    mvcc_history(f.store, 0, add_row, &rows);
+    uint64_t current_bytes = 0;
+    for (uint64_t units = 4096; units > 0; units /= 4) {
+        struct mvcc_space_walk walk = {.range = key_range_of(SLICE("k"), SLICE("l"))};
+        struct key_space sum = {0};
+        unsigned steps = 1;
+        for (uint64_t left = units; !mvcc_space_step(f.store, &walk, &left, add_space, &sum);) {
+            left = units;
+            steps++;
+        }
+        current_bytes = current_bytes == 0 ? sum.current_bytes : current_bytes;
+        assert_int_equal(sum.bytes, rows.bytes);
+        assert_int_equal(sum.revisions, rows.revisions);
+        assert_int_equal(sum.current_bytes, current_bytes);
+        assert_true(steps >= rows.revisions / (16 * units));
+    }
     teardown(&f);
 }
 

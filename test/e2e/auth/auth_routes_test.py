@@ -65,6 +65,7 @@ RPCS = {
     "Maintenance/MoveLeader": (PERMITTED,),
     "Maintenance/Downgrade": (PERMITTED,),
     "Timeline/Points": (ANY_USER,),
+    "Space/Prefixes": (PERMITTED, message(f1=b"s"), {"key": S}),
     "Activity/Report": (ANY_USER,),
     "Rules/List": (PERMITTED,),
     "Health/Check": (ANYONE,),

@@ -9,10 +9,11 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from harness import ETCD, ETCDCTL, IS_SANITIZED, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test
+from harness import ETCD, ETCDCTL, IS_SANITIZED, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test, wait_until
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from faster import Faster
+from grpc_proxy import Proxy
 
 
 def on_all(function: Callable[[Server], None]) -> Callable[[], None]:
@@ -234,6 +235,46 @@ def du_shows_the_largest_rows_and_adds_up_the_others(server: Server) -> None:
     contains(refused(server, "du", "--depth=0"), "--depth")
 
 
+def held(server: Server, *args: str) -> dict[str, tuple[int, ...]]:
+    """{prefix: (bytes, current bytes, keys, revisions)} of `du --history`, the largest first."""
+    rows = json.loads(out(server, "du", "--history", "--limit=10000", *args, "-w", "json"))["prefixes"]
+    return {row["prefix"]: (row["bytes"], row["current_bytes"], row["keys"], row["revisions"]) for row in rows}
+
+
+@on_all
+def du_history_counts_old_revisions_and_deleted_keys(server: Server) -> None:
+    put(server, ("t/quiet/1", "x" * 100_000))
+    for _ in range(30):
+        put(server, ("t/noisy/k", "x" * 50_000))
+    put(server, ("t/gone/k", "x" * 200_000))
+    out(server, "del", "t/gone/k")
+    # A row has 17 bytes of revision, and a KeyValue with 12 bytes of tags and numbers. A tombstone has 20 and its key.
+    noisy, gone, quiet = (29 + len(key) + size for key, size in (("t/noisy/k", 50_000), ("t/gone/k", 200_000), ("t/quiet/1", 100_000)))
+    equal(list(held(server, "t/").items()),
+          [("t/noisy/", (30 * noisy, noisy, 1, 30)), ("t/gone/", (gone + 28, 0, 0, 2)), ("t/quiet/", (quiet, quiet, 1, 1))])
+    equal(held(server, "t/", "--rev=4")["t/noisy/"], (2 * noisy, noisy, 1, 2))
+    wait_until(lambda: "add --history" in ctl(server, "du", "t/")[2], "the hint")
+    equal(ctl(server, "du", "t/quiet/")[2], "")
+    out(server, "compaction", "--physical", "30")
+    equal(held(server, "t/")["t/noisy/"], (3 * noisy, noisy, 1, 3))
+    if server.binary == ETCD:  # Upstream etcd counts the freed pages as used until later commits.
+        equal(ctl(server, "du", "t/")[2], "")
+
+
+@test
+def du_history_is_the_same_from_the_index_and_from_the_changes() -> None:
+    """A proxy cannot ask the index, so it yields the second count. The keys need several responses."""
+    server = Server().start()
+    put(server, *((f"/registry/{kind}/n{i % 7}/{i}", "x" * (i % 300)) for i in range(1200) for kind in ("pods", "services/specs")))
+    put(server, *((f"/registry/pods/n0/{i * 7}", "y") for i in range(100)), ("/registry/pods/", ""), ("flat", "z"))
+    out(server, "del", "--prefix", "/registry/pods/n3/")
+    proxy = Proxy([server]).start()
+    for args in ((), ("/registry",), ("--depth=2",), ("/registry/", "--depth=4"), ("/registry/pods/n3/",), ("none",)):
+        equal(held(server, *args), held(proxy, *args), str(args))
+    equal(list(held(server, "/registry")), ["/registry/services/specs/", "/registry/pods/"])
+    equal(len(held(server, "/registry/", "--depth=4")), 2402 - 1)
+
+
 # ---- export and import -----------------------------------------------------------------------------------------------
 
 VALUES = {"json": '{"a": [1, 2.50],\n "b": "\u00e9"}', "text": "one\n  two\n\nthree\n", "line": "one", "empty": "",
@@ -380,8 +421,9 @@ def a_user_with_tls_and_a_member_away_may_do_it_all_below_a_prefix() -> None:
         equal(json.loads(text), [{"key": "app/a", "value": "1"}])
         app("put", "app/b", "1")
         contains(app("du", "app/"), "(total)")
+        contains(app("du", "--history", "app/"), "(total)")
         equal(app("import", "--prune=app/", stdin=text), "0 created, 0 updated, 1 deleted, 1 unchanged\n")
-        for words in (("history", "b"), ("du",), ("export",), ("undelete", "b"), ("revert", "b", "--rev=1")):
+        for words in (("history", "b"), ("du",), ("du", "--history"), ("export",), ("undelete", "b"), ("revert", "b", "--rev=1")):
             contains(refused(members[0], *tls, "--endpoints", cluster.endpoints, "--user", "app:a", *words),
                      "permission denied", f"{binary} {words}")
         cluster.stop()

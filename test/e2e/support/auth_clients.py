@@ -13,7 +13,7 @@ from raw_websocket import Socket
 
 WAIT_SECONDS = 60
 PACKAGES = {"Lock": "v3lockpb", "Election": "v3electionpb", "Timeline": "etcdcpb", "Replicas": "etcdcpb", "Activity": "etcdcpb",
-            "Rules": "etcdcpb", "Health": "grpc.health.v1"}
+            "Rules": "etcdcpb", "Space": "etcdcpb", "Health": "grpc.health.v1"}
 FAST_LOGINS = ["--bcrypt-cost=4"]
 EMPTY = "the end"  # the outcome of a stream that ends with neither a message nor an error
 
