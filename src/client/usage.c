@@ -42,7 +42,6 @@ bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, s
     out->loop_ns = minus(after->loop_time, before->loop_time);
     out->total = *after->total;
     subtract_counters(&out->total, before->total);
-    out->others = out->total;
     out->clients = arena_alloc(arena, (after->n_clients + 1) * sizeof(*out->clients));
     out->count = 0;
     /* The observer has its own connection, so an empty list was hidden from it. */
@@ -57,14 +56,24 @@ bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, s
             subtract_counters(&row, before->clients[at]);
         }
         if (usage_weight(&row) > 0) {
-            subtract_counters(&out->others, &row);
-            out->others.connections = minus(out->others.connections, row.connections);
-            out->others.watches = minus(out->others.watches, row.watches);
             out->clients[out->count++] = row;
         }
     }
     qsort(out->clients, out->count, sizeof(*out->clients), compare_weights);
+    usage_limit(out, out->count);
     return true;
+}
+
+void usage_limit(struct usage_delta *delta, size_t count)
+{
+    Etcdcpb__ClientUsage *others = &delta->others;
+    delta->count = count < delta->count ? count : delta->count;
+    *others = delta->total;
+    for (size_t i = 0; i < delta->count; i++) {
+        subtract_counters(others, &delta->clients[i]);
+        others->connections = minus(others->connections, delta->clients[i].connections);
+        others->watches = minus(others->watches, delta->clients[i].watches);
+    }
 }
 
 uint64_t usage_weight(const Etcdcpb__ClientUsage *client)

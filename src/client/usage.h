@@ -23,6 +23,9 @@ struct usage_delta {
 bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, struct arena *arena,
                     struct usage_delta *out);
 
+/* Adds all but the `count` heaviest clients to `others`. */
+void usage_limit(struct usage_delta *delta, size_t count);
+
 /* The estimated nanoseconds of work, on all threads, by which clients are ranked. */
 uint64_t usage_weight(const Etcdcpb__ClientUsage *client);
 

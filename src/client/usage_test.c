@@ -49,6 +49,8 @@ TEST(usage_delta, dropped_clients_become_the_remainder_and_new_ones_count_from_z
     assert_int_equal(delta.clients[0].requests, 75);
     assert_int_equal(delta.clients[1].requests, 20);
     assert_int_equal(delta.others.requests, 5);
+    usage_limit(&delta, 1);
+    assert_int_equal(delta.others.requests, 25);
     assert_false(usage_subtract(&after.usage, &before.usage, &arena, &delta));
     after.usage.instance++;
     assert_false(usage_subtract(&before.usage, &after.usage, &arena, &delta));
