@@ -124,12 +124,9 @@ static void switch_user(struct usage_meter *meter, struct account_key key)
     previous->has_connection = false;
 }
 
-struct usage *usage_meter_identify(struct usage_meter *meter, struct slice user)
+void usage__set_user(struct usage_meter *meter, struct slice user)
 {
     struct usage *latest = meter->users[0];
-    if (latest == NULL || user.len == 0) {
-        return latest;
-    }
     struct account_key key = {.user = truncate_name(user), .host = latest->key.host};
     if (!slice_eq(latest->key.user, key.user)) {
         if (meter->has_user) {
@@ -140,21 +137,16 @@ struct usage *usage_meter_identify(struct usage_meter *meter, struct slice user)
     }
     meter->has_user = true;
     usage_charge(meter->users[0]->book->loop, meter->users[0]);
-    return meter->users[0];
 }
 
-void usage_unref(struct usage **usage)
+void usage__free(struct usage *usage)
 {
-    struct usage *last = *usage;
-    *usage = NULL;
-    if (last == NULL || --last->refs > 0) {
-        return;
-    }
-    loop_stop_charging(last->book->loop, &last->counts.loop_ns);
-    settle(last);
-    list_del(&last->link);
-    mem_free(last->text);
-    mem_free(last);
+    ASSERT(usage->refs == 0);
+    loop_stop_charging(usage->book->loop, &usage->counts.loop_ns);
+    settle(usage);
+    list_del(&usage->link);
+    mem_free(usage->text);
+    mem_free(usage);
 }
 
 /* What has been settled in between stays where it is: the accounts never decrease. */

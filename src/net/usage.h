@@ -54,12 +54,11 @@ uint64_t usage_book_settle(struct usage_book *book);
 void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct account_key key);
 void usage_meter_close(struct usage_meter *meter); /* the connection has closed */
 void usage_meter_fini(struct usage_meter *meter);
-/* Makes `user` the latest, unless it is empty, and charges the loop's time to it. Returns its usage,
- * borrowed. */
-struct usage *usage_meter_identify(struct usage_meter *meter, struct slice user);
 
-/* Sets the pointer to NULL. */
-void usage_unref(struct usage **usage);
+/* The slow paths of usage_meter_identify() and usage_unref(). */
+void usage__set_user(struct usage_meter *meter, struct slice user);
+void usage__free(struct usage *usage);
+
 /* Moves one request of `len` bytes, which was counted before its user was known. */
 void usage_move_request(struct usage *from, struct usage *to, uint64_t len);
 
@@ -69,6 +68,25 @@ static inline struct usage *usage_ref(struct usage *usage)
         usage->refs++;
     }
     return usage;
+}
+
+/* Sets the pointer to NULL. */
+static inline void usage_unref(struct usage **usage)
+{
+    if (*usage != NULL && --(*usage)->refs == 0) {
+        usage__free(*usage);
+    }
+    *usage = NULL;
+}
+
+/* Makes `user` the latest and charges the loop's time to it, unless it is empty. Returns the latest user's
+ * usage, borrowed. */
+static inline struct usage *usage_meter_identify(struct usage_meter *meter, struct slice user)
+{
+    if (user.len > 0 && meter->users[0] != NULL) {
+        usage__set_user(meter, user);
+    }
+    return meter->users[0];
 }
 
 static inline void usage_count_request(struct usage *usage)
