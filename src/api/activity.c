@@ -43,7 +43,7 @@ uint64_t answers_bound_ns(size_t bucket)
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
-void busiest_offer(struct busiest *busiest, const struct account *account)
+void busiest_offer(struct busiest *busiest, const struct usage_account *account)
 {
     size_t at = busiest->count;
     uint64_t weight = usage_counts_weight(&account->recent);

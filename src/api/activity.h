@@ -4,7 +4,7 @@
 #ifndef API_ACTIVITY_H
 #define API_ACTIVITY_H
 
-#include "net/accounts.h"
+#include "net/usage_table.h"
 #include "server/server.h"
 
 #define ANSWER_BUCKETS (SERVER_ANSWER_BOUNDS + 1)
@@ -27,9 +27,10 @@ uint64_t answers_bound_ns(size_t bucket);
 struct busiest {
     size_t limit; /* set by the caller, up to BUSIEST_MAX */
     size_t count;
-    const struct account *rows[BUSIEST_MAX]; /* by the weight of `recent`, the largest first */
+    const struct usage_account
+        *rows[BUSIEST_MAX]; /* by the weight of `recent`, the largest first */
 };
 /* Clients without traffic are left out. */
-void busiest_offer(struct busiest *busiest, const struct account *account);
+void busiest_offer(struct busiest *busiest, const struct usage_account *account);
 
 #endif

@@ -33,7 +33,7 @@ TEST(activity, an_interval_has_what_came_since_the_one_before)
 TEST(activity, the_busiest_clients_are_kept_in_order)
 {
     static const uint64_t requests[] = {3, 0, 9, 5, 9, 1};
-    struct account uses[ARRAY_LEN(requests)] = {{0}};
+    struct usage_account uses[ARRAY_LEN(requests)] = {{0}};
     struct busiest busiest = {.limit = 3};
     struct busiest none = {.limit = 0};
     for (size_t i = 0; i < ARRAY_LEN(requests); i++) {
@@ -51,7 +51,7 @@ TEST(activity, the_busiest_clients_are_kept_in_order)
 
 TEST(activity, a_client_without_traffic_is_not_listed)
 {
-    struct account idle = {0};
+    struct usage_account idle = {0};
     struct busiest busiest = {.limit = 3};
     busiest_offer(&busiest, &idle);
     assert_int_equal(busiest.count, 0);

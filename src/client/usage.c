@@ -1,6 +1,6 @@
 #include "client/usage.h"
 
-#include "net/accounts.h"
+#include "net/usage_table.h"
 
 #include <stdlib.h>
 

@@ -1,6 +1,5 @@
 # net: sockets joined to protocols.
 net_lib = static_library('net', files(
-  'accounts.c',
   'server/admission.c',
   'json_gateway/gateway.c',
   'json_gateway/gateway_ws.c',
@@ -37,6 +36,7 @@ net_lib = static_library('net', files(
   'tls/tls_reload.c',
   'tls/tls_sock.c',
   'usage.c',
+  'usage_table.c',
 ), include_directories: inc, dependencies: [base_dep, env_dep, codec_dep, ssl_dep])
 net_dep = declare_dependency(link_with: net_lib, dependencies: [base_dep, env_dep, codec_dep, ssl_dep])
 

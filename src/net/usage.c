@@ -4,20 +4,20 @@
 
 static struct slice truncate_name(struct slice name)
 {
-    name.len = name.len < ACCOUNT_NAME_MAX ? name.len : ACCOUNT_NAME_MAX;
+    name.len = name.len < USAGE_NAME_MAX ? name.len : USAGE_NAME_MAX;
     return name;
 }
 
 /* `key` may point into the usage's present text. */
-static void set_key(struct usage *usage, struct account_key key)
+static void set_key(struct usage *usage, struct usage_key key)
 {
     uint8_t *text = mem_alloc(key.user.len + key.host.len + 1);
-    usage->key = account_key_copy(key, text);
+    usage->key = usage_key_copy(key, text);
     mem_free(usage->text);
     usage->text = text;
 }
 
-static struct usage *usage_new(struct usage_book *book, struct account_key key)
+static struct usage *usage_new(struct usage_book *book, struct usage_key key)
 {
     struct usage *usage = NEW(struct usage);
     usage->refs = 1;
@@ -33,7 +33,7 @@ static void settle(struct usage *usage)
     static const struct usage_counts none;
     mono_ns now = loop_now(usage->book->loop);
     if (memcmp(&usage->counts, &none, sizeof(none)) != 0) {
-        accounts_add(&usage->book->accounts, usage->key, &usage->counts, usage->settled_at, now);
+        usage_table_add(&usage->book->accounts, usage->key, &usage->counts, usage->settled_at, now);
         usage->counts = none;
     }
     usage->settled_at = now;
@@ -42,14 +42,14 @@ static void settle(struct usage *usage)
 void usage_book_init(struct usage_book *book, struct loop *loop)
 {
     book->loop = loop;
-    accounts_init(&book->accounts, loop_now(loop));
+    usage_table_init(&book->accounts, loop_now(loop));
     list_init(&book->usages);
 }
 
 void usage_book_fini(struct usage_book *book)
 {
     ASSERT(list_empty(&book->usages));
-    accounts_fini(&book->accounts);
+    usage_table_fini(&book->accounts);
 }
 
 uint64_t usage_book_settle(struct usage_book *book)
@@ -59,14 +59,14 @@ uint64_t usage_book_settle(struct usage_book *book)
         settle(CONTAINER_OF(link, struct usage, link));
     }
     LIST_FOR_EACH (&book->accounts.list, link) {
-        struct account *account = CONTAINER_OF(link, struct account, link);
+        struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
         account->connections = 0;
         account->watches = 0;
     }
     LIST_FOR_EACH (&book->usages, link) {
         const struct usage *usage = CONTAINER_OF(link, struct usage, link);
         if (usage->has_connection) {
-            struct account *account = accounts_find(&book->accounts, usage->key);
+            struct usage_account *account = usage_table_find(&book->accounts, usage->key);
             connections++;
             if (account != NULL) {
                 account->connections++;
@@ -76,7 +76,7 @@ uint64_t usage_book_settle(struct usage_book *book)
     return connections;
 }
 
-void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct account_key key)
+void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct usage_key key)
 {
     *meter = (struct usage_meter){0};
     if (book != NULL) {
@@ -103,7 +103,7 @@ void usage_meter_fini(struct usage_meter *meter)
 }
 
 /* Moves `key.user` to the front of the meter's users, in place of the least recent one if it is new. */
-static void switch_user(struct usage_meter *meter, struct account_key key)
+static void switch_user(struct usage_meter *meter, struct usage_key key)
 {
     struct usage *previous = meter->users[0];
     size_t at = 1;
@@ -127,7 +127,7 @@ static void switch_user(struct usage_meter *meter, struct account_key key)
 void usage__set_user(struct usage_meter *meter, struct slice user)
 {
     struct usage *latest = meter->users[0];
-    struct account_key key = {.user = truncate_name(user), .host = latest->key.host};
+    struct usage_key key = {.user = truncate_name(user), .host = latest->key.host};
     if (!slice_eq(latest->key.user, key.user)) {
         if (meter->has_user) {
             switch_user(meter, key);

@@ -1,7 +1,7 @@
 /* Counts what clients do, at the cost of a few increments per request.
  *
  * A struct usage counts for one user on one connection. It is settled, which means added to the accounts
- * (net/accounts.h) and reset, when it is freed and before each report.
+ * (net/usage_table.h) and reset, when it is freed and before each report.
  *
  * A connection has a struct usage_meter, which counts the bytes of the socket for the user of the latest
  * request. The first authenticated user also gets what came before, such as the login. If several users share
@@ -16,14 +16,14 @@
 #define NET_USAGE_H
 
 #include "env/loop.h"
-#include "net/accounts.h"
+#include "net/usage_table.h"
 
 /* A meter remembers this many users. Any other costs an allocation. */
 #define USAGE_METER_USERS 4
 
 struct usage_book {
     struct loop *loop;
-    struct accounts accounts;
+    struct usage_table accounts;
     struct list usages;
 };
 
@@ -34,7 +34,7 @@ struct usage {
     struct list link; /* book->usages */
     mono_ns settled_at;
     bool has_connection; /* it is the latest user of an open connection */
-    struct account_key key;
+    struct usage_key key;
     uint8_t *text; /* of `key` */
 };
 
@@ -51,7 +51,7 @@ void usage_book_fini(struct usage_book *book); /* no usage may be left */
 uint64_t usage_book_settle(struct usage_book *book);
 
 /* `key.user` is the name in the client's certificate, or empty. `book` may be NULL. */
-void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct account_key key);
+void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct usage_key key);
 void usage_meter_close(struct usage_meter *meter); /* the connection has closed */
 void usage_meter_fini(struct usage_meter *meter);
 

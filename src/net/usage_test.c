@@ -7,10 +7,10 @@
 
 #include <stdio.h>
 
-static struct account *listed(struct accounts *accounts, const char *user)
+static struct usage_account *listed(struct usage_table *accounts, const char *user)
 {
     LIST_FOR_EACH (&accounts->list, link) {
-        struct account *account = CONTAINER_OF(link, struct account, link);
+        struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
         if (slice_eq_str(account->key.user, user)) {
             return account;
         }
@@ -18,15 +18,15 @@ static struct account *listed(struct accounts *accounts, const char *user)
     return NULL;
 }
 
-static void add(struct accounts *accounts, const char *user, uint64_t requests, mono_ns now)
+static void add(struct usage_table *accounts, const char *user, uint64_t requests, mono_ns now)
 {
-    const struct account_key key = {.user = slice_str(user), .host = SLICE("10.0.0.1")};
+    const struct usage_key key = {.user = slice_str(user), .host = SLICE("10.0.0.1")};
     const struct usage_counts counts = {.requests = requests};
-    accounts_add(accounts, key, &counts, now, now);
+    usage_table_add(accounts, key, &counts, now, now);
 }
 
 /* Each steady client has 1 % of the load, in requests that are no larger than those of the flood. */
-static void flood(struct accounts *accounts, unsigned rounds, mono_ns now)
+static void flood(struct usage_table *accounts, unsigned rounds, mono_ns now)
 {
     char name[32];
     for (unsigned i = 0; i < rounds * 100; i++) {
@@ -39,16 +39,16 @@ static void flood(struct accounts *accounts, unsigned rounds, mono_ns now)
     }
 }
 
-TEST(accounts, heavy_clients_stay_exact_in_a_flood_of_names)
+TEST(usage_table, heavy_clients_stay_exact_in_a_flood_of_names)
 {
-    struct accounts accounts;
-    accounts_init(&accounts, 0);
+    struct usage_table accounts;
+    usage_table_init(&accounts, 0);
     flood(&accounts, 500, 0);
-    assert_int_equal(accounts.by_key.count, ACCOUNTS_MAX);
+    assert_int_equal(accounts.by_key.count, USAGE_TABLE_MAX);
     assert_int_equal(accounts.total.requests, 50000);
     uint64_t last_id = 0;
     LIST_FOR_EACH (&accounts.list, link) {
-        const struct account *account = CONTAINER_OF(link, struct account, link);
+        const struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
         bool is_steady = slice_starts(account->key.user, SLICE("steady-"));
         assert_int_equal(account->counts.requests, is_steady ? 500 : 1);
         assert_true(account->id > last_id);
@@ -56,23 +56,23 @@ TEST(accounts, heavy_clients_stay_exact_in_a_flood_of_names)
     }
     assert_non_null(listed(&accounts, "steady-0"));
     assert_non_null(listed(&accounts, "steady-9"));
-    accounts_fini(&accounts);
+    usage_table_fini(&accounts);
 }
 
-TEST(accounts, past_load_does_not_keep_new_clients_out)
+TEST(usage_table, past_load_does_not_keep_new_clients_out)
 {
-    struct accounts accounts;
+    struct usage_table accounts;
     char name[32];
-    accounts_init(&accounts, 0);
-    for (size_t i = 0; i < ACCOUNTS_MAX; i++) {
+    usage_table_init(&accounts, 0);
+    for (size_t i = 0; i < USAGE_TABLE_MAX; i++) {
         snprintf(name, sizeof(name), "past-%zu", i);
         add(&accounts, name, (i + 1) * 1000000, 0);
     }
-    flood(&accounts, 100, 40 * ACCOUNTS_HALF_LIFE_NS);
+    flood(&accounts, 100, 40 * USAGE_TABLE_HALF_LIFE_NS);
     assert_null(listed(&accounts, "past-255"));
     assert_non_null(listed(&accounts, "steady-3"));
     assert_int_equal(listed(&accounts, "steady-3")->counts.requests, 100);
-    accounts_fini(&accounts);
+    usage_table_fini(&accounts);
 }
 
 struct world {
@@ -85,7 +85,7 @@ struct world {
 
 static void world_init(struct world *world)
 {
-    const struct account_key key = {.user = SLICE_EMPTY, .host = SLICE("10.0.0.1")};
+    const struct usage_key key = {.user = SLICE_EMPTY, .host = SLICE("10.0.0.1")};
     world->env = sim_env_new(1, NULL);
     world->loop = loop_new(world->env);
     usage_book_init(&world->book, world->loop);
@@ -110,7 +110,7 @@ TEST(usage, a_closed_connection_counts_for_its_first_user_from_the_start)
     usage_meter_close(&world.meter);
     usage_meter_fini(&world.meter);
     assert_int_equal(usage_book_settle(&world.book), 0);
-    const struct account *alice = listed(&world.book.accounts, "alice");
+    const struct usage_account *alice = listed(&world.book.accounts, "alice");
     assert_int_equal(world.book.accounts.by_key.count, 1);
     assert_int_equal(alice->counts.bytes_in, 70);
     assert_int_equal(alice->counts.bytes_out, 2000);

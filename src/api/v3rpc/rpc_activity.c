@@ -63,9 +63,9 @@ static Etcdcpb__ClientUsage *write_counts(const struct usage_counts *counts, str
     return out;
 }
 
-static Etcdcpb__ClientUsage *write_account(const struct account *account, struct arena *arena)
+static Etcdcpb__ClientUsage *write_account(const struct usage_account *account, struct arena *arena)
 {
-    const struct account_key *key = &account->key;
+    const struct usage_key *key = &account->key;
     Etcdcpb__ClientUsage *out = write_counts(&account->counts, arena);
     out->id = account->id;
     out->user.data = (uint8_t *)arena_strndup(arena, (const char *)key->user.data, key->user.len);
@@ -102,10 +102,10 @@ static Etcdcpb__Usage *write_usage(struct api *api, bool hides_clients, struct a
     out->total = write_counts(&api->usage.accounts.total, arena);
     write_latencies(api, arena, out);
     if (!hides_clients) {
-        out->clients = arena_alloc(arena, ACCOUNTS_MAX * sizeof(*out->clients));
+        out->clients = arena_alloc(arena, USAGE_TABLE_MAX * sizeof(*out->clients));
         LIST_FOR_EACH (&api->usage.accounts.list, link) {
             out->clients[out->n_clients++] =
-                write_account(CONTAINER_OF(link, struct account, link), arena);
+                write_account(CONTAINER_OF(link, struct usage_account, link), arena);
         }
     }
     return out;
@@ -128,7 +128,7 @@ static void next_interval(struct api *api)
     answers_next(&activity->reads, reads);
     answers_next(&activity->writes, writes);
     LIST_FOR_EACH (&api->usage.accounts.list, link) {
-        struct account *account = CONTAINER_OF(link, struct account, link);
+        struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
         account->recent = usage_counts_since(&account->counts, &account->before);
         account->before = account->counts;
     }
@@ -143,9 +143,10 @@ static Etcdcpb__AnswerTimes *write_answers(const struct answers *answers, struct
     return out;
 }
 
-static Etcdcpb__ClientActivity *write_client(const struct account *account, struct arena *arena)
+static Etcdcpb__ClientActivity *write_client(const struct usage_account *account,
+                                             struct arena *arena)
 {
-    const struct account_key *key = &account->key;
+    const struct usage_key *key = &account->key;
     Etcdcpb__ClientActivity *out = pb_new(arena, &etcdcpb__client_activity__descriptor);
     out->address = arena_strndup(arena, (const char *)key->host.data, key->host.len);
     out->user = arena_strndup(arena, (const char *)key->user.data, key->user.len);
@@ -167,7 +168,7 @@ static void write_interval(struct api *api, uint32_t limit, struct arena *arena,
     out->reads = write_answers(&api->activity->reads, arena);
     out->writes = write_answers(&api->activity->writes, arena);
     LIST_FOR_EACH (&api->usage.accounts.list, link) {
-        busiest_offer(&busiest, CONTAINER_OF(link, struct account, link));
+        busiest_offer(&busiest, CONTAINER_OF(link, struct usage_account, link));
     }
     out->clients = arena_alloc(arena, (busiest.count + 1) * sizeof(*out->clients));
     for (size_t i = 0; i < busiest.count; i++) {

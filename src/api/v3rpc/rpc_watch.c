@@ -669,7 +669,7 @@ uint64_t rpc_watch_count(struct rpc_watch *watch)
         if (usage == NULL || w->stream == NULL) {
             continue;
         }
-        struct account *account = accounts_find(&watch->api->usage.accounts, usage->key);
+        struct usage_account *account = usage_table_find(&watch->api->usage.accounts, usage->key);
         total += watch_stream_watchers(w->stream);
         if (account != NULL) {
             account->watches += watch_stream_watchers(w->stream);

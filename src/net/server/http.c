@@ -180,8 +180,7 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     conn->origin = http_origin_new(peer->text, has_name ? buf_slice(&name) : SLICE_EMPTY,
                                    server->connections_total);
     buf_fini(&name);
-    const struct account_key client = {.user = conn->origin->common_name,
-                                       .host = conn->origin->host};
+    const struct usage_key client = {.user = conn->origin->common_name, .host = conn->origin->host};
     usage_meter_init(&conn->origin->meter, server->options.usage, client);
     list_init(&conn->calls);
     list_init(&conn->notify);

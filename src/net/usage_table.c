@@ -1,4 +1,4 @@
-#include "net/accounts.h"
+#include "net/usage_table.h"
 
 #include "base/digest.h"
 #include "base/mem.h"
@@ -10,40 +10,40 @@
 
 static bool is_lighter(const struct heap_node *a, const struct heap_node *b)
 {
-    return CONTAINER_OF_CONST(a, struct account, by_weight)->weight <
-           CONTAINER_OF_CONST(b, struct account, by_weight)->weight;
+    return CONTAINER_OF_CONST(a, struct usage_account, by_weight)->weight <
+           CONTAINER_OF_CONST(b, struct usage_account, by_weight)->weight;
 }
 
 static bool has_key(const struct map_node *node, const void *wanted)
 {
-    const struct account_key *a = &CONTAINER_OF_CONST(node, struct account, by_key)->key;
-    const struct account_key *b = wanted;
+    const struct usage_key *a = &CONTAINER_OF_CONST(node, struct usage_account, by_key)->key;
+    const struct usage_key *b = wanted;
     return slice_eq(a->user, b->user) && slice_eq(a->host, b->host);
 }
 
 /* The seed is fixed: the size of the table bounds the cost of collisions. */
-static uint64_t hash_key(struct account_key key)
+static uint64_t hash_key(struct usage_key key)
 {
     return hash64(hash64(0, key.host), key.user);
 }
 
-static struct account *account_new(struct accounts *accounts, struct account_key key,
-                                   uint64_t weight)
+static struct usage_account *account_new(struct usage_table *accounts, struct usage_key key,
+                                         uint64_t weight)
 {
-    ASSERT(accounts->by_key.count < ACCOUNTS_MAX);
-    ASSERT(key.user.len <= ACCOUNT_NAME_MAX);
-    ASSERT(key.host.len <= ACCOUNT_NAME_MAX);
-    struct account *account = mem_alloc(sizeof(*account) + key.user.len + key.host.len);
+    ASSERT(accounts->by_key.count < USAGE_TABLE_MAX);
+    ASSERT(key.user.len <= USAGE_NAME_MAX);
+    ASSERT(key.host.len <= USAGE_NAME_MAX);
+    struct usage_account *account = mem_alloc(sizeof(*account) + key.user.len + key.host.len);
     uint8_t *text = (uint8_t *)(account + 1);
-    *account = (struct account){.id = ++accounts->last_id, .weight = weight};
-    account->key = account_key_copy(key, text);
+    *account = (struct usage_account){.id = ++accounts->last_id, .weight = weight};
+    account->key = usage_key_copy(key, text);
     list_add_tail(&accounts->list, &account->link);
     map_insert(&accounts->by_key, &account->by_key, hash_key(key));
     heap_push(&accounts->by_weight, &account->by_weight);
     return account;
 }
 
-static void account_free(struct accounts *accounts, struct account *account)
+static void account_free(struct usage_table *accounts, struct usage_account *account)
 {
     list_del(&account->link);
     map_remove(&accounts->by_key, &account->by_key);
@@ -52,15 +52,15 @@ static void account_free(struct accounts *accounts, struct account *account)
 }
 
 /* A shift keeps the order of the weights, so the heap stays valid. */
-static void decay(struct accounts *accounts, mono_ns now)
+static void decay(struct usage_table *accounts, mono_ns now)
 {
-    uint64_t halvings = (now - accounts->halved_at) / ACCOUNTS_HALF_LIFE_NS;
+    uint64_t halvings = (now - accounts->halved_at) / USAGE_TABLE_HALF_LIFE_NS;
     if (halvings == 0) {
         return;
     }
-    accounts->halved_at += halvings * ACCOUNTS_HALF_LIFE_NS;
+    accounts->halved_at += halvings * USAGE_TABLE_HALF_LIFE_NS;
     LIST_FOR_EACH (&accounts->list, link) {
-        struct account *account = CONTAINER_OF(link, struct account, link);
+        struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
         account->weight = halvings < 64 ? account->weight >> halvings : 0;
     }
 }
@@ -76,32 +76,32 @@ static void add_counts(struct usage_counts *sum, const struct usage_counts *coun
     sum->connections_opened += counts->connections_opened;
 }
 
-void accounts_init(struct accounts *accounts, mono_ns now)
+void usage_table_init(struct usage_table *accounts, mono_ns now)
 {
-    *accounts = (struct accounts){.halved_at = now};
+    *accounts = (struct usage_table){.halved_at = now};
     list_init(&accounts->list);
     map_init(&accounts->by_key);
     heap_init(&accounts->by_weight, is_lighter);
 }
 
-void accounts_fini(struct accounts *accounts)
+void usage_table_fini(struct usage_table *accounts)
 {
     LIST_FOR_EACH (&accounts->list, link) {
-        account_free(accounts, CONTAINER_OF(link, struct account, link));
+        account_free(accounts, CONTAINER_OF(link, struct usage_account, link));
     }
     map_fini(&accounts->by_key);
     heap_fini(&accounts->by_weight);
 }
 
-void accounts_add(struct accounts *accounts, struct account_key key,
-                  const struct usage_counts *counts, mono_ns since, mono_ns now)
+void usage_table_add(struct usage_table *accounts, struct usage_key key,
+                     const struct usage_counts *counts, mono_ns since, mono_ns now)
 {
     ASSERT(since <= now);
     decay(accounts, now);
-    struct account *account = accounts_find(accounts, key);
+    struct usage_account *account = usage_table_find(accounts, key);
     if (account == NULL) {
-        struct account *lightest =
-            CONTAINER_OF(heap_min(&accounts->by_weight), struct account, by_weight);
+        struct usage_account *lightest =
+            CONTAINER_OF(heap_min(&accounts->by_weight), struct usage_account, by_weight);
         uint64_t weight = lightest->weight;
         account_free(accounts, lightest);
         account = account_new(accounts, key, weight);
@@ -110,20 +110,20 @@ void accounts_add(struct accounts *accounts, struct account_key key,
     add_counts(&accounts->total, counts);
     heap_remove(&accounts->by_weight, &account->by_weight);
     /* Work that was spread over many half-lives weighs as much as that of one. */
-    account->weight += usage_counts_weight(counts) / (1 + (now - since) / ACCOUNTS_HALF_LIFE_NS);
+    account->weight += usage_counts_weight(counts) / (1 + (now - since) / USAGE_TABLE_HALF_LIFE_NS);
     heap_push(&accounts->by_weight, &account->by_weight);
 }
 
-struct account *accounts_find(struct accounts *accounts, struct account_key key)
+struct usage_account *usage_table_find(struct usage_table *accounts, struct usage_key key)
 {
     struct map_node *node = map_find(&accounts->by_key, hash_key(key), has_key, &key);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct account, by_key);
+        return CONTAINER_OF(node, struct usage_account, by_key);
     }
-    return accounts->by_key.count < ACCOUNTS_MAX ? account_new(accounts, key, 0) : NULL;
+    return accounts->by_key.count < USAGE_TABLE_MAX ? account_new(accounts, key, 0) : NULL;
 }
 
-struct account_key account_key_copy(struct account_key key, uint8_t *text)
+struct usage_key usage_key_copy(struct usage_key key, uint8_t *text)
 {
     if (key.user.len > 0) {
         memcpy(text, key.user.data, key.user.len);
