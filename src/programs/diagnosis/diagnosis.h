@@ -1,0 +1,65 @@
+/* The health of a cluster as a list of findings. `etcdctl diagnose`, `etcdctl top` and the web UI all show
+ * this result, so they cannot disagree. monitor.h obtains it from a cluster.
+ *
+ * Ownership: a diagnosis and its strings live in one arena. The strings contain text from servers, so a
+ *            caller must escape them for its display.
+ * Threads:   pure functions. */
+#ifndef DIAGNOSIS_DIAGNOSIS_H
+#define DIAGNOSIS_DIAGNOSIS_H
+
+#include "base/bytes.h"
+
+/* The values are the exit codes of `etcdctl diagnose`. */
+enum severity {
+    SEVERITY_INFO = 0, /* The cluster is healthy nevertheless. */
+    SEVERITY_WARNING = 1,
+    SEVERITY_CRITICAL = 2,
+};
+
+struct finding {
+    const char *rule; /* This name is stable, such as "slow-disk". */
+    enum severity severity;
+    const char *member;   /* It is "" if the finding concerns the whole cluster. */
+    uint64_t member_id;   /* It is 0 if there is no member, or if its ID is unknown. */
+    const char *summary;  /* A few words without the member, such as "slow disk". */
+    const char *evidence; /* What was measured. */
+    const char *command;  /* What to run next. */
+    const char *manual;   /* A page of docs/ with its anchor, such as "tuning.md#disk". */
+    const char *cause;    /* The rule of the finding that explains this one, or "". */
+};
+
+/* Rules that could not be evaluated for one reason. */
+struct unchecked {
+    const char *const *rules;
+    size_t rule_count;
+    const char *members; /* Their names, separated by ", "; "" for the whole cluster. */
+    const char *reason;
+};
+
+struct diagnosis {
+    enum severity severity; /* It is the highest of the findings. */
+    /* The worst is first, and a cause precedes its symptoms. */
+    const struct finding *findings;
+    size_t finding_count;
+    const struct unchecked *unchecked;
+    size_t unchecked_count;
+    double seconds; /* Rates were measured over this time; it is 0 after the first sample. */
+};
+
+/* Returns "healthy", "warning" or "critical". */
+const char *diagnosis_status(const struct diagnosis *diagnosis);
+/* Returns "info", "warning" or "critical". */
+const char *severity_name(enum severity severity);
+
+/* Appends this object:
+ *
+ *   {"status": "warning", "seconds": 5.002,
+ *    "findings": [{"rule": "slow-disk", "severity": "warning", "member": "m2", "member_id": "7119bf42",
+ *                  "summary": "...", "evidence": "...", "command": "...", "manual": "tuning.md#disk",
+ *                  "cause": ""}],
+ *    "unchecked": [{"rules": ["clock-skew"], "members": "m1, m3", "reason": "..."}]}
+ *
+ * Every field is always present. "member_id" is hexadecimal, or "". */
+void diagnosis_json(const struct diagnosis *diagnosis, struct buf *out);
+
+#endif

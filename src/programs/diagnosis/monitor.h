@@ -1,0 +1,56 @@
+/* Samples a cluster and evaluates the rules of health on the recent samples.
+ *
+ *   monitor_new(env, loop, &cluster, &options, &monitor, &why);
+ *   checkup = checkup_start(monitor, &(struct checkup_options){.timeout_ns = ..., .done = on_done});
+ *   in on_done(): diagnosis_json(&result->diagnosis, &out); checkup_free(&checkup);
+ *
+ * A checkup is a survey (client/survey.h) together with the /metrics of each member. It writes nothing
+ * and reads no keys. Rates need two checkups; until then their rules are listed as unchecked. Checkups
+ * may overlap, and may come at any intervals.
+ *
+ * Ownership: a monitor outlives its checkups.
+ * Threads:   loop thread only; done() is called from the loop.
+ * Failure:   a checkup cannot fail. If no member responds, that is its finding. */
+#ifndef DIAGNOSIS_MONITOR_H
+#define DIAGNOSIS_MONITOR_H
+
+#include "client/survey.h"
+#include "programs/diagnosis/diagnosis.h"
+
+struct monitor;
+struct checkup;
+
+/* A zeroed structure selects the defaults. */
+struct monitor_options {
+    /* Rates cover about this much time, and at least the last two checkups. The default is 15 s. */
+    uint64_t window_ns;
+};
+
+/* Creates a surveyor, and has its errors. */
+FALLIBLE monitor_new(struct env *env, struct loop *loop, const struct client_options *cluster,
+                     const struct monitor_options *options, struct monitor **out,
+                     struct errbuf *why);
+/* No checkup may be left. It is safe on NULL. */
+void monitor_free(struct monitor **monitor);
+struct surveyor *monitor_surveyor(const struct monitor *monitor);
+
+struct checkup_result {
+    const struct survey_result *survey;
+    struct diagnosis diagnosis;
+};
+
+struct checkup_options {
+    uint64_t timeout_ns;
+    /* These two are passed to the survey. Without a client_limit, no finding names a client. */
+    uint32_t client_limit;
+    bool wants_alarms;
+    /* It is called once, within the timeout, and may free the checkup. The result lives until then. */
+    void (*done)(void *ctx, const struct checkup_result *result);
+    void *ctx;
+};
+
+struct checkup *checkup_start(struct monitor *monitor, const struct checkup_options *options);
+/* Cancels the checkup if it is in progress. It is safe on NULL. */
+void checkup_free(struct checkup **checkup);
+
+#endif
