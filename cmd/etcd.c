@@ -5,6 +5,7 @@
  * Here is what a process has one of: signals, the words after fatal(), the service manager. */
 #include "base/digest.h"
 #include "base/log.h"
+#include "base/metrics.h"
 #include "bootstrap/discovery_v3.h"
 #include "bootstrap/join_cluster.h"
 #include "config/config.h"
@@ -289,6 +290,9 @@ static void add_env_metrics(struct env *env, struct metrics *metrics)
     posix_offload_metrics(env, metrics);
     posix_executor_metrics(env, metrics);
     sandbox_metrics(metrics);
+    metric_set(metrics_gauge(metrics, "etcdc_host_memory_limit_bytes",
+                             "Memory limit of the cgroup at startup, or the host's memory.", ""),
+               (double)posix_memory_limit());
 }
 
 static FALLIBLE start_member(struct process *p, struct errbuf *why)

@@ -86,6 +86,9 @@ static struct peer_metrics *metrics_make(struct peers *peers, raft_id id)
     m->round_trip = metrics_histogram(registry, "etcd_network_peer_round_trip_time_seconds",
                                       "Round-Trip-Time histogram between peers", to,
                                       round_trip_bounds, ARRAY_LEN(round_trip_bounds));
+    m->recent_round_trip = metrics_gauge(
+        registry, "etcdc_network_peer_round_trip_seconds",
+        "The shorter round trip of the last two probes of a peer; 0 if it is unknown.", to);
     m->snapshots_sent = snapshot_metrics(registry, "send", to);
     m->snapshots_received = snapshot_metrics(registry, "receive", from);
     list_add_tail(&peers->metrics, &m->link);

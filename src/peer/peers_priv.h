@@ -49,6 +49,7 @@ struct peer_metrics {
     struct metric *received_bytes;
     struct metric *received_failures;
     struct histogram *round_trip;
+    struct metric *recent_round_trip;
     struct snapshot_metrics snapshots_sent;
     struct snapshot_metrics snapshots_received;
 };
@@ -94,6 +95,7 @@ struct peer_probe {
     mono_ns asked_at;
     struct buf answer;
     uint64_t round_trip_ns; /* smoothed; 0: none yet */
+    uint64_t last_ns;       /* The round trip of the last probe; 0 if that has failed. */
     int64_t clock_ahead_ns; /* of ours before theirs */
     bool is_healthy;
     struct errbuf why; /* it is not */

@@ -29,6 +29,7 @@ server_lib = static_library('server', files(
   'background/election.c',
   'background/forks.c',
   'background/guard.c',
+  'background/health_metrics.c',
   'background/history.c',
   'background/leases.c',
   'background/leaving.c',

@@ -13,6 +13,7 @@
 #include <sys/uio.h>
 #include <sys/un.h>
 #include <unistd.h>
+#include <uv.h>
 
 #ifdef HAVE_LIBSYSTEMD
 #define SD_JOURNAL_SUPPRESS_LOCATION /* the line says where it comes from */
@@ -108,6 +109,13 @@ unsigned posix_cpu_count(void)
     cpu_set_t set;
     int count = sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set) : 1;
     return count > 0 ? (unsigned)count : 1;
+}
+
+uint64_t posix_memory_limit(void)
+{
+    uint64_t host = uv_get_total_memory();
+    uint64_t cgroup = uv_get_constrained_memory();
+    return cgroup != 0 && cgroup < host ? cgroup : host;
 }
 
 static bool is_init(void)

@@ -20,7 +20,7 @@ static const struct duty *const duties[] = {
     &compact_hash_duty, &compactor_duty, &checker_duty,      &transfer_duty,   &leaving_duty,
     &space_duty,        &snapshot_duty,  &v2_duty,           &v2_stats_duty,   &timekeeper_duty,
     &links_duty,        &roster_duty,    &backpressure_duty, &preload_duty,    &priority_duty,
-    &replicas_duty,     &guard_duty,     &divergence_duty,   &forks_duty,
+    &replicas_duty,     &guard_duty,     &divergence_duty,   &forks_duty,      &health_metrics_duty,
 };
 
 #define DO_ALL(server, what)                                                                       \

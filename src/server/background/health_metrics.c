@@ -1,0 +1,133 @@
+/* Series that the rules of `etcdctl diagnose` need and upstream etcd lacks. They let a sample of a few seconds
+ * show what Prometheus would derive from a long history, or could not see at all. */
+#include "server/background/duties.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define RECENT_NS (900 * NS_PER_SEC)
+/* The gauge stays at this number if there were more. */
+#define RECENT_CHANGES_MAX 64
+
+struct health_metrics {
+    struct metric *wal_stalled;
+    struct metric *space_low;
+    struct metric *recent_changes;
+    member_id leader;
+    bool has_had_leader;
+    mono_ns changed_at[RECENT_CHANGES_MAX]; /* This is a ring. */
+    size_t changes;
+};
+
+static void add_setting(const struct server *server, const char *name, struct slice value)
+{
+    struct buf labels = {0};
+    buf_printf(&labels, "name=\"%s\",value=\"", name);
+    metrics_escape(value, &labels);
+    buf_append_byte(&labels, '"');
+    metric_set(metrics_gauge(server->options.metrics, "etcdc_server_setting_info",
+                             "Effective value of a flag that should be equal on all voters.",
+                             buf_cstr(&labels)),
+               1);
+    buf_fini(&labels);
+}
+
+static void add_number(const struct server *server, const char *name, uint64_t value,
+                       const char *unit)
+{
+    char text[32];
+    snprintf(text, sizeof(text), "%" PRIu64 "%s", value, value == 0 ? "" : unit);
+    add_setting(server, name, slice_str(text));
+}
+
+static void add_switch(const struct server *server, const char *name, bool value)
+{
+    add_setting(server, name, slice_str(value ? "true" : "false"));
+}
+
+/* /metrics needs no login, so no path and no secret may be among these. Equal values have equal texts, however
+ * they were spelled. */
+static void add_settings(const struct server *server)
+{
+    const struct config *config = server->config;
+    bool is_periodic = config->compaction_mode == CONFIG_COMPACTION_PERIODIC;
+    uint64_t retention = (uint64_t)config->compaction_retention;
+    struct slice token_type;
+    slice_split(slice_str(config->auth_token), ',', &token_type);
+    add_number(server, "heartbeat-interval", config->heartbeat_ms, "");
+    add_number(server, "election-timeout", config->election_ms, "");
+    add_switch(server, "pre-vote", config->pre_vote);
+    add_switch(server, "strict-reconfig-check", config->strict_reconfig_check);
+    add_switch(server, "unsafe-no-fsync", config->unsafe_no_fsync);
+    add_number(server, "max-request-bytes", config->max_request_bytes, "");
+    add_number(server, "max-txn-ops", config->max_txn_ops, "");
+    add_number(server, "max-memory-bytes", config->max_memory_bytes, "");
+    add_number(server, "max-learners", (uint64_t)config->max_learners, "");
+    add_number(server, "auto-compaction-retention",
+               is_periodic ? (retention + NS_PER_SEC - 1) / NS_PER_SEC : retention,
+               is_periodic ? "s" : "");
+    add_setting(server, "auth-token", token_type);
+    add_number(server, "auth-token-ttl", config->auth_token_ttl_s, "");
+    add_switch(server, "client-cert-auth", config->client_tls.client_cert_auth);
+    add_switch(server, "peer-client-cert-auth", config->peer_tls.client_cert_auth);
+    add_switch(server, "enable-v2", config->enable_v2);
+    add_setting(server, "on-inconsistency", slice_str(config->on_inconsistency));
+    add_number(server, "cluster-size", config->cluster_size, "");
+    add_number(server, "dead-member-timeout",
+               ((uint64_t)config->dead_member_timeout_ns + NS_PER_SEC - 1) / NS_PER_SEC, "s");
+}
+
+static void health_metrics_collect(void *ctx)
+{
+    const struct server *server = ctx;
+    const struct health_metrics *m = server->duties->health_metrics;
+    size_t recent = 0;
+    for (size_t i = 0; i < m->changes && i < RECENT_CHANGES_MAX; i++) {
+        recent += loop_now(server->loop) - m->changed_at[i] < RECENT_NS;
+    }
+    metric_set(m->recent_changes, (double)recent);
+    metric_set(m->space_low, server_space_is_low(server));
+    if (server->node != NULL) {
+        metric_set(m->wal_stalled, (double)server_log_hangs_ns(server) / (double)NS_PER_SEC);
+    }
+}
+
+/* The first leader after a start is no change. */
+static void health_metrics_leader_changed(struct server *server)
+{
+    struct health_metrics *m = server->duties->health_metrics;
+    if (server->leader != RAFT_NONE && server->leader != m->leader && m->has_had_leader) {
+        m->changed_at[m->changes++ % RECENT_CHANGES_MAX] = loop_now(server->loop);
+    }
+    m->leader = server->leader;
+    m->has_had_leader = m->has_had_leader || server->leader != RAFT_NONE;
+}
+
+static void health_metrics_open(struct server *server)
+{
+    struct metrics *metrics = server->options.metrics;
+    struct health_metrics *m = NEW(struct health_metrics);
+    server->duties->health_metrics = m;
+    m->wal_stalled = metrics_gauge(
+        metrics, "etcdc_disk_wal_stalled_seconds",
+        "Duration of the WAL write in progress if it exceeds the election timeout, else 0.", "");
+    m->space_low = metrics_gauge(metrics, "etcdc_disk_space_low",
+                                 "1 while the disk lacks space for the WAL or the database.", "");
+    m->recent_changes = metrics_gauge(metrics, "etcdc_server_recent_leader_changes",
+                                      "Leader changes seen in the last 15 minutes.", "");
+    metric_set(metrics_gauge(metrics, "etcdc_server_version", "The release of etcd.c, as a label.",
+                             "version=\"" CONFIG_OWN_VERSION "\""),
+               1);
+    add_settings(server);
+    metrics_on_collect(metrics, health_metrics_collect, server);
+}
+
+static void health_metrics_free(struct server *server)
+{
+    mem_free(server->duties->health_metrics);
+    server->duties->health_metrics = NULL;
+}
+
+const struct duty health_metrics_duty = {.open = health_metrics_open,
+                                         .leader_changed = health_metrics_leader_changed,
+                                         .free = health_metrics_free};
