@@ -29,6 +29,7 @@ net_lib = static_library('net', files(
   'tls/tls_known.c',
   'tls/tls_mixed.c',
   'tls/tls_names.c',
+  'tls/tls_peer.c',
   'tls/tls_pem.c',
   'tls/tls_rules.c',
   'tls/tls_self_signed.c',

@@ -554,3 +554,9 @@ struct loop *http_client_loop(const struct http_client *client)
 {
     return client->loop;
 }
+
+int64_t http_call_certificate_expiry(const struct http_call *call)
+{
+    ASSERT(call->state == CALL_UP);
+    return tls_peer_expiry(call->stream.sock);
+}

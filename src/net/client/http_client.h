@@ -84,5 +84,7 @@ void http_call_pause(struct http_call *call, bool paused);
 bool http_call_field(const struct http_call *call, const char *name, struct slice *out);
 /* Field number `index` (0, 1, ...) of the answer. False when there are fewer. */
 bool http_call_field_at(const struct http_call *call, size_t index, struct http_field *out);
+/* Returns tls_peer_expiry() of the connection, from head() on. */
+int64_t http_call_certificate_expiry(const struct http_call *call);
 
 #endif

@@ -79,6 +79,8 @@ bool tls_speaks_h2(const struct sock *sock);
 /* The common name in the certificate that the peer has shown; false: it has shown none, or the socket
  * is no TLS socket. */
 bool tls_common_name(const struct sock *sock, struct buf *out);
+/* Returns the first expiry in a server's certificate chain, in seconds since 1970; 0 without TLS. */
+int64_t tls_peer_expiry(const struct sock *sock);
 
 /* Why reading has failed, if the TLS layer knows: "remote error: tls: certificate required". A server
  * refuses a client's certificate so in TLS 1.3, after the client's side of the handshake. NULL: the

@@ -54,6 +54,8 @@ struct tls {
 void tls__unref(struct tls *tls);
 /* tls_sock.c: how OpenSSL reads and writes there. */
 BIO_METHOD *tls__bio_new(void);
+/* tls_sock.c: returns NULL unless the socket uses TLS. */
+const SSL *tls__ssl_of(const struct sock *sock);
 
 /* Into tls->arena. */
 void tls__copy_options(struct tls *tls, const struct tls_options *options);

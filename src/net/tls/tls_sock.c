@@ -881,15 +881,10 @@ bool tls_speaks_h2(const struct sock *base)
     return slice_eq_str(slice_of(name, len), "h2");
 }
 
-bool tls_common_name(const struct sock *base, struct buf *out)
+const SSL *tls__ssl_of(const struct sock *base)
 {
-    if (!tls_is_sock(base)) {
-        return false;
-    }
-    const struct tls_sock *sock =
-        CONTAINER_OF((struct sock *)(uintptr_t)base, struct tls_sock, sock);
-    const X509 *cert = SSL_get0_peer_certificate(sock->ssl);
-    return cert != NULL && tls__common_name(cert, out);
+    struct sock *sock = (struct sock *)(uintptr_t)base;
+    return tls_is_sock(base) ? CONTAINER_OF(sock, struct tls_sock, sock)->ssl : NULL;
 }
 
 const char *tls_read_error(const struct sock *base)
