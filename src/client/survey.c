@@ -183,6 +183,7 @@ static struct probe *add_probe(struct survey *survey, const struct poller_endpoi
     struct probe *probe = ARENA_NEW(&survey->arena, struct probe);
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
     request.limit = survey->options.client_limit;
+    request.wants_usage = request.limit != 0;
     request.omits_activity = request.limit == 0;
     probe->survey = survey;
     probe->sent_at = env_now_mono(survey->surveyor->env);
@@ -353,15 +354,13 @@ static void scrape(struct probe *probe, uint64_t timeout_ns)
     static const struct http_call_handler handler = {.body = on_metrics, .end = on_metrics_end};
     struct survey *survey = probe->survey;
     const struct http_call_options options = {
-        .url = endpoint_url(&survey->arena, slice_str(probe->seen.endpoint),
-                            survey->surveyor->wants_tls),
         .method = "GET",
         .path = "/metrics",
         .total_ns = timeout_ns,
         .handler = &handler,
         .ctx = probe,
     };
-    probe->scrape = http_call_start(survey->surveyor->http, &options);
+    probe->scrape = surveyor_http_start(survey->surveyor, probe->seen.endpoint, &options);
 }
 
 static bool is_witness(const struct health *health, const struct health_probe *seen)
@@ -437,6 +436,19 @@ static void explain(struct survey *survey)
     }
 }
 
+static const char *find_foreign_endpoint(struct survey *survey)
+{
+    LIST_FOR_EACH (&survey->probes, node) {
+        const struct probe *probe = CONTAINER_OF(node, struct probe, link);
+        const Etcdserverpb__StatusResponse *status = probe->seen.status;
+        if (status != NULL && survey->list != NULL && endpoint_of(probe)->is_given &&
+            status->header->cluster_id != survey->list->header->cluster_id) {
+            return probe->seen.endpoint;
+        }
+    }
+    return NULL;
+}
+
 static void survey_advance(struct task *task)
 {
     struct survey *survey = CONTAINER_OF(task, struct survey, advance);
@@ -450,6 +462,7 @@ static void survey_advance(struct task *task)
     timer_stop(surveyor->loop, &survey->halfway);
     classify(survey);
     explain(survey);
+    survey->result.foreign_endpoint = find_foreign_endpoint(survey);
     if (--surveyor->survey_count == 0 && survey->list != NULL) {
         learn(survey, true);
     }
@@ -559,4 +572,16 @@ struct client *surveyor_client(const struct surveyor *surveyor)
 bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint)
 {
     return poller_find(&surveyor->poller, endpoint) != NULL;
+}
+
+struct http_call *surveyor_http_start(const struct surveyor *surveyor, const char *endpoint,
+                                      const struct http_call_options *options)
+{
+    struct arena arena;
+    struct http_call_options own = *options;
+    arena_init(&arena);
+    own.url = endpoint_url(&arena, slice_str(endpoint), surveyor->wants_tls);
+    struct http_call *call = http_call_start(surveyor->http, &own);
+    arena_fini(&arena);
+    return call;
 }

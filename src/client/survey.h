@@ -11,6 +11,7 @@
 #include "client/client.h"
 #include "client/health.h"
 
+struct http_call_options;
 struct surveyor;
 struct survey;
 
@@ -23,10 +24,14 @@ void surveyor_free(struct surveyor **surveyor);
 struct client *surveyor_client(const struct surveyor *surveyor);
 /* Returns true if the endpoint was given, or is in the most recent member list. */
 bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint);
+/* Starts an HTTP request to an endpoint, with the cluster's TLS settings. It replaces options->url. */
+struct http_call *surveyor_http_start(const struct surveyor *surveyor, const char *endpoint,
+                                      const struct http_call_options *options);
 
 struct survey_result {
     struct health health;
     const Etcdserverpb__AlarmResponse *alarms; /* It is NULL unless they were wanted and read. */
+    const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
     /* These two are the cause of HEALTH_UNKNOWN. */
     uint32_t status;
     const char *error;
@@ -34,7 +39,8 @@ struct survey_result {
 
 struct survey_options {
     uint64_t timeout_ns;
-    /* If this is not 0, etcd.c members report their activity with that many clients. */
+    /* If this is not 0, etcd.c members report their usage (client/usage.h). Older releases report their
+     * activity instead, with that many clients. */
     uint32_t client_limit;
     bool wants_alarms;
     /* It is called once, within the timeout, and may free the survey. The result lives until then. */

@@ -36,6 +36,20 @@ struct unchecked {
     const char *reason;
 };
 
+/* The state of a backup directory, which the caller inspects. */
+struct backup_check {
+    const char *directory; /* NULL: the user has named none, which is listed as unchecked. */
+    const char *problem;   /* Why the backup is not current, or NULL. */
+    uint64_t cluster_id;   /* The cluster that it records; 0 if that is unknown. */
+    double timeline_start; /* In seconds since 1970; 0 if the directory has only one timeline. */
+};
+
+/* What a rule has measured on a member, for display. */
+struct member_reading {
+    uint64_t member_id;
+    double fsync_seconds; /* The mean WAL fsync latency in the window; negative if unknown. */
+};
+
 struct diagnosis {
     enum severity severity; /* It is the highest of the findings. */
     /* The worst is first, and a cause precedes its symptoms. */
@@ -44,6 +58,10 @@ struct diagnosis {
     const struct unchecked *unchecked;
     size_t unchecked_count;
     double seconds; /* Rates were measured over this time; it is 0 after the first sample. */
+    /* A finding will become critical if it lasts for a few more seconds, such as a missing leader. */
+    bool is_provisional;
+    const struct member_reading *readings;
+    size_t reading_count;
 };
 
 /* Returns "healthy", "warning" or "critical". */

@@ -24,6 +24,8 @@ struct checkup;
 struct monitor_options {
     /* Rates cover about this much time, and at least the last two checkups. The default is 15 s. */
     uint64_t window_ns;
+    /* It is borrowed, and read by each checkup. NULL omits the rule about backups. */
+    const struct backup_check *backup;
 };
 
 /* Creates a surveyor, and has its errors. */
@@ -44,7 +46,8 @@ struct checkup_options {
     /* These two are passed to the survey. Without a client_limit, no finding names a client. */
     uint32_t client_limit;
     bool wants_alarms;
-    /* It is called once, within the timeout, and may free the checkup. The result lives until then. */
+    /* It is called once, and may free the checkup. The result lives until then. The call comes within the
+     * timeout, or within twice that if the survey has found members that the last one lacked. */
     void (*done)(void *ctx, const struct checkup_result *result);
     void *ctx;
 };

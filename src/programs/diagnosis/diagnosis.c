@@ -1,0 +1,328 @@
+/* Runs the table of rules, and ranks their findings.
+ *
+ * A cause takes the severity of its worst symptom. Findings are sorted by severity and then by the order of
+ * rules.def, in which causes come first. So the worst is first, and no symptom precedes its cause. */
+#include "programs/diagnosis/rules.h"
+
+#include "base/text/redact.h"
+#include "codec/json/json.h"
+
+struct rule {
+    const char *name;
+    const char *manual;
+    const char *causes;
+    rule_CLUSTER_fn *CLUSTER;
+    rule_MEMBER_fn *MEMBER;
+    rule_RATES_fn *RATES;
+};
+
+static const struct rule rules[] = {
+#define RULE(function, rule_name, scope, page, cause_names, alerts)                                \
+    {.name = (rule_name), .manual = (page), .causes = (cause_names), .scope = rule_##function},
+#include "programs/diagnosis/rules.def"
+#undef RULE
+};
+_Static_assert(ARRAY_LEN(rules) <= 64, "a set of rules is a uint64_t");
+
+/* Over less time, one slow event-loop iteration would look like saturation. */
+#define RATES_SECONDS_MIN 0.9
+
+/* The rules that skipped one member for one reason. */
+struct skip {
+    const char *member;
+    const char *reason;
+    uint64_t rules;
+};
+
+/* ---- results of rules ------------------------------------------------------------------------ */
+
+static struct finding *findings_of(const struct evaluation *e, size_t *count_out)
+{
+    *count_out = e->findings.len / sizeof(struct finding);
+    return (struct finding *)(void *)e->findings.data;
+}
+
+static struct skip *skips_of(const struct evaluation *e, size_t *count_out)
+{
+    *count_out = e->skips.len / sizeof(struct skip);
+    return (struct skip *)(void *)e->skips.data;
+}
+
+/* A diagnosis is passed on to others, and a URL in it may contain a password. */
+static const char *copy_redacted(const struct evaluation *e, const char *text)
+{
+    struct buf safe = {0};
+    redact_urls(slice_str(text), &safe);
+    const char *out = text_of(e, buf_slice(&safe));
+    buf_fini(&safe);
+    return out;
+}
+
+static const char *copy_name(const struct evaluation *e, const struct member_sample *member)
+{
+    return member == NULL ? "" : copy_redacted(e, member->name);
+}
+
+void rule_report(struct evaluation *e, enum severity severity, const struct member_sample *member,
+                 const char *summary, const char *evidence, const char *command)
+{
+    const struct finding finding = {
+        .rule = rules[e->rule].name,
+        .severity = severity,
+        .member = copy_name(e, member),
+        .member_id = member == NULL ? 0 : member->id,
+        .summary = summary,
+        .evidence = copy_redacted(e, evidence),
+        .command = command,
+        .manual = rules[e->rule].manual,
+        .cause = "",
+    };
+    buf_append(&e->findings, &finding, sizeof(finding));
+}
+
+void rule_skip(struct evaluation *e, const struct member_sample *member, const char *reason)
+{
+    size_t count = 0;
+    struct skip *skips = skips_of(e, &count);
+    const struct skip skip = {copy_name(e, member), copy_redacted(e, reason), 1ULL << e->rule};
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(skips[i].member, skip.member) == 0 &&
+            strcmp(skips[i].reason, skip.reason) == 0) {
+            skips[i].rules |= skip.rules;
+            return;
+        }
+    }
+    buf_append(&e->skips, &skip, sizeof(skip));
+}
+
+bool rule_has_metrics(struct evaluation *e, const struct member_sample *member)
+{
+    if (member->metrics == NULL) {
+        rule_skip(e, member,
+                  member_is_running(member)
+                      ? arena_printf(e->arena, "no /metrics: %s", member->metrics_error)
+                      : "the member does not respond");
+    }
+    return member->metrics != NULL;
+}
+
+bool rule_has_reported(const struct evaluation *e, const char *name)
+{
+    size_t count = 0;
+    const struct finding *findings = findings_of(e, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(findings[i].rule, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- evaluation ------------------------------------------------------------------------------ */
+
+static void run_rule(struct evaluation *e, const struct rule *rule)
+{
+    if (rule->CLUSTER != NULL) {
+        rule->CLUSTER(e);
+        return;
+    }
+    FOR_EACH_MEMBER (e->now, member) {
+        if (!rule_has_metrics(e, member)) {
+            continue;
+        }
+        const struct member_sample *before = member_before(e, member);
+        if (rule->MEMBER != NULL) {
+            rule->MEMBER(e, member);
+        } else if (before != NULL && member_seconds(member, before) >= RATES_SECONDS_MIN) {
+            rule->RATES(e, member, before);
+        } else {
+            rule_skip(e, member, SKIP_NEEDS_RATES);
+        }
+    }
+}
+
+static bool explains(const struct finding *cause, const struct finding *symptom, const char *causes)
+{
+    for (struct slice rest = slice_str(causes); rest.len > 0;) {
+        struct slice name;
+        rest = slice_split(rest, ' ', &name);
+        bool is_local = slice_starts(name, SLICE("="));
+        if (slice_eq_str(slice_skip(name, is_local), cause->rule)) {
+            return cause->severity != SEVERITY_INFO &&
+                   (!is_local || strcmp(cause->member, symptom->member) == 0);
+        }
+    }
+    return false;
+}
+
+static const char *causes_of(const struct finding *finding)
+{
+    size_t i = 0;
+    while (strcmp(rules[i].name, finding->rule) != 0) {
+        i++;
+    }
+    return rules[i].causes;
+}
+
+/* The findings are in the order of the rules, so one pass from the end follows chains of causes. */
+static void link_causes(struct finding *findings, size_t count)
+{
+    for (size_t i = count; i-- > 0;) {
+        struct finding *symptom = &findings[i];
+        for (size_t k = 0; k < i && symptom->cause[0] == 0; k++) {
+            if (explains(&findings[k], symptom, causes_of(symptom))) {
+                symptom->cause = findings[k].rule;
+                if (findings[k].severity < symptom->severity) {
+                    findings[k].severity = symptom->severity;
+                }
+            }
+        }
+    }
+}
+
+static void rank(struct evaluation *e, struct diagnosis *out)
+{
+    static const enum severity order[] = {SEVERITY_CRITICAL, SEVERITY_WARNING, SEVERITY_INFO};
+    size_t count = 0;
+    struct finding *findings = findings_of(e, &count);
+    struct finding *ranked = arena_zalloc(e->arena, (count + 1) * sizeof(*ranked));
+    link_causes(findings, count);
+    for (size_t i = 0; i < ARRAY_LEN(order); i++) {
+        for (size_t k = 0; k < count; k++) {
+            if (findings[k].severity == order[i]) {
+                ranked[out->finding_count++] = findings[k];
+            }
+        }
+    }
+    out->findings = ranked;
+    out->severity = count == 0 ? SEVERITY_INFO : ranked[0].severity;
+}
+
+/* Members that the same rules have skipped for the same reason share an entry. */
+static void group_skips(struct evaluation *e, struct diagnosis *out)
+{
+    size_t count = 0;
+    struct skip *skips = skips_of(e, &count);
+    struct unchecked *groups = arena_zalloc(e->arena, (count + 1) * sizeof(*groups));
+    for (size_t i = 0; i < count; i++) {
+        if (skips[i].rules == 0) {
+            continue;
+        }
+        const char **names =
+            (const char **)arena_alloc(e->arena, ARRAY_LEN(rules) * sizeof(*names));
+        struct unchecked *group = &groups[out->unchecked_count++];
+        *group = (struct unchecked){
+            .rules = names, .members = skips[i].member, .reason = skips[i].reason};
+        for (size_t k = 0; k < ARRAY_LEN(rules); k++) {
+            if ((skips[i].rules >> k & 1) != 0) {
+                names[group->rule_count++] = rules[k].name;
+            }
+        }
+        for (size_t k = i + 1; k < count; k++) {
+            if (skips[k].rules == skips[i].rules && strcmp(skips[k].reason, group->reason) == 0) {
+                group->members = text_list(e, group->members, skips[k].member);
+                skips[k].rules = 0;
+            }
+        }
+    }
+    out->unchecked = groups;
+}
+
+static void take_readings(const struct evaluation *e, struct diagnosis *out)
+{
+    struct member_reading *readings =
+        arena_zalloc(e->arena, (e->now->count + 1) * sizeof(*readings));
+    FOR_EACH_MEMBER (e->now, member) {
+        const struct member_sample *before = member_before(e, member);
+        struct observations fsyncs = member_observations(e->arena, member, before,
+                                                         "etcd_disk_wal_fsync_duration_seconds", 0);
+        readings[out->reading_count++] = (struct member_reading){
+            .member_id = member->id,
+            .fsync_seconds = before != NULL && isfinite(fsyncs.mean) ? fsyncs.mean : -1};
+    }
+    out->readings = readings;
+}
+
+struct diagnosis diagnosis_evaluate(struct arena *arena, const struct sample *const *samples,
+                                    size_t count, const struct backup_check *backup)
+{
+    ASSERT(count > 0);
+    struct evaluation e = {.arena = arena,
+                           .samples = samples,
+                           .count = count,
+                           .now = samples[count - 1],
+                           .backup = backup};
+    struct diagnosis out = {.seconds =
+                                (double)(e.now->ended - samples[0]->ended) / (double)NS_PER_SEC};
+    for (e.rule = 0; e.rule < ARRAY_LEN(rules); e.rule++) {
+        run_rule(&e, &rules[e.rule]);
+    }
+    rank(&e, &out);
+    group_skips(&e, &out);
+    take_readings(&e, &out);
+    out.is_provisional = e.is_provisional;
+    buf_fini(&e.findings);
+    buf_fini(&e.skips);
+    return out;
+}
+
+/* ---- output ---------------------------------------------------------------------------------- */
+
+const char *severity_name(enum severity severity)
+{
+    static const char *const names[] = {
+        [SEVERITY_INFO] = "info", [SEVERITY_WARNING] = "warning", [SEVERITY_CRITICAL] = "critical"};
+    return names[severity];
+}
+
+const char *diagnosis_status(const struct diagnosis *diagnosis)
+{
+    return diagnosis->severity == SEVERITY_INFO ? "healthy" : severity_name(diagnosis->severity);
+}
+
+static void json_field(const char *name, const char *text, struct buf *out)
+{
+    buf_printf(out, ",\"%s\":", name);
+    json_append_string(out, slice_str(text));
+}
+
+static void json_finding(const struct finding *finding, struct buf *out)
+{
+    buf_printf(out, "{\"rule\":\"%s\"", finding->rule);
+    json_field("severity", severity_name(finding->severity), out);
+    json_field("member", finding->member, out);
+    buf_append_str(out, ",\"member_id\":\"");
+    if (finding->member_id != 0) {
+        buf_printf(out, "%llx", (unsigned long long)finding->member_id);
+    }
+    buf_append_byte(out, '"');
+    json_field("summary", finding->summary, out);
+    json_field("evidence", finding->evidence, out);
+    json_field("command", finding->command, out);
+    json_field("manual", finding->manual, out);
+    json_field("cause", finding->cause, out);
+    buf_append_byte(out, '}');
+}
+
+void diagnosis_json(const struct diagnosis *diagnosis, struct buf *out)
+{
+    buf_printf(out, "{\"status\":\"%s\",\"seconds\":%.3f,\"findings\":[",
+               diagnosis_status(diagnosis), diagnosis->seconds);
+    for (size_t i = 0; i < diagnosis->finding_count; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        json_finding(&diagnosis->findings[i], out);
+    }
+    buf_append_str(out, "],\"unchecked\":[");
+    for (size_t i = 0; i < diagnosis->unchecked_count; i++) {
+        const struct unchecked *group = &diagnosis->unchecked[i];
+        buf_printf(out, "%s{\"rules\":[", i == 0 ? "" : ",");
+        for (size_t k = 0; k < group->rule_count; k++) {
+            buf_printf(out, "%s\"%s\"", k == 0 ? "" : ",", group->rules[k]);
+        }
+        buf_append_byte(out, ']');
+        json_field("members", group->members, out);
+        json_field("reason", group->reason, out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_str(out, "]}");
+}

@@ -1,0 +1,14 @@
+diagnosis_lib = static_library('diagnosis', files(
+  'diagnosis.c',
+  'exposition.c',
+  'fetch.c',
+  'monitor.c',
+  'rules_config.c',
+  'rules_load.c',
+  'rules_members.c',
+  'rules_network.c',
+  'rules_storage.c',
+  'sample.c',
+), include_directories: inc, dependencies: [proto_dep])
+
+diagnosis_dep = declare_dependency(link_with: diagnosis_lib, dependencies: [cli_dep, client_dep])

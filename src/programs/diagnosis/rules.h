@@ -1,0 +1,110 @@
+/* What the rules of rules.def share. It is private to this directory.
+ *
+ * A rule calls rule_report() for what it finds, and rule_skip() for what it cannot judge. If it calls
+ * neither, it vouches for the cluster. A finding is critical only if requests fail or are about to, or
+ * data is at risk; a rolling restart must not cause one. */
+#ifndef DIAGNOSIS_RULES_H
+#define DIAGNOSIS_RULES_H
+
+#include "programs/diagnosis/sample.h"
+
+#define MINUTE 60.0
+#define HOUR 3600.0
+#define DAY 86400.0
+
+struct evaluation {
+    struct arena *arena;
+    const struct sample *const *samples; /* The oldest is first. */
+    size_t count;
+    const struct sample *now; /* This is the last of them. */
+    const struct backup_check *backup;
+    bool is_provisional; /* A rule sets it; see struct diagnosis. */
+    /* The remaining fields are private to diagnosis.c. */
+    size_t rule;
+    struct buf findings;
+    struct buf skips;
+};
+
+typedef void rule_CLUSTER_fn(struct evaluation *e);
+typedef void rule_MEMBER_fn(struct evaluation *e, const struct member_sample *member);
+typedef void rule_RATES_fn(struct evaluation *e, const struct member_sample *member,
+                           const struct member_sample *before);
+#define RULE(function, name, scope, manual, causes, alerts) rule_##scope##_fn rule_##function;
+#include "programs/diagnosis/rules.def"
+#undef RULE
+
+/* ---- results (diagnosis.c) ------------------------------------------------------------------- */
+
+/* `member` is NULL for the whole cluster. The texts are constants or live in e->arena. */
+void rule_report(struct evaluation *e, enum severity severity, const struct member_sample *member,
+                 const char *summary, const char *evidence, const char *command);
+void rule_skip(struct evaluation *e, const struct member_sample *member, const char *reason);
+/* Returns true if the member has metrics, and otherwise calls rule_skip(). */
+bool rule_has_metrics(struct evaluation *e, const struct member_sample *member);
+/* Returns true if an earlier rule of this name has reported something. */
+bool rule_has_reported(const struct evaluation *e, const char *name);
+
+#define SKIP_NEEDS_RATES "it takes two samples that are a second apart"
+#define SKIP_NOT_EXPORTED "upstream etcd and older releases do not export it"
+
+/* ---- reading samples (sample.c) -------------------------------------------------------------- */
+
+#define FOR_EACH_MEMBER(sample, each)                                                              \
+    for (const struct member_sample *each = (sample)->members;                                     \
+         each != (sample)->members + (sample)->count; each++)
+
+/* Returns NULL if the sample has no such member, or the ID is 0. */
+const struct member_sample *sample_find(const struct sample *sample, uint64_t id);
+/* Returns the last sample that ended at least `seconds` before the newest began, or NULL. */
+const struct sample *sample_earlier(const struct evaluation *e, double seconds);
+/* Returns the sample before the newest, or the newest if it is the only one. */
+const struct sample *sample_previous(const struct evaluation *e);
+/* Returns the seconds since the end of the oldest sample from which on `holds` is true of all samples; 0 if
+ * there is only the newest, or none. */
+double sample_lasted(const struct evaluation *e,
+                     bool (*holds)(const struct sample *, const struct member_sample *),
+                     const struct member_sample *member);
+
+/* Returns the oldest earlier sample of the same process that has metrics, or NULL. */
+const struct member_sample *member_before(const struct evaluation *e,
+                                          const struct member_sample *member);
+bool member_is_same_process(const struct member_sample *a, const struct member_sample *b);
+bool member_is_running(const struct member_sample *member);
+bool member_has_leader(const struct member_sample *member);
+bool member_is_voter(const struct member_sample *member);
+/* Returns true if the member is known to run etcd.c. */
+bool member_is_etcdc(const struct member_sample *member);
+/* Returns NULL unless the member runs etcd.c and has returned its status. */
+const Etcdcpb__ReportResponse *member_report(const struct member_sample *member);
+/* Returns the sum of the series of this name, or NAN. `member` may be NULL. */
+double member_metric(const struct member_sample *member, const char *name);
+/* Returns the increase of a counter. It counts from 0 if `before` is NULL or lacks it. */
+double member_increase(const struct member_sample *member, const struct member_sample *before,
+                       const char *name);
+double series_increase(const struct series *series, const struct member_sample *before);
+double member_seconds(const struct member_sample *member, const struct member_sample *before);
+/* Returns the time by the member's own clock, in seconds since 1970. */
+double member_clock(const struct evaluation *e, const struct member_sample *member);
+double member_uptime(const struct evaluation *e, const struct member_sample *member);
+/* Returns a value of etcdc_server_setting_info; it is empty if the member does not export it. */
+struct slice member_setting(const struct member_sample *member, const char *name);
+
+/* The observations of a histogram since `before`, or since the member started. */
+struct observations {
+    double count; /* It is NAN if the histogram is missing. */
+    double mean;  /* It is NAN without observations. */
+    double slow;  /* This many exceeded the bound, which must be one of the histogram's. */
+};
+struct observations member_observations(struct arena *arena, const struct member_sample *member,
+                                        const struct member_sample *before, const char *histogram,
+                                        double bound);
+
+/* ---- texts, in e->arena (sample.c) ----------------------------------------------------------- */
+
+const char *text_seconds(const struct evaluation *e, double seconds); /* "300 ms", "12 days" */
+const char *text_bytes(const struct evaluation *e, double bytes);
+const char *text_of(const struct evaluation *e, struct slice text);
+/* Returns `list` with one more item; the empty list is "". */
+const char *text_list(const struct evaluation *e, const char *list, const char *item);
+
+#endif

@@ -1,0 +1,182 @@
+/* Rules about certificates, versions and settings. */
+#include "programs/diagnosis/rules.h"
+
+#include "base/replica_id.h"
+#include "base/text/gotime.h"
+
+#define EXPIRY_WARNING (30 * DAY)
+#define EXPIRY_METRIC "etcdc_tls_certificate_expiry_timestamp_seconds"
+#define SETTING_METRIC "etcdc_server_setting_info"
+
+/* ---- certificates ---------------------------------------------------------------------------- */
+
+static void check_expiry(struct evaluation *e, const struct member_sample *member, double expiry,
+                         const char *what)
+{
+    double left = expiry - e->now->wall;
+    struct buf date = {0};
+    if (!(left < EXPIRY_WARNING && expiry > (double)GO_SECONDS_MIN)) {
+        return;
+    }
+    go_format_date_time((int64_t)expiry, &date);
+    rule_report(e, left <= 0 ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+                left <= 0
+                    ? "a certificate has expired"
+                    : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, left)),
+                arena_printf(e->arena, "%s is valid until %sZ", what, buf_cstr(&date)),
+                "openssl x509 -noout -subject -enddate -in FILE");
+    buf_fini(&date);
+}
+
+static bool has_tls_peers(const struct member_sample *member)
+{
+    const Etcdserverpb__Member *listed = member->health->member;
+    return listed->n_peerurls > 0 && slice_starts(slice_str(listed->peerurls[0]), SLICE("https:"));
+}
+
+static void check_certificates(struct evaluation *e, const struct member_sample *member)
+{
+    const struct series *first = NULL;
+    EXPOSITION_FOR_EACH (member->metrics, EXPIRY_METRIC, series) {
+        first =
+            series->value != 0 && (first == NULL || series->value < first->value) ? series : first;
+    }
+    double presented =
+        member->certificate_expiry == 0 ? INFINITY : (double)member->certificate_expiry;
+    if (first != NULL && first->value <= presented) {
+        bool is_ca = slice_eq_str(series_label(first, "kind"), "ca");
+        check_expiry(
+            e, member, first->value,
+            arena_printf(e->arena, "its %s (%s)", is_ca ? "CA" : "certificate", first->labels));
+    } else {
+        check_expiry(e, member, presented, "the certificate chain of its client URL");
+    }
+    if (first == NULL && (member->certificate_expiry != 0 || has_tls_peers(member))) {
+        rule_skip(e, member, "its peer certificates and trusted CAs are not exported");
+    }
+}
+
+void rule_certificate(struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        if (strstr(member->health->error, "x509: certificate has expired") != NULL) {
+            rule_report(e, SEVERITY_CRITICAL, member, "a certificate has expired",
+                        member->health->error, "openssl x509 -noout -subject -dates -in FILE");
+        } else if (rule_has_metrics(e, member)) {
+            check_certificates(e, member);
+        }
+    }
+}
+
+/* ---- differences between members ------------------------------------------------------------- */
+
+/* Returns a member's value, or NULL if it is unknown. */
+typedef const char *value_fn(const struct evaluation *e, const struct member_sample *member,
+                             const char *name);
+
+static bool is_equal(const char *a, const char *b)
+{
+    return a != NULL && b != NULL && strcmp(a, b) == 0;
+}
+
+/* Returns how the member differs from the most common value, or NULL. */
+static const char *difference(const struct evaluation *e, const struct member_sample *member,
+                              value_fn *value_of, const char *name)
+{
+    const char **values = (const char **)arena_zalloc(e->arena, e->now->count * sizeof(*values));
+    const char *own = value_of(e, member, name);
+    size_t common = 0;
+    size_t most = 0;
+    for (size_t i = 0; i < e->now->count; i++) {
+        values[i] = value_of(e, &e->now->members[i], name);
+    }
+    for (size_t i = 0; i < e->now->count; i++) {
+        size_t votes = 0;
+        for (size_t k = 0; k < e->now->count; k++) {
+            votes += is_equal(values[i], values[k]);
+        }
+        common = votes > most ? i : common;
+        most = votes > most ? votes : most;
+    }
+    return own == NULL || is_equal(own, values[common])
+               ? NULL
+               : arena_printf(e->arena, "%s, but %s on %s", own, values[common],
+                              e->now->members[common].name);
+}
+
+static const char *version_of(const struct evaluation *e, const struct member_sample *member,
+                              const char *unused)
+{
+    const struct series *series = exposition_next(member->metrics, "etcd_server_version", NULL);
+    const struct series *release = exposition_next(member->metrics, "etcdc_server_version", NULL);
+    UNUSED(unused);
+    if (series == NULL) {
+        return NULL;
+    }
+    if (release != NULL) {
+        return arena_printf(e->arena, "etcd.c %s", text_of(e, series_label(release, "version")));
+    }
+    return member_is_etcdc(member)
+               ? "an older etcd.c"
+               : arena_printf(e->arena, "etcd %s",
+                              text_of(e, series_label(series, "server_version")));
+}
+
+void rule_versions(struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        const char *found = e->now->count > 1 && rule_has_metrics(e, member)
+                                ? difference(e, member, version_of, "")
+                                : NULL;
+        if (found != NULL) {
+            rule_report(e, SEVERITY_WARNING, member, "the version differs",
+                        arena_printf(e->arena, "it runs %s; finish the upgrade", found),
+                        "etcdctl endpoint status --cluster -w table");
+        }
+    }
+}
+
+/* A read replica never leads, and may be sized for other work. */
+static const char *setting_of(const struct evaluation *e, const struct member_sample *member,
+                              const char *name)
+{
+    struct slice value = member_setting(member, name);
+    if (member->metrics == NULL || (!member_is_voter(member) && replica_id_matches(member->id))) {
+        return NULL;
+    }
+    if (strcmp(name, "quota-backend-bytes") == 0) {
+        double quota = member_metric(member, "etcd_server_quota_backend_bytes");
+        return quota > 0 && quota < 0x1p62 ? arena_printf(e->arena, "%.0f", quota) : "unlimited";
+    }
+    return value.len == 0 ? NULL : text_of(e, value);
+}
+
+static const char *add_difference(const struct evaluation *e, const struct member_sample *member,
+                                  const char *list, const char *name)
+{
+    const char *found = difference(e, member, setting_of, name);
+    return found == NULL ? list
+                         : arena_printf(e->arena, "%s%s--%s is %s", list, list[0] == 0 ? "" : "; ",
+                                        name, found);
+}
+
+void rule_settings(struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        if (e->now->count < 2 || !rule_has_metrics(e, member)) {
+            continue;
+        }
+        const char *evidence = add_difference(e, member, "", "quota-backend-bytes");
+        EXPOSITION_FOR_EACH (member->metrics, SETTING_METRIC, series) {
+            evidence =
+                add_difference(e, member, evidence, text_of(e, series_label(series, "name")));
+        }
+        if (evidence[0] != 0) {
+            rule_report(e, SEVERITY_WARNING, member, "settings differ", evidence,
+                        "systemctl cat etcd");
+        }
+        if (isnan(member_metric(member, SETTING_METRIC))) {
+            rule_skip(e, member, "it exports only its quota");
+        }
+    }
+}

@@ -1,0 +1,335 @@
+/* Rules about the availability of members, the leader and replication. */
+#include "programs/diagnosis/rules.h"
+
+#include <stdlib.h>
+
+/* A failover takes at most two election timeouts, unless the vote splits. */
+#define OUTAGE_ELECTION_TIMEOUTS 4
+/* A healthy member applies a committed entry within a round trip and an fsync. */
+#define LAG_SECONDS 1.0
+/* Requests time out after about this long. */
+#define STALL_SECONDS 5.0
+/* A rolling restart of three members causes at most three. */
+#define ELECTIONS_IN_QUARTER_HOUR 4
+#define ELECTIONS_IN_WINDOW 3
+
+#define READ_LOG "journalctl -u etcd -n 50"
+#define LIST_MEMBERS "etcdctl member list --status --consistency=s"
+
+/* Returns how long an outage must last to be more than a failover. */
+static double outage_seconds(const struct evaluation *e)
+{
+    double timeout = 1;
+    FOR_EACH_MEMBER (e->now, member) {
+        double own = strtod(text_of(e, member_setting(member, "election-timeout")), NULL) / 1000;
+        timeout = own > timeout ? own : timeout;
+    }
+    return OUTAGE_ELECTION_TIMEOUTS * timeout;
+}
+
+static bool is_silent(const struct sample *sample, const struct member_sample *unused)
+{
+    UNUSED(unused);
+    FOR_EACH_MEMBER (sample, member) {
+        if (member_is_running(member)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_leaderless(const struct sample *sample, const struct member_sample *unused)
+{
+    UNUSED(unused);
+    FOR_EACH_MEMBER (sample, member) {
+        if (member_has_leader(member)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool has_failed(const struct member_sample *member)
+{
+    return !member_is_running(member) && member->health->state != HEALTH_MEMBER_UNREACHABLE;
+}
+
+struct voters {
+    size_t all;
+    size_t failed;
+    const char *failed_names;
+};
+
+static struct voters count_voters(const struct evaluation *e)
+{
+    struct voters voters = {.failed_names = ""};
+    FOR_EACH_MEMBER (e->now, member) {
+        voters.all += member_is_voter(member);
+        if (member_is_voter(member) && has_failed(member)) {
+            voters.failed++;
+            voters.failed_names = text_list(e, voters.failed_names, member->name);
+        }
+    }
+    return voters;
+}
+
+void rule_unreachable(struct evaluation *e)
+{
+    if (!is_silent(e->now, NULL)) {
+        return;
+    }
+    /* The only endpoint may belong to a member that is restarting. */
+    bool is_recent =
+        !is_silent(e->samples[0], NULL) && sample_lasted(e, is_silent, NULL) < outage_seconds(e);
+    e->is_provisional = e->is_provisional || is_recent;
+    rule_report(e, is_recent ? SEVERITY_WARNING : SEVERITY_CRITICAL, NULL, "no member responds",
+                e->now->error, "etcdctl endpoint health");
+}
+
+void rule_quorum(struct evaluation *e)
+{
+    struct voters voters = count_voters(e);
+    if (!e->now->health->is_complete && is_leaderless(e->now, NULL)) {
+        rule_skip(e, NULL, e->now->health->note);
+    } else if (is_leaderless(e->now, NULL) && voters.failed > 0 &&
+               2 * (voters.all - voters.failed) <= voters.all) {
+        rule_report(e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
+                    arena_printf(e->arena,
+                                 "%zu of %zu voters are down (%s), so writes and linearizable "
+                                 "reads fail; start them again",
+                                 voters.failed, voters.all, voters.failed_names),
+                    LIST_MEMBERS);
+    }
+}
+
+void rule_foreign(struct evaluation *e)
+{
+    if (e->now->foreign_endpoint != NULL) {
+        rule_report(e, SEVERITY_CRITICAL, NULL, "the endpoints belong to different clusters",
+                    arena_printf(e->arena,
+                                 "%s has another cluster ID than the other endpoints, and shares "
+                                 "no data with them",
+                                 e->now->foreign_endpoint),
+                    "etcdctl endpoint status -w json");
+    }
+}
+
+void rule_member_down(struct evaluation *e)
+{
+    struct voters voters = count_voters(e);
+    if (!e->now->health->is_complete) {
+        rule_skip(e, NULL, e->now->health->note);
+    }
+    FOR_EACH_MEMBER (e->now, member) {
+        if (!has_failed(member)) {
+            continue;
+        }
+        bool is_new = member->health->state == HEALTH_MEMBER_NOT_STARTED;
+        const char *evidence = member->health->error;
+        if (member_is_voter(member) && e->now->health->is_complete) {
+            evidence =
+                arena_printf(e->arena, "%s; %zu of %zu voters remain, and %zu are needed", evidence,
+                             voters.all - voters.failed, voters.all, voters.all / 2 + 1);
+        }
+        rule_report(e, is_new && !member_is_voter(member) ? SEVERITY_INFO : SEVERITY_WARNING,
+                    member, is_new ? "the member has not started" : "the member is down", evidence,
+                    READ_LOG);
+    }
+}
+
+static bool is_reached_as_advertised(const struct member_sample *member)
+{
+    const Etcdserverpb__Member *listed = member->health->member;
+    for (size_t i = 0; i < listed->n_clienturls && member_is_running(member); i++) {
+        if (strcmp(listed->clienturls[i], member->health->probe->endpoint) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A proxy or a forwarded port hides members that are healthy. If all others respond at their advertised
+ * URLs, there is none in between. */
+void rule_member_unreachable(struct evaluation *e)
+{
+    size_t reached = 0;
+    FOR_EACH_MEMBER (e->now, member) {
+        reached += is_reached_as_advertised(member);
+    }
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member_is_running(member) || has_failed(member) || is_silent(e->now, NULL)) {
+            continue;
+        }
+        bool is_direct = member->id == 0 || (reached >= 2 && reached + 1 == e->now->count);
+        rule_report(e, is_direct ? SEVERITY_WARNING : SEVERITY_INFO, member,
+                    "the member is not reachable from here", member->health->error,
+                    "etcdctl endpoint health --cluster");
+    }
+}
+
+static void report_leaderless_cluster(struct evaluation *e)
+{
+    const char *silent = "";
+    double lasted = sample_lasted(e, is_leaderless, NULL);
+    bool is_outage = lasted >= outage_seconds(e);
+    FOR_EACH_MEMBER (e->now, member) {
+        silent = member_is_running(member) ? silent : text_list(e, silent, member->name);
+    }
+    const char *evidence =
+        is_outage ? arena_printf(e->arena, "no member that responds has had one for at least %s",
+                                 text_seconds(e, lasted))
+                  : "an election may be in progress";
+    e->is_provisional = e->is_provisional || !is_outage;
+    rule_report(e, is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING, NULL, "there is no leader",
+                arena_printf(e->arena, "%s; writes and linearizable reads fail%s%s", evidence,
+                             silent[0] == 0 ? "" : "; no response from ", silent),
+                LIST_MEMBERS);
+}
+
+void rule_no_leader(struct evaluation *e)
+{
+    if (is_silent(e->now, NULL) || rule_has_reported(e, "quorum-lost")) {
+        return;
+    }
+    if (is_leaderless(e->now, NULL)) {
+        report_leaderless_cluster(e);
+        return;
+    }
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member_is_running(member) && !member_has_leader(member)) {
+            rule_report(e, SEVERITY_WARNING, member, "the member has no leader",
+                        "other members have one; this member's clients cannot write", READ_LOG);
+        }
+    }
+}
+
+/* ---- replication ----------------------------------------------------------------------------- */
+
+static double applied_of(const struct member_sample *member)
+{
+    double applied = member_metric(member, "etcd_server_proposals_applied_total");
+    bool has_status = member != NULL && member->health->status != NULL;
+    return isnan(applied) && has_status ? (double)member->health->status->raftappliedindex
+                                        : applied;
+}
+
+static double committed_of(const struct sample *sample)
+{
+    double highest = 0;
+    FOR_EACH_MEMBER (sample, member) {
+        double applied = applied_of(member);
+        double committed = member_metric(member, "etcd_server_proposals_committed_total");
+        highest = applied > highest ? applied : highest;
+        highest = committed > highest ? committed : highest;
+    }
+    return highest;
+}
+
+/* Members respond at different times, so a difference within one sample proves nothing. */
+void rule_lag(struct evaluation *e)
+{
+    const struct sample *earlier = sample_earlier(e, LAG_SECONDS);
+    FOR_EACH_MEMBER (e->now, member) {
+        double applied = applied_of(member);
+        if (isnan(applied) && !rule_has_metrics(e, member)) {
+            continue;
+        }
+        if (earlier == NULL) {
+            rule_skip(e, member, SKIP_NEEDS_RATES);
+        } else if (applied < committed_of(earlier)) {
+            rule_report(e, SEVERITY_WARNING, member, "the member lags",
+                        arena_printf(e->arena,
+                                     "it has not applied %.0f committed entries, some of which are "
+                                     "more than %s old",
+                                     committed_of(e->now) - applied, text_seconds(e, LAG_SECONDS)),
+                        "etcdctl top");
+        }
+    }
+}
+
+static bool is_stuck(const struct sample *sample, const struct member_sample *member)
+{
+    const struct member_sample *then = sample_find(sample, member->id);
+    return member_metric(then, "etcd_server_proposals_pending") > 0 &&
+           applied_of(then) == applied_of(member);
+}
+
+void rule_writes_stalled(struct evaluation *e, const struct member_sample *member,
+                         const struct member_sample *before)
+{
+    UNUSED(before);
+    double lasted = sample_lasted(e, is_stuck, member);
+    if (lasted < LAG_SECONDS) {
+        return;
+    }
+    /* While other members apply entries, clients can use those. */
+    bool is_everywhere = true;
+    FOR_EACH_MEMBER (e->now, other) {
+        is_everywhere = is_everywhere && !(applied_of(other) > applied_of(member));
+    }
+    bool is_long = lasted >= STALL_SECONDS && lasted >= outage_seconds(e);
+    e->is_provisional = e->is_provisional || (is_everywhere && !is_long);
+    rule_report(e, is_everywhere && is_long ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+                "writes do not complete",
+                arena_printf(e->arena, "%.0f writes are pending, and none was applied for %s",
+                             member_metric(member, "etcd_server_proposals_pending"),
+                             text_seconds(e, lasted)),
+                READ_LOG);
+}
+
+/* Upstream etcd has only a count since its start, which includes the first leader. */
+static double recent_elections(struct evaluation *e, const struct member_sample *member)
+{
+    double recent = member_metric(member, "etcdc_server_recent_leader_changes");
+    double all = member_metric(member, "etcd_server_leader_changes_seen_total") - 1;
+    double quarters = member_uptime(e, member) / (15 * MINUTE);
+    if (!isnan(recent)) {
+        return recent;
+    }
+    double mean = quarters > 1 ? all / quarters : all;
+    if (all >= ELECTIONS_IN_QUARTER_HOUR && mean < ELECTIONS_IN_QUARTER_HOUR) {
+        rule_skip(e, member, "it does not export when its earlier elections were");
+    }
+    return mean;
+}
+
+void rule_elections(struct evaluation *e)
+{
+    double recent = 0;
+    double sampled = 0;
+    FOR_EACH_MEMBER (e->now, member) {
+        if (!rule_has_metrics(e, member)) {
+            continue;
+        }
+        const struct member_sample *before = member_before(e, member);
+        double own = recent_elections(e, member);
+        double seen = member_increase(member, before, "etcd_server_leader_changes_seen_total");
+        recent = own > recent ? own : recent;
+        sampled = before != NULL && seen > sampled ? seen : sampled;
+    }
+    if (recent >= ELECTIONS_IN_QUARTER_HOUR || sampled >= ELECTIONS_IN_WINDOW) {
+        rule_report(e, SEVERITY_WARNING, NULL, "the leader changes often",
+                    arena_printf(e->arena, "%.0f changes within 15 minutes, %.0f during the sample",
+                                 recent > sampled ? recent : sampled, sampled),
+                    "journalctl -u etcd -g 'elected leader|lost leader|heartbeat'");
+    }
+}
+
+/* A new leader needs a moment to hear from everyone, so one sample is not enough if there are two. */
+void rule_tolerance(struct evaluation *e)
+{
+    const Etcdcpb__FailureTolerance *now = e->now->health->tolerance;
+    const Etcdcpb__FailureTolerance *before = sample_previous(e)->health->tolerance;
+    const struct member_sample *leader = sample_find(e->now, e->now->health->leader);
+    if (now == NULL && (leader == NULL || leader->health->status == NULL)) {
+        rule_skip(e, NULL, "no leader has returned its status");
+    } else if (now == NULL && count_voters(e).all > 2) {
+        rule_skip(e, leader, SKIP_NOT_EXPORTED);
+    } else if (now != NULL && before != NULL && now->failures < now->failures_max &&
+               before->failures < before->failures_max) {
+        rule_report(e, SEVERITY_WARNING, NULL,
+                    arena_printf(e->arena, "the failure tolerance is %u instead of %u",
+                                 now->failures, now->failures_max),
+                    now->reason, LIST_MEMBERS);
+    }
+}

@@ -1,0 +1,279 @@
+/* Rules about the links between members, and about their clocks. */
+#include "programs/diagnosis/rules.h"
+
+/* The default heartbeat interval is 100 ms. */
+#define ROUND_TRIP_SECONDS 0.15
+#define DISCONNECTS 2
+#define DROPPED_MESSAGES 10
+/* Upstream etcd warns from the same difference on. */
+#define SKEW_SECONDS 1.0
+/* The search for the member to blame takes cubic time. */
+#define LINKED_MEMBERS_MAX 64
+
+/* ---- links ----------------------------------------------------------------------------------- */
+
+struct link_rule {
+    /* Returns what is wrong with the link according to `from`, or NULL. */
+    const char *(*judge)(struct evaluation *e, const struct member_sample *from,
+                         const struct member_sample *to);
+    const char *summary;
+    const char *command;
+};
+
+/* Returns the member with the most faulty links, or `count` if there is none. */
+static size_t most_faulty(const char *const *faults, size_t count)
+{
+    size_t worst = count;
+    size_t worst_links = 0;
+    for (size_t i = 0; i < count; i++) {
+        size_t links = 0;
+        for (size_t k = 0; k < count; k++) {
+            links += faults[i * count + k] != NULL || faults[k * count + i] != NULL;
+        }
+        if (links > worst_links) {
+            worst = i;
+            worst_links = links;
+        }
+    }
+    return worst;
+}
+
+/* Both ends report a faulty link. The member that most of them have in common is named for all of its links,
+ * and so on for the remaining ones. A link to a member that is down is a matter of rule_member_down(). */
+static void blame_links(struct evaluation *e, const struct link_rule *rule)
+{
+    const struct member_sample *members = e->now->members;
+    size_t count = e->now->count;
+    if (count > LINKED_MEMBERS_MAX || !e->now->health->is_complete) {
+        rule_skip(e, NULL, count > LINKED_MEMBERS_MAX ? "too many members" : e->now->health->note);
+        return;
+    }
+    const char **faults =
+        (const char **)arena_zalloc(e->arena, (count * count + 1) * sizeof(*faults));
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = 0; k < count; k++) {
+            bool may_run = member_is_running(&members[k]) ||
+                           members[k].health->state == HEALTH_MEMBER_UNREACHABLE;
+            if (i != k && rule_has_metrics(e, &members[i]) && may_run) {
+                faults[i * count + k] = rule->judge(e, &members[i], &members[k]);
+            }
+        }
+    }
+    for (size_t i = most_faulty(faults, count); i < count; i = most_faulty(faults, count)) {
+        const char *evidence = "";
+        for (size_t k = 0; k < count; k++) {
+            const char *own = faults[i * count + k];
+            const char *fault = own != NULL ? own : faults[k * count + i];
+            if (fault != NULL) {
+                evidence = text_list(e, evidence,
+                                     arena_printf(e->arena, "%s to %s", fault, members[k].name));
+            }
+            faults[i * count + k] = faults[k * count + i] = NULL;
+        }
+        rule_report(e, SEVERITY_WARNING, &members[i], rule->summary, evidence, rule->command);
+    }
+}
+
+/* Returns the increase of the series about one peer, or their value if `before` is NULL; or NAN. */
+static double about_peer(const struct member_sample *member, const struct member_sample *before,
+                         const char *name, const char *key, uint64_t peer)
+{
+    double sum = NAN;
+    EXPOSITION_FOR_EACH (member->metrics, name, series) {
+        if (series_member(series, key) == peer) {
+            sum = (isnan(sum) ? 0 : sum) + series_increase(series, before);
+        }
+    }
+    return sum;
+}
+
+static bool is_disconnected(const struct member_sample *from, const struct member_sample *to)
+{
+    if (from == NULL || from->metrics == NULL) {
+        return false;
+    }
+    const Etcdcpb__ReportResponse *report = member_report(from);
+    double active = about_peer(from, NULL, "etcd_network_active_peers", "Remote", to->id);
+    bool is_reported = false;
+    for (size_t i = 0; report != NULL && i < report->n_disconnected; i++) {
+        is_reported = is_reported || report->disconnected[i] == to->id;
+    }
+    /* Read replicas have no links to each other. Upstream etcd has no series before the first connection. */
+    return active != 1 && (report != NULL ? is_reported : active == 0 || !member_is_etcdc(from));
+}
+
+static const char *judge_down(struct evaluation *e, const struct member_sample *from,
+                              const struct member_sample *to)
+{
+    const struct sample *previous = sample_previous(e);
+    const struct member_sample *to_before = sample_find(previous, to->id);
+    bool was_running = to_before != NULL && member_is_running(to_before);
+    /* If the peer does not respond here either, nothing shows that the link is at fault. */
+    bool is_proved = (member_is_running(to) && was_running) ||
+                     (member_has_leader(from) && to->health->state == HEALTH_MEMBER_UNREACHABLE);
+    return is_proved && is_disconnected(from, to) &&
+                   is_disconnected(sample_find(previous, from->id), to)
+               ? "no connection"
+               : NULL;
+}
+
+void rule_link_down(struct evaluation *e)
+{
+    static const struct link_rule rule = {judge_down, "peer connections are down",
+                                          "journalctl -u etcd -g 'peer became inactive|rejected'"};
+    blame_links(e, &rule);
+}
+
+/* Returns true unless the member was down or restarted in the window, which breaks its links too. */
+static bool has_run_throughout(const struct evaluation *e, const struct member_sample *member)
+{
+    const struct member_sample *first = sample_find(e->samples[0], member->id);
+    return member->metrics == NULL || member_is_same_process(first, member);
+}
+
+static const char *judge_lossy(struct evaluation *e, const struct member_sample *from,
+                               const struct member_sample *to)
+{
+    const struct member_sample *before = member_before(e, from);
+    if (before == NULL) {
+        rule_skip(e, from, SKIP_NEEDS_RATES);
+        return NULL;
+    }
+    if (!member_is_running(to) || !has_run_throughout(e, to)) {
+        return NULL;
+    }
+    double lost =
+        about_peer(from, before, "etcd_network_disconnected_peers_total", "Remote", to->id);
+    double dropped =
+        about_peer(from, before, "etcd_network_peer_sent_failures_total", "To", to->id);
+    if (lost >= DISCONNECTS) {
+        return arena_printf(e->arena, "%.0f lost connections", lost);
+    }
+    return dropped >= DROPPED_MESSAGES && !is_disconnected(from, to) && !is_disconnected(before, to)
+               ? arena_printf(e->arena, "%.0f dropped messages on the link", dropped)
+               : NULL;
+}
+
+void rule_link_lossy(struct evaluation *e)
+{
+    static const struct link_rule rule = {judge_lossy, "peer connections are unstable",
+                                          "ss -tin '( sport = :2380 or dport = :2380 )'"};
+    blame_links(e, &rule);
+}
+
+static double mean_round_trip(const struct member_sample *from, const struct member_sample *before,
+                              uint64_t to)
+{
+    double sum =
+        about_peer(from, before, "etcd_network_peer_round_trip_time_seconds_sum", "To", to);
+    double count =
+        about_peer(from, before, "etcd_network_peer_round_trip_time_seconds_count", "To", to);
+    return count > 0 ? sum / count : NAN;
+}
+
+/* Upstream's histogram gets an observation only every 30 seconds. Its mean since the start can show that a
+ * link is slow, but not that it is fast now. */
+static const char *judge_slow(struct evaluation *e, const struct member_sample *from,
+                              const struct member_sample *to)
+{
+    const struct member_sample *before = member_before(e, from);
+    double now = about_peer(from, NULL, "etcdc_network_peer_round_trip_seconds", "To", to->id);
+    bool has_gauge = !isnan(now);
+    if (!has_gauge && before != NULL) {
+        now = mean_round_trip(from, before, to->id);
+    }
+    double seconds = isnan(now) ? mean_round_trip(from, NULL, to->id) : now;
+    if (seconds > ROUND_TRIP_SECONDS && !is_disconnected(from, to)) {
+        return arena_printf(e->arena, "a %sround trip of %s", isnan(now) ? "long-term mean " : "",
+                            text_seconds(e, seconds));
+    }
+    if (!(now > 0) && (member_is_voter(from) || member_is_voter(to))) {
+        rule_skip(e, from,
+                  has_gauge ? "a round trip has not been measured yet"
+                            : "it measures round trips only every 30 s");
+    }
+    return NULL;
+}
+
+void rule_link_slow(struct evaluation *e)
+{
+    static const struct link_rule rule = {judge_slow, "peer connections are slow",
+                                          "ss -tin '( sport = :2380 or dport = :2380 )'"};
+    blame_links(e, &rule);
+}
+
+/* ---- clocks ---------------------------------------------------------------------------------- */
+
+struct offset {
+    double min;
+    double max;
+};
+
+/* The Date header has whole seconds, so each sample gives a range. Earlier samples narrow it, back to one
+ * that contradicts it because a clock was set. */
+static struct offset offset_of(const struct evaluation *e, const struct member_sample *member)
+{
+    struct offset offset = {NAN, NAN};
+    if (member->metrics == NULL) {
+        return offset;
+    }
+    offset = (struct offset){member->clock_min, member->clock_max};
+    for (size_t i = e->count - 1; i-- > 0;) {
+        const struct member_sample *then = sample_find(e->samples[i], member->id);
+        if (then == NULL || then->metrics == NULL ||
+            !(then->clock_min <= offset.max && then->clock_max >= offset.min)) {
+            break;
+        }
+        offset.min = then->clock_min > offset.min ? then->clock_min : offset.min;
+        offset.max = then->clock_max < offset.max ? then->clock_max : offset.max;
+    }
+    return offset;
+}
+
+static double middle(struct offset offset)
+{
+    return (offset.min + offset.max) / 2;
+}
+
+static bool is_skewed(struct offset a, struct offset b)
+{
+    return a.min - b.max > SKEW_SECONDS || b.min - a.max > SKEW_SECONDS;
+}
+
+/* The reference is the clock that most members agree with, and among those the nearest to this host's. */
+void rule_clock(struct evaluation *e)
+{
+    const struct member_sample *members = e->now->members;
+    size_t count = e->now->count;
+    struct offset *offsets = arena_zalloc(e->arena, (count + 1) * sizeof(*offsets));
+    size_t reference = 0;
+    size_t least_skewed = SIZE_MAX;
+    for (size_t i = 0; i < count; i++) {
+        offsets[i] = offset_of(e, &members[i]);
+        if (count > 1 && rule_has_metrics(e, &members[i]) && isnan(offsets[i].min)) {
+            rule_skip(e, &members[i], "its response has no Date header");
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        size_t skewed = 0;
+        for (size_t k = 0; k < count; k++) {
+            skewed += is_skewed(offsets[i], offsets[k]);
+        }
+        bool is_nearer = fabs(middle(offsets[i])) < fabs(middle(offsets[reference]));
+        if (!isnan(offsets[i].min) &&
+            (skewed < least_skewed || (skewed == least_skewed && is_nearer))) {
+            reference = i;
+            least_skewed = skewed;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        double ahead = middle(offsets[i]) - middle(offsets[reference]);
+        if (is_skewed(offsets[i], offsets[reference])) {
+            rule_report(e, SEVERITY_WARNING, &members[i], "the clock differs",
+                        arena_printf(e->arena, "it is about %s %s that of %s",
+                                     text_seconds(e, fabs(ahead)),
+                                     ahead > 0 ? "ahead of" : "behind", members[reference].name),
+                        "timedatectl status");
+        }
+    }
+}

@@ -1,0 +1,426 @@
+/* Rules about the data, the disks, the quota and the backup. */
+#include "programs/diagnosis/rules.h"
+
+#include <stdlib.h>
+
+#define DB_SIZE "etcd_mvcc_db_total_size_in_bytes"
+#define DB_IN_USE "etcd_mvcc_db_total_size_in_use_in_bytes"
+#define DB_QUOTA "etcd_server_quota_backend_bytes"
+
+#define STALL_CRITICAL_SECONDS 5.0
+#define QUOTA_CRITICAL 0.9
+#define QUOTA_WARNING 0.8
+#define GROWTH_HORIZON (4 * HOUR)
+/* The database grows between two compactions. Kubernetes compacts this often. */
+#define COMPACTION_INTERVAL (5 * MINUTE)
+/* Automatic compaction runs at least hourly, once it has begun. */
+#define COMPACTION_OVERDUE (2 * HOUR)
+#define HISTORY_REVISIONS 100000
+#define UNUSED_SIZE_MIN 200e6
+
+#define COMPARE_HASHES "etcdctl endpoint hashkv --cluster -w table"
+#define FIND_SPACE "etcdctl du --history"
+#define WATCH_DISK "iostat -dx 1"
+
+/* ---- alarms and data ------------------------------------------------------------------------- */
+
+/* Finds an error such as "memberID:123 alarm:NOSPACE " in a status. The member is NULL if the alarm names none
+ * that is listed. The Alarm request is not used, because it is a Raft entry and needs a quorum. */
+static bool has_alarm(struct evaluation *e, const char *alarm, const struct member_sample **out)
+{
+    bool is_known = false;
+    FOR_EACH_MEMBER (e->now, member) {
+        const Etcdserverpb__StatusResponse *status = member->health->status;
+        is_known = is_known || status != NULL;
+        for (size_t i = 0; status != NULL && i < status->n_errors; i++) {
+            const char *id = strstr(status->errors[i], "memberID:");
+            if (strstr(status->errors[i], alarm) != NULL) {
+                *out = id == NULL ? NULL
+                                  : sample_find(e->now, strtoull(strchr(id, ':') + 1, NULL, 10));
+                return true;
+            }
+        }
+    }
+    if (!is_known) {
+        rule_skip(e, NULL,
+                  "no member has returned its status, which may need a login or the role root");
+    }
+    return false;
+}
+
+/* Returns the status if the member has applied nothing for a second: then its index and revision belong
+ * together, although upstream etcd reads them at different times. */
+static const Etcdserverpb__StatusResponse *settled_status(const struct evaluation *e,
+                                                          const struct member_sample *member)
+{
+    const struct sample *earlier = sample_earlier(e, 1);
+    const struct member_sample *then = earlier == NULL ? NULL : sample_find(earlier, member->id);
+    const Etcdserverpb__StatusResponse *before = then == NULL ? NULL : then->health->status;
+    const Etcdserverpb__StatusResponse *now = member->health->status;
+    return now != NULL && before != NULL && now->raftappliedindex == before->raftappliedindex &&
+                   now->header->revision == before->header->revision
+               ? now
+               : NULL;
+}
+
+static void compare_revisions(struct evaluation *e, const struct member_sample *member)
+{
+    const Etcdserverpb__StatusResponse *own = settled_status(e, member);
+    const struct member_sample *witness = NULL;
+    size_t agreeing = 0;
+    size_t differing = 0;
+    FOR_EACH_MEMBER (e->now, other) {
+        const Etcdserverpb__StatusResponse *theirs = settled_status(e, other);
+        if (own != NULL && theirs != NULL && own->raftappliedindex == theirs->raftappliedindex) {
+            bool agrees = own->header->revision == theirs->header->revision;
+            agreeing += agrees;
+            differing += !agrees;
+            witness = agrees ? witness : other;
+        }
+    }
+    if (witness != NULL && differing >= agreeing) {
+        rule_report(e, SEVERITY_CRITICAL, member, "the data differs between members",
+                    arena_printf(e->arena,
+                                 "after the same Raft entry it has revision %lld, and %s has %lld",
+                                 (long long)own->header->revision, witness->name,
+                                 (long long)witness->health->status->header->revision),
+                    COMPARE_HASHES);
+    }
+}
+
+void rule_inconsistent(struct evaluation *e)
+{
+    const struct member_sample *alarmed = NULL;
+    const char *disputing = "";
+    FOR_EACH_MEMBER (e->now, member) {
+        const char *error = health_inconsistency(member->health->status);
+        if (member_metric(member, "etcdc_server_data_disputed") == 1 ||
+            (error != NULL && strstr(error, "no majority") != NULL)) {
+            disputing = text_list(e, disputing, member->name);
+        } else if (error != NULL || member_metric(member, "etcdc_server_data_inconsistent") == 1) {
+            rule_report(e, SEVERITY_CRITICAL, member, "the data differs from the majority's",
+                        "the member has not been resynchronized from the leader",
+                        "journalctl -u etcd -g 'inconsistency|resynchronize'");
+        } else if (e->now->count > 1 && member_is_running(member) && !member_is_etcdc(member)) {
+            rule_skip(e, member, "upstream etcd compares no hashes by default");
+        }
+    }
+    if (disputing[0] != 0) {
+        rule_report(e, SEVERITY_CRITICAL, NULL, "the data differs between members",
+                    arena_printf(e->arena, "no majority agrees, according to %s", disputing),
+                    COMPARE_HASHES);
+    }
+    if (!rule_has_reported(e, "data-inconsistent") && has_alarm(e, "alarm:CORRUPT", &alarmed)) {
+        rule_report(e, SEVERITY_CRITICAL, alarmed, "the CORRUPT alarm is active",
+                    "a check has found different data; requests fail until the alarm is disarmed",
+                    COMPARE_HASHES);
+    }
+    if (!rule_has_reported(e, "data-inconsistent")) {
+        FOR_EACH_MEMBER (e->now, member) {
+            compare_revisions(e, member);
+        }
+    }
+}
+
+void rule_replaced(struct evaluation *e, const struct member_sample *member)
+{
+    static const char name[] = "etcdc_server_replaced_databases_total";
+    const struct member_sample *before = member_before(e, member);
+    bool is_new = member_uptime(e, member) < HOUR ||
+                  (before != NULL && member_increase(member, before, name) > 0);
+    if (member_metric(member, name) > 0) {
+        rule_report(e, is_new ? SEVERITY_WARNING : SEVERITY_INFO, member,
+                    "an inconsistent database was replaced",
+                    "the old one is kept in member/snap; check it for lost writes",
+                    "journalctl -u etcd -g 'keeping this member'");
+    }
+}
+
+/* ---- disks ----------------------------------------------------------------------------------- */
+
+void rule_disk_full(struct evaluation *e, const struct member_sample *member)
+{
+    double is_low = member_metric(member, "etcdc_disk_space_low");
+    if (isnan(is_low)) {
+        rule_skip(e, member, SKIP_NOT_EXPORTED);
+    } else if (is_low == 1) {
+        rule_report(e, member_is_voter(member) ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+                    "the disk is full", "the member cannot allocate space for its WAL or database",
+                    "df -h");
+    }
+}
+
+void rule_disk_stalled(struct evaluation *e, const struct member_sample *member)
+{
+    double seconds = member_metric(member, "etcdc_disk_wal_stalled_seconds");
+    if (isnan(seconds)) {
+        rule_skip(e, member, SKIP_NOT_EXPORTED);
+    } else if (seconds > 0) {
+        rule_report(e, seconds >= STALL_CRITICAL_SECONDS ? SEVERITY_CRITICAL : SEVERITY_WARNING,
+                    member, "the disk does not respond",
+                    arena_printf(e->arena, "a WAL write has been in progress for %s",
+                                 text_seconds(e, seconds)),
+                    WATCH_DISK);
+    }
+}
+
+struct disk_operation {
+    const char *histogram;
+    const char *plural;
+    double bound; /* An operation that takes longer is slow. It is a bound of the histogram. */
+};
+
+static const struct disk_operation disk_operations[] = {
+    {"etcd_disk_wal_fsync_duration_seconds", "WAL fsyncs", 0.128},
+    {"etcd_disk_wal_write_duration_seconds", "WAL writes", 0.128},
+    {"etcd_disk_backend_commit_duration_seconds", "database commits", 1.024},
+};
+
+/* As in the alerts, the 99th percentile counts, but one or two outliers in a few seconds do not. */
+static bool is_slow(struct observations seen, double bound)
+{
+    return (seen.slow >= 3 && seen.slow >= seen.count / 100) ||
+           (seen.count >= 5 && seen.mean > bound / 2 && seen.mean < bound && seen.slow == 0) ||
+           (seen.count >= 2 && seen.slow == seen.count) || seen.mean > 8 * bound;
+}
+
+static void report_slow_disk(struct evaluation *e, enum severity severity,
+                             const struct member_sample *member, const struct disk_operation *what,
+                             struct observations seen, const char *when)
+{
+    rule_report(e, severity, member, "the disk is slow",
+                arena_printf(e->arena, "%.0f %s %s took %s on average, and %.0f took over %s",
+                             seen.count, what->plural, when, text_seconds(e, seen.mean), seen.slow,
+                             text_seconds(e, what->bound)),
+                WATCH_DISK);
+}
+
+void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
+{
+    const struct member_sample *before = member_before(e, member);
+    const struct disk_operation *fsync = &disk_operations[0];
+    for (size_t i = 0; i < ARRAY_LEN(disk_operations) && before != NULL; i++) {
+        const struct disk_operation *what = &disk_operations[i];
+        struct observations seen =
+            member_observations(e->arena, member, before, what->histogram, what->bound);
+        if (is_slow(seen, what->bound)) {
+            report_slow_disk(e, SEVERITY_WARNING, member, what, seen, "during the sample");
+            return;
+        }
+    }
+    struct observations recent =
+        member_observations(e->arena, member, before, fsync->histogram, fsync->bound);
+    if (before != NULL && recent.count > 2 * recent.slow) {
+        return;
+    }
+    /* Without writes there is only the past, which must be clear to count. */
+    struct observations all =
+        member_observations(e->arena, member, NULL, fsync->histogram, fsync->bound);
+    if (all.slow >= 3 && all.slow >= all.count / 10) {
+        bool is_clear = all.slow > all.count / 2 && all.mean > 1.5 * fsync->bound;
+        report_slow_disk(e, is_clear ? SEVERITY_WARNING : SEVERITY_INFO, member, fsync, all,
+                         "since its start");
+    } else {
+        rule_skip(e, member,
+                  before == NULL ? SKIP_NEEDS_RATES : "too few writes during the sample");
+    }
+}
+
+/* ---- space ----------------------------------------------------------------------------------- */
+
+/* Returns the number of revisions since the last compaction. Upstream's gauge is -1 before the first. */
+static double history_of(const struct member_sample *member)
+{
+    double compacted = member_metric(member, "etcd_debugging_mvcc_compact_revision");
+    return member_metric(member, "etcd_debugging_mvcc_current_revision") -
+           (compacted < 0 ? 0 : compacted);
+}
+
+static bool is_compacted_regularly(const struct evaluation *e, const struct member_sample *member)
+{
+    struct slice setting = member_setting(member, "auto-compaction-retention");
+    double last = member_metric(member, "etcd_debugging_mvcc_db_compaction_last");
+    if (setting.len > 0 && !slice_eq_str(setting, "0")) {
+        return true;
+    }
+    /* A restart resets the time of the last compaction to 0. */
+    return last > 0 ? member_clock(e, member) - last < COMPACTION_OVERDUE
+                    : member_metric(member, "etcd_debugging_mvcc_compact_revision") > 0 &&
+                          member_uptime(e, member) < COMPACTION_OVERDUE;
+}
+
+static const char *describe_space(const struct evaluation *e, const struct member_sample *member)
+{
+    double quota = member_metric(member, DB_QUOTA);
+    return arena_printf(e->arena,
+                        "the database has %s (%s in use) of a quota of %s, with %.0f keys and a "
+                        "history of %.0f revisions",
+                        text_bytes(e, member_metric(member, DB_SIZE)),
+                        text_bytes(e, member_metric(member, DB_IN_USE)), text_bytes(e, quota),
+                        member_metric(member, "etcd_debugging_mvcc_keys_total"),
+                        history_of(member));
+}
+
+/* Returns the share of the quota, or NAN if there is none. */
+static double quota_share(const struct member_sample *member, const char *size)
+{
+    double quota = member_metric(member, DB_QUOTA);
+    return quota > 0 ? member_metric(member, size) / quota : NAN;
+}
+
+/* All members store the same data, so one finding about the fullest is enough. */
+static const struct member_sample *find_fullest(struct evaluation *e)
+{
+    const struct member_sample *fullest = NULL;
+    FOR_EACH_MEMBER (e->now, member) {
+        if (rule_has_metrics(e, member) &&
+            (fullest == NULL || isnan(quota_share(fullest, DB_SIZE)) ||
+             quota_share(member, DB_SIZE) > quota_share(fullest, DB_SIZE))) {
+            fullest = member;
+        }
+    }
+    return fullest;
+}
+
+void rule_nospace(struct evaluation *e)
+{
+    const struct member_sample *member = NULL;
+    if (!has_alarm(e, "alarm:NOSPACE", &member)) {
+        return;
+    }
+    const char *evidence = "all writes that add data fail";
+    if (member != NULL && member->metrics != NULL) {
+        evidence = arena_printf(e->arena, "%s; %s", evidence, describe_space(e, member));
+    }
+    bool is_freed = quota_share(member, DB_SIZE) < 0.5 && !rule_has_reported(e, "disk-full");
+    rule_report(e, SEVERITY_CRITICAL, member, "the NOSPACE alarm is active", evidence,
+                is_freed ? "etcdctl alarm disarm" : FIND_SPACE);
+}
+
+/* Returns the growth in bytes per second. With three samples, it is that of the slower half of the window,
+ * so that one large write is not extrapolated. */
+static double growth_of(const struct evaluation *e, const struct member_sample *member,
+                        const struct member_sample *before)
+{
+    const struct member_sample *half = sample_find(e->samples[e->count / 2], member->id);
+    if (!member_is_same_process(half, member) || half->scraped_at <= before->scraped_at ||
+        half->scraped_at >= member->scraped_at) {
+        return member_increase(member, before, DB_IN_USE) / member_seconds(member, before);
+    }
+    double first = member_increase(half, before, DB_IN_USE) / member_seconds(half, before);
+    double second = member_increase(member, half, DB_IN_USE) / member_seconds(member, half);
+    return first < second ? first : second;
+}
+
+static void check_growth(struct evaluation *e, const struct member_sample *member)
+{
+    const struct member_sample *before = member_before(e, member);
+    if (before == NULL || sample_earlier(e, 1) == NULL) {
+        rule_skip(e, member, SKIP_NEEDS_RATES);
+        return;
+    }
+    bool is_compacted = is_compacted_regularly(e, member);
+    double growth = growth_of(e, member, before);
+    double left = member_metric(member, DB_QUOTA) - member_metric(member, DB_IN_USE);
+    if (left < growth * GROWTH_HORIZON) {
+        bool may_level_off = is_compacted && left > growth * 2 * COMPACTION_INTERVAL;
+        rule_report(e, may_level_off ? SEVERITY_INFO : SEVERITY_WARNING, member,
+                    arena_printf(e->arena, "the quota will be reached in %s",
+                                 text_seconds(e, left / growth)),
+                    arena_printf(e->arena, "if the growth of %s per second continues %s; %s",
+                                 text_bytes(e, growth),
+                                 is_compacted ? "despite compaction" : "without compaction",
+                                 describe_space(e, member)),
+                    "etcdctl top --sort=bytes");
+    }
+}
+
+void rule_quota(struct evaluation *e)
+{
+    const struct member_sample *member = find_fullest(e);
+    double size = quota_share(member, DB_SIZE);
+    double in_use = quota_share(member, DB_IN_USE);
+    if (isnan(size) || rule_has_reported(e, "nospace-alarm")) {
+        return;
+    }
+    if (size < QUOTA_CRITICAL && in_use < QUOTA_WARNING) {
+        check_growth(e, member);
+        return;
+    }
+    /* Free pages are reused, so the file grows only when they run out. */
+    rule_report(e, in_use >= QUOTA_CRITICAL || size >= 1 ? SEVERITY_CRITICAL : SEVERITY_WARNING,
+                member,
+                arena_printf(e->arena, "the database is at %.0f%% of its quota", 100 * size),
+                describe_space(e, member), in_use < 0.5 ? "etcdctl defrag" : FIND_SPACE);
+}
+
+void rule_compaction(struct evaluation *e)
+{
+    const struct member_sample *member = find_fullest(e);
+    FOR_EACH_MEMBER (e->now, other) {
+        if (is_compacted_regularly(e, other)) {
+            return;
+        }
+    }
+    double history = history_of(member);
+    bool is_filling = quota_share(member, DB_IN_USE) >= 0.5;
+    if (history > 2 * member_metric(member, "etcd_debugging_mvcc_keys_total") &&
+        (is_filling || history >= HISTORY_REVISIONS)) {
+        rule_report(e, is_filling ? SEVERITY_WARNING : SEVERITY_INFO, NULL,
+                    "the history is not being compacted",
+                    arena_printf(e->arena, "set --auto-compaction-retention; %s",
+                                 describe_space(e, member)),
+                    FIND_SPACE);
+    }
+}
+
+void rule_unused_space(struct evaluation *e, const struct member_sample *member)
+{
+    double size = member_metric(member, DB_SIZE);
+    double in_use = member_metric(member, DB_IN_USE);
+    if (size > UNUSED_SIZE_MIN && in_use < size / 2) {
+        rule_report(e, SEVERITY_INFO, member, "most of the database file is free space",
+                    arena_printf(e->arena, "%s of %s are in use", text_bytes(e, in_use),
+                                 text_bytes(e, size)),
+                    "etcdctl defrag");
+    }
+}
+
+/* ---- the backup ------------------------------------------------------------------------------ */
+
+static bool is_of_another_cluster(const struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member->health->status != NULL && e->backup->cluster_id != 0) {
+            return member->health->status->header->cluster_id != e->backup->cluster_id;
+        }
+    }
+    return false;
+}
+
+void rule_backup(struct evaluation *e)
+{
+    const struct backup_check *backup = e->backup;
+    if (backup == NULL) {
+        return;
+    }
+    if (backup->directory == NULL) {
+        rule_skip(e, NULL, "no --backup-dir was given");
+        return;
+    }
+    const char *status = arena_printf(e->arena, "etcdctl backup status %s", backup->directory);
+    if (backup->problem != NULL) {
+        rule_report(e, SEVERITY_CRITICAL, NULL, "the backup is not current", backup->problem,
+                    status);
+    } else if (is_of_another_cluster(e)) {
+        rule_report(e, SEVERITY_CRITICAL, NULL, "the backup is of another cluster",
+                    arena_printf(e->arena, "it records the cluster %llx",
+                                 (unsigned long long)backup->cluster_id),
+                    status);
+    } else if (e->now->wall - backup->timeline_start < HOUR) {
+        rule_report(
+            e, SEVERITY_WARNING, NULL, "the backup has started a new timeline",
+            "the cluster was restored or rebuilt within the last hour, and may have lost data",
+            arena_printf(e->arena, "etcdctl backup list %s", backup->directory));
+    }
+}

@@ -1,0 +1,45 @@
+/* What was observed of a cluster at one time: the input of the rules. monitor.c collects samples, and
+ * tests write them by hand.
+ *
+ * Ownership: a sample borrows everything from whoever made it.
+ * Threads:   pure functions. */
+#ifndef DIAGNOSIS_SAMPLE_H
+#define DIAGNOSIS_SAMPLE_H
+
+#include "client/health.h"
+#include "programs/diagnosis/diagnosis.h"
+#include "programs/diagnosis/exposition.h"
+
+struct member_sample {
+    uint64_t id;      /* It is 0 if only the endpoint is known. */
+    const char *name; /* A member without a name has its ID or its endpoint here. */
+    const struct health_member *health;
+    /* The member's /metrics, or NULL and the reason. They need neither a login nor a quorum, so a member
+     * may have metrics although the survey found nothing. */
+    const struct exposition *metrics;
+    const char *metrics_error;
+    /* The remaining fields are valid only with metrics. */
+    mono_ns scraped_at;
+    /* The member's clock is ahead of this host's by a number of seconds in this range; NAN if unknown. */
+    double clock_min;
+    double clock_max;
+    /* The first expiry in the chain that the endpoint presented, in seconds since 1970; 0 without TLS. */
+    int64_t certificate_expiry;
+};
+
+struct sample {
+    mono_ns began;
+    mono_ns ended;
+    double wall; /* This host's clock at the end, in seconds since 1970. */
+    const struct health *health;
+    const char *error;            /* Why no member responded to the survey. */
+    const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
+    const struct member_sample *members;
+    size_t count;
+};
+
+/* Evaluates all rules. There is at least one sample, and the oldest is first. `backup` may be NULL. */
+struct diagnosis diagnosis_evaluate(struct arena *arena, const struct sample *const *samples,
+                                    size_t count, const struct backup_check *backup);
+
+#endif
