@@ -1,12 +1,14 @@
 #include "programs/ui/members.h"
 
-#include "client/survey.h"
 #include "codec/json/json.h"
 #include "codec/json/pbjson.h"
+#include "programs/diagnosis/monitor.h"
+#include "programs/ui/loads.h"
 
 struct ui_members {
     struct ui *ui;
-    struct surveyor *surveyor;
+    struct monitor *monitor;
+    struct loads *loads;
     struct list queries;
 };
 
@@ -15,7 +17,7 @@ struct query {
     struct list link;
     struct ui *ui;
     struct http_request *request;
-    struct survey *survey;
+    struct checkup *checkup;
 };
 
 static const char *json_bool(bool value)
@@ -39,7 +41,8 @@ static void append_strings(const char *name, char *const *items, size_t count, s
     buf_append_byte(out, ']');
 }
 
-static void append_member(const struct health_member *row, struct buf *out)
+static void append_member(const struct loads *loads, const struct health_member *row,
+                          struct buf *out)
 {
     const Etcdserverpb__Member *member = row->member;
     buf_printf(out, "{\"id\":\"%llx\"", (unsigned long long)member->id);
@@ -55,16 +58,20 @@ static void append_member(const struct health_member *row, struct buf *out)
         buf_append_str(out, "null");
     }
     append_text("error", row->error, out);
+    buf_append_str(out, ",\"load\":");
+    loads_append_json(loads, row, out);
     buf_append_byte(out, '}');
 }
 
-static void append_result(const struct survey_result *result, struct buf *out)
+static void append_result(const struct loads *loads, const struct checkup_result *checkup,
+                          struct buf *out)
 {
+    const struct survey_result *result = checkup->survey;
     const struct health *health = &result->health;
     buf_append_str(out, "{\"members\":[");
     for (size_t i = 0; i < health->count; i++) {
         buf_append_str(out, i == 0 ? "" : ",");
-        append_member(&health->members[i], out);
+        append_member(loads, &health->members[i], out);
     }
     buf_append_str(out, "],\"alarms\":[");
     for (size_t i = 0; result->alarms != NULL && i < result->alarms->n_alarms; i++) {
@@ -79,6 +86,8 @@ static void append_result(const struct survey_result *result, struct buf *out)
                json_bool(health->is_quorum_lost), json_bool(health->is_complete),
                json_bool(health->via_proxy));
     append_text("note", health->note, out);
+    buf_append_str(out, ",\"diagnosis\":");
+    diagnosis_json(&checkup->diagnosis, out);
     if (health->tolerance != NULL) {
         buf_printf(out, ",\"failureTolerance\":{\"failures\":%u", health->tolerance->failures);
         append_text("reason", health->tolerance->reason, out);
@@ -87,10 +96,11 @@ static void append_result(const struct survey_result *result, struct buf *out)
     buf_append_byte(out, '}');
 }
 
-static void on_survey(void *ctx, const struct survey_result *result)
+static void on_checkup(void *ctx, const struct checkup_result *outcome)
 {
     struct query *query = ctx;
-    struct survey *survey = query->survey;
+    struct checkup *checkup = query->checkup;
+    const struct survey_result *result = outcome->survey;
     struct buf out = {0};
     list_del(&query->link);
     if (result->health.state == HEALTH_UNKNOWN) {
@@ -99,45 +109,54 @@ static void on_survey(void *ctx, const struct survey_result *result)
                                                           : GRPC_UNKNOWN,
                        result->error);
     } else {
-        append_result(result, &out);
+        struct loads *loads = query->ui->members->loads;
+        loads_record(loads, &result->health, loop_now(query->ui->options.loop));
+        append_result(loads, outcome, &out);
         ui__reply_json(query->ui, query->request, buf_slice(&out));
     }
     buf_fini(&out);
-    survey_free(&survey);
+    checkup_free(&checkup);
 }
 
 void ui_members_serve(struct ui_members *members, struct http_request *request)
 {
     struct query *query = ARENA_NEW(http_arena(request), struct query);
-    const struct survey_options options = {
-        .timeout_ns = MEMBERS_TIMEOUT_NS, .wants_alarms = true, .done = on_survey, .ctx = query};
+    const struct checkup_options options = {.timeout_ns = MEMBERS_TIMEOUT_NS,
+                                            .client_limit = LOADS_CLIENTS_MAX,
+                                            .wants_alarms = true,
+                                            .done = on_checkup,
+                                            .ctx = query};
     query->ui = members->ui;
     query->request = request;
     list_add_tail(&members->queries, &query->link);
-    query->survey = survey_start(members->surveyor, &options);
+    query->checkup = checkup_start(members->monitor, &options);
 }
 
 bool ui_members_know(const struct ui_members *members, struct slice endpoint)
 {
-    return surveyor_knows(members->surveyor, endpoint);
+    return surveyor_knows(monitor_surveyor(members->monitor), endpoint);
 }
 
 void ui_members_stop(struct ui_members *members)
 {
     const struct survey_result result = {
         .health.state = HEALTH_UNKNOWN, .status = GRPC_UNAVAILABLE, .error = "etcdctl is exiting"};
+    const struct checkup_result outcome = {.survey = &result};
     LIST_FOR_EACH (&members->queries, node) {
-        on_survey(CONTAINER_OF(node, struct query, link), &result);
+        on_checkup(CONTAINER_OF(node, struct query, link), &outcome);
     }
 }
 
 FALLIBLE ui_members_new(struct ui *ui, struct ui_members **out, struct errbuf *why)
 {
-    struct surveyor *surveyor = NULL;
-    TRY(surveyor_new(ui->options.env, ui->options.loop, &ui->options.cluster, &surveyor, why));
+    const struct monitor_options defaults = {0};
+    struct monitor *monitor = NULL;
+    TRY(monitor_new(ui->options.env, ui->options.loop, &ui->options.cluster, &defaults, &monitor,
+                    why));
     struct ui_members *members = NEW(struct ui_members);
     members->ui = ui;
-    members->surveyor = surveyor;
+    members->monitor = monitor;
+    members->loads = loads_new();
     list_init(&members->queries);
     *out = members;
     return ERR_OK;
@@ -147,7 +166,8 @@ void ui_members_free(struct ui_members **members)
 {
     if (*members != NULL) {
         ASSERT(list_empty(&(*members)->queries));
-        surveyor_free(&(*members)->surveyor);
+        monitor_free(&(*members)->monitor);
+        loads_free(&(*members)->loads);
         mem_free(*members);
         *members = NULL;
     }

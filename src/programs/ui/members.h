@@ -9,6 +9,7 @@
  *    "isComplete": true,       false if the member list is unavailable, so that members may be missing
  *    "viaProxy": false,        true if the endpoint is a gRPC proxy
  *    "note": "",               why the list is incomplete, for display
+ *    "diagnosis": {...},       the findings of `etcdctl diagnose`: see programs/diagnosis/diagnosis.h
  *    "members": [{
  *       "id": "88e7c6b4",      hexadecimal; "0" if only the endpoint is known
  *       "name": "m1",          "" if it is unknown or the member has not started
@@ -20,12 +21,13 @@
  *       "error": "",           why there is no status, for display; "" if there is one
  *       "status": {...},       its StatusResponse, or null, which is possible in every state
  *       "endpoint": "...",     where it responded or was tried; "" if nowhere
+ *       "load": {...},         its heaviest clients: see loads.h
  *       "peerURLs": [], "clientURLs": [], "isLearner": false}],
  *    "alarms": [{"memberID": "...", "alarm": "NOSPACE"}],
  *    "failureTolerance": {"failures": 1, "reason": ""}}    only if an etcd.c leader has responded
  *
  * If no member responds, the response is an error of the gateway, usually 503. It comes within
- * MEMBERS_TIMEOUT_NS in any case.
+ * MEMBERS_TIMEOUT_NS, or twice that if the member list has grown.
  *
  * Threads: loop thread only. */
 #ifndef UI_MEMBERS_H

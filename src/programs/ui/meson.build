@@ -6,6 +6,7 @@ ui_lib = static_library('ui', files(
   'decode.c',
   'forward.c',
   'guard.c',
+  'loads.c',
   'members.c',
   'methods.c',
   'scrape.c',
@@ -14,7 +15,7 @@ ui_lib = static_library('ui', files(
   'undo.c',
 ), ui_page_files, include_directories: inc, dependencies: [proto_dep])
 
-ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep, search_dep, undo_dep])
+ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep, diagnosis_dep, search_dep, undo_dep])
 
 units += [
   ['guard', files('guard_test.c'), ui_dep],

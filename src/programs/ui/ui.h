@@ -6,7 +6,7 @@
  *                        ├── net/gateway   POST /v3/…: JSON to gRPC calls inside the process
  *                        │     └── forward.c   these calls, to the cluster ───────┐
  *                        ├── decode.c      POST /ui/decode, /ui/diff              │
- *                        ├── members.c     GET /ui/members: each member's status ─┤ src/client ── cluster
+ *                        ├── members.c     GET /ui/members: status and findings ──┤ src/client ── cluster
  *                        ├── search.c      POST /ui/search: names and values ─────┤
  *                        └── scrape.c      GET /ui/metrics: a member's /metrics ──┘
  *

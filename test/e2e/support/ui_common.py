@@ -4,6 +4,7 @@ import json
 
 from browser import DESK, Browser, Page
 from harness import Server, equal
+from pbtiny import field
 
 APP = {"port": 8080, "name": "shop", "database": {"host": "10.0.0.7", "pool": 12}, "limits": {"rate": 120, "big": 9007199254740993}}
 _kept = {}
@@ -37,7 +38,7 @@ def message(*fields):
     out = b""
     for number, value in fields:
         value = value.encode() if isinstance(value, str) else value
-        out += bytes([number << 3, value]) if isinstance(value, int) else bytes([number << 3 | 2, len(value)]) + value
+        out += bytes([number << 3, value]) if isinstance(value, int) else field(number, value)
     return out
 
 

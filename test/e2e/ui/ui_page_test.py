@@ -2,7 +2,10 @@
 
     ui_page_test.py --pictures docs/images    makes the pictures of README.md and docs/ui.md
 """
+import datetime
+import http.client
 import http.server
+import json
 import math
 import os
 import random
@@ -18,9 +21,10 @@ from browser import DESK, PHONE, Browser, Page
 from cluster import Cluster
 from harness import Server, binaries, contains, ctl, equal, run, test
 from peer_gate import PeerGate
-from ui_common import call, encoded, fill, put, shared, value_of
+from ui_common import call, encoded, fill, message, put, shared, value_of
 
-VIEWS = ("#/keys", "#/keys/config%2Fapp", "#/folder/config%2F", "#/live/config%2F", "#/cluster", "#/leases", "#/access")
+VIEWS = ("#/keys", "#/keys/config%2Fapp", "#/folder/config%2F", "#/live/config%2F", "#/cluster", "#/clients", "#/space", "#/leases",
+         "#/access")
 PLOTTED_SECONDS = 130  # for pictures: the plots' shortest span
 
 
@@ -56,13 +60,17 @@ def it_works_in_front_of_each_kind_of_server():
         browser.go("#/cluster")
         browser.shows("All members respond")
         browser.until(lambda: browser.script("return document.querySelectorAll('path.line[d^=M]').length >= 3"))
+        browser.go("#/space")
+        browser.shows("/registry/" if binary == harness.ETCD else "run etcdctl du --history", ".space")
+        browser.go("#/clients")
+        browser.shows("127.0.0.1" if binary == harness.ETCD else "do not report their clients", ".clients")
         browser.go("#/leases")
         contains(browser.find("tr", "election/cron").text, "host-0")
         browser.shows("services/web/10.0.0.7")
         browser.go("#/access")
         browser.shows("Authentication is disabled")
         # The page asks every server, and Go's do not know these.
-        equal([why for why in browser.complaints() if not re.search("auth/status|timeline/points", why)], [])
+        equal([why for why in browser.complaints() if not re.search("auth/status|timeline/points|space/prefixes", why)], [])
         browser.check()
         page.stop()
         server.stop()
@@ -81,7 +89,7 @@ def locks_elections_and_leases_are_listed():
 
 
 @test
-def a_member_that_is_away_is_a_red_light_with_its_page():
+def a_member_that_is_down_is_a_finding_with_its_page():
     _, browser = shared()
     cluster = Cluster().start()
     leader = cluster.leader()
@@ -93,12 +101,13 @@ def a_member_that_is_away_is_a_red_light_with_its_page():
     browser.shows("Failure tolerance: 1.")
     away = cluster.others(leader)[0]
     away.kill()
-    browser.shows(f"{away.name} is down")
+    browser.shows(f"{away.name}: ", '.sign[data-rule="member-down"]')
     browser.shows(f"Failure tolerance: 0. {away.name} (")
-    browser.find(".light.bad")
+    browser.find(".light.warn", f"{away.name}: ")
     browser.check(allowed="status of 503")  # a request may have been on its way to the killed member
-    browser.click(".sign a", "docs/runbooks/lost-machine.md")
-    browser.find("h1", "Replace a failed machine")
+    browser.click('.sign[data-rule="member-down"] a')
+    browser.find("h2", "Replace a failed member")
+    browser.until(lambda: browser.script("return document.querySelector('.doc').scrollTop > 0"))
     page.stop()
     cluster.stop()
 
@@ -137,22 +146,20 @@ def users_see_what_they_may_and_a_refused_login_says_so():
 
 
 @test
-def an_alarm_says_what_it_means_and_which_page_helps():
+def an_alarm_is_a_critical_finding_with_its_page():
     _, browser = shared()
     server = Server().start()
     page = Page(server.url)
     member = call(server, "maintenance/status")["header"]["member_id"]
-    for alarm, meaning, helps, title in (
-            ("NOSPACE", "The cluster rejects writes until space is freed", "docs/disk-space.md", "Disk space"),
-            ("CORRUPT", "its data differs from that of the other members", "docs/reliability.md", "Reliability")):
+    for alarm, rule, helps in (("NOSPACE", "nospace-alarm", "docs/runbooks/full-disk.md"), ("CORRUPT", "data-inconsistent", "docs/reliability.md")):
         call(server, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm=alarm)
         browser.open(page, "#/cluster")
-        browser.shows(f"Alarm {alarm} of default", ".sign.bad")
-        contains(browser.text(".sign.bad"), meaning)
-        browser.find(".light.bad", f"Alarm {alarm} of default")
+        browser.shows(alarm, f'.sign.bad[data-rule="{rule}"]')
+        browser.find(".sign.bad code")
+        browser.find(".light.bad", "default: ")
         browser.check()
         browser.click(".sign a", helps)
-        browser.find("h1", title)
+        browser.find(".doc h1")
         browser.check()
         call(server, "maintenance/alarm", action="DEACTIVATE", memberID=member, alarm=alarm)
     browser.go("#/cluster")
@@ -172,8 +179,7 @@ def a_database_near_its_quota_is_a_yellow_light_with_its_page():
     page = Page(server.url)
     browser.open(page, "#/cluster")
     browser.shows("of its quota", ".sign.warn")
-    contains(browser.text(".sign.warn"), "the cluster rejects writes. Compact, delete keys, or raise the quota.")
-    browser.find(".light.warn", "default has used")
+    browser.find(".light.warn", "default: ")
     browser.check()
     browser.click(".sign a", "docs/disk-space.md")
     browser.find("h1", "Disk space")
@@ -194,15 +200,65 @@ def a_member_that_is_cut_off_lags_and_has_no_leader():
                     "put", "--total=6000"], stdout=subprocess.DEVNULL, check=True)
     page = Page(cluster.endpoints)
     browser.open(page, "#/cluster")
-    browser.shows(f"{slow.name} is ", ".sign.warn")
-    contains(browser.text(".sign.warn"), "entries behind")
-    browser.shows(f"{slow.name} has no leader", ".sign.bad")
-    browser.find(".light.bad", "2 problems")
+    for rule in ("member-lags", "no-leader"):
+        browser.shows(f"{slow.name}: ", f'.sign[data-rule="{rule}"]')
+    browser.shows(" (+", ".light")
     browser.check(allowed="the server responded with a status of 50")  # A read may have been sent to `slow`.
-    browser.click(".sign a", "docs/tuning.md")
-    browser.find("h1", "Tuning")
     page.stop()
     cluster.stop()
+
+
+@test
+def the_heaviest_client_and_the_prefix_with_most_history_come_first():
+    _, browser = shared()
+    server = Server().start()
+    put(server, "tenants/quiet/1", "x" * 300000)
+    for _ in range(20):
+        put(server, "tenants/noisy/state", "x" * 50000)
+    page = Page(server.url)
+    browser.open(page, "#/space")
+    browser.click(".space td a", "tenants/")
+    browser.shows("tenants/noisy/", ".space tbody tr")
+    equal(browser.text(".space tbody tr").split(), "tenants/noisy/ 1.0 MB 50 kB 951 kB 1 20".split())
+    browser.go("#/clients")
+
+    def lister_is_first():
+        for _ in range(10):
+            connection = http.client.HTTPConnection("127.0.0.1", server.port, source_address=("127.0.0.2", 0))
+            connection.request("POST", "/v3/kv/range", json.dumps({"key": encoded("tenants/quiet/1")}))
+            connection.getresponse().read()
+            connection.close()
+        return browser.script("return document.querySelector('.clients td')?.textContent") == "127.0.0.2"
+
+    browser.until(lister_is_first)
+    browser.check()
+    page.stop()
+    server.stop()
+
+
+@test
+def managed_fields_are_folded_and_a_change_has_its_time_and_zone():
+    server, browser = shared()
+    browser.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": "Pacific/Marquesas"})
+    meta = message((1, "managed"), (17, message((1, "kubelet"), (2, "Update"))))
+    put(server, "/registry/pods/default/managed", b"k8s\0" + message((1, message((1, "v1"), (2, "Pod"))), (2, message((1, meta), (2, message((10, "node-2")))))))
+    put(server, "managed.json", json.dumps({"metadata": {"managedFields": [{"manager": "kubelet"}]}, "spec": {"nodeName": "node-2"}}))
+    for key, fold in (("%2Fregistry%2Fpods%2Fdefault%2Fmanaged", "  managedFields"), ("managed.json", '"managedFields"')):
+        browser.go(f"#/keys/{key}")
+        browser.shows(key[-7:], "h2")
+        browser.shows("node-2", ".value")
+        assert "kubelet" not in browser.text(".value")
+        browser.click(".value summary", fold)
+        browser.until(lambda: browser.script("document.querySelectorAll('.value details').forEach((one) => one.open = true); return true") and
+                      "kubelet" in browser.text(".value"))
+    shown = datetime.datetime.strptime(browser.find(".facts time").text, "%Y-%m-%d %H:%M:%S UTC%z")
+    equal(shown.utcoffset(), -datetime.timedelta(hours=9, minutes=30))
+    assert abs(shown.timestamp() - time.time()) < 300, shown
+    browser.resize(PHONE)
+    equal(browser.text(".endpoint"), f"127.0.0.1:{server.port}")
+    browser.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": ""})
+    for key in ("/registry/pods/default/managed", "managed.json"):
+        call(server, "kv/deleterange", key=encoded(key))
 
 
 @test

@@ -222,6 +222,15 @@ def members_are_shown_when_one_is_away_or_hangs() -> None:
 
 
 @test
+def the_page_of_every_finding_is_served() -> None:
+    with open(os.path.join(ROOT, "src/programs/diagnosis/rules.def"), encoding="utf-8") as file:
+        pages = set(re.findall(r'([\w-]+\.md)[#"]', file.read()))
+    assert len(pages) > 5, pages
+    with Ui(endpoint(Server().start())) as ui:
+        equal([page for page in pages if ui.get(f"/ui/{page}")[0] != 200], [])
+
+
+@test
 def metrics_come_from_members_alone() -> None:
     server = Server().start()
     stranger = Server().start()

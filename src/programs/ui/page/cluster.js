@@ -2,10 +2,10 @@
 import { getJson, getText } from './api.js';
 import { errorBox, h, patch, replace, table, withDocs } from './dom.js';
 import { Follower } from './follow.js';
+import { blindSpotsOf, lagOf, leaderOf, LEVELS, nameOf, titleOf } from './members.js';
 import { parseMetrics, quantile, rate } from './metrics.js';
 import { Plot } from './plot.js';
 import { count, duration, size } from './show.js';
-import { blindSpotsOf, lagOf, leaderOf, nameOf, signsOf } from './signs.js';
 
 /** @typedef {import('./api.js').Member} Member */
 /** @typedef {import('./api.js').Members} Members */
@@ -18,6 +18,7 @@ import { blindSpotsOf, lagOf, leaderOf, nameOf, signsOf } from './signs.js';
  */
 const learnerRole = (member) => /^7e911ca0[0-9a-f]{8}$/.test(member.id) ? 'replica' : 'learner';
 
+const RULES_NAMED = 4;
 const STATUS_MS = 3000;
 const STATUS_TIMEOUT_MS = 8000;
 const METRICS_MS = 5000;
@@ -116,6 +117,14 @@ function toleranceLine({ failureTolerance }) {
   return h('p', { class: 'tolerance' }, h('strong', {}, `Failure tolerance: ${value}.`), ` ${meaning}`);
 }
 
+/** @param {import('./api.js').Finding} finding @returns {HTMLElement} */
+function findingBox(finding) {
+  const { severity, evidence, command, manual, cause } = finding;
+  return h('div', { class: `sign ${LEVELS[severity]}`, 'data-rule': finding.rule },
+    h('strong', {}, titleOf(finding)), cause !== '' && h('span', { class: 'quiet' }, ` (caused by ${cause})`), h('p', {}, evidence),
+    h('p', {}, command !== '' && ['Next: ', h('code', {}, command), '. '], withDocs(`See docs/${manual}.`)));
+}
+
 export class ClusterView {
   /** @param {HTMLElement} element */
   constructor(element) {
@@ -139,13 +148,15 @@ export class ClusterView {
       return;
     }
     this.cluster = cluster;
-    const signs = signsOf(cluster);
+    const { status, findings, unchecked } = cluster.diagnosis;
     const isAllSeen = cluster.isComplete && cluster.members.every(({ status }) => status);
     patch(this.signs,
-      signs.length === 0 && h('p', { class: 'sign good' },
+      status === 'healthy' && h('p', { class: 'sign good' },
         h('strong', {}, isAllSeen ? 'All members respond, a leader is elected, and no alarm is active.' : 'A leader is elected, and no failure is known.')),
-      signs.map(({ level, title, meaning, docs }) => h('div', { class: `sign ${level}` }, h('strong', {}, title), h('p', {}, `${meaning} `, withDocs(`See ${docs}.`)))),
-      blindSpotsOf(cluster).map((text) => h('p', { class: 'sign quiet' }, text)));
+      findings.map(findingBox),
+      blindSpotsOf(cluster).map((text) => h('p', { class: 'sign quiet' }, text)),
+      unchecked.map(({ rules, members, reason }) => h('p', { class: 'sign quiet', title: rules.join(', ') },
+        `Not checked${members === '' ? '' : ` on ${members}`}: ${rules.length > RULES_NAMED ? `${rules.length} rules` : rules.join(', ')} (${reason}).`)));
     this.drawMembers(cluster);
     this.drawPlots(cluster);
   }

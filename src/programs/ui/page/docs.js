@@ -5,9 +5,10 @@ import { getText } from './api.js';
 /** @typedef {import('./dom.js').Leaf} Leaf */
 
 /** Those in the binary; meson.build names the same. */
-const PAGES = new Set(['backup.md', 'disk-space.md', 'full-disk.md', 'hardware.md', 'limits.md', 'lost-cluster.md',
+const PAGES = new Set(['backup-every-change.md', 'backup.md', 'configuration.md', 'disk-space.md',
+  'full-disk.md', 'hardware.md', 'limits.md', 'lost-cluster.md',
   'lost-disk.md', 'lost-machine.md', 'lost-majority.md', 'members.md', 'monitoring.md', 'reliability.md', 'tls.md',
-  'trouble.md', 'tuning.md', 'users.md']);
+  'trouble.md', 'tuning.md', 'upgrades.md', 'users.md']);
 
 const INLINE = /`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\(([^)]+)\)/g;
 const BLOCK = /^(?:#+ |\||- |\d+\. | {4}|```)/;
@@ -86,12 +87,15 @@ export class DocsView {
     replace(element, this.element);
   }
 
-  /** @param {import('./route.js').Route} route its key names the page */
+  /** @param {import('./route.js').Route} route its key names the page, and perhaps an anchor */
   async update(route) {
     try {
-      const text = await getText(`/ui/${encodeURIComponent(route.key)}`);
+      const [page, anchor] = route.key.split('#');
+      const text = await getText(`/ui/${encodeURIComponent(page)}`);
       replace(this.element, blocks(text));
       this.element.scrollTop = 0;
+      [...this.element.querySelectorAll('h2, h3')].find(({ textContent }) =>
+        textContent?.toLowerCase().replace(/[^\w -]/g, '').replaceAll(' ', '-') === anchor)?.scrollIntoView();
     } catch (error) {
       replace(this.element, errorBox(error));
     }

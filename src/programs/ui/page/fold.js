@@ -48,7 +48,8 @@ function draw(item, comma, level, isOpen) {
   const fill = (from) => {
     const end = Math.min(from + CHILDREN_STEP, item.children.length);
     for (let i = from; i < end; i++) {
-      append(inner, draw(item.children[i], i + 1 < item.children.length ? ',' : '', level + 1, isOpen && isSmall));
+      append(inner, draw(item.children[i], i + 1 < item.children.length ? ',' : '', level + 1,
+        isOpen && isSmall && item.children[i].label !== '"managedFields"'));
     }
     if (end < item.children.length) {
       const more = h('button', { type: 'button', click: () => {

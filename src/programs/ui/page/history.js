@@ -7,7 +7,7 @@ import { Refusal, UNAVAILABLE } from './api.js';
 import { diffView } from './diff.js';
 import { errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
-import { size } from './show.js';
+import { size, zonedTime } from './show.js';
 import { firstRevision, get, peek } from './store.js';
 import { forgetTimes, timeOf } from './times.js';
 import { valuePreview } from './value.js';
@@ -30,7 +30,7 @@ function timeNode(revision) {
   void timeOf(revision).then((time) => {
     if (time) {
       node.setAttribute('datetime', time.toISOString());
-      node.textContent = time.toLocaleString('sv-SE'); // 2026-12-23 10:41:07, in local time
+      node.textContent = zonedTime(time);
     }
   });
   return node;

@@ -8,8 +8,9 @@ import { Follower } from './follow.js';
 import { History } from './history.js';
 import { timeLeft } from './leases.js';
 import { link } from './route.js';
-import { count, duration, keyNodes, size } from './show.js';
+import { count, duration, keyNodes, size, zonedTime } from './show.js';
 import { firstRevision, get, peek } from './store.js';
+import { forgetTimes, timeOf } from './times.js';
 import { copy, download } from './transfer.js';
 import { UndoDialog } from './undo.js';
 import { valueView } from './value.js';
@@ -48,6 +49,8 @@ export class KeyPanel {
     /** Closes the History or Access tab. */
     this.partControl = new AbortController();
     this.isLoaded = false;
+    /** @type {Date | null} of the entry's last change, if it is known */
+    this.time = null;
     this.actions = h('div', { class: 'actions' });
     this.notice = h('div', { role: 'status' });
     this.facts = h('div', {});
@@ -75,6 +78,10 @@ export class KeyPanel {
     const entry = isKnown ? old : found && await get(this.key, this.revision);
     const isPresent = this.revision === 0 && !this.options.info.fixed;
     const ttl = entry && entry.lease !== '0' && isPresent ? await timeLeft(entry.lease).catch(() => null) : null;
+    if (this.follower.error !== null) {
+      forgetTimes();
+    }
+    const time = !isFull && isSameRevision(old, entry) ? this.time : entry && await timeOf(entry.mod);
     if (!this.isLoaded || entry?.value !== old?.value) {
       replace(this.value, entry ? await valueView(this.key, entry.value, this.choices)
         : h('p', { class: 'quiet' }, isPresent ? 'There is no such key. If it was deleted, its history may still have it.'
@@ -82,6 +89,7 @@ export class KeyPanel {
     }
     this.options.signal.throwIfAborted();
     this.entry = entry;
+    this.time = time;
     this.drawFacts(ttl);
     if (this.edited) {
       patch(this.notice, !isSameRevision(this.edited, entry) && h('p', { class: 'notice' },
@@ -111,10 +119,11 @@ export class KeyPanel {
 
   /** @param {number | null} ttl seconds that the lease has left; null if that is unknown */
   drawFacts(ttl) {
-    const { entry } = this;
+    const { entry, time } = this;
     /** @param {string} name @param {import('./dom.js').Child} value */
     const fact = (name, value) => h('div', {}, h('dt', {}, name), h('dd', {}, value));
     patch(this.facts, entry && h('dl', { class: 'facts' },
+      time && fact('Changed', h('time', { datetime: time.toISOString() }, zonedTime(time))),
       fact('Changed at revision', String(entry.mod)), fact('Version', count(entry.version)),
       fact('Created at revision', String(entry.create)), fact('Size', size(entry.value.length)),
       fact('Lease', entry.lease === '0' ? 'none' : [h('a', { href: link('leases') }, h('code', {}, idToHex(entry.lease))),

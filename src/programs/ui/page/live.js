@@ -5,7 +5,7 @@ import { Feed } from './feed.js';
 import { Follower } from './follow.js';
 import { VirtualList } from './list.js';
 import { link } from './route.js';
-import { BAD_ESCAPE, clockTime, count, counted, keyNodes, keyText, parseTyped, size } from './show.js';
+import { BAD_ESCAPE, clockTime, count, counted, keyNodes, keyText, parseTyped, size, zonedTime } from './show.js';
 import { timeOf } from './times.js';
 import { valuePreview } from './value.js';
 
@@ -198,7 +198,7 @@ export class LiveView {
     // The value that a deletion removed is that of the revision before.
     const href = link('keys', key, kind === 'deleted' ? revision - 1 : revision);
     return h('a', { class: `live-row ${kind}`, href, title: keyText(key) },
-      h('span', { class: 'when' }, time === undefined ? '…' : time === null ? 'unknown' : clockTime(time)),
+      h('span', { class: 'when', title: time ? zonedTime(time) : undefined }, time === undefined ? '…' : time === null ? 'unknown' : clockTime(time)),
       h('span', { class: 'revision' }, String(revision)), h('span', { class: 'kind' }, kind),
       h('span', { class: 'name' }, keyNodes(key)), h('span', { class: 'preview' }, valuePreview(key, value)),
       h('span', { class: 'size' }, kind === 'deleted' ? '' : size(value.length)));

@@ -1,6 +1,7 @@
 /** The page's frame: which view is shown, the cluster's light, and the keys that work everywhere. */
 import { getInfo } from './api.js';
 import { AccessView } from './access.js';
+import { ClientsView } from './clients.js';
 import { ClusterPoll, ClusterView } from './cluster.js';
 import { DocsView } from './docs.js';
 import { byId, errorBox, h, replace } from './dom.js';
@@ -8,8 +9,9 @@ import { mayDiscardDraft } from './draft.js';
 import { KeysView } from './keys.js';
 import { LeasesView } from './leases.js';
 import { LiveView } from './live.js';
+import { LEVELS, titleOf } from './members.js';
 import { parseRoute } from './route.js';
-import { signsOf } from './signs.js';
+import { SpaceView } from './space.js';
 
 /** @typedef {import('./api.js').Info} Info */
 /** @typedef {import('./api.js').Members} Members */
@@ -20,6 +22,8 @@ const VIEWS = {
   keys: (element, info) => new KeysView(element, info),
   live: (element) => new LiveView(element),
   cluster: (element) => new ClusterView(element),
+  clients: (element) => new ClientsView(element),
+  space: (element) => new SpaceView(element),
   leases: (element, info) => new LeasesView(element, info),
   access: (element) => new AccessView(element),
   docs: (element) => new DocsView(element),
@@ -83,11 +87,10 @@ function show(info) {
 /** @param {Members | null} cluster @param {unknown} error */
 function onCluster(cluster, error) {
   lastAnswer = [cluster, error];
-  const signs = cluster ? signsOf(cluster) : [];
-  const level = !cluster || signs.some((sign) => sign.level === 'bad') ? 'bad' : signs.length > 0 ? 'warn' : 'good';
+  const problems = cluster?.diagnosis.findings.filter(({ severity }) => severity !== 'info') ?? [];
   const light = byId('light');
-  light.className = `light ${level}`;
-  replace(light, !cluster ? 'no response' : signs.length === 0 ? 'healthy' : signs.length === 1 ? signs[0].title : `${signs.length} problems`);
+  light.className = `light ${cluster ? LEVELS[cluster.diagnosis.status] : 'bad'}`;
+  replace(light, !cluster ? 'no response' : problems.length === 0 ? 'healthy' : titleOf(problems[0]), problems.length > 1 && ` (+${problems.length - 1})`);
   light.title = light.textContent ?? '';
   view?.onCluster?.(cluster, error);
 }

@@ -4,6 +4,7 @@ ui_page = files(
   'api.js',
   'area.js',
   'bytes.js',
+  'clients.js',
   'cluster.js',
   'dialogs.js',
   'diff.js',
@@ -25,14 +26,15 @@ ui_page = files(
   'list.js',
   'live.js',
   'main.js',
+  'members.js',
   'metrics.js',
   'plot.js',
   'route.js',
   'search.js',
   'session.js',
   'show.js',
-  'signs.js',
   'slider.js',
+  'space.js',
   'store.js',
   'style.css',
   'times.js',
@@ -45,7 +47,9 @@ ui_page = files(
 
 # Pages of the docs that the page leads to; docs.js names the same.
 ui_page += files(
+  '../../../../docs/backup-every-change.md',
   '../../../../docs/backup.md',
+  '../../../../docs/configuration.md',
   '../../../../docs/disk-space.md',
   '../../../../docs/hardware.md',
   '../../../../docs/limits.md',
@@ -60,5 +64,6 @@ ui_page += files(
   '../../../../docs/tls.md',
   '../../../../docs/trouble.md',
   '../../../../docs/tuning.md',
+  '../../../../docs/upgrades.md',
   '../../../../docs/users.md',
 )

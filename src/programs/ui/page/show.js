@@ -165,6 +165,13 @@ export function clockTime(time) {
   return time.toDateString() === new Date().toDateString() ? time.toLocaleTimeString('sv-SE') : time.toLocaleString('sv-SE');
 }
 
+/** @param {Date} time @returns {string} local time with its zone, such as 2026-12-23 10:41:07 UTC+01:00 */
+export function zonedTime(time) {
+  const minutes = -time.getTimezoneOffset();
+  const offset = new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+  return `${time.toLocaleString('sv-SE')} UTC${minutes === 0 ? '' : (minutes < 0 ? '-' : '+') + offset}`;
+}
+
 /** @param {number} bytes @returns {string} */
 export function size(bytes) {
   const units = ['B', 'kB', 'MB', 'GB', 'TB'];

@@ -4,7 +4,7 @@ import { post } from './api.js';
 import { button, errorBox, h, replace } from './dom.js';
 import { foldable } from './fold.js';
 import { parseJson } from './json.js';
-import { previewNodes, size, valueNodes } from './show.js';
+import { counted, previewNodes, size, valueNodes } from './show.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {'Kubernetes' | 'Protobuf' | 'Encrypted' | 'JSON' | 'YAML' | 'Text' | 'Bytes'} Format */
@@ -78,6 +78,22 @@ function yamlNodes(text) {
   });
 }
 
+/** The line of Kubernetes' managedFields, and its list, which may be indented as far as the line itself. */
+const MANAGED_FIELDS = /^( *)managedFields:\n(?:\1[ -].*(?:\n|$))+/m;
+
+/** @param {Bytes} text @returns {Node[]} with managedFields folded, which is often most of an object */
+function foldedYamlNodes(text) {
+  const match = MANAGED_FIELDS.exec(text);
+  if (!match) {
+    return yamlNodes(text);
+  }
+  const [title, ...lines] = match[0].trimEnd().split('\n');
+  return [...yamlNodes(text.slice(0, match.index)),
+    h('details', { class: 'managed-fields' }, h('summary', {}, yamlNodes(title), h('span', { class: 'folded' }, ` … ${counted(lines.length, 'line')}`)),
+      yamlNodes(lines.join('\n'))),
+    ...yamlNodes(text.slice(match.index + match[0].length))];
+}
+
 /** @param {Bytes} value @returns {Bytes} its beginning, cut where a character ends */
 function cut(value) {
   let end = SHOWN_MAX;
@@ -98,7 +114,7 @@ function draw(reading, format, content, isWhole) {
   const shown = isWhole || whole.length <= SHOWN_MAX ? whole : cut(whole);
   replace(content,
     h('pre', { class: format === 'Bytes' ? 'bytes' : 'text' },
-      format === 'Bytes' ? hexLines(shown).join('\n') : format === 'Text' ? valueNodes(shown) : yamlNodes(shown)),
+      format === 'Bytes' ? hexLines(shown).join('\n') : format === 'Text' ? valueNodes(shown) : foldedYamlNodes(shown)),
     shown.length < whole.length && button(`Show all ${size(whole.length)}`, () => draw(reading, format, content, true)),
     isDecoded && reading.decoded.truncated && h('p', { class: 'notice' }, 'The value is too large to decode in full.'));
 }

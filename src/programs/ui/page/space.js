@@ -1,0 +1,105 @@
+/** The bytes that the database holds per prefix, with old revisions and deleted keys, as `etcdctl du --history` counts them. */
+import { call, Refusal, UNIMPLEMENTED } from './api.js';
+import { END, fromBase64, prefixEnd, toBase64 } from './bytes.js';
+import { button, errorBox, h, replace, table } from './dom.js';
+import { link } from './route.js';
+import { count, keyNodes, size } from './show.js';
+
+/** @typedef {import('./bytes.js').Bytes} Bytes */
+/** @typedef {{prefix: Bytes, bytes: number, current: number, keys: number, revisions: number}} Row */
+/** @typedef {{prefix?: string, bytes?: string, current_bytes?: string, keys?: string, revisions?: string}} RowMessage */
+/** @typedef {{prefixes?: RowMessage[], next_key?: string, next_revision?: string, revision: string}} PrefixesAnswer */
+
+const ROWS_MAX = 100;
+
+/** @param {Bytes} prefix @returns {Row} */
+const emptyRow = (prefix) => ({ prefix, bytes: 0, current: 0, keys: 0, revisions: 0 });
+
+/** @param {Row} sum @param {RowMessage} message */
+function add(sum, message) {
+  sum.bytes += Number(message.bytes ?? 0);
+  sum.current += Number(message.current_bytes ?? 0);
+  sum.keys += Number(message.keys ?? 0);
+  sum.revisions += Number(message.revisions ?? 0);
+}
+
+/** @param {Row[]} rows @returns {Row[]} */
+const largest = (rows) => rows.sort((a, b) => b.bytes - a.bytes).slice(0, ROWS_MAX);
+
+/** @param {Bytes} prefix @param {AbortSignal} signal @returns {Promise<{rows: Row[], total: Row, revision: string}>} */
+async function measure(prefix, signal) {
+  const total = emptyRow(prefix);
+  /** The last one may continue in the next response. @type {Row[]} */
+  let rows = [];
+  /** @type {PrefixesAnswer} */
+  let answer = { next_key: toBase64(prefix || END), revision: '0' };
+  while (answer.next_key) {
+    answer = await call('space/prefixes', {
+      key: answer.next_key, range_end: toBase64(prefixEnd(prefix)), base_length: prefix.length, depth: 1, from_revision: answer.next_revision,
+    }, signal);
+    for (const message of answer.prefixes ?? []) {
+      const name = fromBase64(message.prefix ?? '');
+      if (rows[rows.length - 1]?.prefix !== name) {
+        rows = rows.length < 2 * ROWS_MAX ? rows : largest(rows);
+        rows.push(emptyRow(name));
+      }
+      add(rows[rows.length - 1], message);
+      add(total, message);
+    }
+  }
+  return { rows: largest(rows), total, revision: answer.revision };
+}
+
+/** @param {Bytes} prefix @returns {import('./dom.js').Child} links to the levels above */
+function trail(prefix) {
+  const ends = [...prefix.matchAll(/[^/]\/|.$/gs)].map((match) => match.index + match[0].length);
+  return [h('a', { href: link('space') }, 'All keys'), ends.map((end, i) =>
+    [' › ', h('a', { href: link('space', prefix.slice(0, end)) }, h('code', {}, keyNodes(prefix.slice(ends[i - 1] ?? 0, end))))])];
+}
+
+export class SpaceView {
+  /** @param {HTMLElement} element */
+  constructor(element) {
+    this.control = new AbortController();
+    this.trail = h('p', {});
+    this.result = h('div', {});
+    replace(element, h('div', { class: 'page space' }, h('h1', {}, 'Space'), this.trail, this.result));
+  }
+
+  /** @param {import('./route.js').Route} route its key is the prefix */
+  update(route) {
+    replace(this.trail, trail(route.key));
+    void this.read(route.key);
+  }
+
+  /** A measurement visits every key of the prefix, so it is repeated only on request. @param {Bytes} prefix */
+  async read(prefix) {
+    this.control.abort();
+    this.control = new AbortController();
+    const { signal } = this.control;
+    replace(this.result, h('p', { class: 'quiet' }, 'Measuring …'));
+    try {
+      const { rows, total, revision } = await measure(prefix, signal);
+      /** @param {import('./dom.js').Child} name @param {Row} row */
+      const cells = (name, row) => [name, [h('meter', { value: row.bytes / (total.bytes || 1), 'aria-label': 'Share of the total' }), ` ${size(row.bytes)}`],
+        size(row.current), size(row.bytes - row.current), count(row.keys), count(row.revisions)];
+      const target = (/** @type {Bytes} */ name) => link(name.endsWith('/') && name !== prefix ? 'space' : 'keys', name);
+      replace(this.result,
+        table(['Prefix', 'Size', 'Current', 'History', 'Keys', 'Revisions'],
+          [...rows.map((row) => cells(h('a', { href: target(row.prefix) }, h('code', {}, keyNodes(row.prefix))), row)), cells(h('b', {}, 'Total'), total)]),
+        h('p', { class: 'quiet' }, rows.length === ROWS_MAX && `The ${ROWS_MAX} largest are listed. `,
+          `Measured at revision ${revision}. History is old revisions and deleted keys; compaction removes it. `,
+          button('Measure again', () => this.read(prefix), 'plain')));
+    } catch (error) {
+      if (!signal.aborted) {
+        replace(this.result, errorBox(error instanceof Refusal && error.code === UNIMPLEMENTED
+          ? new Refusal('This endpoint does not report its space per prefix.', UNIMPLEMENTED,
+            'With upstream etcd or a proxy, run etcdctl du --history, which downloads the retained revisions.') : error));
+      }
+    }
+  }
+
+  close() {
+    this.control.abort();
+  }
+}
