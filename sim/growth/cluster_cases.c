@@ -91,7 +91,8 @@ static void stay_idle(struct growth *g)
     growth_call(g, "Alarm action=2 memberID=%llu alarm=1", id_of(g, 0));
 }
 GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 200, .members = 3,
-            .is_logarithmic = true, .duties = {&links_duty, &roster_duty, &priority_duty})
+            .is_logarithmic = true,
+            .duties = {&links_duty, &roster_duty, &priority_duty, &health_metrics_duty})
 
 static void change_leader(struct growth *g)
 {
