@@ -70,6 +70,8 @@ static struct peer_metrics *metrics_make(struct peers *peers, raft_id id)
     snprintf(to, sizeof(to), "To=\"%" PRIx64 "\"", id);
     snprintf(from, sizeof(from), "From=\"%" PRIx64 "\"", id);
     m->id = id;
+    m->known = metrics_gauge(registry, "etcd_network_known_peers",
+                             "The current number of known peers.", both);
     m->active = metrics_gauge(registry, "etcd_network_active_peers",
                               "The current number of active peer connections.", both);
     m->disconnected = metrics_counter(registry, "etcd_network_disconnected_peers_total",
@@ -279,6 +281,7 @@ void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t 
         urls_set(peer, urls, url_count);
     }
     LOG_INFO(&peers->log, "starting remote peer", log_str("remote-peer-id", peer->id_text));
+    metric_set(peer->metrics->known, 1);
     peer_start(peer);
     LOG_INFO(&peers->log, "started remote peer", log_str("remote-peer-id", peer->id_text));
     LOG_INFO(&peers->log, "added remote peer", log_str("local-member-id", peers->id_text),
@@ -330,6 +333,7 @@ static void retire(struct peer *peer)
 {
     struct peers *peers = peer->peers;
     set_inactive(peer);
+    metric_set(peer->metrics->known, 0);
     peer->is_gone = true;
     peer_stop(peer);
     list_del(&peer->link);

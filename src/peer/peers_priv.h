@@ -42,6 +42,7 @@ struct snapshot_metrics {
 struct peer_metrics {
     struct list link; /* peers->metrics */
     raft_id id;
+    struct metric *known; /* 1 from the addition of the peer until its removal */
     struct metric *active;
     struct metric *disconnected;
     struct metric *sent_bytes; /* of frames, those of link heartbeats included */
