@@ -13,8 +13,7 @@ struct health_metrics {
     struct metric *wal_stalled;
     struct metric *space_low;
     struct metric *recent_changes;
-    member_id leader;
-    bool has_had_leader;
+    raft_term term;                         /* The last known leader led in this term. */
     mono_ns changed_at[RECENT_CHANGES_MAX]; /* This is a ring. */
     size_t changes;
 };
@@ -92,15 +91,18 @@ static void health_metrics_collect(void *ctx)
     }
 }
 
-/* The first leader after a start is no change. */
+/* The first leader after a start is no change, and neither is one that this member has only lost for a while. */
 static void health_metrics_leader_changed(struct server *server)
 {
     struct health_metrics *m = server->duties->health_metrics;
-    if (server->leader != RAFT_NONE && server->leader != m->leader && m->has_had_leader) {
+    if (server->leader == RAFT_NONE) {
+        return;
+    }
+    raft_term term = raft_current_term(node_raft(server->node));
+    if (m->term != 0 && term != m->term) {
         m->changed_at[m->changes++ % RECENT_CHANGES_MAX] = loop_now(server->loop);
     }
-    m->leader = server->leader;
-    m->has_had_leader = m->has_had_leader || server->leader != RAFT_NONE;
+    m->term = term;
 }
 
 static void health_metrics_open(struct server *server)
