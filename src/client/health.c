@@ -298,6 +298,7 @@ static void conclude(struct evidence *evidence)
     for (size_t i = 0; i < health->count; i++) {
         struct health_member *row = &health->members[i];
         bool is_voter = !row->member->islearner;
+        row->is_direct = is_reached_directly(evidence, row);
         if (row->state == HEALTH_MEMBER_UNREACHABLE && row->member->id != 0 &&
             is_down(evidence, row)) {
             row->state = HEALTH_MEMBER_DOWN;

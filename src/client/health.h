@@ -61,6 +61,7 @@ struct health_member {
     const struct health_probe *probe;           /* It is NULL if no endpoint leads to the member. */
     const Etcdserverpb__StatusResponse *status; /* It is NULL unless the member returned one. */
     const char *error;                          /* This explains a missing status, or is "". */
+    bool is_direct;                             /* It has responded at a URL that it advertises. */
     bool is_foreign;                            /* Another cluster responds at the member's URL. */
 };
 

@@ -22,16 +22,16 @@ static const struct rule rules[] = {
 #include "programs/diagnosis/rules.def"
 #undef RULE
 };
-_Static_assert(ARRAY_LEN(rules) <= 64, "a set of rules is a uint64_t");
 
 /* Over less time, one slow event-loop iteration would look like saturation. */
 #define RATES_SECONDS_MIN 0.9
 
-/* The rules that skipped one member for one reason. */
+/* The members that one rule has skipped for one reason. */
 struct skip {
-    const char *member;
+    const char *rule; /* It is NULL once the entry has joined a group. */
     const char *reason;
-    uint64_t rules;
+    const char *members;
+    const struct member_sample *last; /* A rule about links skips a member once per peer. */
 };
 
 /* ---- results of rules ------------------------------------------------------------------------ */
@@ -84,11 +84,16 @@ void rule_skip(struct evaluation *e, const struct member_sample *member, const c
 {
     size_t count = 0;
     struct skip *skips = skips_of(e, &count);
-    const struct skip skip = {copy_name(e, member), copy_redacted(e, reason), 1ULL << e->rule};
+    const struct skip skip = {.rule = rules[e->rule].name,
+                              .reason = copy_redacted(e, reason),
+                              .members = copy_name(e, member),
+                              .last = member};
     for (size_t i = 0; i < count; i++) {
-        if (strcmp(skips[i].member, skip.member) == 0 &&
-            strcmp(skips[i].reason, skip.reason) == 0) {
-            skips[i].rules |= skip.rules;
+        if (skips[i].rule == skip.rule && strcmp(skips[i].reason, skip.reason) == 0) {
+            if (skips[i].last != member) {
+                skips[i].members = text_list(e, skips[i].members, skip.members);
+                skips[i].last = member;
+            }
             return;
         }
     }
@@ -198,30 +203,25 @@ static void rank(struct evaluation *e, struct diagnosis *out)
     out->severity = count == 0 ? SEVERITY_INFO : ranked[0].severity;
 }
 
-/* Members that the same rules have skipped for the same reason share an entry. */
+/* Rules that have skipped the same members for the same reason share an entry. */
 static void group_skips(struct evaluation *e, struct diagnosis *out)
 {
     size_t count = 0;
     struct skip *skips = skips_of(e, &count);
     struct unchecked *groups = arena_zalloc(e->arena, (count + 1) * sizeof(*groups));
     for (size_t i = 0; i < count; i++) {
-        if (skips[i].rules == 0) {
+        if (skips[i].rule == NULL) {
             continue;
         }
-        const char **names =
-            (const char **)arena_alloc(e->arena, ARRAY_LEN(rules) * sizeof(*names));
+        const char **names = (const char **)arena_alloc(e->arena, count * sizeof(*names));
         struct unchecked *group = &groups[out->unchecked_count++];
         *group = (struct unchecked){
-            .rules = names, .members = skips[i].member, .reason = skips[i].reason};
-        for (size_t k = 0; k < ARRAY_LEN(rules); k++) {
-            if ((skips[i].rules >> k & 1) != 0) {
-                names[group->rule_count++] = rules[k].name;
-            }
-        }
-        for (size_t k = i + 1; k < count; k++) {
-            if (skips[k].rules == skips[i].rules && strcmp(skips[k].reason, group->reason) == 0) {
-                group->members = text_list(e, group->members, skips[k].member);
-                skips[k].rules = 0;
+            .rules = names, .members = skips[i].members, .reason = skips[i].reason};
+        for (size_t k = i; k < count; k++) {
+            if (skips[k].rule != NULL && strcmp(skips[k].members, group->members) == 0 &&
+                strcmp(skips[k].reason, group->reason) == 0) {
+                names[group->rule_count++] = skips[k].rule;
+                skips[k].rule = NULL;
             }
         }
     }

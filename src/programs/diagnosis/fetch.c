@@ -96,12 +96,11 @@ void fetch_start(struct fetch *fetch, struct env *env, const struct surveyor *su
         .field_count = 1,
         .keeps =
             true, /* A member that has run out of descriptors still serves an open connection. */
-        .total_ns = timeout_ns,
+        .total_ns = timeout_ns > 0 ? timeout_ns : 1, /* 0 would be no limit. */
         .handler = &handler,
         .ctx = fetch,
     };
     ASSERT(fetch->call == NULL);
-    ASSERT(timeout_ns > 0);
     fetch->env = env;
     fetch->sent_at = env_now_wall(env);
     fetch->call = surveyor_http_start(surveyor, endpoint, &options);

@@ -12,3 +12,7 @@ diagnosis_lib = static_library('diagnosis', files(
 ), include_directories: inc, dependencies: [proto_dep])
 
 diagnosis_dep = declare_dependency(link_with: diagnosis_lib, dependencies: [cli_dep, client_dep])
+
+units += [['diagnosis', files('diagnosis_test.c'), diagnosis_dep]]
+
+fuzzers += [['exposition', files('exposition_fuzz.c'), diagnosis_dep]]

@@ -1,5 +1,6 @@
-/* A checkup scrapes the endpoints of the last sample while its survey runs, so that a member that hangs costs
- * one timeout. Endpoints that the survey finds are scraped afterwards.
+/* A checkup scrapes the members after its survey, whose round-trip times would otherwise include the scrapes.
+ * If the survey waits for a member that hangs, the endpoints of the last sample are scraped meanwhile, so that
+ * this member costs one timeout.
  *
  * The history keeps at most HISTORY_MAX samples, evenly spaced, however often checkups come. */
 #include "programs/diagnosis/monitor.h"
@@ -11,6 +12,8 @@
 
 #define WINDOW_DEFAULT_NS (15 * NS_PER_SEC)
 #define HISTORY_MAX 32
+/* A survey is late after this fraction of its timeout. */
+#define LATE_DIVISOR 4
 /* Further members are listed as unchecked. */
 #define SCRAPES_MAX 64
 
@@ -42,6 +45,7 @@ struct checkup {
     struct record *record;
     struct scrape *scrapes[SCRAPES_MAX];
     size_t scrape_count;
+    struct timer survey_late;
     struct task advance;
     struct checkup_result result;
 };
@@ -78,7 +82,8 @@ static const struct fetch *find_scrape(const struct checkup *checkup, const char
     return NULL;
 }
 
-static void scrape_members(struct checkup *checkup, const struct health *health)
+static void scrape_members(struct checkup *checkup, const struct health *health,
+                           uint64_t timeout_ns)
 {
     struct monitor *monitor = checkup->monitor;
     struct arena *arena = &checkup->record->arena;
@@ -94,7 +99,7 @@ static void scrape_members(struct checkup *checkup, const struct health *health)
         scrape->fetch.ctx = checkup;
         checkup->scrapes[checkup->scrape_count++] = scrape;
         fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint, "/metrics",
-                    checkup->options.timeout_ns);
+                    timeout_ns);
     }
 }
 
@@ -227,8 +232,20 @@ static void checkup_on_survey(void *ctx, const struct survey_result *result)
 {
     struct checkup *checkup = ctx;
     checkup->result.survey = result;
-    scrape_members(checkup, &result->health);
+    timer_stop(checkup->monitor->loop, &checkup->survey_late);
+    scrape_members(checkup, &result->health, checkup->options.timeout_ns);
     checkup_wake(checkup);
+}
+
+static void checkup_on_survey_late(struct timer *timer)
+{
+    struct checkup *checkup = CONTAINER_OF(timer, struct checkup, survey_late);
+    const struct monitor *monitor = checkup->monitor;
+    uint64_t timeout_ns = checkup->options.timeout_ns;
+    if (monitor->count > 0) {
+        scrape_members(checkup, monitor->history[monitor->count - 1]->sample.health,
+                       timeout_ns - timeout_ns / LATE_DIVISOR);
+    }
 }
 
 struct checkup *checkup_start(struct monitor *monitor, const struct checkup_options *options)
@@ -247,15 +264,16 @@ struct checkup *checkup_start(struct monitor *monitor, const struct checkup_opti
     arena_init(&checkup->record->arena);
     task_init(&checkup->advance, checkup_advance);
     checkup->record->survey = survey_start(monitor->surveyor, &survey);
-    if (monitor->count > 0) {
-        scrape_members(checkup, monitor->history[monitor->count - 1]->sample.health);
-    }
+    timer_init(&checkup->survey_late, checkup_on_survey_late);
+    timer_start(monitor->loop, &checkup->survey_late,
+                checkup->record->sample.began + options->timeout_ns / LATE_DIVISOR);
     return checkup;
 }
 
 void checkup_free(struct checkup **checkup)
 {
     if (*checkup != NULL) {
+        timer_stop((*checkup)->monitor->loop, &(*checkup)->survey_late);
         end_scrapes(*checkup);
         loop_task_remove(&(*checkup)->advance);
         record_unref((*checkup)->record);

@@ -46,8 +46,8 @@ struct checkup_options {
     /* These two are passed to the survey. Without a client_limit, no finding names a client. */
     uint32_t client_limit;
     bool wants_alarms;
-    /* It is called once, and may free the checkup. The result lives until then. The call comes within the
-     * timeout, or within twice that if the survey has found members that the last one lacked. */
+    /* It is called once, and may free the checkup. The result lives until then. The call comes within
+     * twice the timeout, and usually within the timeout even if a member hangs. */
     void (*done)(void *ctx, const struct checkup_result *result);
     void *ctx;
 };

@@ -82,6 +82,10 @@ double member_metric(const struct member_sample *member, const char *name);
 double member_increase(const struct member_sample *member, const struct member_sample *before,
                        const char *name);
 double series_increase(const struct series *series, const struct member_sample *before);
+/* Returns the increase of the series whose label `key` is the peer's ID, or their value if `before` is
+ * NULL; NAN if there is none. */
+double member_about_peer(const struct member_sample *member, const struct member_sample *before,
+                         const char *name, const char *key, uint64_t peer);
 double member_seconds(const struct member_sample *member, const struct member_sample *before);
 /* Returns the time by the member's own clock, in seconds since 1970. */
 double member_clock(const struct evaluation *e, const struct member_sample *member);

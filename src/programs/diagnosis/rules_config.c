@@ -10,22 +10,68 @@
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
+/* `is_spare` means that connections may work without this certificate. */
 static void check_expiry(struct evaluation *e, const struct member_sample *member, double expiry,
-                         const char *what)
+                         bool is_spare, const char *what, const char *path)
 {
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
     double left = expiry - e->now->wall;
     struct buf date = {0};
     if (!(left < EXPIRY_WARNING && expiry > (double)GO_SECONDS_MIN)) {
         return;
     }
     go_format_date_time((int64_t)expiry, &date);
-    rule_report(e, left <= 0 ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+    /* The operator pastes the command into a shell, and the path comes from the network. */
+    bool is_plain = path[0] != 0 && path[strspn(path, plain)] == 0;
+    rule_report(e, left <= 0 && !is_spare ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
                 left <= 0
                     ? "a certificate has expired"
                     : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, left)),
-                arena_printf(e->arena, "%s is valid until %sZ", what, buf_cstr(&date)),
-                "openssl x509 -noout -subject -enddate -in FILE");
+                arena_printf(e->arena, "%s is valid until %sZ%s", what, buf_cstr(&date),
+                             is_spare ? "; its file has a later one" : ""),
+                arena_printf(e->arena, "openssl storeutl -noout -text -certs %s",
+                             is_plain ? path : "FILE"));
     buf_fini(&date);
+}
+
+/* After a rotation, a CA file may still contain the old CA. */
+static bool has_later_ca(const struct evaluation *e, const struct member_sample *member,
+                         const struct series *ca)
+{
+    EXPOSITION_FOR_EACH (member->metrics, EXPIRY_METRIC, other) {
+        if (other->value > e->now->wall && other->value > ca->value &&
+            slice_eq_str(series_label(other, "kind"), "ca") &&
+            slice_eq(series_label(other, "path"), series_label(ca, "path"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Checks the first to expire among the certificates that are spare, or among the others. Returns its expiry. */
+static double check_exported(struct evaluation *e, const struct member_sample *member,
+                             bool is_spare)
+{
+    const struct series *first = NULL;
+    EXPOSITION_FOR_EACH (member->metrics, EXPIRY_METRIC, series) {
+        bool is_ca = slice_eq_str(series_label(series, "kind"), "ca");
+        if ((first == NULL || series->value < first->value) &&
+            (is_ca && has_later_ca(e, member, series)) == is_spare) {
+            first = series;
+        }
+    }
+    if (first == NULL) {
+        return INFINITY;
+    }
+    const char *path = text_of(e, series_label(first, "path"));
+    bool is_ca = slice_eq_str(series_label(first, "kind"), "ca");
+    check_expiry(e, member, first->value, is_spare,
+                 arena_printf(e->arena, "the %s %s \"%s\" in %s",
+                              text_of(e, series_label(first, "use")), is_ca ? "CA" : "certificate",
+                              text_of(e, series_label(first, "subject")), path),
+                 path);
+    return first->value;
 }
 
 static bool has_tls_peers(const struct member_sample *member)
@@ -36,22 +82,13 @@ static bool has_tls_peers(const struct member_sample *member)
 
 static void check_certificates(struct evaluation *e, const struct member_sample *member)
 {
-    const struct series *first = NULL;
-    EXPOSITION_FOR_EACH (member->metrics, EXPIRY_METRIC, series) {
-        first =
-            series->value != 0 && (first == NULL || series->value < first->value) ? series : first;
+    double needed = check_exported(e, member, false);
+    double spare = check_exported(e, member, true);
+    double presented = (double)member->certificate_expiry;
+    if (presented != 0 && presented < needed && presented != spare) {
+        check_expiry(e, member, presented, false, "the certificate chain of its client URL", "");
     }
-    double presented =
-        member->certificate_expiry == 0 ? INFINITY : (double)member->certificate_expiry;
-    if (first != NULL && first->value <= presented) {
-        bool is_ca = slice_eq_str(series_label(first, "kind"), "ca");
-        check_expiry(
-            e, member, first->value,
-            arena_printf(e->arena, "its %s (%s)", is_ca ? "CA" : "certificate", first->labels));
-    } else {
-        check_expiry(e, member, presented, "the certificate chain of its client URL");
-    }
-    if (first == NULL && (member->certificate_expiry != 0 || has_tls_peers(member))) {
+    if (isinf(needed) && (presented != 0 || has_tls_peers(member))) {
         rule_skip(e, member, "its peer certificates and trusted CAs are not exported");
     }
 }
@@ -61,7 +98,7 @@ void rule_certificate(struct evaluation *e)
     FOR_EACH_MEMBER (e->now, member) {
         if (strstr(member->health->error, "x509: certificate has expired") != NULL) {
             rule_report(e, SEVERITY_CRITICAL, member, "a certificate has expired",
-                        member->health->error, "openssl x509 -noout -subject -dates -in FILE");
+                        member->health->error, "openssl storeutl -noout -text -certs FILE");
         } else if (rule_has_metrics(e, member)) {
             check_certificates(e, member);
         }

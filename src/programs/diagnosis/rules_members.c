@@ -49,9 +49,21 @@ static bool is_leaderless(const struct sample *sample, const struct member_sampl
     return true;
 }
 
-static bool has_failed(const struct member_sample *member)
+/* Upstream members stay connected to one that hangs. But it no longer acknowledges the leader's heartbeats. */
+static bool is_silent_to_leader(const struct evaluation *e, const struct member_sample *member)
 {
-    return !member_is_running(member) && member->health->state != HEALTH_MEMBER_UNREACHABLE;
+    const struct member_sample *leader = sample_find(e->now, e->now->health->leader);
+    const struct member_sample *before = leader == NULL ? NULL : member_before(e, leader);
+    return member_metric(before, "etcd_server_is_leader") == 1 && !member_is_etcdc(leader) &&
+           member_seconds(leader, before) >= 1 &&
+           member_about_peer(leader, before, "etcd_network_peer_received_bytes_total", "From",
+                             member->id) == 0;
+}
+
+static bool has_failed(const struct evaluation *e, const struct member_sample *member)
+{
+    return !member_is_running(member) && (member->health->state != HEALTH_MEMBER_UNREACHABLE ||
+                                          (member->id != 0 && is_silent_to_leader(e, member)));
 }
 
 struct voters {
@@ -65,7 +77,7 @@ static struct voters count_voters(const struct evaluation *e)
     struct voters voters = {.failed_names = ""};
     FOR_EACH_MEMBER (e->now, member) {
         voters.all += member_is_voter(member);
-        if (member_is_voter(member) && has_failed(member)) {
+        if (member_is_voter(member) && has_failed(e, member)) {
             voters.failed++;
             voters.failed_names = text_list(e, voters.failed_names, member->name);
         }
@@ -114,14 +126,37 @@ void rule_foreign(struct evaluation *e)
     }
 }
 
+/* Without a member list, the metrics still have the IDs of a member's peers. */
+static void find_unlisted_peers(struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, witness) {
+        EXPOSITION_FOR_EACH (witness->metrics, "etcd_network_known_peers", known) {
+            uint64_t id = series_member(known, "Remote");
+            if (known->value != 1 || id == 0 || sample_find(e->now, id) != NULL ||
+                member_about_peer(witness, NULL, "etcd_network_active_peers", "Remote", id) == 1) {
+                continue;
+            }
+            const struct member_sample peer = {.id = id,
+                                               .name = text_of(e, series_label(known, "Remote"))};
+            rule_report(e, SEVERITY_WARNING, &peer, "the member is down or cut off",
+                        arena_printf(e->arena, "%s has no connection to it", witness->name),
+                        READ_LOG);
+        }
+        if (rule_has_reported(e, "member-down")) {
+            return; /* Other witnesses would repeat it. */
+        }
+    }
+}
+
 void rule_member_down(struct evaluation *e)
 {
     struct voters voters = count_voters(e);
     if (!e->now->health->is_complete) {
         rule_skip(e, NULL, e->now->health->note);
+        find_unlisted_peers(e);
     }
     FOR_EACH_MEMBER (e->now, member) {
-        if (!has_failed(member)) {
+        if (!has_failed(e, member)) {
             continue;
         }
         bool is_new = member->health->state == HEALTH_MEMBER_NOT_STARTED;
@@ -137,27 +172,16 @@ void rule_member_down(struct evaluation *e)
     }
 }
 
-static bool is_reached_as_advertised(const struct member_sample *member)
-{
-    const Etcdserverpb__Member *listed = member->health->member;
-    for (size_t i = 0; i < listed->n_clienturls && member_is_running(member); i++) {
-        if (strcmp(listed->clienturls[i], member->health->probe->endpoint) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* A proxy or a forwarded port hides members that are healthy. If all others respond at their advertised
  * URLs, there is none in between. */
 void rule_member_unreachable(struct evaluation *e)
 {
     size_t reached = 0;
     FOR_EACH_MEMBER (e->now, member) {
-        reached += is_reached_as_advertised(member);
+        reached += member->health->is_direct;
     }
     FOR_EACH_MEMBER (e->now, member) {
-        if (member_is_running(member) || has_failed(member) || is_silent(e->now, NULL)) {
+        if (member_is_running(member) || has_failed(e, member) || is_silent(e->now, NULL)) {
             continue;
         }
         bool is_direct = member->id == 0 || (reached >= 2 && reached + 1 == e->now->count);

@@ -3,6 +3,8 @@
 
 /* The default heartbeat interval is 100 ms. */
 #define ROUND_TRIP_SECONDS 0.15
+/* The first observations include the time to connect. */
+#define LONG_TERM_OBSERVATIONS 4
 #define DISCONNECTS 2
 #define DROPPED_MESSAGES 10
 /* Upstream etcd warns from the same difference on. */
@@ -74,26 +76,13 @@ static void blame_links(struct evaluation *e, const struct link_rule *rule)
     }
 }
 
-/* Returns the increase of the series about one peer, or their value if `before` is NULL; or NAN. */
-static double about_peer(const struct member_sample *member, const struct member_sample *before,
-                         const char *name, const char *key, uint64_t peer)
-{
-    double sum = NAN;
-    EXPOSITION_FOR_EACH (member->metrics, name, series) {
-        if (series_member(series, key) == peer) {
-            sum = (isnan(sum) ? 0 : sum) + series_increase(series, before);
-        }
-    }
-    return sum;
-}
-
 static bool is_disconnected(const struct member_sample *from, const struct member_sample *to)
 {
     if (from == NULL || from->metrics == NULL) {
         return false;
     }
     const Etcdcpb__ReportResponse *report = member_report(from);
-    double active = about_peer(from, NULL, "etcd_network_active_peers", "Remote", to->id);
+    double active = member_about_peer(from, NULL, "etcd_network_active_peers", "Remote", to->id);
     bool is_reported = false;
     for (size_t i = 0; report != NULL && i < report->n_disconnected; i++) {
         is_reported = is_reported || report->disconnected[i] == to->id;
@@ -109,8 +98,9 @@ static const char *judge_down(struct evaluation *e, const struct member_sample *
     const struct member_sample *to_before = sample_find(previous, to->id);
     bool was_running = to_before != NULL && member_is_running(to_before);
     /* If the peer does not respond here either, nothing shows that the link is at fault. */
-    bool is_proved = (member_is_running(to) && was_running) ||
-                     (member_has_leader(from) && to->health->state == HEALTH_MEMBER_UNREACHABLE);
+    bool is_proved =
+        (member_is_running(to) && was_running) ||
+        (member_has_leader(from) && !member_is_running(to) && !rule_has_reported(e, "member-down"));
     return is_proved && is_disconnected(from, to) &&
                    is_disconnected(sample_find(previous, from->id), to)
                ? "no connection"
@@ -143,9 +133,9 @@ static const char *judge_lossy(struct evaluation *e, const struct member_sample 
         return NULL;
     }
     double lost =
-        about_peer(from, before, "etcd_network_disconnected_peers_total", "Remote", to->id);
+        member_about_peer(from, before, "etcd_network_disconnected_peers_total", "Remote", to->id);
     double dropped =
-        about_peer(from, before, "etcd_network_peer_sent_failures_total", "To", to->id);
+        member_about_peer(from, before, "etcd_network_peer_sent_failures_total", "To", to->id);
     if (lost >= DISCONNECTS) {
         return arena_printf(e->arena, "%.0f lost connections", lost);
     }
@@ -165,10 +155,10 @@ static double mean_round_trip(const struct member_sample *from, const struct mem
                               uint64_t to)
 {
     double sum =
-        about_peer(from, before, "etcd_network_peer_round_trip_time_seconds_sum", "To", to);
-    double count =
-        about_peer(from, before, "etcd_network_peer_round_trip_time_seconds_count", "To", to);
-    return count > 0 ? sum / count : NAN;
+        member_about_peer(from, before, "etcd_network_peer_round_trip_time_seconds_sum", "To", to);
+    double count = member_about_peer(from, before,
+                                     "etcd_network_peer_round_trip_time_seconds_count", "To", to);
+    return count >= (before == NULL ? LONG_TERM_OBSERVATIONS : 1) ? sum / count : NAN;
 }
 
 /* Upstream's histogram gets an observation only every 30 seconds. Its mean since the start can show that a
@@ -177,7 +167,8 @@ static const char *judge_slow(struct evaluation *e, const struct member_sample *
                               const struct member_sample *to)
 {
     const struct member_sample *before = member_before(e, from);
-    double now = about_peer(from, NULL, "etcdc_network_peer_round_trip_seconds", "To", to->id);
+    double now =
+        member_about_peer(from, NULL, "etcdc_network_peer_round_trip_seconds", "To", to->id);
     bool has_gauge = !isnan(now);
     if (!has_gauge && before != NULL) {
         now = mean_round_trip(from, before, to->id);

@@ -114,6 +114,18 @@ double series_increase(const struct series *series, const struct member_sample *
     return increase(series->value, before == NULL ? NAN : exposition_same(before->metrics, series));
 }
 
+double member_about_peer(const struct member_sample *member, const struct member_sample *before,
+                         const char *name, const char *key, uint64_t peer)
+{
+    double sum = NAN;
+    EXPOSITION_FOR_EACH (member->metrics, name, series) {
+        if (series_member(series, key) == peer) {
+            sum = (isnan(sum) ? 0 : sum) + series_increase(series, before);
+        }
+    }
+    return sum;
+}
+
 double member_seconds(const struct member_sample *member, const struct member_sample *before)
 {
     return seconds_between(before->scraped_at, member->scraped_at);

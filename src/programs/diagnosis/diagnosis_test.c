@@ -1,0 +1,436 @@
+#include "programs/diagnosis/rules.h"
+
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+#include "programs/diagnosis/fetch.h"
+
+#include "unit.h"
+
+#include <stdlib.h>
+
+#define SIZE 3
+#define SAMPLES 6
+#define LAST (SAMPLES - 1)
+#define WALL 1800000000.0
+#define ALL 0
+
+/* A healthy member under a light load. "START+STEP" is a value that rises by STEP per sample. */
+static const char *const healthy[] = {
+    "process_start_time_seconds 1799900000",
+    "process_cpu_seconds_total 100+0.1",
+    "process_open_fds 50",
+    "process_max_fds 1000",
+    "etcd_server_version{server_version=\"3.7.0\"} 1",
+    "etcdc_server_version{version=\"1\"} 1",
+    "etcdc_server_setting_info{name=\"election-timeout\",value=\"1000\"} 1",
+    "etcd_server_leader_changes_seen_total 9",
+    "etcdc_server_recent_leader_changes 3",
+    "etcd_server_proposals_applied_total 1000+100",
+    "etcd_server_proposals_committed_total 1010+100",
+    "etcd_server_proposals_pending 2",
+    "etcd_server_quota_backend_bytes 2e9",
+    "etcd_mvcc_db_total_size_in_bytes 1e8",
+    "etcd_mvcc_db_total_size_in_use_in_bytes 9e7+1000",
+    "etcd_debugging_mvcc_keys_total 500",
+    "etcd_debugging_mvcc_current_revision 900000+100",
+    "etcd_debugging_mvcc_compact_revision 890000",
+    "etcd_debugging_mvcc_db_compaction_last 1799999900",
+    "etcd_debugging_mvcc_slow_watcher_total 0",
+    "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.128\"} 1000+100",
+    "etcd_disk_wal_fsync_duration_seconds_sum 2+0.2",
+    "etcd_disk_wal_fsync_duration_seconds_count 1000+100",
+    "etcdc_loop_stall_seconds_bucket{le=\"0.262144\"} 5000+500",
+    "etcdc_loop_stall_seconds_sum 10+0.1",
+    "etcdc_loop_stall_seconds_count 5000+500",
+    "etcdc_disk_space_low 0",
+    "etcdc_disk_wal_stalled_seconds 0",
+    "etcdc_server_memory_bytes 1e8",
+    "etcdc_host_memory_limit_bytes 8e9",
+    "etcd_network_active_peers{Remote=\"1\"} 1",
+    "etcd_network_active_peers{Remote=\"2\"} 1",
+    "etcd_network_active_peers{Remote=\"3\"} 1",
+    "etcdc_network_peer_round_trip_seconds{To=\"1\"} 0.1",
+    "etcdc_network_peer_round_trip_seconds{To=\"2\"} 0.1",
+    "etcdc_network_peer_round_trip_seconds{To=\"3\"} 0.1",
+    "grpc_server_handled_total{grpc_code=\"OK\",grpc_method=\"Put\",grpc_type=\"unary\"} 1+100",
+};
+
+/* Replaces or adds a series of the member with that ID, or of ALL. A line without a value removes it. */
+struct change {
+    uint64_t id;
+    const char *line;
+};
+#define CHANGES_MAX 8
+
+/* Samples that are a second apart, of the members m1 to m3 with the IDs 1 to 3. m1 leads. */
+struct scene {
+    struct arena arena;
+    struct health healths[SAMPLES];
+    struct health_member rows[SAMPLES][SIZE];
+    Etcdserverpb__StatusResponse *statuses[SAMPLES][SIZE];
+    struct member_sample members[SAMPLES][SIZE];
+    struct sample samples[SAMPLES];
+    struct backup_check backup;
+    struct diagnosis diagnosis;
+};
+
+static void append_line(const char *line, size_t step, struct buf *out)
+{
+    const char *value = strrchr(line, ' ');
+    char *rest = NULL;
+    if (value != NULL) {
+        double start = strtod(value, &rest);
+        buf_printf(out, "%.*s %.17g\n", (int)(value - line), line,
+                   start + (double)step * strtod(rest, NULL));
+    }
+}
+
+static const struct exposition *metrics_of(struct arena *arena, const struct change *changes,
+                                           uint64_t id, size_t step)
+{
+    struct buf text = {0};
+    for (size_t i = 0; i < ARRAY_LEN(healthy); i++) {
+        bool is_changed = false;
+        for (const struct change *change = changes; change->line != NULL; change++) {
+            size_t len = strcspn(change->line, " ");
+            is_changed = is_changed || ((change->id == id || change->id == ALL) &&
+                                        strncmp(healthy[i], change->line, len) == 0);
+        }
+        append_line(is_changed ? "" : healthy[i], step, &text);
+    }
+    for (const struct change *change = changes; change->line != NULL; change++) {
+        append_line(change->id == id || change->id == ALL ? change->line : "", step, &text);
+    }
+    const struct exposition *metrics = exposition_parse(arena, buf_slice(&text));
+    buf_fini(&text);
+    return metrics;
+}
+
+static void add_member(struct scene *scene, size_t step, size_t i, const struct change *changes)
+{
+    struct arena *arena = &scene->arena;
+    Etcdserverpb__Member *member = pb_new(arena, &etcdserverpb__member__descriptor);
+    Etcdserverpb__StatusResponse *status =
+        pb_new(arena, &etcdserverpb__status_response__descriptor);
+    member->id = i + 1;
+    status->header = pb_new(arena, &etcdserverpb__response_header__descriptor);
+    status->header->cluster_id = 99;
+    scene->statuses[step][i] = status;
+    scene->rows[step][i] = (struct health_member){.member = member,
+                                                  .probe = ARENA_NEW(arena, struct health_probe),
+                                                  .status = status,
+                                                  .error = "",
+                                                  .is_direct = true};
+    scene->members[step][i] = (struct member_sample){
+        .id = member->id,
+        .name = arena_printf(arena, "m%zu", i + 1),
+        .health = &scene->rows[step][i],
+        .metrics = metrics_of(arena, changes, member->id, step),
+        .scraped_at = (step + 1) * NS_PER_SEC,
+        .clock_min = -0.5,
+        .clock_max = 0.5,
+    };
+}
+
+static struct scene *scene_new(const struct change *changes)
+{
+    static const struct change none[1] = {{0}};
+    struct scene *scene = NEW(struct scene);
+    arena_init(&scene->arena);
+    scene->backup.directory = "dir";
+    for (size_t step = 0; step < SAMPLES; step++) {
+        for (size_t i = 0; i < SIZE; i++) {
+            add_member(scene, step, i, changes == NULL ? none : changes);
+        }
+        scene->healths[step] = (struct health){
+            .leader = 1,
+            .is_complete = true,
+            .note = "no list",
+            .tolerance = pb_new(&scene->arena, &etcdcpb__failure_tolerance__descriptor)};
+        scene->samples[step] = (struct sample){.began = (step + 1) * NS_PER_SEC,
+                                               .ended = (step + 1) * NS_PER_SEC,
+                                               .wall = WALL,
+                                               .health = &scene->healths[step],
+                                               .error = "refused",
+                                               .members = scene->members[step],
+                                               .count = SIZE};
+    }
+    return scene;
+}
+
+static void scene_free(struct scene *scene)
+{
+    arena_fini(&scene->arena);
+    mem_free(scene);
+}
+
+/* Changes the state of a member from that sample on. */
+static void set_state(struct scene *scene, size_t from, uint64_t id, enum health_member_state state)
+{
+    for (size_t step = from; step < SAMPLES; step++) {
+        struct health_member *row = &scene->rows[step][id - 1];
+        row->state = state;
+        if (state != HEALTH_MEMBER_OK && state != HEALTH_MEMBER_NO_LEADER) {
+            row->status = NULL;
+            row->is_direct = false;
+            scene->members[step][id - 1].metrics = NULL;
+        }
+    }
+}
+
+/* Evaluates the samples from `first` on. Returns the findings as "severity rule member<cause; ...". */
+static const char *findings_from(struct scene *scene, size_t first)
+{
+    const struct sample *samples[SAMPLES];
+    const char *text = "";
+    for (size_t i = first; i < SAMPLES; i++) {
+        samples[i - first] = &scene->samples[i];
+    }
+    scene->diagnosis = diagnosis_evaluate(&scene->arena, samples, SAMPLES - first, &scene->backup);
+    for (size_t i = 0; i < scene->diagnosis.finding_count; i++) {
+        const struct finding *one = &scene->diagnosis.findings[i];
+        assert_null(strstr(one->evidence, "nan"));
+        text = arena_printf(&scene->arena, "%s%s%s %s%s%s%s%s", text, i == 0 ? "" : "; ",
+                            severity_name(one->severity), one->rule, one->member[0] == 0 ? "" : " ",
+                            one->member, one->cause[0] == 0 ? "" : "<", one->cause);
+    }
+    return text;
+}
+
+static void expect_and_free(struct scene *scene, const char *findings)
+{
+    assert_string_equal(findings_from(scene, 0), findings);
+    scene_free(scene);
+}
+
+static bool is_unchecked(const struct scene *scene, const char *rule, const char *members)
+{
+    for (size_t i = 0; i < scene->diagnosis.unchecked_count; i++) {
+        const struct unchecked *group = &scene->diagnosis.unchecked[i];
+        for (size_t k = 0; k < group->rule_count; k++) {
+            if (strcmp(group->rules[k], rule) == 0 && strcmp(group->members, members) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+TEST(diagnosis, a_healthy_cluster_has_no_finding_and_nothing_unchecked)
+{
+    struct scene *scene = scene_new(NULL);
+    assert_string_equal(findings_from(scene, 0), "");
+    assert_int_equal(scene->diagnosis.unchecked_count, 0);
+    assert_string_equal(diagnosis_status(&scene->diagnosis), "healthy");
+    assert_true(fabs(scene->diagnosis.readings[0].fsync_seconds - 0.002) < 1e-9);
+    assert_string_equal(findings_from(scene, LAST), "");
+    assert_true(is_unchecked(scene, "overloaded", "m1, m2, m3"));
+    assert_true(is_unchecked(scene, "slow-disk", "m1, m2, m3"));
+    scene_free(scene);
+}
+
+#define FSYNC "etcd_disk_wal_fsync_duration_seconds"
+#define IN_USE "etcd_mvcc_db_total_size_in_use_in_bytes"
+#define EXPIRY "etcdc_tls_certificate_expiry_timestamp_seconds"
+#define PUT(code)                                                                                  \
+    "grpc_server_handled_total{grpc_code=\"" code "\",grpc_method=\"Put\",grpc_type=\"unary\"}"
+
+static const struct {
+    const char *findings;
+    struct change changes[CHANGES_MAX];
+} cases[] = {
+    /* clang-format off */
+    {"warning slow-disk m2", {{2, FSYNC "_count 1000+103"}, {2, FSYNC "_sum 2+1"}}},
+    {"warning slow-disk m2", {{2, FSYNC "_sum 2+9"}}},
+    {"", {{2, FSYNC "_count 1000+100.4"}}}, /* two outliers */
+    {"", {{2, FSYNC "_count 1500+100"}}},   /* It was slow in the past. */
+    {"warning slow-disk m2", {{2, FSYNC "_bucket{le=\"0.128\"} 0"}, {2, FSYNC "_count 9"}, {2, FSYNC "_sum 2.7"}}},
+    {"info slow-disk m2", {{2, FSYNC "_bucket{le=\"0.128\"} 6"}, {2, FSYNC "_count 9"}, {2, FSYNC "_sum 1"}}},
+    {"warning slow-disk m3; warning member-lags m3<slow-disk; warning frequent-elections<slow-disk",
+     {{3, FSYNC "_count 1000+200"}, {3, "etcd_server_proposals_applied_total 100+100"},
+      {1, "etcdc_server_recent_leader_changes 4"}}},
+    {"warning slow-disk m2; warning member-lags m3",
+     {{2, FSYNC "_count 1000+200"}, {3, "etcd_server_proposals_applied_total 100+100"}}},
+    {"critical disk-stalled m1; critical writes-stalled m1<disk-stalled; critical writes-stalled m2<disk-stalled; "
+     "critical writes-stalled m3<disk-stalled",
+     {{1, "etcdc_disk_wal_stalled_seconds 2"}, {ALL, "etcd_server_proposals_applied_total 7"},
+      {ALL, "etcd_server_proposals_committed_total 7"}}},
+    {"critical disk-full m3", {{3, "etcdc_disk_space_low 1"}}},
+    {"critical descriptors m3; warning descriptors m1", {{1, "process_open_fds 800"}, {3, "process_open_fds 990"}}},
+    {"warning memory m2", {{2, "etcdc_host_memory_limit_bytes 1.2e8"}}},
+    {"warning overloaded m1", {{1, "etcdc_loop_stall_seconds_sum 10+0.9"}}},
+    {"warning overloaded m1", {{1, "etcdc_loop_stall_seconds_count 5000+501"}}},
+    {"warning peer-link-down m3", {{1, "etcd_network_active_peers{Remote=\"3\"} 0"},
+                                   {3, "etcd_network_active_peers{Remote=\"2\"} 0"}}},
+    {"", {{1, "etcd_network_active_peers{Remote=\"9\"} 0"}}}, /* a removed member */
+    {"warning peer-link-lossy m2", {{1, "etcd_network_disconnected_peers_total{Remote=\"2\"} 0+1"},
+                                    {3, "etcd_network_peer_sent_failures_total{To=\"2\"} 0+5"}}},
+    {"warning peer-link-slow m3", {{ALL, "etcdc_network_peer_round_trip_seconds{To=\"3\"} 0.3"}}},
+    {"warning quota m2", {{2, IN_USE " 1.7e9"}, {2, "etcd_mvcc_db_total_size_in_bytes 1.7e9"}}},
+    {"critical quota m2", {{2, IN_USE " 1.9e9"}, {2, "etcd_mvcc_db_total_size_in_bytes 1.9e9"}}},
+    {"warning quota m2; info space-unused m2", {{2, "etcd_mvcc_db_total_size_in_bytes 1.9e9"}}},
+    {"info quota m1", {{ALL, IN_USE " 9e7+1e6"}}}, /* Compaction may keep up with this. */
+    {"warning quota m1", {{ALL, IN_USE " 9e7+1e7"}}},
+    {"warning quota m1; info no-compaction",
+     {{ALL, IN_USE " 9e7+1e6"}, {ALL, "etcd_debugging_mvcc_db_compaction_last 0"},
+      {ALL, "etcd_debugging_mvcc_compact_revision -1"}}},
+    {"warning limit-exceeded m1; warning requests-fail m1<limit-exceeded",
+     {{1, "etcdc_limit_exceeded_total{mode=\"enforce\",user=\"a\"} 0+20"}, {1, PUT("ResourceExhausted") " 0+20"}}},
+    {"", {{1, "etcdc_limit_exceeded_total{mode=\"report\"} 0+20"}, {1, PUT("NotFound") " 0+20"},
+          {2, "etcdc_quota_exceeded_total{mode=\"enforce\"} 20"}, {2, PUT("Unavailable") " 0+1"}}},
+    {"warning limit-exceeded m2", {{2, "etcdc_server_refused_total{limit=\"memory\"} 0+1"}}},
+    {"warning watcher-lags m2", {{2, "etcd_debugging_mvcc_slow_watcher_total 1"}}},
+    {"critical data-inconsistent m3", {{3, "etcdc_server_data_inconsistent 1"}}},
+    {"critical data-inconsistent", {{ALL, "etcdc_server_data_disputed 1"}}},
+    {"info database-replaced m1", {{1, "etcdc_server_replaced_databases_total 1"}}},
+    {"", {{1, EXPIRY "{kind=\"certificate\"} 1802600000"}}},
+    {"warning certificate-expiry m1", {{1, EXPIRY "{kind=\"certificate\"} 1802500000"}}},
+    {"critical certificate-expiry m1", {{1, EXPIRY "{kind=\"ca\",path=\"a\"} 1700000000"},
+                                        {1, EXPIRY "{kind=\"ca\",path=\"b\"} 1900000000"}}},
+    {"warning certificate-expiry m1", {{1, EXPIRY "{kind=\"ca\",path=\"a\",serial=\"1\"} 1700000000"},
+                                       {1, EXPIRY "{kind=\"ca\",path=\"a\",serial=\"2\"} 1900000000"}}},
+    {"warning versions-differ m1", {{1, "etcdc_server_version"}}},
+    {"warning settings-differ m1", {{1, "etcdc_server_setting_info"},
+                                    {1, "etcdc_server_setting_info{name=\"election-timeout\",value=\"5\"} 1"}}},
+    /* clang-format on */
+};
+
+TEST(diagnosis, metrics_lead_to_their_findings)
+{
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        expect_and_free(scene_new(cases[i].changes), cases[i].findings);
+    }
+}
+
+TEST(diagnosis, a_missing_leader_is_critical_only_if_it_lasts)
+{
+    for (size_t from = 0; from < SAMPLES; from++) {
+        struct scene *scene = scene_new(NULL);
+        set_state(scene, from, 1, HEALTH_MEMBER_DOWN);
+        set_state(scene, from, 2, HEALTH_MEMBER_NO_LEADER);
+        set_state(scene, from, 3, HEALTH_MEMBER_NO_LEADER);
+        bool has_lasted = LAST - from >= 4;
+        assert_string_equal(findings_from(scene, 0),
+                            has_lasted ? "critical no-leader; warning member-down m1"
+                                       : "warning member-down m1; warning no-leader");
+        assert_int_equal(scene->diagnosis.is_provisional, !has_lasted);
+        set_state(scene, LAST, 2, HEALTH_MEMBER_DOWN);
+        expect_and_free(scene,
+                        "critical quorum-lost; warning member-down m1; warning member-down m2");
+    }
+}
+
+TEST(diagnosis, a_member_that_is_hidden_is_unchecked_and_no_failure)
+{
+    struct scene *scene = scene_new(NULL);
+    set_state(scene, 0, 2, HEALTH_MEMBER_UNREACHABLE);
+    assert_string_equal(findings_from(scene, 0), "warning member-unreachable m2");
+    set_state(scene, 0, 3, HEALTH_MEMBER_UNREACHABLE);
+    assert_string_equal(findings_from(scene, 0),
+                        "info member-unreachable m2; info member-unreachable m3");
+    assert_true(is_unchecked(scene, "slow-disk", "m2, m3"));
+    set_state(scene, LAST, 1, HEALTH_MEMBER_UNREACHABLE);
+    assert_string_equal(findings_from(scene, 0), "warning cluster-unreachable");
+    assert_string_equal(findings_from(scene, LAST), "critical cluster-unreachable");
+    scene_free(scene);
+}
+
+TEST(diagnosis, counters_are_not_compared_across_a_restart)
+{
+    static const struct change restarted[] = {
+        {2, "process_start_time_seconds 1799999990+1"},
+        {2, "etcdc_loop_stall_seconds_sum 0+5"},
+        {1, "etcd_network_disconnected_peers_total{Remote=\"2\"} 0+1"},
+        {0}};
+    struct scene *scene = scene_new(restarted);
+    assert_string_equal(findings_from(scene, 0), "");
+    assert_true(is_unchecked(scene, "overloaded", "m2"));
+    scene_free(scene);
+}
+
+TEST(diagnosis, the_clock_that_differs_from_most_is_named)
+{
+    struct scene *scene = scene_new(NULL);
+    /* This host agrees with the wrong clock. */
+    for (size_t i = 0; i < 2; i++) {
+        scene->members[LAST][i].clock_min += 30;
+        scene->members[LAST][i].clock_max += 30;
+    }
+    expect_and_free(scene, "warning clock-skew m3");
+    /* One sample cannot prove 1.4 s, but two at other fractions of a second can. */
+    scene = scene_new(NULL);
+    scene->members[LAST - 1][0].clock_max = scene->members[LAST - 1][2].clock_max = 0.1;
+    scene->members[LAST - 1][1].clock_min = 1.3;
+    scene->members[LAST - 1][1].clock_max = 2.3;
+    scene->members[LAST][1].clock_min = 0.6;
+    scene->members[LAST][1].clock_max = 1.6;
+    assert_string_equal(findings_from(scene, LAST), "");
+    expect_and_free(scene, "warning clock-skew m2");
+}
+
+TEST(diagnosis, statuses_show_alarms_and_different_revisions)
+{
+    static char alarm[] = "memberID:3 alarm:NOSPACE ";
+    static char *errors[] = {alarm};
+    struct scene *scene = scene_new(NULL);
+    scene->statuses[LAST][0]->errors = errors;
+    scene->statuses[LAST][0]->n_errors = 1;
+    expect_and_free(scene, "critical nospace-alarm m3");
+    scene = scene_new(NULL);
+    scene->statuses[LAST][1]->header->revision = 5; /* A write may be in progress. */
+    assert_string_equal(findings_from(scene, 0), "");
+    scene->statuses[LAST - 1][1]->header->revision = 5;
+    expect_and_free(scene, "critical data-inconsistent m2");
+}
+
+TEST(diagnosis, a_backup_must_be_current_and_of_this_cluster)
+{
+    struct scene *scene = scene_new(NULL);
+    scene->backup.cluster_id = 99;
+    scene->backup.timeline_start = WALL - 60;
+    assert_string_equal(findings_from(scene, 0), "warning backup");
+    scene->backup.cluster_id = 98;
+    assert_string_equal(findings_from(scene, 0), "critical backup");
+    scene->backup.directory = NULL;
+    assert_string_equal(findings_from(scene, 0), "");
+    assert_true(is_unchecked(scene, "backup", ""));
+    scene_free(scene);
+}
+
+TEST(diagnosis, json_is_valid_and_has_no_password_of_a_url)
+{
+    struct scene *scene = scene_new(NULL);
+    struct buf text = {0};
+    struct json *json = NULL;
+    set_state(scene, 0, 2, HEALTH_MEMBER_DOWN);
+    scene->rows[LAST][1].error = "dial http://user:secret@host \"\n\xff";
+    assert_string_equal(findings_from(scene, 0), "warning member-down m2");
+    diagnosis_json(&scene->diagnosis, &text);
+    assert_null(strstr(buf_cstr(&text), "secret"));
+    assert_int_equal(json_parse(&scene->arena, buf_slice(&text), &json, NULL), ERR_OK);
+    const struct json *first = json_get(json, "findings")->children.first;
+    assert_true(slice_eq_str(json_get(first, "member_id")->string, "2"));
+    buf_fini(&text);
+    scene_free(scene);
+}
+
+TEST(exposition, labels_may_contain_anything_and_bad_lines_are_skipped)
+{
+    struct arena arena;
+    arena_init(&arena);
+    const struct exposition *metrics = exposition_parse(
+        &arena,
+        SLICE("# a 5\na{x=\"} \\\",y=\\\"no\",y=\"yes\"} 1.5e+01 123\na NaN\na{ 1\na\na 1x\na 2"));
+    assert_int_equal(metrics->count, 2);
+    assert_true(exposition_sum(metrics, "a") == 17);
+    assert_true(isnan(exposition_sum(metrics, "b")));
+    assert_true(slice_eq_str(series_label(&metrics->series[0], "y"), "yes"));
+    arena_fini(&arena);
+}
+
+TEST(fetch, parses_the_date_of_http)
+{
+    assert_true(fetch_parse_date(SLICE("Sun, 06 Nov 1994 08:49:37 GMT")) == 784111777);
+    assert_true(isnan(fetch_parse_date(SLICE("Sun, 06 Now 1994 08:49:37 GMT"))));
+    assert_true(isnan(fetch_parse_date(SLICE("Sunday"))));
+}
