@@ -1,18 +1,19 @@
 #include "programs/common/members.h"
 
+#include "codec/proto/pb.h"
 #include "programs/common/output/readable.h"
 
 #include <stdlib.h>
 
 #define REASON_COLUMNS 200
 
-static const char *name_of(const struct health_member *row)
+static const char *name_of(struct arena *arena, const struct health_member *row)
 {
     const Etcdserverpb__Member *member = row->member;
     return member->name[0] != 0     ? member->name
            : member->n_peerurls > 0 ? member->peerurls[0]
            : member->id == 0        ? row->probe->endpoint
-                                    : "-";
+                                    : arena_printf(arena, "%llx", (unsigned long long)member->id);
 }
 
 static const struct member *find_responder(const struct members *members, uint64_t id)
@@ -25,10 +26,57 @@ static const struct member *find_responder(const struct members *members, uint64
     return NULL;
 }
 
-static struct member row_of(const struct members *members, const struct health_member *now)
+/* Returns the requests that completed between two samples of a latency histogram, or NULL. */
+static const Etcdcpb__AnswerTimes *times_between(struct arena *arena, const Etcdcpb__Usage *usage,
+                                                 const uint64_t *before, size_t before_count,
+                                                 const uint64_t *after, size_t count)
 {
-    struct member member = {
-        .health = now, .id = now->member->id, .name = name_of(now), .applied_per_sec = -1};
+    if (count != before_count || count != usage->n_latency_bounds + 1 || count < 2) {
+        return NULL;
+    }
+    Etcdcpb__AnswerTimes *times = pb_new(arena, &etcdcpb__answer_times__descriptor);
+    uint64_t below = 0;
+    for (size_t i = 0; i < count; i++) {
+        times->count += after[i] - before[i];
+    }
+    for (size_t i = 0; i < usage->n_latency_bounds; i++) {
+        times->p50 = 2 * below < times->count ? usage->latency_bounds[i] : times->p50;
+        times->p99 = 100 * below < 99 * times->count ? usage->latency_bounds[i] : times->p99;
+        below += after[i] - before[i];
+    }
+    return times;
+}
+
+static void add_activity(struct arena *arena, const Etcdcpb__ReportResponse *earlier,
+                         const Etcdcpb__ReportResponse *report, struct member *member)
+{
+    struct usage_delta *usage = ARENA_NEW(arena, struct usage_delta);
+    const Etcdcpb__Usage *before = earlier == NULL ? NULL : earlier->usage;
+    const Etcdcpb__Usage *after = report->usage;
+    if (before != NULL && after != NULL && usage_subtract(before, after, arena, usage)) {
+        member->report = report;
+        member->usage = usage;
+        member->interval_ns = usage->interval_ns;
+        member->reads =
+            times_between(arena, after, before->read_latencies, before->n_read_latencies,
+                          after->read_latencies, after->n_read_latencies);
+        member->writes =
+            times_between(arena, after, before->write_latencies, before->n_write_latencies,
+                          after->write_latencies, after->n_write_latencies);
+    } else if (report->interval > 0) {
+        member->report = report;
+        member->interval_ns = report->interval;
+        member->reads = report->reads;
+        member->writes = report->writes;
+    }
+}
+
+static struct member row_of(struct members *members, const struct health_member *now)
+{
+    struct member member = {.health = now,
+                            .id = now->member->id,
+                            .name = name_of(&members->arena, now),
+                            .applied_per_sec = -1};
     const struct member *previous = find_responder(members, member.id);
     if (previous == NULL || now->status == NULL) {
         return member;
@@ -40,8 +88,8 @@ static struct member row_of(const struct members *members, const struct health_m
             (double)(now->status->raftappliedindex - before->status->raftappliedindex) *
             (double)NS_PER_SEC / (double)(now->probe->responded_at - before->probe->responded_at);
     }
-    if (now->probe->report != NULL && now->probe->report->interval > 0) {
-        member.report = now->probe->report;
+    if (now->probe->report != NULL) {
+        add_activity(&members->arena, before->probe->report, now->probe->report, &member);
     }
     return member;
 }
@@ -54,45 +102,69 @@ static int compare_names(const void *left, const void *right)
     return order != 0 ? order : (a->id > b->id) - (a->id < b->id);
 }
 
+static void round_free(struct members_round *round)
+{
+    survey_free(&round->survey);
+    checkup_free(&round->checkup);
+}
+
 static void on_survey(void *ctx, const struct survey_result *result)
 {
     struct members *members = ctx;
     struct member *list = mem_array(result->health.count + 1, sizeof(*list));
+    arena_reset(&members->arena);
     for (size_t i = 0; i < result->health.count; i++) {
         list[i] = row_of(members, &result->health.members[i]);
     }
     qsort(list, result->health.count, sizeof(*list), compare_names);
     mem_free(members->list);
-    survey_free(&members->shown);
+    round_free(&members->shown);
     members->list = list;
     members->count = result->health.count;
     members->result = result;
     members->shown = members->running;
-    members->running = NULL;
+    members->running = (struct members_round){0};
+}
+
+static void on_checkup(void *ctx, const struct checkup_result *result)
+{
+    struct members *members = ctx;
+    on_survey(members, result->survey);
+    members->diagnosis = &result->diagnosis;
 }
 
 void members_ask(struct members *members, uint64_t timeout_ns)
 {
-    const struct survey_options options = {.timeout_ns = timeout_ns,
-                                           .client_limit = members->client_limit,
-                                           .done = on_survey,
-                                           .ctx = members};
-    ASSERT(members->running == NULL);
-    members->running = survey_start(members->surveyor, &options);
+    const struct survey_options survey = {
+        .timeout_ns = timeout_ns, .done = on_survey, .ctx = members};
+    const struct checkup_options checkup = {.timeout_ns = timeout_ns,
+                                            .client_limit = members->client_limit,
+                                            .done = on_checkup,
+                                            .ctx = members};
+    ASSERT(members_are_asked(members));
+    if (members->client_limit == 0) {
+        members->running.survey = survey_start(monitor_surveyor(members->monitor), &survey);
+    } else {
+        members->running.checkup = checkup_start(members->monitor, &checkup);
+    }
 }
 
 bool members_are_asked(const struct members *members)
 {
-    return members->running == NULL;
+    return members->running.survey == NULL && members->running.checkup == NULL;
 }
 
-int members_open(struct members *members, struct ctl *ctl, uint32_t client_limit)
+int members_open(struct members *members, struct ctl *ctl, uint32_t client_limit,
+                 uint64_t window_ns)
 {
     struct errbuf why = {{0}};
     const char *error = NULL;
     *members = (struct members){.ctl = ctl, .client_limit = client_limit};
+    const struct monitor_options options = {.window_ns = window_ns};
+    arena_init(&members->arena);
     ctl->options.log = NULL; /* The table shows what fails. */
-    if (surveyor_new(ctl->env, ctl->loop, &ctl->options, &members->surveyor, &why) != ERR_OK) {
+    if (monitor_new(ctl->env, ctl->loop, &ctl->options, &options, &members->monitor, &why) !=
+        ERR_OK) {
         return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", why.text);
     }
     uint32_t status = ctl__log_in(ctl, members_client(members), &error);
@@ -104,15 +176,16 @@ int members_open(struct members *members, struct ctl *ctl, uint32_t client_limit
 
 void members_close(struct members *members)
 {
-    survey_free(&members->running);
-    survey_free(&members->shown);
-    surveyor_free(&members->surveyor);
+    round_free(&members->running);
+    round_free(&members->shown);
+    monitor_free(&members->monitor);
+    arena_fini(&members->arena);
     mem_free(members->list);
 }
 
 struct client *members_client(const struct members *members)
 {
-    return surveyor_client(members->surveyor);
+    return surveyor_client(monitor_surveyor(members->monitor));
 }
 
 const struct member *members_leader(const struct members *members)
@@ -133,4 +206,19 @@ void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct 
                tolerance->reason[0] == 0 ? "" : "; ");
     readable_line(slice_str(tolerance->reason), REASON_COLUMNS, out);
     buf_append_byte(out, '\n');
+}
+
+void members_json_cluster(const struct health *health, struct buf *out)
+{
+    const Etcdcpb__FailureTolerance *tolerance = health->tolerance;
+    buf_printf(out, ",\"quorum_lost\":%s", health->is_quorum_lost ? "true" : "false");
+    if (health->note[0] != 0) {
+        buf_append_byte(out, ',');
+        readable_member("members_note", slice_str(health->note), out);
+    }
+    if (tolerance != NULL) {
+        buf_printf(out, ",\"failure_tolerance\":%u,\"failure_tolerance_max\":%u,",
+                   tolerance->failures, tolerance->failures_max);
+        readable_member("failure_tolerance_reason", slice_str(tolerance->reason), out);
+    }
 }

@@ -5,33 +5,49 @@
 #ifndef CTL_MEMBERS_H
 #define CTL_MEMBERS_H
 
-#include "client/survey.h"
+#include "client/usage.h"
 #include "programs/common/ctl_priv.h"
+#include "programs/diagnosis/monitor.h"
 
 struct member {
     const struct health_member *health;
     uint64_t id;
-    const char *name; /* A member without a name has its peer URL, its endpoint or "-" here. */
+    const char *name; /* A member without a name has its peer URL, its endpoint or its ID here. */
     double applied_per_sec; /* It is negative unless the member responded to both surveys. */
-    /* It is NULL unless the member runs etcd.c and responded to both surveys. */
+    /* These are NULL unless the member runs etcd.c and responded to both surveys. An older release has
+     * no `usage`, and its report has the rates instead. */
     const Etcdcpb__ReportResponse *report;
+    const struct usage_delta *usage;
+    const Etcdcpb__AnswerTimes *reads;
+    const Etcdcpb__AnswerTimes *writes;
+    uint64_t interval_ns; /* The four fields above cover this time. */
+};
+
+/* At most one of these is set. */
+struct members_round {
+    struct survey *survey;
+    struct checkup *checkup;
 };
 
 struct members {
     struct member *list;
     size_t count;
     const struct survey_result *result; /* It is NULL until the first survey has finished. */
+    const struct diagnosis *diagnosis;  /* The same, and always without a client limit. */
     /* The remaining fields are private. */
     struct ctl *ctl;
     uint32_t client_limit;
-    struct surveyor *surveyor;
-    struct survey *shown;
-    struct survey *running;
+    struct monitor *monitor;
+    struct arena arena; /* It holds the rates of `list`. */
+    struct members_round shown;
+    struct members_round running;
 };
 
 /* Connects and logs in, after ctl__setup(). A login that fails for lack of a leader is no error.
+ * With a `client_limit`, each survey includes the activity and the diagnosis, over at least `window_ns`.
  * Returns CTL_OK, or an exit code after printing the error. members_close() is needed after both. */
-int members_open(struct members *members, struct ctl *ctl, uint32_t client_limit);
+int members_open(struct members *members, struct ctl *ctl, uint32_t client_limit,
+                 uint64_t window_ns);
 void members_close(struct members *members);
 struct client *members_client(const struct members *members);
 
@@ -47,5 +63,7 @@ uint64_t members_lag(const struct member *leader, const struct member *member);
 
 /* Appends the line "failure tolerance: N", with the leader's reason if there is one. */
 void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct buf *out);
+/* Appends the fields about the quorum and the failure tolerance to a JSON object, each after a comma. */
+void members_json_cluster(const struct health *health, struct buf *out);
 
 #endif

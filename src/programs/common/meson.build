@@ -18,6 +18,7 @@ ctl_common_lib = static_library('ctl-common', files(
   'kubernetes.c',
   'members.c',
   'output/diff.c',
+  'output/findings.c',
   'output/live.c',
   'output/print.c',
   'output/print_fields.c',

@@ -1,7 +1,9 @@
 #include "programs/etcdctl/member_status.h"
 
 #include "base/replica_id.h"
+#include "codec/json/json.h"
 #include "programs/common/members.h"
+#include "programs/common/output/table.h"
 
 /* Priorities are shown once a voter has another one than this default of --leader-priority. */
 #define DEFAULT_PRIORITY 1
@@ -82,14 +84,19 @@ static uint64_t lag_of(const struct health *health, const Etcdserverpb__StatusRe
     return newest - status->raftappliedindex;
 }
 
+static void append_client_urls(const Etcdserverpb__Member *member, struct buf *out)
+{
+    for (size_t i = 0; i < member->n_clienturls; i++) {
+        buf_printf(out, "%s%s", i == 0 ? "" : ",", member->clienturls[i]);
+    }
+}
+
 static void print_member(struct ctl *ctl, const struct health *health,
                          const struct health_member *row)
 {
     const Etcdserverpb__Member *member = row->member;
     buf_printf(&ctl->out, "%llx, %s, ", (unsigned long long)member->id, member->name);
-    for (size_t i = 0; i < member->n_clienturls; i++) {
-        buf_printf(&ctl->out, "%s%s", i == 0 ? "" : ",", member->clienturls[i]);
-    }
+    append_client_urls(member, &ctl->out);
     buf_printf(&ctl->out, ", %s", role_of(health, row));
     if (row->status != NULL) {
         buf_printf(&ctl->out, ", %llu behind", (unsigned long long)lag_of(health, row->status));
@@ -100,10 +107,92 @@ static void print_member(struct ctl *ctl, const struct health *health,
     buf_append_byte(&ctl->out, '\n');
 }
 
+static void print_table(struct ctl *ctl, const struct members *members)
+{
+    static const char *const titles[] = {"ID", "Name", "Client Addrs", "Role", "Lag", "Priority"};
+    const struct health *health = &members->result->health;
+    struct table *table = table_new(titles, ARRAY_LEN(titles) - !uses_priorities(health));
+    struct buf urls = {0};
+    for (size_t i = 0; i < members->count; i++) {
+        const struct health_member *row = members->list[i].health;
+        buf_reset(&urls);
+        append_client_urls(row->member, &urls);
+        table_cellf(table, "%llx", (unsigned long long)row->member->id);
+        table_cell(table, slice_str(row->member->name));
+        table_cell(table, buf_slice(&urls));
+        table_cell(table, slice_str(role_of(health, row)));
+        if (row->status != NULL) {
+            table_cellf(table, "%llu", (unsigned long long)lag_of(health, row->status));
+        } else {
+            table_cell(table, SLICE(""));
+        }
+        if (uses_priorities(health) && leadership_of(row) != NULL) {
+            table_cellf(table, "%llu", (unsigned long long)leadership_of(row)->priority);
+        } else if (uses_priorities(health)) {
+            table_cell(table, SLICE(""));
+        }
+    }
+    table_draw(table, &ctl->out);
+    table_free(&table);
+    buf_fini(&urls);
+}
+
+static void json_text(const char *name, const char *text, struct buf *out)
+{
+    buf_printf(out, ",\"%s\":", name);
+    json_append_string(out, slice_str(text));
+}
+
+static void json_member(const struct health *health, const struct health_member *row,
+                        struct buf *out)
+{
+    const Etcdserverpb__Member *member = row->member;
+    buf_printf(out, "{\"id\":\"%llx\"", (unsigned long long)member->id);
+    json_text("name", member->name, out);
+    buf_append_str(out, ",\"client_urls\":[");
+    for (size_t i = 0; i < member->n_clienturls; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        json_append_string(out, slice_str(member->clienturls[i]));
+    }
+    buf_append_byte(out, ']');
+    json_text("role", role_of(health, row), out);
+    json_text("state", health_member_state_name(row->state), out);
+    if (row->status != NULL) {
+        buf_printf(out, ",\"lag\":%llu", (unsigned long long)lag_of(health, row->status));
+    } else {
+        json_text("errors", row->error, out);
+    }
+    if (leadership_of(row) != NULL) {
+        buf_printf(out, ",\"priority\":%llu", (unsigned long long)leadership_of(row)->priority);
+    }
+    buf_append_byte(out, '}');
+}
+
+/* The fields have the names of those of `etcdctl top`. */
+static void print_json(const struct members *members, struct buf *out)
+{
+    const struct health *health = &members->result->health;
+    buf_append_str(out, "{\"members\":[");
+    for (size_t i = 0; i < members->count; i++) {
+        buf_append_str(out, i == 0 ? "" : ",");
+        json_member(health, members->list[i].health, out);
+    }
+    buf_append_byte(out, ']');
+    members_json_cluster(health, out);
+    buf_append_str(out, "}\n");
+}
+
 static void print_survey(struct ctl *ctl, const struct members *members)
 {
     const struct health *health = &members->result->health;
-    for (size_t i = 0; i < members->count; i++) {
+    if (ctl->printer.format == PRINT_JSON) {
+        print_json(members, &ctl->out);
+        return;
+    }
+    if (ctl->printer.format == PRINT_TABLE) {
+        print_table(ctl, members);
+    }
+    for (size_t i = 0; i < members->count && ctl->printer.format == PRINT_SIMPLE; i++) {
         print_member(ctl, health, members->list[i].health);
     }
     print_priority_state(ctl, health);
@@ -123,10 +212,11 @@ int member_status_show(struct ctl *ctl, bool is_serializable)
 {
     struct members members;
     struct ctl_rpc rpc;
-    if (ctl->printer.format != PRINT_SIMPLE) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--status supports only the simple output format");
+    if (ctl->printer.format == PRINT_FIELDS || ctl->printer.format == PRINT_PROTOBUF) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "--status supports the output formats simple, json and table");
     }
-    int code = members_open(&members, ctl, 0);
+    int code = members_open(&members, ctl, 0, 0);
     /* The survey accepts any member's list. This request fails if the wanted consistency is unavailable. */
     if (code == CTL_OK && !ctl__member_list(ctl, members_client(&members), is_serializable, &rpc)) {
         code = ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));

@@ -5,6 +5,9 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
   'backup/backup_run.c',
   'backup/backup_verify.c',
   'commands.c',
+  'diagnose/bundle.c',
+  'diagnose/command_line.c',
+  'diagnose/diagnose.c',
   'hint.c',
   'import/import.c',
   'import/import_apply.c',
@@ -22,6 +25,9 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
 ctl_dep = declare_dependency(link_with: ctl_lib,
   dependencies: [backup_service_dep, bench_dep, ctl_common_dep, ui_dep, utl_dep])
 
-units += [['ctl', files('ctl_test.c'), ctl_dep]]
+units += [
+  ['command_line', files('diagnose/command_line_test.c'), ctl_dep],
+  ['ctl', files('ctl_test.c'), ctl_dep],
+]
 
 fuzzers += [['pflag', files('pflag_fuzz.c'), ctl_dep]]

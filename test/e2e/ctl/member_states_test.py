@@ -73,9 +73,9 @@ def hidden_members_are_down_only_when_others_confirm_it():
             _, page = expect(first, ui, "healthy", ["ok", "unreachable", "unreachable"])
             contains(next(m["error"] for m in page["members"] if m["name"] == "m3"), "another cluster responds")
             equal({"another cluster responds", "no answer"} - set(listed(first)), set())
-            text = ctl(first, "top", "--once", "--interval=100ms")[1]
-            contains(text, "\ncluster: healthy\n")
-            equal((text.count("not reachable from here"), "down" in text), (2, False), text)
+            text = wait_until(lambda: "\ncluster: healthy\n" in (shown := ctl(first, "top", "--once", "--interval=100ms")[1]) and shown,
+                              "no finding, not even of a busy machine")
+            equal((text.count("not reachable from here:"), "down" in text), (2, False), text)
             second.kill()
             expect(first, ui, "degraded", ["ok", "down", "unreachable"])
             third.kill()

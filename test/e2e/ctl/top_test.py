@@ -69,7 +69,7 @@ def top_shows_members_and_what_changes_most() -> None:
         equal(named["prefixes"][1]["bytes"], named["prefixes"][1]["changes"] * len("cold/1x"), binary)
         equal([c for c in text if c != "\n" and (c < " " or "\x7f" <= c < "\xa0")], [], binary)
         is_ours = binary == ETCD
-        equal([("clients" in told, "clients_error" in told), "READS/S" in text, "REQUESTS/S" in text],
+        equal([("clients" in told, "clients_error" in told), "READS/S" in text, "REQS/S" in text],
               [(is_ours, False), is_ours, is_ours], binary)
         equal([(member["name"], "writes" in member) for member in told["members"]],
               [(server.name, is_ours and server is not away) for server in cluster.members], binary)
@@ -81,7 +81,7 @@ def top_shows_members_and_what_changes_most() -> None:
 def titles(text: str) -> list[list[str]]:
     """The titles of top's tables."""
     return [line.split() for line in text.splitlines()
-            if line.split()[:1] in (["MEMBER"], ["READS/S"], ["REQUESTS/S"], ["CHANGES/S"])]
+            if line.split()[:1] in (["MEMBER"], ["READS/S"], ["REQS/S"], ["CHANGES/S"])]
 
 
 @test
@@ -158,7 +158,7 @@ class View:
 
 def below(lines: list[str], title: str) -> str:
     """The line below the one that begins with that title."""
-    return next((after for line, after in zip(lines, lines[1:]) if line.startswith(title)), "")
+    return next((after for line, after in zip(lines, lines[1:]) if line.lstrip().startswith(title)), "")
 
 
 @test
@@ -173,7 +173,7 @@ def top_on_a_terminal_is_drawn_again_and_fits_the_window() -> None:
             contains(lines[-1], "(total)")
             os.write(view.terminal, b"b")
             view.frame(lambda lines: "  z/" in below(lines, "CHANGES/S"))
-            view.frame(lambda lines: len(lines) == 20 and "127.0.0.1" in below(lines, "REQUESTS/S"))
+            view.frame(lambda lines: len(lines) == 20 and "127.0.0.1" in below(lines, "REQS/S"))
             view.resize(10)
             contains(view.frame(lambda lines: len(lines) == 10)[-1], "(total)")
         view.end(key)

@@ -2,9 +2,13 @@
 #ifndef CTL_COMMAND_BACKUP_BACKUP_COMMANDS_H
 #define CTL_COMMAND_BACKUP_BACKUP_COMMANDS_H
 
-#include "cli/command.h"
+#include "programs/common/ctl_priv.h"
+#include "programs/diagnosis/diagnosis.h"
 
 command_run_fn ctl__backup_run_run, ctl__backup_list_run, ctl__backup_status_run;
 command_run_fn ctl__backup_verify_run;
+
+/* Judges a directory as `backup status --older-than` does. The result lives as long as the run. */
+struct backup_check ctl__backup_check(struct ctl *ctl, const char *path, uint64_t age_max_ns);
 
 #endif

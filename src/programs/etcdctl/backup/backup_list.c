@@ -21,6 +21,22 @@ struct found {
     struct errbuf status_why;
 };
 
+static FALLIBLE found_open(struct ctl *ctl, const char *path, struct found *out, struct errbuf *why)
+{
+    struct disk *disk = ctl->env->disk;
+    out->status_err = backup_status_read(disk, path, &ctl->arena, &out->status, &out->status_why);
+    if (out->status_err == ERR_NOT_FOUND) {
+        errf(&out->status_why, ERR_NOT_FOUND,
+             "%s has no backup status file: `etcdctl backup run` has not used this directory",
+             path);
+    }
+    enum err err = backup_folder_open(disk, path, &out->folder, why);
+    if (err != ERR_OK) {
+        backup_status_fini(&out->status);
+    }
+    return err;
+}
+
 static int look(struct ctl *ctl, const struct command_call *call, struct found *out)
 {
     struct errbuf why = {{0}};
@@ -33,17 +49,10 @@ static int look(struct ctl *ctl, const struct command_call *call, struct found *
         ctl->printer.format != PRINT_SIMPLE) {
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
-    const char *path = pflag_arg(call->flags, 0);
-    struct disk *disk = ctl->env->disk;
-    if (code != CTL_OK) {
-        return code;
-    }
-    out->status_err = backup_status_read(disk, path, &ctl->arena, &out->status, &out->status_why);
-    if (backup_folder_open(disk, path, &out->folder, &why) != ERR_OK) {
-        backup_status_fini(&out->status);
+    if (code == CTL_OK && found_open(ctl, pflag_arg(call->flags, 0), out, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
-    return CTL_OK;
+    return code;
 }
 
 static void found_fini(struct found *found)
@@ -332,12 +341,7 @@ int ctl__backup_status_run(const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    if (found.status_err == ERR_NOT_FOUND) {
-        code = ctl__fail(
-            ctl, CTL_ERROR,
-            "%s has no backup status file: `etcdctl backup run` has not used this directory",
-            found.folder.path);
-    } else if (found.status_err != ERR_OK) {
+    if (found.status_err != ERR_OK) {
         code = ctl__fail(ctl, CTL_ERROR, "%s", found.status_why.text);
     } else {
         int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
@@ -353,4 +357,28 @@ int ctl__backup_status_run(const struct command_call *call)
     }
     found_fini(&found);
     return code;
+}
+
+struct backup_check ctl__backup_check(struct ctl *ctl, const char *path, uint64_t age_max_ns)
+{
+    struct backup_check check = {.directory = path};
+    struct found found = {0};
+    struct errbuf why = {{0}};
+    if (found_open(ctl, path, &found, &why) != ERR_OK) {
+        check.problem = arena_printf(&ctl->arena, "%s", why.text);
+        return check;
+    }
+    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+    if (found.status_err != ERR_OK) {
+        check.problem = arena_printf(&ctl->arena, "%s", found.status_why.text);
+    } else if (judge(&found, now_ms, (int64_t)(age_max_ns / NS_PER_MS), &why) != ERR_OK) {
+        check.problem = arena_printf(&ctl->arena, "%s", why.text);
+    }
+    check.cluster_id = found.status.cluster_id;
+    if (backup_folder_select_first(&found.folder) &&
+        found.folder.timeline < found.status.timeline) {
+        check.timeline_start = (double)backup_timeline_ms(found.status.timeline) / MS_PER_SEC;
+    }
+    found_fini(&found);
+    return check;
 }

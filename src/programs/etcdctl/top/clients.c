@@ -2,14 +2,17 @@
 
 #include "base/mem.h"
 #include "cli/humanize.h"
+#include "codec/proto/pb.h"
 #include "programs/common/output/readable.h"
+#include "programs/common/output/width.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #define NAME_COLUMNS 20
 #define ADDRESS_COLUMNS 47 /* an IPv6 address with its port */
-#define USER_COLUMNS 40
+#define CLIENT_COLUMNS 25  /* They remain of 80 for the address and the user. */
+#define USER_COLUMNS_MIN 8
 #define HIDDEN "only users with the role root may see the clients"
 
 static bool has_report(const struct member *member)
@@ -19,7 +22,7 @@ static bool has_report(const struct member *member)
 
 static double per_second(const struct member *member, uint64_t count)
 {
-    uint64_t interval = member->report->interval; /* 0: the member has only just started */
+    uint64_t interval = member->interval_ns;
     return interval == 0 ? 0 : (double)count * (double)NS_PER_SEC / (double)interval;
 }
 
@@ -58,8 +61,8 @@ void clients_show_answers(const struct members *members, struct buf *out)
                        "WRITES/S", "P50", "P99", "CLIENTS", "MEMBER");
             has_title = true;
         }
-        show_times(member, member->report->reads, out);
-        show_times(member, member->report->writes, out);
+        show_times(member, member->reads, out);
+        show_times(member, member->writes, out);
         buf_printf(out, "%7llu  ", (unsigned long long)member->report->connections);
         readable_line(slice_str(member->name), NAME_COLUMNS, out);
         buf_append_byte(out, '\n');
@@ -84,17 +87,31 @@ static void json_times(const char *name, const struct member *member,
 void clients_json_answers(const struct member *member, struct buf *out)
 {
     if (has_report(member)) {
-        json_times("reads", member, member->report->reads, out);
-        json_times("writes", member, member->report->writes, out);
+        json_times("reads", member, member->reads, out);
+        json_times("writes", member, member->writes, out);
         buf_printf(out, ",\"connections\":%llu", (unsigned long long)member->report->connections);
     }
 }
 
 /* ---- who asks most --------------------------------------------------------------------------- */
 
+/* One user on one host, summed over the members. The numbers are per second, except for the gauges. */
 struct client_row {
-    const struct member *member;
-    const Etcdcpb__ClientActivity *client;
+    struct slice address;
+    struct slice user;
+    const char *member; /* The client causes the most work on this one. */
+    double member_weight;
+    double weight;
+    double requests;
+    double reads;
+    double writes;
+    double received;
+    double sent;
+    double opened;
+    double loop_share;   /* This is the highest share of the time of one member's event loop. */
+    bool has_loop_share; /* An older release does not measure it. */
+    uint64_t connections;
+    uint64_t watches;
 };
 
 struct client_rows {
@@ -108,10 +125,71 @@ static int compare_rows(const void *left, const void *right)
 {
     const struct client_row *a = left;
     const struct client_row *b = right;
-    double rate_a = per_second(a->member, a->client->requests);
-    double rate_b = per_second(b->member, b->client->requests);
-    return rate_a != rate_b ? (rate_a < rate_b) - (rate_a > rate_b)
-                            : strcmp(a->client->address, b->client->address);
+    int order = slice_cmp(a->address, b->address);
+    return a->weight != b->weight ? (a->weight < b->weight) - (a->weight > b->weight)
+           : order != 0           ? order
+                                  : slice_cmp(a->user, b->user);
+}
+
+static void rows_add(struct client_rows *rows, const struct member *member, struct slice address,
+                     struct slice user, const Etcdcpb__ClientUsage *client)
+{
+    struct client_row *row = rows->list;
+    while (row < rows->list + rows->count &&
+           !(slice_eq(row->address, address) && slice_eq(row->user, user))) {
+        row++;
+    }
+    if (row == rows->list + rows->count) {
+        rows->list[rows->count++] =
+            (struct client_row){.address = address, .user = user, .member = member->name};
+    }
+    double weight = per_second(member, usage_weight(client));
+    double loop_share = per_second(member, client->loop_time) / (double)NS_PER_SEC;
+    if (weight > row->member_weight) {
+        row->member = member->name;
+        row->member_weight = weight;
+    }
+    row->weight += weight;
+    row->requests += per_second(member, client->requests);
+    row->reads += per_second(member, client->reads);
+    row->writes += per_second(member, client->writes);
+    row->received += per_second(member, client->bytes_received);
+    row->sent += per_second(member, client->bytes_sent);
+    row->opened += per_second(member, client->connections_opened);
+    row->loop_share = loop_share > row->loop_share ? loop_share : row->loop_share;
+    row->has_loop_share = row->has_loop_share || member->usage != NULL;
+    row->connections += client->connections;
+    row->watches += client->watches;
+}
+
+/* An older release reports its open connections one by one. */
+static void rows_add_connections(struct client_rows *rows, const struct member *member)
+{
+    for (size_t i = 0; i < member->report->n_clients; i++) {
+        const Etcdcpb__ClientActivity *activity = member->report->clients[i];
+        Etcdcpb__ClientUsage client = ETCDCPB__CLIENT_USAGE__INIT;
+        client.requests = activity->requests;
+        client.reads = activity->reads;
+        client.writes = activity->writes;
+        client.bytes_received = activity->bytes_received;
+        client.bytes_sent = activity->bytes_sent;
+        client.watches = activity->watches;
+        client.connections = 1;
+        rows_add(rows, member, slice_str(activity->address), slice_str(activity->user), &client);
+    }
+}
+
+static void rows_add_usage(struct client_rows *rows, const struct member *member)
+{
+    const struct usage_delta *usage = member->usage;
+    for (size_t i = 0; i < usage->count; i++) {
+        const Etcdcpb__ClientUsage *client = &usage->clients[i];
+        rows_add(rows, member, pb_bytes(client->host), pb_bytes(client->user), client);
+    }
+    /* The member has dropped these clients to bound its memory. */
+    if (usage->others.requests > 0) {
+        rows_add(rows, member, SLICE("(others)"), SLICE_EMPTY, &usage->others);
+    }
 }
 
 static void rows_collect(const struct members *members, size_t limit, struct client_rows *rows)
@@ -120,45 +198,58 @@ static void rows_collect(const struct members *members, size_t limit, struct cli
     *rows = (struct client_rows){0};
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
-        count += has_report(member) ? member->report->n_clients : 0;
+        count += member->usage != NULL ? member->usage->count + 1
+                 : has_report(member)  ? member->report->n_clients
+                                       : 0;
     }
-    rows->list = mem_alloc((count + 1) * sizeof(*rows->list));
+    rows->list = mem_array(count + 1, sizeof(*rows->list));
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
-        if (!has_report(member)) {
-            continue;
-        }
-        rows->are_known = true;
-        rows->are_hidden = rows->are_hidden || member->report->hides_clients;
-        for (size_t k = 0; k < member->report->n_clients; k++) {
-            rows->list[rows->count++] =
-                (struct client_row){.member = member, .client = member->report->clients[k]};
+        if (has_report(member)) {
+            rows->are_known = true;
+            rows->are_hidden = rows->are_hidden || member->report->hides_clients;
+            (member->usage != NULL ? rows_add_usage : rows_add_connections)(rows, member);
         }
     }
     qsort(rows->list, rows->count, sizeof(*rows->list), compare_rows);
     rows->count = rows->count < limit ? rows->count : limit;
 }
 
-static void show_bytes(const struct client_row *row, uint64_t bytes, struct buf *out)
+static void show_bytes(double bytes, struct buf *out)
 {
     struct buf text = {0};
-    humanize_bytes((uint64_t)per_second(row->member, bytes), &text);
-    buf_printf(out, "%7s  ", buf_cstr(&text));
+    humanize_bytes(bytes < 0x1p63 ? (uint64_t)bytes : INT64_MAX, &text);
+    buf_printf(out, " %7s", buf_cstr(&text));
     buf_fini(&text);
 }
 
+static void show_rate(int columns, double rate, struct buf *out)
+{
+    buf_printf(out, "%*.*f", columns, rate < 9999 ? 1 : 0, rate);
+}
+
+/* The user is shortened to fit, but never the address. */
 static void show_row(const struct client_row *row, struct buf *out)
 {
-    const Etcdcpb__ClientActivity *client = row->client;
-    buf_printf(out, "%10.1f  %7.1f  %8.1f  %7llu  ", per_second(row->member, client->requests),
-               per_second(row->member, client->reads), per_second(row->member, client->writes),
-               (unsigned long long)client->watches);
-    show_bytes(row, client->bytes_received, out);
-    show_bytes(row, client->bytes_sent, out);
-    readable_line(slice_str(client->address), ADDRESS_COLUMNS, out);
-    if (client->user[0] != 0) {
-        buf_append_str(out, "  ");
-        readable_line(slice_str(client->user), USER_COLUMNS, out);
+    show_rate(7, row->requests, out);
+    show_rate(8, row->reads, out);
+    show_rate(9, row->writes, out);
+    buf_printf(out, " %7llu", (unsigned long long)row->watches);
+    show_bytes(row->received, out);
+    show_bytes(row->sent, out);
+    if (row->has_loop_share) {
+        buf_printf(out, " %3.0f%%  ", 100 * row->loop_share);
+    } else {
+        buf_printf(out, " %4s  ", "-");
+    }
+    readable_line(row->address, ADDRESS_COLUMNS, out);
+    if (row->user.len > 0) {
+        size_t taken = width_of(row->address) + 2;
+        buf_append_byte(out, ' ');
+        readable_line(row->user,
+                      taken + USER_COLUMNS_MIN < CLIENT_COLUMNS ? CLIENT_COLUMNS - taken
+                                                                : USER_COLUMNS_MIN,
+                      out);
     }
     buf_append_byte(out, '\n');
 }
@@ -170,8 +261,8 @@ void clients_show(const struct members *members, size_t limit, struct buf *out)
     if (rows.are_hidden) {
         buf_append_str(out, "\nClients are not shown: " HIDDEN "\n");
     } else if (rows.count > 0) {
-        buf_printf(out, "\n%s  %s  %s  %s  %7s  %7s  %s\n", "REQUESTS/S", "READS/S", "WRITES/S",
-                   "WATCHES", "IN/S", "OUT/S", "CLIENT");
+        buf_printf(out, "\n%7s %7s %8s %7s %7s %7s %4s  %s\n", "REQS/S", "READS/S", "WRITES/S",
+                   "WATCHES", "IN/S", "OUT/S", "LOOP", "CLIENT");
         for (size_t i = 0; i < rows.count; i++) {
             show_row(&rows.list[i], out);
         }
@@ -181,22 +272,21 @@ void clients_show(const struct members *members, size_t limit, struct buf *out)
 
 static void json_row(const struct client_row *row, struct buf *out)
 {
-    const Etcdcpb__ClientActivity *client = row->client;
     buf_append_byte(out, '{');
-    readable_member("address", slice_str(client->address), out);
-    if (client->user[0] != 0) {
+    readable_member("address", row->address, out);
+    if (row->user.len > 0) {
         buf_append_byte(out, ',');
-        readable_member("user", slice_str(client->user), out);
+        readable_member("user", row->user, out);
     }
     buf_append_byte(out, ',');
-    readable_member("member", slice_str(row->member->name), out);
+    readable_member("member", slice_str(row->member), out);
     buf_printf(out,
                ",\"requests_per_second\":%.1f,\"reads_per_second\":%.1f,\"writes_per_second\":%.1f,"
-               "\"watches\":%llu,\"received_per_second\":%.0f,\"sent_per_second\":%.0f}",
-               per_second(row->member, client->requests), per_second(row->member, client->reads),
-               per_second(row->member, client->writes), (unsigned long long)client->watches,
-               per_second(row->member, client->bytes_received),
-               per_second(row->member, client->bytes_sent));
+               "\"watches\":%llu,\"received_per_second\":%.0f,\"sent_per_second\":%.0f,"
+               "\"connections\":%llu,\"connections_per_second\":%.1f,\"loop_share\":%.3f}",
+               row->requests, row->reads, row->writes, (unsigned long long)row->watches,
+               row->received, row->sent, (unsigned long long)row->connections, row->opened,
+               row->loop_share);
 }
 
 void clients_json(const struct members *members, size_t limit, struct buf *out)

@@ -7,6 +7,7 @@
 #include "client/watcher.h"
 #include "codec/proto/pb.h"
 #include "programs/common/members.h"
+#include "programs/common/output/findings.h"
 #include "programs/common/output/live.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/output/width.h"
@@ -30,6 +31,7 @@ static const struct pflag_spec top_flags[] = {
 static const char top_long[] =
     "Polls the status of every member, and counts key changes during each interval.\n"
     "LAG is the number of Raft log entries that the leader has applied and the member has not.\n"
+    "FSYNC is the mean latency of WAL fsyncs. The findings are those of `etcdctl diagnose`.\n"
     "A member that does not respond is down if other members confirm that, and else unreachable.\n"
     "Members that run etcd.c also report their request latency and their busiest clients.\n"
     "On a terminal, the display refreshes after each interval until you press q or Ctrl-C.";
@@ -37,9 +39,15 @@ static const char top_long[] =
 #define INTERVAL_MIN_NS (100 * NS_PER_MS)
 #define LIMIT_MAX PREFIXES_MAX
 #define NAME_COLUMNS 20 /* at most */
-#define VERSION_COLUMNS 20
+/* A member's row has 80 columns with a name of this length. Longer names displace the version. */
+#define SHORT_NAME_COLUMNS 13
+#define VERSION_COLUMNS 6
+#define PREFIX_COLUMNS 59
 #define ERROR_COLUMNS 160
-#define PREFIX_COLUMNS 80
+/* Further findings are only counted. */
+#define FINDINGS_MAX 2
+/* Rates for the findings and the fsync latency cover this time, or an interval. */
+#define WINDOW_NS (10 * NS_PER_SEC)
 
 /* By enum prefixes_order, up to NULL. Their first letters are keys of the live view. */
 static const char *const orders[] = {"changes", "bytes", "name", NULL};
@@ -160,33 +168,56 @@ static void show_size(int64_t size, struct buf *out)
 {
     struct buf text = {0};
     humanize_bytes(size < 0 ? 0 : (uint64_t)size, &text);
-    buf_printf(out, "  %6s", buf_cstr(&text));
+    buf_printf(out, " %7s", buf_cstr(&text));
     buf_fini(&text);
 }
 
-static void show_status(const struct member *leader, const struct member *member, struct buf *out)
+/* Returns a negative number if the member has not synced recently. */
+static double fsync_of(const struct top *top, const struct member *member)
 {
-    const Etcdserverpb__StatusResponse *status = member->health->status;
-    if (status == NULL) {
-        buf_printf(out, "  %6s  %9s  %6s  %6s  %6s  %s", "-", "-", "-", "-", "-", "-");
-        return;
+    const struct diagnosis *diagnosis = top->members.diagnosis;
+    for (size_t i = 0; i < diagnosis->reading_count; i++) {
+        if (diagnosis->readings[i].member_id == member->id) {
+            return diagnosis->readings[i].fsync_seconds;
+        }
     }
-    if (leader == NULL) {
-        buf_printf(out, "  %6s", "-");
+    return -1;
+}
+
+static void show_duration(double seconds, struct buf *out)
+{
+    if (seconds < 0) {
+        buf_printf(out, " %6s", "-");
+    } else if (seconds < 9.9) {
+        buf_printf(out, " %4.*fms", seconds < 0.0099 ? 1 : 0, 1000 * seconds);
     } else {
-        buf_printf(out, "  %6llu", (unsigned long long)members_lag(leader, member));
+        buf_printf(out, " %5.0fs", seconds);
+    }
+}
+
+static void show_status(const struct top *top, const struct member *member, struct buf *out)
+{
+    const struct member *leader = members_leader(&top->members);
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    if (status == NULL || leader == NULL) {
+        buf_printf(out, " %5s", "-");
+    } else {
+        buf_printf(out, " %5llu", (unsigned long long)members_lag(leader, member));
     }
     if (member->applied_per_sec < 0) {
-        buf_printf(out, "  %9s", "-");
+        buf_printf(out, " %9s", "-");
     } else {
-        buf_printf(out, "  %9.1f", member->applied_per_sec);
+        buf_printf(out, " %9.1f", member->applied_per_sec);
     }
-    double took_ms = (double)member->health->probe->took_ns / (double)NS_PER_MS;
-    buf_printf(out, "  %4.*fms", took_ms < 10 ? 1 : 0, took_ms);
-    show_size(status->dbsize, out);
-    show_size(status->dbsizeinuse, out);
-    buf_append_str(out, "  ");
-    readable_line(slice_str(status->version), VERSION_COLUMNS, out);
+    show_duration(status == NULL ? -1 : (double)member->health->probe->took_ns / (double)NS_PER_SEC,
+                  out);
+    show_duration(fsync_of(top, member), out);
+    if (status == NULL) {
+        buf_printf(out, " %7s %7s", "-", "-");
+    } else {
+        show_size(status->dbsize, out);
+        show_size(status->dbsizeinuse, out);
+    }
 }
 
 static size_t name_columns(const struct members *members)
@@ -201,35 +232,62 @@ static size_t name_columns(const struct members *members)
 
 static void show_members(const struct top *top, struct buf *out)
 {
-    const struct member *leader = members_leader(&top->members);
     size_t columns = name_columns(&top->members);
+    bool has_version = columns <= SHORT_NAME_COLUMNS;
     show_cell(SLICE("MEMBER"), columns, out);
-    buf_printf(out, "  %-16s  %-11s  %6s  %9s  %6s  %6s  %6s  %s\n", "ID", "ROLE", "LAG",
-               "APPLIED/S", "RTT", "SIZE", "IN USE", "VERSION");
+    buf_printf(out, "  %-11s %5s %9s %6s %6s %7s %7s%s\n", "ROLE", "LAG", "APPLIED/S", "RTT",
+               "FSYNC", "SIZE", "IN USE", has_version ? " VERSION" : "");
     for (size_t i = 0; i < top->members.count; i++) {
         const struct member *member = &top->members.list[i];
+        const Etcdserverpb__StatusResponse *status = member->health->status;
         show_cell(slice_str(member->name), columns, out);
-        buf_printf(out, "  %-16llx  %-11s", (unsigned long long)member->id, role_of(top, member));
-        show_status(leader, member, out);
+        buf_printf(out, "  %-11s", role_of(top, member));
+        show_status(top, member, out);
+        if (has_version) {
+            buf_append_byte(out, ' ');
+            readable_line(slice_str(status == NULL ? "-" : status->version), VERSION_COLUMNS, out);
+        }
         buf_append_byte(out, '\n');
         struct buf errors = {0};
         errors_of(top, member, &errors);
         if (errors.len > 0) {
-            buf_append_str(out, "  ");
-            readable_line(buf_slice(&errors), ERROR_COLUMNS, out);
-            buf_append_byte(out, '\n');
+            findings_wrap("  ", buf_cstr(&errors), out);
         }
         buf_fini(&errors);
     }
 }
 
+/* A cluster with a warning or a critical finding is not healthy, even if all its members respond. */
+static enum health_state state_of(const struct top *top)
+{
+    enum health_state state = top->members.result->health.state;
+    return state == HEALTH_HEALTHY && top->members.diagnosis->severity != SEVERITY_INFO
+               ? HEALTH_DEGRADED
+               : state;
+}
+
 static void show_cluster(const struct top *top, struct buf *out)
 {
     const struct health *health = &top->members.result->health;
-    buf_printf(out, "\ncluster: %s%s%s%s\n",
-               health->state == HEALTH_NO_LEADER ? "no leader" : health_state_name(health->state),
-               health->is_quorum_lost ? "; a majority cannot be formed until members restart" : "",
+    const struct diagnosis *diagnosis = top->members.diagnosis;
+    struct buf line = {0};
+    size_t shown = 0;
+    buf_printf(&line, "cluster: %s%s%s",
+               state_of(top) == HEALTH_NO_LEADER ? "no leader" : health_state_name(state_of(top)),
                health->note[0] == 0 ? "" : "; ", health->note);
+    buf_append_byte(out, '\n');
+    findings_wrap("", buf_cstr(&line), out);
+    buf_fini(&line);
+    for (; shown < diagnosis->finding_count && shown < FINDINGS_MAX; shown++) {
+        findings_print_headline(&diagnosis->findings[shown], out);
+    }
+    if (shown < diagnosis->finding_count) {
+        buf_printf(out, "%zu more findings; ", diagnosis->finding_count - shown);
+    }
+    if (diagnosis->unchecked_count > 0) {
+        buf_printf(out, "rules not checked: %zu; ", findings_unchecked_rules(diagnosis));
+    }
+    buf_append_str(out, shown + diagnosis->unchecked_count > 0 ? "see etcdctl diagnose\n" : "");
     if (health->tolerance != NULL) {
         members_print_tolerance(health->tolerance, out);
     }
@@ -254,7 +312,7 @@ static void show_prefixes(const struct top *top, struct buf *out)
     uint64_t other_bytes = prefixes->total_bytes;
     if (watch_problem(top).len > 0) {
         buf_append_str(out, "\nChanges are not counted: ");
-        readable_line(watch_problem(top), PREFIX_COLUMNS, out);
+        readable_line(watch_problem(top), ERROR_COLUMNS, out);
         buf_append_byte(out, '\n');
         return;
     }
@@ -298,6 +356,9 @@ static void json_member(const struct top *top, const struct member *member, stru
                    (double)member->health->probe->took_ns / (double)NS_PER_SEC);
         buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)status->dbsize,
                    (long long)status->dbsizeinuse);
+        if (fsync_of(top, member) >= 0) {
+            buf_printf(out, ",\"fsync_seconds\":%.6f", fsync_of(top, member));
+        }
         json_text("version", slice_str(status->version), out);
         clients_json_answers(member, out);
     }
@@ -318,17 +379,10 @@ static void show_json(const struct top *top, struct buf *out)
         buf_append_str(out, i == 0 ? "" : ",");
         json_member(top, &top->members.list[i], out);
     }
-    buf_printf(out, "],\"state\":\"%s\",\"quorum_lost\":%s", health_state_name(health->state),
-               health->is_quorum_lost ? "true" : "false");
-    if (health->note[0] != 0) {
-        json_text("members_note", slice_str(health->note), out);
-    }
-    const Etcdcpb__FailureTolerance *tolerance = health->tolerance;
-    if (tolerance != NULL) {
-        buf_printf(out, ",\"failure_tolerance\":%u,\"failure_tolerance_max\":%u",
-                   tolerance->failures, tolerance->failures_max);
-        json_text("failure_tolerance_reason", slice_str(tolerance->reason), out);
-    }
+    buf_printf(out, "],\"state\":\"%s\"", health_state_name(state_of(top)));
+    members_json_cluster(health, out);
+    buf_append_str(out, ",\"diagnosis\":");
+    diagnosis_json(top->members.diagnosis, out);
     clients_json(&top->members, top->limit, out);
     if (watch_problem(top).len > 0) {
         json_text("changes_error", watch_problem(top), out);
@@ -443,29 +497,46 @@ static void show_once(struct top *top)
 #define OTHER_ROWS 4
 /* The same of the clients: an empty one, the title. */
 #define CLIENT_OTHER_ROWS 2
-/* The cluster takes an empty line, its state and its failure tolerance. */
-#define CLUSTER_ROWS 3
+
+/* With these, there is space for one client and one prefix. */
+#define TABLE_ROWS_MIN (OTHER_ROWS + CLIENT_OTHER_ROWS + 1)
+
+static size_t count_rows(const struct buf *text)
+{
+    size_t rows = 0;
+    for (size_t i = 0; i < text->len; i++) {
+        rows += text->data[i] == '\n';
+    }
+    return rows;
+}
 
 /* Rows that the window has left below `text`, and `others` that have to fit, too. */
 static size_t room_below(const struct top *top, const struct buf *text, size_t others)
 {
     size_t rows = live_rows(&top->live);
-    size_t taken = others;
-    for (size_t i = 0; i < text->len; i++) {
-        taken += text->data[i] == '\n';
-    }
+    size_t taken = others + count_rows(text);
     return rows > taken ? rows - taken : 0;
 }
 
 static void draw(struct top *top)
 {
     struct buf text = {0};
+    struct buf cluster = {0};
+    struct buf latencies = {0};
     size_t limit = top->limit;
     show_members(top, &text);
-    clients_show_answers(&top->members, &text);
-    if (room_below(top, &text, OTHER_ROWS + CLUSTER_ROWS) > 0) {
-        show_cluster(top, &text);
+    /* In a small window, the latencies give way to the findings, and those to the prefixes. */
+    show_cluster(top, &cluster);
+    clients_show_answers(&top->members, &latencies);
+    if (room_below(top, &text, count_rows(&cluster) + count_rows(&latencies) + TABLE_ROWS_MIN) >
+        0) {
+        buf_append_slice(&text, buf_slice(&latencies));
     }
+    if (room_below(top, &text, count_rows(&cluster) + OTHER_ROWS - 1) > 0) {
+        buf_append_slice(&text, buf_slice(&cluster));
+    }
+    buf_fini(&cluster);
+    buf_fini(&latencies);
     /* Clients and prefixes share what is left. */
     size_t room = room_below(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
     if (room > 0) {
@@ -541,7 +612,8 @@ static int top_run(const struct command_call *call)
     }
     bool is_once = pflag_bool(call->flags, "once") || ctl->printer.format == PRINT_JSON;
     prefixes_init(&top.prefixes, env_random_u64(ctl->env));
-    code = members_open(&top.members, ctl, (uint32_t)top.limit);
+    code = members_open(&top.members, ctl, (uint32_t)top.limit,
+                        top.interval_ns > WINDOW_NS ? top.interval_ns : WINDOW_NS);
     if (code == CTL_OK) {
         /* The watch starts first, on a given endpoint: an advertised URL may lead to another cluster. */
         top.watcher = client_watcher_new(members_client(&top.members), true);

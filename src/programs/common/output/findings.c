@@ -1,0 +1,189 @@
+#include "programs/common/output/findings.h"
+
+#include "programs/common/output/readable.h"
+#include "programs/common/output/width.h"
+
+#define WORD_COLUMNS_MAX 200
+/* A longer list of rules is only counted. */
+#define RULES_LISTED_MAX 5
+
+static void wrap_hanging(const char *first, const char *indent, const char *text, struct buf *out)
+{
+    struct buf word = {0};
+    size_t column = strlen(first);
+    bool is_line_empty = true;
+    buf_append_str(out, first);
+    for (struct slice rest = slice_str(text); rest.len > 0;) {
+        struct slice raw;
+        rest = slice_split(rest, ' ', &raw);
+        if (raw.len == 0) {
+            continue;
+        }
+        buf_reset(&word);
+        readable_line(raw, WORD_COLUMNS_MAX, &word);
+        size_t width = width_of(buf_slice(&word));
+        if (!is_line_empty && column + 1 + width > FINDINGS_COLUMNS) {
+            buf_printf(out, "\n%s", indent);
+            column = strlen(indent);
+        } else if (!is_line_empty) {
+            buf_append_byte(out, ' ');
+            column++;
+        }
+        buf_append_slice(out, buf_slice(&word));
+        column += width;
+        is_line_empty = false;
+    }
+    buf_append_byte(out, '\n');
+    buf_fini(&word);
+}
+
+void findings_wrap(const char *indent, const char *text, struct buf *out)
+{
+    wrap_hanging(indent, indent, text, out);
+}
+
+static void append_headline(const struct finding *finding, struct buf *out)
+{
+    static const char *const labels[] = {
+        [SEVERITY_INFO] = "INFO", [SEVERITY_WARNING] = "WARNING", [SEVERITY_CRITICAL] = "CRITICAL"};
+    buf_printf(out, "%s %s%s%s [%s]", labels[finding->severity], finding->member,
+               finding->member[0] == 0 ? "" : ": ", finding->summary, finding->rule);
+}
+
+void findings_print_headline(const struct finding *finding, struct buf *out)
+{
+    struct buf line = {0};
+    append_headline(finding, &line);
+    readable_line(buf_slice(&line), FINDINGS_COLUMNS - 1, out);
+    buf_append_byte(out, '\n');
+    buf_fini(&line);
+}
+
+static void print_details(const struct finding *finding, struct buf *out)
+{
+    struct buf text = {0};
+    append_headline(finding, &text);
+    wrap_hanging("", "  ", buf_cstr(&text), out);
+    buf_reset(&text);
+    buf_append_str(&text, finding->evidence);
+    if (finding->cause[0] != 0) {
+        buf_printf(&text, "; probably caused by [%s]", finding->cause);
+    }
+    findings_wrap("  ", buf_cstr(&text), out);
+    wrap_hanging("  Run: ", "       ", finding->command, out);
+    buf_printf(out, "  See: docs/%s\n", finding->manual);
+    buf_fini(&text);
+}
+
+/* ---- what was not checked -------------------------------------------------------------------- */
+
+static bool is_listed_before(const struct diagnosis *diagnosis, size_t group, const char *rule)
+{
+    for (size_t i = 0; i < group; i++) {
+        for (size_t k = 0; k < diagnosis->unchecked[i].rule_count; k++) {
+            if (strcmp(diagnosis->unchecked[i].rules[k], rule) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+size_t findings_unchecked_rules(const struct diagnosis *diagnosis)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < diagnosis->unchecked_count; i++) {
+        for (size_t k = 0; k < diagnosis->unchecked[i].rule_count; k++) {
+            count += !is_listed_before(diagnosis, i, diagnosis->unchecked[i].rules[k]);
+        }
+    }
+    return count;
+}
+
+static void print_unchecked(const struct unchecked *group, struct buf *out)
+{
+    struct buf text = {0};
+    if (group->rule_count > RULES_LISTED_MAX) {
+        buf_printf(&text, "%zu rules", group->rule_count);
+    }
+    for (size_t i = 0; i < group->rule_count && group->rule_count <= RULES_LISTED_MAX; i++) {
+        buf_printf(&text, "%s%s", i == 0 ? "" : ", ", group->rules[i]);
+    }
+    buf_printf(&text, "%s%s: %s", group->members[0] == 0 ? "" : " on ", group->members,
+               group->reason);
+    wrap_hanging("  ", "    ", buf_cstr(&text), out);
+    buf_fini(&text);
+}
+
+/* ---- the report ------------------------------------------------------------------------------ */
+
+/* The numbers of items that are shown. */
+struct layout {
+    size_t details;
+    size_t findings;
+    size_t unchecked;
+};
+
+static void print_layout(const struct diagnosis *diagnosis, struct layout layout, struct buf *out)
+{
+    size_t unchecked_rules = findings_unchecked_rules(diagnosis);
+    buf_printf(out, "cluster: %s%s (sampled for %.1f s)\n", diagnosis_status(diagnosis),
+               diagnosis->severity == SEVERITY_INFO && unchecked_rules > 0 ? ", as far as checked"
+                                                                           : "",
+               diagnosis->seconds);
+    for (size_t i = 0; i < layout.findings; i++) {
+        buf_append_str(out, i <= layout.details ? "\n" : "");
+        (i < layout.details ? print_details : findings_print_headline)(&diagnosis->findings[i],
+                                                                       out);
+    }
+    if (layout.findings < diagnosis->finding_count) {
+        buf_printf(out, "... and %zu more findings; -w json shows all\n",
+                   diagnosis->finding_count - layout.findings);
+    }
+    if (layout.unchecked < diagnosis->unchecked_count) {
+        buf_printf(out, "\nNot checked: %zu rules in all; -w json shows every reason\n",
+                   unchecked_rules);
+    } else if (layout.unchecked > 0) {
+        buf_append_str(out, "\nNot checked:\n");
+    }
+    for (size_t i = 0; i < layout.unchecked; i++) {
+        print_unchecked(&diagnosis->unchecked[i], out);
+    }
+}
+
+/* Returns false if nothing more can be left out. */
+static bool shrink(struct layout *layout)
+{
+    size_t *part = layout->details > 2     ? &layout->details
+                   : layout->unchecked > 2 ? &layout->unchecked
+                   : layout->details > 1   ? &layout->details
+                   : layout->unchecked > 0 ? &layout->unchecked
+                   : layout->findings > 1  ? &layout->findings
+                                           : NULL;
+    if (part != NULL) {
+        (*part)--;
+    }
+    return part != NULL;
+}
+
+static size_t count_lines(const struct buf *text)
+{
+    size_t lines = 0;
+    for (size_t i = 0; i < text->len; i++) {
+        lines += text->data[i] == '\n';
+    }
+    return lines;
+}
+
+void findings_print(const struct diagnosis *diagnosis, size_t rows, struct buf *out)
+{
+    struct layout layout = {diagnosis->finding_count, diagnosis->finding_count,
+                            diagnosis->unchecked_count};
+    struct buf text = {0};
+    do {
+        buf_reset(&text);
+        print_layout(diagnosis, layout, &text);
+    } while (count_lines(&text) > rows && shrink(&layout));
+    buf_append_slice(out, buf_slice(&text));
+    buf_fini(&text);
+}

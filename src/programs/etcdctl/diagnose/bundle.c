@@ -1,0 +1,352 @@
+#include "programs/etcdctl/diagnose/bundle.h"
+
+#include "base/text/redact.h"
+#include "codec/gzip.h"
+#include "codec/json/json.h"
+#include "codec/json/pbjson.h"
+#include "programs/common/output/findings.h"
+#include "programs/diagnosis/fetch.h"
+#include "programs/etcdctl/diagnose/command_line.h"
+
+#include <stdio.h>
+
+#define MEMBERS_MAX 64
+#define NAME_LEN_MAX 32
+#define PROFILE_SECONDS_MAX 30
+#define TAR_BLOCK 512
+
+enum content { CONTENT_TEXT, CONTENT_BINARY, CONTENT_VARS };
+
+static const struct part {
+    const char *file;
+    const char *path;
+    enum content content;
+    bool is_timed; /* The path is followed by a number of seconds. */
+    bool is_late;  /* It is requested when the others have ended. */
+} parts[] = {
+    {"metrics-start.txt", "/metrics", CONTENT_TEXT, false, false},
+    {"metrics-end.txt", "/metrics", CONTENT_TEXT, false, true},
+    {"command-line.txt", "/debug/vars", CONTENT_VARS, false, false},
+    {"stacks.txt", "/debug/pprof/goroutine?debug=1", CONTENT_TEXT, false, true},
+    {"heap.pprof", "/debug/pprof/heap", CONTENT_BINARY, false, true},
+    {"cpu.pprof", "/debug/pprof/profile?seconds=", CONTENT_BINARY, true, false},
+};
+
+struct source {
+    const char *directory;
+    const char *endpoint;
+    struct fetch fetches[ARRAY_LEN(parts)];
+};
+
+struct bundle {
+    struct ctl *ctl;
+    const char *path;
+    const struct surveyor *surveyor;
+    struct source *sources[MEMBERS_MAX];
+    size_t count;
+    struct buf tar;
+    struct buf missing;
+    size_t missing_count;
+};
+
+/* ---- the archive ----------------------------------------------------------------------------- */
+
+/* Appends a regular file in the ustar format of POSIX pax. */
+static void add_file(struct bundle *bundle, const char *directory, const char *name,
+                     struct slice content)
+{
+    char header[TAR_BLOCK] = {0};
+    unsigned sum = 0;
+    uint64_t seconds = (uint64_t)env_now_wall(bundle->ctl->env) / NS_PER_SEC;
+    int len = snprintf(header, 100, "etcd-bundle/%s%s", directory, name);
+    ASSERT(len < 100);
+    memcpy(header + 100, "0000600", 8);
+    memcpy(header + 108, "0000000", 8);
+    memcpy(header + 116, "0000000", 8);
+    snprintf(header + 124, 12, "%011o", (unsigned)content.len);
+    snprintf(header + 136, 12, "%011o", (unsigned)seconds);
+    memset(header + 148, ' ', 8);
+    header[156] = '0';
+    memcpy(header + 257, "ustar", 6);
+    header[263] = header[264] = '0';
+    for (size_t i = 0; i < TAR_BLOCK; i++) {
+        sum += (uint8_t)header[i];
+    }
+    snprintf(header + 148, 7, "%06o", sum & 0777777);
+    buf_append(&bundle->tar, header, TAR_BLOCK);
+    buf_append_slice(&bundle->tar, content);
+    while (bundle->tar.len % TAR_BLOCK != 0) {
+        buf_append_byte(&bundle->tar, 0);
+    }
+}
+
+/* Adds the text without the userinfo of URLs, and empties it. */
+static void add_text(struct bundle *bundle, const char *directory, const char *name,
+                     struct buf *text)
+{
+    struct buf safe = {0};
+    for (struct slice rest = buf_slice(text); rest.len > 0;) {
+        struct slice line;
+        rest = slice_split(rest, '\n', &line);
+        redact_urls(line, &safe);
+        buf_append_byte(&safe, '\n');
+    }
+    add_file(bundle, directory, name, buf_slice(&safe));
+    buf_fini(&safe);
+    buf_reset(text);
+}
+
+static void add_message(struct bundle *bundle, const char *directory, const char *name,
+                        const void *message)
+{
+    struct buf text = {0};
+    pbjson_encode(message, PBJSON_PROTO, &text);
+    add_text(bundle, directory, name, &text);
+    buf_fini(&text);
+}
+
+static void note_missing(struct bundle *bundle, const char *directory, const char *name,
+                         const char *why)
+{
+    buf_printf(&bundle->missing, "%s%s: %s\n", directory, name, why);
+    bundle->missing_count++;
+}
+
+/* A member chooses its name, so only harmless characters are kept. The ID makes the result unique. */
+static const char *directory_of(struct bundle *bundle, const struct health_member *row,
+                                size_t index)
+{
+    char *name = arena_printf(&bundle->ctl->arena, "%.*s", NAME_LEN_MAX,
+                              row->member->name[0] == 0 ? "member" : row->member->name);
+    for (char *at = name; *at != 0; at++) {
+        bool is_letter = (*at | 0x20) >= 'a' && (*at | 0x20) <= 'z';
+        if (!is_letter && !(*at >= '0' && *at <= '9') && *at != '-') {
+            *at = '_';
+        }
+    }
+    return arena_printf(&bundle->ctl->arena, "%s-%llx/", name,
+                        (unsigned long long)(row->member->id != 0 ? row->member->id : index));
+}
+
+/* ---- contents -------------------------------------------------------------------------------- */
+
+/* Only two fields are taken, because a later version might add one with secrets. */
+static void add_vars(struct bundle *bundle, const char *directory, const char *name,
+                     struct slice body)
+{
+    struct json *vars = NULL;
+    struct buf text = {0};
+    struct errbuf why = {{0}};
+    if (json_parse(&bundle->ctl->arena, body, &vars, &why) != ERR_OK) {
+        note_missing(bundle, directory, name, "the response is not JSON");
+        return;
+    }
+    command_line_redact(json_get(vars, "cmdline"), &text);
+    add_text(bundle, directory, name, &text);
+    const struct json *progress = json_get(json_get(vars, "raft.status"), "progress");
+    bool has_progress = progress != NULL && progress->kind == JSON_OBJECT;
+    for (const struct json *peer = has_progress ? progress->children.first : NULL; peer != NULL;
+         peer = peer->next) {
+        uint64_t match = 0;
+        struct slice state = json_string_or(json_get(peer, "state"), SLICE("unknown"));
+        if (json_to_u64(json_get(peer, "match"), &match) == ERR_OK) {
+            buf_printf(&text, "%.*s match=%llu state=%.*s\n", (int)peer->key.len,
+                       (const char *)peer->key.data, (unsigned long long)match, (int)state.len,
+                       (const char *)state.data);
+        }
+    }
+    if (text.len > 0) {
+        add_text(bundle, directory, "replication.txt", &text);
+    }
+    buf_fini(&text);
+}
+
+static void add_source(struct bundle *bundle, struct source *source)
+{
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
+        struct fetch *fetch = &source->fetches[i];
+        ctl__wait(bundle->ctl, &fetch->is_done);
+        if (fetch->why.text[0] != 0) {
+            bool is_off =
+                strstr(parts[i].path, "pprof") != NULL && strstr(fetch->why.text, "404") != NULL;
+            note_missing(bundle, source->directory, parts[i].file,
+                         is_off ? "the member runs without --enable-pprof" : fetch->why.text);
+        } else if (parts[i].content == CONTENT_VARS) {
+            add_vars(bundle, source->directory, parts[i].file, buf_slice(&fetch->body));
+        } else if (parts[i].content == CONTENT_TEXT) {
+            add_text(bundle, source->directory, parts[i].file, &fetch->body);
+        } else {
+            add_file(bundle, source->directory, parts[i].file, buf_slice(&fetch->body));
+        }
+        fetch_fini(fetch);
+    }
+}
+
+static void append_urls(const char *label, char *const *urls, size_t count, struct buf *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(out, "  %s: %s\n", label, urls[i]);
+    }
+}
+
+/* A whole Report is not added, because it has a hash of --initial-cluster-token. */
+static void add_members(struct bundle *bundle, const struct health *health)
+{
+    struct buf text = {0};
+    for (size_t i = 0; i < health->count; i++) {
+        const struct health_member *row = &health->members[i];
+        const Etcdserverpb__Member *member = row->member;
+        const char *directory = directory_of(bundle, row, i);
+        buf_printf(&text, "%s\n  state: %s%s%s\n", directory, health_member_state_name(row->state),
+                   member->islearner ? ", learner" : "",
+                   member->id != 0 && member->id == health->leader ? ", leader" : "");
+        append_urls("peer URL", member->peerurls, member->n_peerurls, &text);
+        append_urls("client URL", member->clienturls, member->n_clienturls, &text);
+        if (row->status == NULL) {
+            note_missing(bundle, directory, "status.json", row->error);
+            continue;
+        }
+        add_message(bundle, directory, "status.json", row->status);
+        if (row->probe->report != NULL && row->probe->report->usage != NULL) {
+            add_message(bundle, directory, "clients.json", row->probe->report->usage);
+        }
+    }
+    add_text(bundle, "", "members.txt", &text);
+    buf_fini(&text);
+}
+
+static void add_diagnosis(struct bundle *bundle, const struct diagnosis *diagnosis)
+{
+    struct buf text = {0};
+    findings_print(diagnosis, SIZE_MAX, &text);
+    add_file(bundle, "", "diagnosis.txt", buf_slice(&text));
+    buf_reset(&text);
+    diagnosis_json(diagnosis, &text);
+    add_file(bundle, "", "diagnosis.json", buf_slice(&text));
+    buf_fini(&text);
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void start_fetches(struct bundle *bundle, bool is_late, uint64_t seconds)
+{
+    struct ctl *ctl = bundle->ctl;
+    for (size_t i = 0; i < bundle->count; i++) {
+        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
+            const struct part *part = &parts[k];
+            if (part->is_late != is_late) {
+                continue;
+            }
+            const char *path = part->is_timed ? arena_printf(&ctl->arena, "%s%llu", part->path,
+                                                             (unsigned long long)seconds)
+                                              : part->path;
+            fetch_start(&bundle->sources[i]->fetches[k], ctl->env, bundle->surveyor,
+                        bundle->sources[i]->endpoint, path,
+                        ctl->command_timeout_ns + (1 + seconds) * NS_PER_SEC);
+        }
+    }
+}
+
+void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
+                  const struct health *health, uint64_t duration_ns)
+{
+    uint64_t seconds = duration_ns / NS_PER_SEC;
+    ASSERT(seconds > 0);
+    bundle->surveyor = surveyor;
+    for (size_t i = 0; i < health->count; i++) {
+        const struct health_member *row = &health->members[i];
+        const char *directory = directory_of(bundle, row, i);
+        if (row->probe == NULL || row->is_foreign || bundle->count == MEMBERS_MAX) {
+            note_missing(bundle, directory, "*",
+                         row->status != NULL ? "too many members" : row->error);
+            continue;
+        }
+        struct source *source = ARENA_NEW(&bundle->ctl->arena, struct source);
+        source->directory = directory;
+        source->endpoint = arena_printf(&bundle->ctl->arena, "%s", row->probe->endpoint);
+        bundle->sources[bundle->count++] = source;
+    }
+    start_fetches(bundle, false, seconds < PROFILE_SECONDS_MAX ? seconds : PROFILE_SECONDS_MAX);
+}
+
+/* Never replaces a file, and leaves none behind after a failure. */
+static FALLIBLE create_file(struct disk *disk, const char *path, struct slice content,
+                            struct errbuf *why)
+{
+    struct file *file = NULL;
+    TRY(disk_open(disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &file, why));
+    enum err err = content.len == 0 ? ERR_OK : file_pwrite(file, content.data, content.len, 0, why);
+    err = err == ERR_OK && content.len > 0 ? file_sync(file, why) : err;
+    file_close(&file);
+    if (err != ERR_OK) {
+        (void)!disk_unlink(disk, path, NULL);
+    }
+    return err;
+}
+
+int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
+{
+    struct ctl *ctl = bundle->ctl;
+    struct buf packed = {0};
+    struct errbuf why = {{0}};
+    /* etcd.c cannot list its stacks while it records a CPU profile. */
+    for (size_t i = 0; i < bundle->count; i++) {
+        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
+            if (!parts[k].is_late) {
+                ctl__wait(ctl, &bundle->sources[i]->fetches[k].is_done);
+            }
+        }
+    }
+    start_fetches(bundle, true, 0);
+    add_diagnosis(bundle, &result->diagnosis);
+    add_members(bundle, &result->survey->health);
+    for (size_t i = 0; i < bundle->count; i++) {
+        add_source(bundle, bundle->sources[i]);
+    }
+    add_text(bundle, "", "missing.txt", &bundle->missing);
+    memset(buf_extend(&bundle->tar, (size_t)2 * TAR_BLOCK), 0, (size_t)2 * TAR_BLOCK);
+    gzip_encode(buf_slice(&bundle->tar), &packed);
+    enum err err = create_file(ctl->env->disk, bundle->path, buf_slice(&packed), &why);
+    buf_fini(&packed);
+    if (err != ERR_OK) {
+        return ctl__fail(ctl, CTL_IO, "cannot write the bundle: %s", why.text);
+    }
+    buf_printf(&ctl->err, "Wrote %s", bundle->path);
+    if (bundle->missing_count > 0) {
+        buf_printf(&ctl->err, "; its missing.txt lists %zu unavailable files",
+                   bundle->missing_count);
+    }
+    buf_append_byte(&ctl->err, '\n');
+    return CTL_OK;
+}
+
+int bundle_new(struct ctl *ctl, const char *path, struct bundle **out)
+{
+    struct errbuf why = {{0}};
+    /* The file is removed again, so that an interrupt leaves no empty one. */
+    if (create_file(ctl->env->disk, path, SLICE_EMPTY, &why) != ERR_OK ||
+        disk_unlink(ctl->env->disk, path, &why) != ERR_OK) {
+        return ctl__fail(ctl, CTL_IO, "cannot write the bundle: %s", why.text);
+    }
+    *out = NEW(struct bundle);
+    (*out)->ctl = ctl;
+    (*out)->path = path;
+    return CTL_OK;
+}
+
+void bundle_free(struct bundle **bundle)
+{
+    struct bundle *old = *bundle;
+    if (old == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < old->count; i++) {
+        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
+            fetch_fini(&old->sources[i]->fetches[k]);
+        }
+    }
+    buf_fini(&old->tar);
+    buf_fini(&old->missing);
+    mem_free(old);
+    *bundle = NULL;
+}

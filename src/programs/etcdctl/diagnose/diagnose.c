@@ -1,0 +1,180 @@
+/* diagnose: samples a cluster for a few seconds, and prints the findings of programs/diagnosis. */
+#include "programs/common/output/findings.h"
+#include "programs/etcdctl/backup/backup_commands.h"
+#include "programs/etcdctl/diagnose/bundle.h"
+
+#include "programs/etcdctl/commands.h"
+
+static const struct pflag_spec diagnose_flags[] = {
+    {"backup-dir", 0, PFLAG_NONEMPTY, "",
+     "also check that the continuous backup in this directory is current", NULL},
+    {"bundle", 0, PFLAG_NONEMPTY, "",
+     "also write a support archive (.tar.gz) to this file, which must not exist", NULL},
+    {"duration", 0, PFLAG_INTERVAL, "5s", "sampling time, from 1s to 10m", NULL},
+};
+
+static const char diagnose_long[] =
+    "Samples the status and the metrics of every member, and prints what is wrong: the worst\n"
+    "finding first, and causes before their symptoms. It also lists what it could not check.\n"
+    "The exit status is 0 if the cluster is healthy, 1 for a warning and 2 for a critical "
+    "finding.\n"
+    "It reads no keys, needs no quorum, and works with upstream etcd.\n"
+    "A bundle has no stored values, passwords, tokens or private keys. It has stacks and profiles\n"
+    "of the members that run with --enable-pprof.";
+
+#define DURATION_MIN_NS NS_PER_SEC
+#define DURATION_MAX_NS (600 * NS_PER_SEC)
+/* With the default duration, the samples fall on different fractions of a second, which the rule about
+ * clocks needs. */
+#define STEPS 6
+/* Each checkup waits this long for a member that hangs, unless --command-timeout is given. */
+#define TIMEOUT_NS (2 * NS_PER_SEC)
+/* Sampling continues for at most this long, to tell a failover from an outage. */
+#define EXTENSION_NS (10 * NS_PER_SEC)
+#define EXTENSION_STEP_NS (500 * NS_PER_MS)
+#define BACKUP_AGE_MAX_NS (300 * NS_PER_SEC)
+/* The prompt takes the last line of a terminal of 24. */
+#define SCREEN_ROWS 23
+
+struct diagnose {
+    struct ctl *ctl;
+    uint64_t duration_ns;
+    uint64_t timeout_ns;
+    struct backup_check backup;
+    struct monitor *monitor;
+    struct checkup *checkup; /* This is the most recent one. */
+    const struct checkup_result *result;
+    bool is_done;
+    struct bundle *bundle; /* It is NULL without --bundle. */
+};
+
+static void diagnose_on_checkup(void *ctx, const struct checkup_result *result)
+{
+    struct diagnose *diagnose = ctx;
+    diagnose->result = result;
+    diagnose->is_done = true;
+}
+
+static void check_at(struct diagnose *diagnose, mono_ns at)
+{
+    const struct checkup_options options = {.timeout_ns = diagnose->timeout_ns,
+                                            .client_limit = 1,
+                                            .done = diagnose_on_checkup,
+                                            .ctx = diagnose};
+    for (mono_ns now = env_now_mono(diagnose->ctl->env); now < at;
+         now = env_now_mono(diagnose->ctl->env)) {
+        ctl__sleep(diagnose->ctl, at - now);
+    }
+    checkup_free(&diagnose->checkup);
+    diagnose->is_done = false;
+    diagnose->checkup = checkup_start(diagnose->monitor, &options);
+    ctl__wait(diagnose->ctl, &diagnose->is_done);
+}
+
+static void sample_cluster(struct diagnose *diagnose)
+{
+    struct env *env = diagnose->ctl->env;
+    check_at(diagnose, 0);
+    mono_ns began = env_now_mono(env);
+    mono_ns end = began + diagnose->duration_ns;
+    if (diagnose->bundle != NULL) {
+        bundle_begin(diagnose->bundle, monitor_surveyor(diagnose->monitor),
+                     &diagnose->result->survey->health, diagnose->duration_ns);
+    }
+    /* Steps that have passed while a member hung are left out. */
+    for (uint64_t step = 1; step < STEPS; step++) {
+        mono_ns at = began + diagnose->duration_ns * step / STEPS;
+        if (env_now_mono(env) <= at) {
+            check_at(diagnose, at);
+        }
+    }
+    check_at(diagnose, end);
+    while (diagnose->result->diagnosis.is_provisional && env_now_mono(env) < end + EXTENSION_NS) {
+        check_at(diagnose, env_now_mono(env) + EXTENSION_STEP_NS);
+    }
+}
+
+/* Only wrong credentials end the command. Any other failure of the login is a symptom. */
+static int connect_monitor(struct diagnose *diagnose)
+{
+    struct ctl *ctl = diagnose->ctl;
+    struct errbuf why = {{0}};
+    const char *error = NULL;
+    const struct monitor_options options = {.window_ns = diagnose->duration_ns + EXTENSION_NS,
+                                            .backup = &diagnose->backup};
+    ctl->options.log = NULL; /* The findings show what fails. */
+    if (monitor_new(ctl->env, ctl->loop, &ctl->options, &options, &diagnose->monitor, &why) !=
+        ERR_OK) {
+        return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", why.text);
+    }
+    struct client *client = surveyor_client(monitor_surveyor(diagnose->monitor));
+    if (ctl__log_in(ctl, client, &error) == GRPC_INVALID_ARGUMENT) {
+        return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error);
+    }
+    return CTL_OK;
+}
+
+static int read_flags(struct diagnose *diagnose, const struct command_call *call)
+{
+    struct ctl *ctl = diagnose->ctl;
+    int code = ctl__setup(ctl, call);
+    if (code != CTL_OK) {
+        return code;
+    }
+    diagnose->duration_ns = (uint64_t)pflag_i64(call->flags, "duration");
+    if (diagnose->duration_ns < DURATION_MIN_NS || diagnose->duration_ns > DURATION_MAX_NS) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--duration must be from 1s to 10m");
+    }
+    if (ctl->printer.format != PRINT_JSON && ctl->printer.format != PRINT_SIMPLE) {
+        return ctl__shown(ctl, ERR_UNSUPPORTED);
+    }
+    bool has_timeout = pflag_changed(call->flags, "command-timeout") && ctl->command_timeout_ns > 0;
+    diagnose->timeout_ns = has_timeout ? ctl->command_timeout_ns : TIMEOUT_NS;
+    if (pflag_changed(call->flags, "backup-dir")) {
+        diagnose->backup =
+            ctl__backup_check(ctl, pflag_str(call->flags, "backup-dir"), BACKUP_AGE_MAX_NS);
+    }
+    return pflag_changed(call->flags, "bundle")
+               ? bundle_new(ctl, pflag_str(call->flags, "bundle"), &diagnose->bundle)
+               : CTL_OK;
+}
+
+static int diagnose_run(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    struct diagnose diagnose = {.ctl = ctl};
+    int code = read_flags(&diagnose, call);
+    code = code == CTL_OK ? connect_monitor(&diagnose) : code;
+    if (code == CTL_OK) {
+        sample_cluster(&diagnose);
+        const struct diagnosis *diagnosis = &diagnose.result->diagnosis;
+        if (ctl->printer.format == PRINT_JSON) {
+            diagnosis_json(diagnosis, &ctl->out);
+            buf_append_byte(&ctl->out, '\n');
+        } else {
+            findings_print(diagnosis, SCREEN_ROWS, &ctl->out);
+        }
+        ctl__flush(ctl);
+        code = diagnose.bundle == NULL ? CTL_OK : bundle_finish(diagnose.bundle, diagnose.result);
+        code = code == CTL_OK ? (int)diagnosis->severity : code;
+    }
+    bundle_free(&diagnose.bundle);
+    checkup_free(&diagnose.checkup);
+    monitor_free(&diagnose.monitor);
+    return code;
+}
+
+const struct command ctl__diagnose_command = {
+    .name = "diagnose",
+    .group = GROUP_OBSERVE,
+    .is_extra = true,
+    .use = "diagnose [options]",
+    .surplus = COMMAND_SURPLUS_REFUSED,
+    .summary = "Checks the health of the cluster, and names the cause of a problem",
+    .example = "etcdctl diagnose\n"
+               "etcdctl diagnose --duration=30s -w json\n"
+               "etcdctl diagnose --backup-dir=/var/backups/etcd --bundle=support.tar.gz",
+    .long_text = diagnose_long,
+    FLAGS(diagnose_flags),
+    .run = diagnose_run,
+};
