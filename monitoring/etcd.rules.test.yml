@@ -231,3 +231,23 @@ tests:
           - exp_labels: {severity: warning, job: backup, instance: b}
             exp_annotations: {summary: "b: the backup started a new timeline; the cluster may have been restored or rebuilt"}
       - {alertname: EtcdBackupNewTimeline, eval_time: 290m}
+
+  # A certificate expires after an hour, and its CA after 31 days. The CA file also has an expired CA.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_tls_certificate_expiry_timestamp_seconds{job="etcd", instance="a", use="peer", kind="certificate"}', values: 3600x70}
+      - {series: 'etcdc_tls_certificate_expiry_timestamp_seconds{job="etcd", instance="a", use="peer", kind="ca"}', values: 2678400x70}
+      - {series: 'etcdc_tls_certificate_expiry_timestamp_seconds{job="etcd", instance="a", use="peer", kind="ca", serial="1"}', values: 0x70}
+    alert_rule_test:
+      - {alertname: EtcdCertificateExpired, eval_time: 59m}
+      - {alertname: EtcdCertificateExpiring, eval_time: 61m}
+      - alertname: EtcdCertificateExpiring
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a, use: peer, kind: certificate}
+            exp_annotations: {summary: "a: the peer certificate expires in 30m 0s"}
+      - alertname: EtcdCertificateExpired
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a, use: peer, kind: certificate}
+            exp_annotations: {summary: "a: the peer certificate has expired; new TLS connections fail"}

@@ -1,5 +1,6 @@
 # Alerts for clusters whose scrape job has "etcd" in its name, one job for each cluster.
-# What to do about each: docs/trouble.md. Tests: monitoring/etcd.rules.test.yml
+# Each corresponds to a rule of `etcdctl diagnose`, which docs/trouble.md lists.
+# Tests: monitoring/etcd.rules.test.yml
 groups:
   - name: etcd
     rules:
@@ -134,6 +135,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the file descriptors are in use; at the limit, new connections wait"
+
+      # ---- certificates and CAs; upstream etcd does not export their expiry
+      - alert: EtcdCertificateExpiring
+        expr: min by (job, instance, use, kind) (etcdc_tls_certificate_expiry_timestamp_seconds - time() > 0) < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.use }} {{ $labels.kind }} expires in {{ $value | humanizeDuration }}"
+      - alert: EtcdCertificateExpired
+        # After a rotation, a CA file may still contain the old CA.
+        expr: >-
+          min by (job, instance, use, kind) (etcdc_tls_certificate_expiry_timestamp_seconds{kind="certificate"}) <= time()
+          or max by (job, instance, use, kind) (etcdc_tls_certificate_expiry_timestamp_seconds) <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.use }} {{ $labels.kind }} has expired; new TLS connections fail"
 
       # ---- backup, of the job that scrapes `etcdctl backup run --listen-metrics`
       # abs() catches a timestamp in the future. The second clause keeps the alert firing while the

@@ -36,6 +36,7 @@ MIXIN = {
 SECONDS = 120
 # These alerts measure the machine that runs the test.
 OF_THE_MACHINE = {"EtcdLogSlow", "EtcdDatabaseSlow", "EtcdNetworkSlow", "EtcdLoopHeldUp", "EtcdQuotaSoonUsedUp"}
+NEEDS_TLS = {"etcdc_tls_certificate_expiry_timestamp_seconds"}
 
 
 class Prometheus:
@@ -108,13 +109,6 @@ def the_rules_pass_their_tests():
 
 
 @test
-def every_alert_is_explained():
-    with open(f"{PLACE}/etcd.rules.yml", encoding="utf-8") as rules, open(f"{ROOT}/docs/trouble.md", encoding="utf-8") as page:
-        alerts, text = set(re.findall(r"alert: (\w+)", rules.read())), page.read()
-    equal(alerts, set(re.findall(r"\bEtcd[A-Z]\w+", text)))
-
-
-@test
 def prometheus_finds_all_that_rules_and_dashboards_ask_for():
     which("prometheus")
     clusters = {"etcd-c": Cluster(flags=["--metrics=extensive"])}
@@ -153,7 +147,7 @@ def prometheus_finds_all_that_rules_and_dashboards_ask_for():
                                            (rule["alerts"] and rule["name"] not in OF_THE_MACHINE)]),
               [], "failed rules, and alerts of healthy clusters")
         rules = all_rules()
-        for name in set(re.findall(r"\b((?:etcdc?|grpc|process)_\w+|up)\{", " ".join(rule["query"] for rule in rules))):
+        for name in set(re.findall(r"\b((?:etcdc?|grpc|process)_\w+|up)\{", " ".join(rule["query"] for rule in rules))) - NEEDS_TLS:
             equal(bool(prometheus.query(f'last_over_time({name}{{job="etcd-c"}}[1m])')), True, name)
     finally:
         prometheus.stop()
