@@ -15,11 +15,12 @@ def openssl(folder: str, *args: str) -> None:
 
 
 class Authority:
-    def __init__(self, name: str = "Test CA") -> None:
+    def __init__(self, name: str = "Test CA", days: int = 30) -> None:
+        self.days = str(days)
         self.dir = scratch("certificates")
         self._key("ca")
         # Python 3.13 believes no authority that does not say what its key is for.
-        openssl(self.dir, "req", "-x509", "-new", "-key", "ca.key", "-subj", f"/CN={name}", "-days", "30", "-out", "ca.pem",
+        openssl(self.dir, "req", "-x509", "-new", "-key", "ca.key", "-subj", f"/CN={name}", "-days", self.days, "-out", "ca.pem",
                 "-addext", "keyUsage=critical,keyCertSign,cRLSign")
         self.ca = os.path.join(self.dir, "ca.pem")
 
@@ -33,20 +34,21 @@ class Authority:
         with open(os.path.join(self.dir, f"{name}.ext"), "w", encoding="utf-8") as extensions:
             extensions.write(f"extendedKeyUsage={use}\n" + (f"subjectAltName={names}\n" if names else ""))
         openssl(self.dir, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
-                "-days", "30", "-extfile", f"{name}.ext", "-out", f"{name}.pem")
+                "-days", self.days, "-extfile", f"{name}.ext", "-out", f"{name}.pem")
         return os.path.join(self.dir, f"{name}.pem"), os.path.join(self.dir, f"{name}.key")
 
-    def sign_until(self, name: str, end: float) -> tuple[str, str]:
-        """A client's certificate that is good until that second since 1970."""
+    def sign_until(self, name: str, end: float, names: str = "") -> tuple[str, str]:
+        """A client's certificate that is good until that second since 1970; with `names`, a server's."""
         self._key(name)
         openssl(self.dir, "req", "-new", "-key", f"{name}.key", "-subj", f"/CN={name}", "-out", f"{name}.csr")
         with open(os.path.join(self.dir, "brief.cnf"), "w", encoding="utf-8") as out:
             out.write("[ca]\ndefault_ca=d\n[d]\ndatabase=brief.txt\ndefault_md=sha256\npolicy=p\nserial=brief.srl\nx509_extensions=x\n"
-                      "[p]\ncommonName=supplied\n[x]\nextendedKeyUsage=clientAuth\n")
+                      "[p]\ncommonName=supplied\n[x]\n" +
+                      (f"subjectAltName={names}\n" if names else "extendedKeyUsage=clientAuth\n"))
         open(os.path.join(self.dir, "brief.txt"), "w", encoding="utf-8").close()
         until = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(end))
         openssl(self.dir, "ca", "-batch", "-config", "brief.cnf", "-keyfile", "ca.key", "-cert", "ca.pem", "-create_serial", "-outdir", ".",
-                "-enddate", until, "-in", f"{name}.csr", "-out", f"{name}.pem")
+                *(["-notext", "-startdate", "20200101000000Z"] if names else []), "-enddate", until, "-in", f"{name}.csr", "-out", f"{name}.pem")
         return os.path.join(self.dir, f"{name}.pem"), os.path.join(self.dir, f"{name}.key")
 
     def revoke(self, *names: str) -> str:

@@ -6,6 +6,7 @@ so in the field X-Server-From of the first request; connections from or to a mem
 import re
 import socket
 import threading
+import time
 
 from cluster import Cluster, status
 from harness import free_port, wait_until
@@ -21,6 +22,7 @@ class PeerGate:
         self.without_log = ""  # the id of a member that gets no entries, but all other messages
         self.breaks_at = 0  # bytes: the next request that is as long breaks off there; 0: none does
         self.refuses_snapshots = False
+        self.probe_delays: dict[str, float] = {}  # seconds by name: its responses to probes of the round trip are this late
         ports = {member.name: free_port() for member in cluster.members}
         founders = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in ports.items())
         for member in cluster.members:
@@ -33,13 +35,17 @@ class PeerGate:
     def cut(self, member, metadata=()) -> None:
         """Returns when the member knows no leader."""
         number = status(member, metadata)["id"]
+        self.cut_off = {member.name, f"{number:x}"}
+        self.disconnect(self.cut_off)
+        wait_until(lambda: not status(member, metadata)["leader"], f"{member.name} loses its leader")
+
+    def disconnect(self, member: set[str]) -> None:
+        """Closes the open connections of the member with this name and id."""
         with self.lock:
-            self.cut_off = {member.name, f"{number:x}"}
             for ends, sockets in self.links:
-                if ends & self.cut_off:
+                if ends & member:
                     for one in sockets:
                         _end(one)
-        wait_until(lambda: not status(member, metadata)["leader"], f"{member.name} loses its leader")
 
     def join(self) -> None:
         self.cut_off = set()
@@ -67,13 +73,16 @@ class PeerGate:
             caller.close()
             return
         reader = source.group(1).decode() if source and b"/raft/stream/msgapp" in head else ""
-        threading.Thread(target=self._answer, args=(member, caller, reader), daemon=True).start()
+        delay = self.probe_delays.get(name, 0) if b" /raft/probing" in head else 0
+        threading.Thread(target=self._answer, args=(member, caller, reader, delay), daemon=True).start()
         _pump(caller, member, self)
 
-    def _answer(self, member: socket.socket, caller: socket.socket, reader: str) -> None:
+    def _answer(self, member: socket.socket, caller: socket.socket, reader: str, delay: float) -> None:
         """`reader`: the id of the member whose entries these are; empty: something else comes."""
         try:
             while piece := member.recv(65536):
+                if delay:
+                    time.sleep(delay)
                 if not reader or reader != self.without_log:
                     caller.sendall(piece)
         except OSError:
