@@ -230,6 +230,11 @@ def hosts(_):
     cluster.stop()
 
 
+def log_in_as_batch(client):
+    reply = wait_until(lambda: client.call("/etcdserverpb.Auth/Authenticate", b"\x0a\x05batch\x12\x01b")[2], "a login")
+    return [("token", dict(parse(reply))[2].decode())]
+
+
 def heavy_client(_):
     cluster = sick_cluster(flags=["--bcrypt-cost=4"]).start()
     leader, victim, _ = roles(cluster)
@@ -238,12 +243,24 @@ def heavy_client(_):
     for words in ("user add root:r", "user grant-role root root", "user add batch:b", "user grant-role batch root", "auth enable"):
         ctl(leader, *words.split())
     with contextlib.closing(Client(victim)) as client:
-        reply = client.call("/etcdserverpb.Auth/Authenticate", b"\x0a\x05batch\x12\x01b")[2]
-        token = [("token", dict(parse(reply))[2].decode())]
+        token = log_in_as_batch(client)
         sorted_by_value = range_request(b"k", b"l", limit=1, order=1, target=4, serializable=True)
         txn = txn_request(success=[op(range=sorted_by_value)] * 16)
         with repeated(lambda: client.call("/etcdserverpb.KV/Txn", txn, metadata=token), pause=0, threads=8):
             expect(leader, "overloaded", victim, "--user=root:r", evidence="the user batch at 127.0.0.1 causes")
+    cluster.stop()
+
+
+def limits(_):
+    cluster = sick_cluster(flags=["--bcrypt-cost=4"]).start()
+    leader, victim, _ = roles(cluster)
+    for words in ("user add root:r", "user grant-role root root", "user add batch:b", "user grant-role batch root", "auth enable",
+                  "--user=root:r limit set user batch --requests-per-second=2"):
+        ctl(leader, *words.split())
+    with contextlib.closing(Client(victim)) as client:
+        token = log_in_as_batch(client)
+        with repeated(lambda: client.call("/etcdserverpb.KV/Range", range_request(b"k"), metadata=token)):
+            equal(expect(leader, "limit-exceeded", victim, "--user=root:r", evidence="batch")["command"], "etcdctl limit list")
     cluster.stop()
 
 
@@ -276,7 +293,8 @@ def operators(_):
 
 @test
 def the_first_finding_names_the_fault_in_etcd_c():
-    concurrently([ETCD], hosts, failed_members, broken_links, slow_link, clients, space, operators, certificates, inconsistency)
+    concurrently([ETCD], hosts, failed_members, broken_links, slow_link, clients, space, operators, certificates, inconsistency,
+                 limits)
 
 
 @test
