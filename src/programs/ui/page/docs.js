@@ -7,7 +7,7 @@ import { getText } from './api.js';
 /** Those in the binary; meson.build names the same. */
 const PAGES = new Set(['backup-every-change.md', 'backup.md', 'configuration.md', 'disk-space.md',
   'full-disk.md', 'hardware.md', 'limits.md', 'lost-cluster.md',
-  'lost-disk.md', 'lost-machine.md', 'lost-majority.md', 'members.md', 'monitoring.md', 'reliability.md', 'tls.md',
+  'lost-disk.md', 'lost-machine.md', 'lost-majority.md', 'members.md', 'monitoring.md', 'noisy-clients.md', 'reliability.md', 'tls.md',
   'trouble.md', 'tuning.md', 'upgrades.md', 'users.md']);
 
 const INLINE = /`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\(([^)]+)\)/g;

@@ -55,6 +55,7 @@ ui_page += files(
   '../../../../docs/limits.md',
   '../../../../docs/members.md',
   '../../../../docs/monitoring.md',
+  '../../../../docs/noisy-clients.md',
   '../../../../docs/reliability.md',
   '../../../../docs/runbooks/full-disk.md',
   '../../../../docs/runbooks/lost-cluster.md',
