@@ -197,7 +197,7 @@ static bool is_ipv4(const struct address_range *range)
 static uint8_t prefix_mask(unsigned bits, unsigned at)
 {
     unsigned inside = bits <= 8 * at ? 0 : bits - 8 * at;
-    return inside >= 8 ? 0xff : (uint8_t)(0xff00U >> inside);
+    return (uint8_t)(inside >= 8 ? 0xffU : 0xff00U >> inside);
 }
 
 bool address_range_parse(struct slice text, struct address_range *out)
