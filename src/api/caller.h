@@ -19,6 +19,7 @@ struct caller {
     /* The request continues a call that limits have admitted, such as a Lock that waits, or is exempt from
      * them. Quotas still apply. */
     bool is_prepaid;
+    bool is_counted; /* Its call has been counted as a request. All other limits apply. */
 };
 
 /* Returns the user, else the certificate's common name. It is empty if the client has only a host. */

@@ -13,6 +13,8 @@
  * stream or counted connection. Such a client starts again with a full bucket. */
 #define IDLE_ACCOUNTS_MAX 10000
 #define EVICTION_STEPS 4
+/* Even a client that may make no request needs tokens, for renewals and for each run of a health check. */
+#define LOGINS_PER_SECOND_MIN 10
 
 /* A connection that counts against an account, from its first request that can be limited until it closes. A
  * connection without a seat stays open, because it may carry renewals or the command that lifts the limit. */
@@ -84,10 +86,10 @@ static bool has_hash(const struct map_node *node, const void *hash)
     return node->hash == *(const uint64_t *)hash;
 }
 
-/* A client that may make no request may still log in once per second. */
 static double login_rate(const struct rule *rule)
 {
-    return rule->max[RULE_REQUESTS] > 0 ? (double)rule->max[RULE_REQUESTS] : 1;
+    uint64_t max = rule->max[RULE_REQUESTS];
+    return (double)(max > LOGINS_PER_SECOND_MIN ? max : LOGINS_PER_SECOND_MIN);
 }
 
 static struct limit_account *account_new(struct loaded_rule *rule, uint64_t client)
@@ -349,14 +351,20 @@ bool accounts__allow_login(const struct limit_match *match, const struct caller 
     return true;
 }
 
-void accounts__charge_login(const struct limit_match *match, bool is_by_address)
+void accounts__select(struct limit_match *match, bool is_by_address)
+{
+    for (size_t i = 0; i < match->count; i++) {
+        if ((match->accounts[i]->rule->rule.scope == RULE_ADDRESS) != is_by_address) {
+            match->bounds[i] = 0;
+        }
+    }
+}
+
+void accounts__charge_login(const struct limit_match *match)
 {
     for (size_t i = 0; i < match->count; i++) {
         struct limit_account *account = match->accounts[i];
-        const struct rule *rule = &account->rule->rule;
-        if ((match->bounds[i] & RULE_BIT(RULE_REQUESTS)) != 0 &&
-            (rule->scope == RULE_ADDRESS) == is_by_address &&
-            (login_balance(account) >= 1 || !rule->is_report_only)) {
+        if ((match->bounds[i] & RULE_BIT(RULE_REQUESTS)) != 0 && login_balance(account) >= 1) {
             account->logins.tokens -= 1;
         }
     }

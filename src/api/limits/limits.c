@@ -8,7 +8,8 @@ struct limit_ticket {
     request_done_fn *done;      /* the request's own */
     struct limit_match readers; /* retained */
     uint64_t read_bytes;        /* charged in advance */
-    struct reservation *reservations;
+    struct limit_state *state;
+    struct quota_write *write; /* may be NULL */
 };
 
 void limits_init(struct limits *limits, struct env *env, struct loop *loop, struct server *server,
@@ -24,6 +25,7 @@ void limits_init(struct limits *limits, struct env *env, struct loop *loop, stru
     state->metrics = metrics;
     map_init(&state->seats);
     streams__init(state);
+    quotas__open(state);
     rules__init(state);
 }
 
@@ -31,6 +33,7 @@ void limits_fini(struct limits *limits)
 {
     struct limit_state *state = limits->state;
     streams__fini(state);
+    quotas__close(state);
     rules__fini(state);
     ASSERT(state->seats.count == 0);
     map_fini(&state->seats);
@@ -54,40 +57,48 @@ static bool match_login(struct limit_state *state, const struct caller *caller,
     return true;
 }
 
+static bool admit_login(struct limit_state *state, const struct caller *caller, bool is_by_address,
+                        struct errbuf *why)
+{
+    struct limit_match match;
+    if (!match_login(state, caller, &match)) {
+        return true;
+    }
+    /* A user without an allowance is rejected before its password is hashed, too. */
+    if (!is_by_address) {
+        accounts__select(&match, false);
+    }
+    if (!accounts__allow_login(&match, caller, why)) {
+        return false;
+    }
+    accounts__select(&match, is_by_address);
+    accounts__charge_login(&match);
+    return true;
+}
+
 /* The user is charged only after the password has matched, so that nobody can use up another's logins. */
 bool limits_admit_login(struct limits *limits, struct http_origin *origin, struct slice user,
                         struct errbuf *why)
 {
     const struct caller caller = {.origin = origin, .user = user};
-    struct limit_match match;
-    if (!limits->is_active || !rules__refresh(limits->state) ||
-        !match_login(limits->state, &caller, &match)) {
-        return true;
-    }
-    if (!accounts__allow_login(&match, &caller, why)) {
-        return false;
-    }
-    accounts__charge_login(&match, true);
-    return true;
+    return !limits->is_active || !rules__refresh(limits->state) ||
+           admit_login(limits->state, &caller, true, why);
 }
 
-static void charge_verified_login(struct limit_state *state, struct http_origin *origin,
-                                  const Etcdserverpb__InternalAuthenticateRequest *login)
+static bool admit_verified_login(struct limit_state *state, struct http_origin *origin,
+                                 const Etcdserverpb__InternalAuthenticateRequest *login,
+                                 struct errbuf *why)
 {
     const struct caller caller = {.origin = origin, .user = slice_str(login->name)};
-    struct limit_match match;
-    if (match_login(state, &caller, &match)) {
-        accounts__charge_login(&match, false);
-    }
+    return admit_login(state, &caller, false, why);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void settle(struct limit_ticket *ticket, uint64_t read_bytes, bool has_succeeded)
+static void settle(struct limit_ticket *ticket, uint64_t read_bytes)
 {
     accounts__charge_read(&ticket->readers, (double)read_bytes - (double)ticket->read_bytes);
     accounts__release(&ticket->readers);
-    quotas__release(ticket->reservations, has_succeeded);
 }
 
 static void ticket_done(struct server_request *request)
@@ -97,7 +108,10 @@ static void ticket_done(struct server_request *request)
     uint64_t len = request->source.fill != NULL ? request->source.len : request->reply.len;
     /* The response of the v2 store is a structure; v2_keys.c charges its text. */
     bool is_v2 = request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ;
-    settle(ticket, has_succeeded && !is_v2 ? len : 0, has_succeeded);
+    settle(ticket, has_succeeded && !is_v2 ? len : 0);
+    if (ticket->write != NULL) {
+        quotas__complete(ticket->state, ticket->write, request);
+    }
     request->ticket = NULL;
     request->done = ticket->done;
     request->done(request);
@@ -124,6 +138,9 @@ static bool admit_rates(struct limit_state *state, const struct caller *caller,
         return true;
     }
     struct demand demand = shape__demand(state->machine, request);
+    if (caller->is_counted) {
+        demand.bounds &= ~RULE_BIT(RULE_REQUESTS);
+    }
     bool charges_read = (demand.bounds & RULE_BIT(RULE_READ_BYTES)) != 0 && limits_reads(&match);
     demand.read_bytes = charges_read ? shape__estimate_read(state->machine, request) : 0;
     if (!accounts__admit(&match, caller, &demand, why)) {
@@ -140,19 +157,19 @@ static bool admit_rates(struct limit_state *state, const struct caller *caller,
 static enum status admit(struct limit_state *state, const struct caller *caller,
                          struct server_request *request)
 {
-    struct limit_ticket ticket = {.done = request->done};
+    struct limit_ticket ticket = {.done = request->done, .state = state};
     struct errbuf why;
-    if (request->kind == REQUEST_AUTHENTICATE) {
-        charge_verified_login(state, caller->origin, request->message);
-        return STATUS_OK;
-    }
-    if ((!caller->is_prepaid && !admit_rates(state, caller, request, &ticket, &why)) ||
-        !quotas__admit(state, caller, request, &ticket.reservations, &why)) {
-        settle(&ticket, 0, false);
+    bool is_admitted =
+        request->kind == REQUEST_AUTHENTICATE
+            ? admit_verified_login(state, caller->origin, request->message, &why)
+            : (caller->is_prepaid || admit_rates(state, caller, request, &ticket, &why)) &&
+                  quotas__admit(state, caller, request, &ticket.write, &why);
+    if (!is_admitted) {
+        settle(&ticket, 0);
         request->text = arena_printf(request->arena, "%s", why.text);
         return STATUS_LIMIT_EXCEEDED;
     }
-    if (ticket.readers.count > 0 || ticket.reservations != NULL) {
+    if (ticket.readers.count > 0 || ticket.write != NULL) {
         request->ticket = ARENA_NEW(request->arena, struct limit_ticket);
         *request->ticket = ticket;
         request->done = ticket_done;
@@ -164,7 +181,7 @@ void limits_submit(struct limits *limits, const struct caller *caller,
                    struct server_request *request)
 {
     struct limit_state *state = limits->state;
-    enum status status = shape__guard_rules(state->machine, request);
+    enum status status = shape__guard_rules(state, request);
     if (status == STATUS_OK && limits->is_active && rules__refresh(state)) {
         status = admit(state, caller, request);
     }

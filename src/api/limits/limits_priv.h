@@ -19,10 +19,15 @@ struct quota {
     struct key_range range;
     struct buf range_end;
     struct loaded_rule *parent; /* the quota with the longest prefix of this one's, or NULL */
-    struct growth in_flight;    /* reserved by this member's writes that have not completed */
-    struct list claims;         /* struct claim: their deletes that have paid for their puts */
+    struct list reservations;   /* struct reservation, of this member's writes in flight */
+    size_t put_count;           /* of those writes */
+    struct growth full;         /* what they add if none of their keys exists */
+    /* This is the most that they add to the state with this revision and usage. */
+    struct growth pending;
+    int64_t pending_revision;
+    struct key_count pending_usage;
+    struct list claims; /* struct claim: the keys whose space pays for one of those writes */
     size_t claim_count;
-    bool has_mispredicted; /* since the usage was last within the quota */
     /* The remaining fields are scratch space for the request that is being judged. */
     struct loaded_rule *next_touched;
     struct growth gross;
@@ -77,6 +82,13 @@ struct limit_state {
     struct list streams;       /* that match the current rules */
     struct list stale_streams; /* that still have the accounts of earlier rules */
     struct task rematch;
+
+    /* These are struct quota_write whose requests have ended while Raft had them. */
+    struct list abandoned; /* after the barrier was submitted */
+    struct list covered;   /* before that */
+    struct server_request barrier;
+    struct arena barrier_arena;
+    bool is_barrier_out;
 };
 
 /* ---- rules.c --------------------------------------------------------------------------------- */
@@ -114,7 +126,9 @@ struct demand {
 };
 
 /* Returns STATUS_OK unless the request would change rules in a way that is not allowed. */
-enum status shape__guard_rules(struct machine *machine, struct server_request *request);
+enum status shape__guard_rules(struct limit_state *state, struct server_request *request);
+/* Returns true for the small Txn through which kube-apiserver compacts. */
+bool shape__is_compaction(struct machine *machine, const struct server_request *request);
 /* Checks one key only, because the permissions for a lease's keys may take long to check. */
 bool shape__may_write(struct machine *machine, const struct server_request *request,
                       struct slice key);
@@ -162,8 +176,10 @@ bool accounts__admit(struct limit_match *match, const struct caller *caller,
 /* Judges a login without charging it. */
 bool accounts__allow_login(const struct limit_match *match, const struct caller *caller,
                            struct errbuf *why);
-/* Charges a login either to the address ranges or to the other accounts. */
-void accounts__charge_login(const struct limit_match *match, bool is_by_address);
+/* Keeps either the address ranges or the other accounts. */
+void accounts__select(struct limit_match *match, bool is_by_address);
+/* Charges a login that accounts__allow_login() has just allowed, so logins leave no debt. */
+void accounts__charge_login(const struct limit_match *match);
 /* A negative amount is a refund. */
 void accounts__charge_read(const struct limit_match *match, double bytes);
 /* Counts the connection in each account that has a free seat. */
@@ -179,17 +195,8 @@ void streams__wake_waiters(struct timer *timer);
 
 /* ---- quotas.c -------------------------------------------------------------------------------- */
 
-/* What one write holds of one quota until it completes. It lives in the request's arena. */
-struct reservation {
-    struct reservation *next;
-    struct loaded_rule *rule;
-    struct growth growth;
-    struct claim *claims;
-    bool is_predicted;
-    /* These are the usage and the store's revision when the write was judged. */
-    struct key_count usage;
-    int64_t revision;
-};
+/* What one write holds of all quotas until its outcome is known. */
+struct quota_write;
 
 void quotas__init(struct loaded_rule *rule);
 void quotas__fini(struct loaded_rule *rule);
@@ -198,8 +205,12 @@ void quotas__link(const struct rule_list *quotas);
 struct key_count quotas__usage(const struct loaded_rule *rule);
 /* *out is NULL after a rejection, and if nothing is reserved. */
 bool quotas__admit(struct limit_state *state, const struct caller *caller,
-                   const struct server_request *request, struct reservation **out,
+                   const struct server_request *request, struct quota_write **out,
                    struct errbuf *why);
-void quotas__release(struct reservation *reservations, bool has_succeeded);
+/* Call it when the request has completed. It takes the write. */
+void quotas__complete(struct limit_state *state, struct quota_write *write,
+                      const struct server_request *request);
+void quotas__open(struct limit_state *state);
+void quotas__close(struct limit_state *state);
 
 #endif

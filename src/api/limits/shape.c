@@ -7,6 +7,8 @@
 
 /* An exemption that depends on a key's name holds only up to this size, so that it moves no bulk data. */
 #define EXEMPT_BYTES_MAX 1024
+/* An exempt write without a key has a few numbers. Anything longer has unknown fields, which reach the log. */
+#define KEYLESS_BYTES_MAX 64
 
 static const char rule_prefix[] = RULE_PREFIX;
 static const char rule_prefix_end[] = RULE_PREFIX_END;
@@ -84,7 +86,8 @@ static bool has_only_rules(const struct key_range *keys)
             (keys->kind == KEY_SPAN && slice_cmp(keys->end, slice_str(rule_prefix_end)) <= 0));
 }
 
-static bool has_stored_rule(const struct machine *machine, const struct key_range *keys)
+/* An invalid key is no rule, so it blocks no delete. */
+static bool has_stored_rule(struct limit_state *state, const struct key_range *keys)
 {
     struct key_range common = key_range_of(slice_str(rule_prefix), slice_str(rule_prefix_end));
     if (slice_cmp(keys->from, common.from) > 0) {
@@ -93,11 +96,21 @@ static bool has_stored_rule(const struct machine *machine, const struct key_rang
     if (keys->kind == KEY_SPAN && slice_cmp(keys->end, common.end) < 0) {
         common.end = keys->end;
     }
-    return keys->kind != KEY_ONE && mvcc_count(machine->mvcc, &common, 0).keys > 0;
+    if (keys->kind == KEY_ONE || mvcc_count(state->machine->mvcc, &common, 0).keys == 0) {
+        return false;
+    }
+    (void)rules__refresh(state);
+    for (size_t i = 0; i < state->all.count; i++) {
+        const struct loaded_rule *rule = state->all.items[i];
+        if (rule->error == NULL && key_range_has(keys, buf_slice(&rule->key))) {
+            return true;
+        }
+    }
+    return state->surplus > 0;
 }
 
 struct rule_changes {
-    const struct machine *machine;
+    struct limit_state *state;
     bool is_deliberate; /* An operation writes only under RULE_PREFIX. */
     bool is_incidental; /* A wider delete includes a rule. */
 };
@@ -110,21 +123,21 @@ static void note_rule_change(void *ctx, const struct key_op *op)
     }
     if (has_only_rules(&op->keys)) {
         changes->is_deliberate = true;
-    } else if (has_stored_rule(changes->machine, &op->keys)) {
+    } else if (!changes->is_incidental && has_stored_rule(changes->state, &op->keys)) {
         changes->is_incidental = true;
     }
 }
 
-enum status shape__guard_rules(struct machine *machine, struct server_request *request)
+enum status shape__guard_rules(struct limit_state *state, struct server_request *request)
 {
-    struct rule_changes changes = {.machine = machine};
+    struct rule_changes changes = {.state = state};
     if (request_is_write(request->kind)) {
         shape__each_op(request, note_rule_change, &changes);
     }
     if (!changes.is_deliberate && !changes.is_incidental) {
         return STATUS_OK;
     }
-    enum status status = permit_admin(machine, &request->who);
+    enum status status = permit_admin(state->machine, &request->who);
     if (status != STATUS_OK) {
         return status == STATUS_USER_EMPTY ? status : STATUS_PERMISSION_DENIED;
     }
@@ -228,12 +241,28 @@ static bool is_release(struct machine *machine, const struct server_request *req
            txn_exec_predict(machine->mvcc, txn) == COMPARE_HOLDS;
 }
 
+static bool is_compaction(struct machine *machine, const struct server_request *request,
+                          const struct survey *survey)
+{
+    return request->kind == REQUEST_TXN && survey->of_compaction == survey->total &&
+           survey->counts[KEY_OP_PUT] == 1 &&
+           is_small_and_permitted(machine, request, SLICE("compact_rev_key")) &&
+           is_small_or_absent(machine, SLICE("compact_rev_key"));
+}
+
+bool shape__is_compaction(struct machine *machine, const struct server_request *request)
+{
+    struct survey survey = {0};
+    shape__each_op(request, survey_op, &survey);
+    return is_compaction(machine, request, &survey);
+}
+
 static bool is_exempt(struct machine *machine, const struct server_request *request,
                       const struct survey *survey)
 {
     enum request_kind kind = request->kind;
     if (is_exempt_kind[kind]) {
-        return true;
+        return !request_is_write(kind) || request->encoded.len <= KEYLESS_BYTES_MAX;
     }
     if (request_changes_members(kind) || request_type(kind)->right == RIGHT_ADMIN_TWICE ||
         (survey->total > 0 && survey->of_rules == survey->total)) {
@@ -243,19 +272,14 @@ static bool is_exempt(struct machine *machine, const struct server_request *requ
         const Etcdserverpb__LeaseRevokeRequest *revoke = request->message;
         struct slice key;
         return lessor_has(machine->lessor, revoke->id) &&
-               request->encoded.len <= EXEMPT_BYTES_MAX &&
+               request->encoded.len <= KEYLESS_BYTES_MAX &&
                (!lessor_first_key(machine->lessor, revoke->id, &key) ||
                 shape__may_write(machine, request, key));
     }
     if (kind == REQUEST_RANGE) {
         return is_health_check(machine, request->message);
     }
-    if (kind == REQUEST_TXN && survey->of_compaction == survey->total) {
-        return survey->counts[KEY_OP_PUT] == 1 &&
-               is_small_and_permitted(machine, request, SLICE("compact_rev_key")) &&
-               is_small_or_absent(machine, SLICE("compact_rev_key"));
-    }
-    return is_release(machine, request, survey);
+    return is_compaction(machine, request, survey) || is_release(machine, request, survey);
 }
 
 /* ---- cost ------------------------------------------------------------------------------------ */
@@ -281,6 +305,20 @@ static uint64_t count_txn_ops(const Etcdserverpb__TxnRequest *txn)
     return longer > 0 ? longer : 1;
 }
 
+struct estimate {
+    const struct machine *machine;
+    uint64_t bytes;
+};
+
+/* A put with ignore_value stores and sends the old value again. */
+static void add_kept_value(void *ctx, const struct key_op *op)
+{
+    struct estimate *estimate = ctx;
+    if (op->kind == KEY_OP_PUT && ((const Etcdserverpb__PutRequest *)op->message)->ignore_value) {
+        estimate->bytes += mvcc_count(estimate->machine->mvcc, &op->keys, 0).wire_bytes;
+    }
+}
+
 struct demand shape__demand(struct machine *machine, const struct server_request *request)
 {
     struct survey survey = {0};
@@ -291,29 +329,49 @@ struct demand shape__demand(struct machine *machine, const struct server_request
     bool writes = request_is_write(request->kind);
     if (request->kind == REQUEST_V2) { /* A quorum read goes through the log too. */
         writes = strcmp(((const Etcdserverpb__Request *)request->message)->method, "QGET") != 0;
+        survey.returns_rows = true; /* Even a failed comparison returns the value. */
     }
+    struct estimate written = {.machine = machine, .bytes = request->encoded.len};
+    shape__each_op(request, add_kept_value, &written);
     return (struct demand){
         .bounds = RULE_BIT(RULE_REQUESTS) | RULE_BIT(RULE_CONNECTIONS) |
                   (writes ? RULE_BIT(RULE_WRITE_BYTES) : 0) |
                   (!writes || survey.returns_rows ? RULE_BIT(RULE_READ_BYTES) : 0),
         .requests = is_txn(request) ? count_txn_ops(request->message) : 1,
-        .write_bytes = writes ? request->encoded.len : 0,
+        .write_bytes = writes ? written.bytes : 0,
     };
 }
 
-struct estimate {
-    const struct machine *machine;
-    uint64_t bytes;
-};
+static uint64_t size_at(struct mvcc *store, const struct key_range *key, int64_t revision)
+{
+    struct mvcc_read read;
+    struct key_version version;
+    if (mvcc_read_open(store, key, revision, &read) != ERR_OK) {
+        return 0;
+    }
+    uint64_t size = mvcc_read_key(&read, &version, NULL) ? version.row_len : 0;
+    mvcc_read_close(&read);
+    return size;
+}
 
+/* The index has sums only for the current revision. So a range at an old one is estimated by its present size. */
 static void estimate_op(void *ctx, const struct key_op *op)
 {
     struct estimate *estimate = ctx;
+    if ((op->kind == KEY_OP_PUT && ((const Etcdserverpb__PutRequest *)op->message)->prev_kv) ||
+        (op->kind == KEY_OP_DELETE &&
+         ((const Etcdserverpb__DeleteRangeRequest *)op->message)->prev_kv)) {
+        estimate->bytes += mvcc_count(estimate->machine->mvcc, &op->keys, 0).wire_bytes;
+    }
     if (op->kind != KEY_OP_RANGE) {
         return;
     }
     const Etcdserverpb__RangeRequest *range = op->message;
     if (range->count_only) {
+        return;
+    }
+    if (range->revision > 0 && op->keys.kind == KEY_ONE && !range->keys_only) {
+        estimate->bytes += size_at(estimate->machine->mvcc, &op->keys, range->revision);
         return;
     }
     struct key_count count = mvcc_count(estimate->machine->mvcc, &op->keys,
@@ -324,6 +382,12 @@ static void estimate_op(void *ctx, const struct key_op *op)
 uint64_t shape__estimate_read(struct machine *machine, const struct server_request *request)
 {
     struct estimate estimate = {.machine = machine};
+    struct slice value;
+    if ((request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ) &&
+        v2store_value(machine->v2,
+                      pb_bytes(((const Etcdserverpb__Request *)request->message)->path), &value)) {
+        return value.len;
+    }
     shape__each_op(request, estimate_op, &estimate);
     return estimate.bytes;
 }

@@ -238,10 +238,8 @@ static void on_done(struct server_request *request)
                             ? slice_str(arena_printf(arena, "{\"action\":\"%s\"}\n",
                                                      v2_action_name(answer->action)))
                             : answer->text;
-    if (request->kind == REQUEST_V2_READ || strcmp(call->message.method, "QGET") == 0) {
-        const struct caller caller = v2_access_caller(&call->access);
-        limits_charge_read(&call->web->api->limits, &caller, text.len);
-    }
+    const struct caller caller = v2_access_caller(&call->access);
+    limits_charge_read(&call->web->api->limits, &caller, text.len);
     web__reply_fields(call->web, call->http,
                       !is_good          ? v2_error_status(answer->error)
                       : answer->creates ? 201

@@ -51,6 +51,7 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
     };
     struct caller caller = rpc__caller(errand->call, &who);
     caller.is_prepaid = errand->is_prepaid;
+    caller.is_counted = errand->has_granted;
     errand->is_prepaid |= kind == REQUEST_TXN;
     api__submit(errand->api, &caller, &errand->request);
 }
@@ -275,6 +276,13 @@ static void give_up(struct contender *c)
     struct arena *arena = arena_of(c);
     watch_stream_close(&c->stream);
     rpc__guard_end(&c->guard);
+    if (c->is_limited && c->errand.has_granted) { /* Nobody else knows the lease. */
+        Etcdserverpb__LeaseRevokeRequest *revoke =
+            pb_new(arena, &etcdserverpb__lease_revoke_request__descriptor);
+        revoke->id = c->lease;
+        submit(&c->errand, REQUEST_LEASE_REVOKE, revoke, taken_away);
+        return;
+    }
     if (!c->is_ours || c->canceled == STATUS_STOPPED) {
         finish(c);
         return;
@@ -514,6 +522,7 @@ static void granted(struct errand *errand, enum status status)
     const Etcdserverpb__LeaseGrantResponse *reply =
         errand_reply(errand, &etcdserverpb__lease_grant_response__descriptor);
     c->lease = reply->id;
+    errand->has_granted = true;
     enter(c);
 }
 

@@ -40,8 +40,9 @@ struct errand {
     struct grpc_call *call;
     struct api *api;
     struct server_request request;
-    bool is_out;     /* the server has it */
-    bool is_prepaid; /* Limits have admitted its Txn, and do not reject what follows from it. */
+    bool is_out;      /* the server has it */
+    bool is_prepaid;  /* Limits have admitted its Txn, and do not reject what follows from it. */
+    bool has_granted; /* It has created a lease for its call. */
     /* Called with the answer, or with the status that the request was refused with. */
     void (*next)(struct errand *errand, enum status status);
 };
