@@ -28,7 +28,8 @@ struct world {
     struct sim_rng rng;
     struct arena arena; /* It holds requests, and is used outside the simulated hosts only. */
     unsigned host;      /* The next call comes from this host, */
-    unsigned member;    /* and goes to this member. */
+    unsigned member;    /* goes to this member, */
+    uint64_t call_ns;   /* and has this deadline. */
     unsigned pending;
     unsigned served;
     unsigned rejected;
@@ -62,6 +63,7 @@ static struct world *world_open(uint64_t seed, unsigned members)
     cluster_open(&w->cluster, seed, members, flags);
     sim_rng_init(&w->rng, seed);
     arena_init(&w->arena);
+    w->call_ns = CALL_NS;
     for (w->host = 0; w->host < HOSTS; w->host++) {
         w->hosts[w->host] = sim_host_new(w->cluster.sim, "clients");
         sim_boot(w->hosts[w->host], clients_main, w);
@@ -103,7 +105,7 @@ static void start(struct world *w, enum method_id method, const void *request)
     w->pending++;
     sim_enter(host);
     (void)client_rpc_start(w->clients[w->host][w->member], method, request,
-                           sim_now(w->cluster.sim) + CALL_NS, call_ended, w);
+                           sim_now(w->cluster.sim) + w->call_ns, call_ended, w);
     sim_leave(host);
 }
 
@@ -237,10 +239,13 @@ static unsigned offer(struct world *w, enum method_id method, const void *reques
 }
 
 /* This is the oracle of a quota's usage: the size of the prefix's keys in a Range response. */
-static struct key_count stored_under(struct world *w, const char *prefix)
+static struct key_count stored_at(struct world *w, const char *prefix, int64_t revision)
 {
+    Etcdserverpb__RangeRequest *range = range_of(w, "t");
+    range->revision = revision;
+    range->serializable = revision > 0;
     const Etcdserverpb__RangeResponse *all =
-        fetch(w, METHOD_RANGE, range_of(w, "t"), &etcdserverpb__range_response__descriptor);
+        fetch(w, METHOD_RANGE, range, &etcdserverpb__range_response__descriptor);
     Etcdserverpb__RangeResponse one = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     struct key_count count = {0};
     one.n_kvs = 1;
@@ -252,6 +257,11 @@ static struct key_count stored_under(struct world *w, const char *prefix)
         }
     }
     return count;
+}
+
+static struct key_count stored_under(struct world *w, const char *prefix)
+{
+    return stored_at(w, prefix, 0);
 }
 
 static void for_each_seed(uint64_t count, void (*run)(uint64_t seed))
@@ -340,6 +350,36 @@ TEST(limits, a_request_above_the_allowance_is_served_and_repaid)
     }
     drain(w);
     assert_int_equal(w->served, 1);
+    world_close(w);
+}
+
+static unsigned burst(struct world *w, enum method_id method, const void *request)
+{
+    set_rule(w, "default", "{\"read_bytes_per_second\":1000}");
+    w->served = 0;
+    for (unsigned i = 0; i < 50; i++) {
+        start(w, method, request);
+    }
+    drain(w);
+    return w->served;
+}
+
+TEST(limits, old_and_kept_values_are_charged_in_advance)
+{
+    struct world *w = world_open(1, 1);
+    Etcdserverpb__RangeRequest old = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    old.key = pb_binary(SLICE("old"));
+    old.revision = 2;
+    Etcdserverpb__PutRequest *put = put_of(w, "t", 0);
+    put->ignore_value = true;
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "old", 100000)), GRPC_OK);
+    assert_int_equal(call(w, METHOD_DELETE, delete_of(w, "old", false)), GRPC_OK);
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "t", 100000)), GRPC_OK);
+    set_rule(w, "default", "{\"write_bytes_per_second\":25000}");
+    assert_int_equal(offer(w, METHOD_PUT, put, 10), 3);
+    put->prev_kv = true;
+    assert_int_equal(burst(w, METHOD_PUT, put), 1);
+    assert_int_equal(burst(w, METHOD_RANGE, &old), 1);
     world_close(w);
 }
 
@@ -450,11 +490,12 @@ static const char *random_key(struct world *w, unsigned group)
 }
 
 /* Each operation of a branch has keys of its own, from the group `*group` on. */
-static Etcdserverpb__TxnRequest *random_txn(struct world *w, unsigned *group, bool may_nest)
+static Etcdserverpb__TxnRequest *random_txn(struct world *w, unsigned *group, bool may_nest,
+                                            bool may_compare)
 {
     Etcdserverpb__TxnRequest *txn = txn_new(w);
     unsigned first = *group;
-    if (below(w, 3) > 0) {
+    if (may_compare && below(w, 3) > 0) {
         txn_if_absent(w, txn, random_key(w, below(w, 4)));
     }
     for (int is_success = 0; is_success <= 1; is_success++) {
@@ -469,7 +510,7 @@ static Etcdserverpb__TxnRequest *random_txn(struct world *w, unsigned *group, bo
             } else if (kind == 5) {
                 op = delete_of(w, arena_printf(&w->arena, "t/a/%u/", next++), true);
             } else {
-                op = random_txn(w, &next, false);
+                op = random_txn(w, &next, false, may_compare);
             }
             txn_add(w, txn, is_success, op);
         }
@@ -478,10 +519,10 @@ static Etcdserverpb__TxnRequest *random_txn(struct world *w, unsigned *group, bo
     return txn;
 }
 
-static Etcdserverpb__TxnRequest *any_txn(struct world *w)
+static Etcdserverpb__TxnRequest *any_txn(struct world *w, bool may_compare)
 {
     unsigned group = below(w, 2);
-    return random_txn(w, &group, true);
+    return random_txn(w, &group, true, may_compare);
 }
 
 /* The oracle of a rejection is the same Txn without the quota. */
@@ -493,7 +534,7 @@ static void judge_random_txns(uint64_t seed)
     unsigned rejections = 0;
     set_rule(w, "quota/t/a/", quota);
     for (unsigned i = 0; i < 300; i++) {
-        const Etcdserverpb__TxnRequest *txn = any_txn(w);
+        const Etcdserverpb__TxnRequest *txn = any_txn(w, false);
         struct key_count before = stored_under(w, "t/a/");
         bool is_rejected = call(w, METHOD_TXN, txn) == GRPC_RESOURCE_EXHAUSTED;
         if (is_rejected) {
@@ -517,7 +558,7 @@ static void judge_random_txns(uint64_t seed)
     world_close(w);
 }
 
-TEST(limits, a_txn_is_rejected_exactly_if_it_would_grow_beyond_the_quota)
+TEST(limits, a_lone_txn_without_compares_is_rejected_exactly_if_it_would_grow_beyond_the_quota)
 {
     for_each_seed(4, judge_random_txns);
 }
@@ -560,7 +601,122 @@ TEST(limits, neither_a_delete_nor_a_compare_lets_a_full_prefix_keep_growing)
         start(w, METHOD_TXN, txn);
         drain(w);
     }
-    assert_int_equal(stored_under(w, "t/").keys, 2);
+    assert_int_equal(stored_under(w, "t/").keys, 1);
+    world_close(w);
+}
+
+/* There are so few keys that concurrent writes, and the operations of one Txn, often share one. */
+static const char *contended_key(struct world *w)
+{
+    return arena_printf(&w->arena, "t/%c/%u", 'a' + below(w, 2), below(w, 5));
+}
+
+static void *contended_write(struct world *w, unsigned depth)
+{
+    unsigned kind = below(w, depth < 2 ? 20 : 10);
+    if (kind < 6) {
+        return put_of(w, contended_key(w), 100 * (size_t)below(w, 4));
+    }
+    if (kind < 10) {
+        bool is_prefix = below(w, 10) == 0;
+        return delete_of(w, is_prefix ? "t/a/" : contended_key(w), is_prefix);
+    }
+    Etcdserverpb__TxnRequest *txn = txn_new(w);
+    if (below(w, 3) == 0) {
+        txn_if_absent(w, txn, contended_key(w));
+    }
+    for (unsigned n = 1 + below(w, 3); n > 0; n--) {
+        txn_add(w, txn, txn->n_compare == 0 || below(w, 2) == 0, contended_write(w, depth + 1));
+    }
+    return txn;
+}
+
+static void start_contended_write(struct world *w)
+{
+    const ProtobufCMessage *request = contended_write(w, 0);
+    w->host = below(w, HOSTS);
+    w->call_ns = below(w, 4) == 0 ? 1 + below(w, 5 * NS_PER_MS) : CALL_NS;
+    start(w,
+          request->descriptor == &etcdserverpb__put_request__descriptor   ? METHOD_PUT
+          : request->descriptor == &etcdserverpb__txn_request__descriptor ? METHOD_TXN
+                                                                          : METHOD_DELETE,
+          request);
+    w->call_ns = CALL_NS;
+}
+
+static int64_t revision_of(struct world *w)
+{
+    return mvcc_revision(cluster_server(&w->cluster, w->member)->machine->mvcc);
+}
+
+/* The oracle is the history: a Range at every revision. */
+static void contend_for_quotas(uint64_t seed)
+{
+    static const char *const prefixes[] = {"t/", "t/a/"};
+    struct world *w = world_open(seed, 3);
+    struct key_count bounds[ARRAY_LEN(prefixes)];
+    w->member = below(w, 3);
+    /* From here on every revision takes two bytes, so the metadata of a key keeps its length. */
+    assert_int_equal(offer(w, METHOD_PUT, put_of(w, "u", 1), 2), 200);
+    unsigned applied = 0;
+    for (unsigned round = 0; round < 30; round++) {
+        for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
+            unsigned keys = 1 + below(w, 8 / (i + 1));
+            unsigned bytes = 200 + below(w, 1200 / (i + 1));
+            set_rule(w, arena_printf(&w->arena, "quota/%s", prefixes[i]),
+                     arena_printf(&w->arena, "{\"max_keys\":%u,\"max_bytes\":%u}", keys, bytes));
+            bounds[i] = stored_under(w, prefixes[i]);
+            bounds[i].keys = bounds[i].keys > keys ? bounds[i].keys : keys;
+            bounds[i].wire_bytes = bounds[i].wire_bytes > bytes ? bounds[i].wire_bytes : bytes;
+        }
+        int64_t revision = revision_of(w);
+        for (unsigned i = 0; i < 60; i++) {
+            start_contended_write(w);
+            if (below(w, 4) == 0) {
+                cluster_run(&w->cluster, 1 + below(w, 3 * NS_PER_MS));
+            }
+        }
+        drain(w);
+        cluster_run(&w->cluster, 200 * NS_PER_MS);
+        for (; revision <= revision_of(w); revision++, applied++) {
+            for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
+                struct key_count usage = stored_at(w, prefixes[i], revision);
+                assert_in_range(usage.keys, 0, bounds[i].keys);
+                assert_in_range(usage.wire_bytes, 0, bounds[i].wire_bytes);
+            }
+        }
+        arena_reset(&w->arena);
+    }
+    assert_true(applied > 100);
+    assert_true(w->rejected > 100);
+    /* No space has stayed reserved. */
+    assert_int_equal(call(w, METHOD_DELETE, delete_of(w, "t/", true)), GRPC_OK);
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "t/a/0", 170)), GRPC_OK);
+    world_close(w);
+}
+
+TEST(limits, no_revision_exceeds_a_quota_under_concurrent_and_canceled_writes)
+{
+    for_each_seed(6, contend_for_quotas);
+}
+
+TEST(limits, a_prefix_over_its_quota_takes_concurrent_shrinks_and_renames)
+{
+    struct world *w = world_open(1, 3);
+    for (unsigned i = 0; i < 20; i++) {
+        start(w, METHOD_PUT, put_of(w, arena_printf(&w->arena, "t/a%u", i), 100));
+    }
+    set_rule(w, "quota/t/", "{\"max_keys\":1,\"max_bytes\":1}");
+    w->served = 0;
+    for (unsigned i = 1; i < 20; i++) {
+        Etcdserverpb__TxnRequest *rename = txn_new(w);
+        txn_add(w, rename, true, delete_of(w, arena_printf(&w->arena, "t/a%u", i), false));
+        txn_add(w, rename, true, put_of(w, arena_printf(&w->arena, "t/b%u", i), 100));
+        start(w, METHOD_TXN, rename);
+        start(w, METHOD_PUT, put_of(w, "t/a0", 50));
+    }
+    drain(w);
+    assert_int_equal(w->served, 2 * 19);
     world_close(w);
 }
 
@@ -606,7 +762,7 @@ static void start_random_request(struct world *w)
         put->lease = below(w, 2) == 0 ? 0 : 1 + below(w, 3);
         start(w, METHOD_PUT, put);
     } else {
-        start(w, METHOD_TXN, any_txn(w));
+        start(w, METHOD_TXN, any_txn(w, true));
     }
 }
 

@@ -3,7 +3,9 @@
 A limit of 0 makes these tests independent of time. sim/limits_test.c asserts the rates."""
 import json
 import os
+import signal
 import subprocess
+import time
 
 from harness import ETCD, ETCDCTL, Server, alarm_comes, contains, ctl, equal, official, run, scratch, test, wait_until
 from auth_clients import FAST_LOGINS, GrpcCall, WebSocketCall, add_role, add_user, b64, basic, first, post, request, token_of
@@ -93,6 +95,8 @@ def no_entry_point_bypasses_a_limit_and_vital_requests_are_exempt():
                          ("Cluster/MemberList", b""), ("Maintenance/Defragment", b""), ("Election/Resign", message(f1=elected)),
                          ("Lock/Unlock", message(f1=b"l/5"))):
         equal(rpc(client, method, body), "OK", method)
+    for method in ("KV/Compact", "Maintenance/Alarm"):
+        contains(rpc(client, method, message(f1=2, f99=b"x" * 1000)), why, "padding would reach the log")
     equal(first(waiter), "OK", "a waiter that was admitted before")
     equal(rpc(client, "Lease/LeaseRevoke", message(f1=6)), "OK")
     ctl(server, "endpoint", "health")
@@ -153,6 +157,7 @@ def only_root_changes_rules():
     key = (RULES + "user/alice").encode()
     denied = "PERMISSION_DENIED: etcdserver: permission denied"
     equal(rpc(client, "KV/Put", put_request(key, b'{"watchers":1}'), alice), denied, "the first rule")
+    ctl(server, ROOT, "put", RULES + "x", "no rule")
     equal(rpc(client, "KV/DeleteRange", delete_request(b"\0", b"\0"), alice), "OK", "as upstream, without rules")
     ctl(server, ROOT, "limit", "set", "user", "alice", "--watchers=1")
     for method, body in (("KV/Put", put_request(key, ignore_value=True, lease=5)), ("KV/DeleteRange", delete_request(key)),
@@ -185,7 +190,13 @@ def a_throttled_user_can_log_in_but_not_without_bound():
     for _ in range(5):
         contains(rpc(client, "Auth/Authenticate", message(f1="alice", f2="wrong")), "authentication failed")
     token = token_of(server, "alice")
-    wait_until(lambda: "(user alice)" in rpc(client, "Auth/Authenticate", message(f1="alice", f2="alicepw")), "a rejected login")
+    for _ in range(3):
+        ctl(server, "--user=alice:alicepw", "endpoint", "health")
+    login = client.channel.unary_unary("/etcdserverpb.Auth/Authenticate")
+    wait_until(lambda: any(["(user alice)" in str(call.exception())
+                            for call in [login.future(message(f1="alice", f2="alicepw")) for _ in range(100)]]), "a rejected login")
+    time.sleep(0.2)  # A burst leaves no debt, so the allowance has a login again after 0.1 s.
+    token_of(server, "alice")
     proxy = Proxy([server]).start(wait=False)
     wait_until(lambda: "(user alice)" in rpc(Client(proxy), "KV/Put", put_request(b"k"), token), "the same through a proxy")
     equal(rpc(Client(proxy), "KV/Put", put_request(b"b/k"), token_of(server, "bob")), "OK")
@@ -206,6 +217,41 @@ def a_certificate_and_a_v2_login_name_the_user():
     equal(server.get("/v2/keys/k?value=" + "v" * 2000, "PUT")[0], 201)
     ctl(server, "limit", "set", "user", "root", "--read-bytes-per-second=1")
     equal([server.get("/v2/keys/k", headers=headers)[0] for headers in (basic("root", "x"), basic("root", "x"), {})], [200, 429, 200])
+    ctl(server, "limit", "set", "user", "root", "--read-bytes-per-second=1")
+    equal([server.get("/v2/keys/k?prevValue=no&value=1", "PUT", basic("root", "x"))[0] for _ in range(2)], [412, 429])
+
+
+@test
+def a_lock_without_a_lease_is_one_request_and_leaves_no_lease_if_it_is_rejected():
+    server = Server().start()
+    client = Client(server)
+    ctl(server, "quota", "set", "a/", "--max-keys=0")
+    contains(rpc(client, "Lock/Lock", message(f1=b"a/l")), "quota exceeded")
+    ctl(server, "limit", "set", "default", "--read-bytes-per-second=0")
+    contains(rpc(client, "Election/Campaign", message(f1=b"e")), "limit exceeded")
+    contains(ctl(server, "limit", "set", "default", "--requests-per-second=1")[1], "default")
+    equal(rpc(client, "Lock/Lock", message(f1=b"l")), "OK")
+    ctl(server, "limit", "del", "default")
+    contains(ctl(server, "lease", "list")[1], "found 1 leases")
+
+
+@test
+def a_write_holds_its_space_until_its_outcome_is_known():
+    cluster = Cluster().start()
+    leader = cluster.leader()
+    client = Client(leader)
+    ctl(leader, "quota", "set", "t/", "--max-keys=1")
+    put = client.channel.unary_unary("/etcdserverpb.KV/Put")
+    for member in cluster.others(leader):
+        member.pause()
+    for i in range(10):
+        put.future(put_request(b"t/%d" % i), timeout=0.03).exception()
+    for member in cluster.others(leader):
+        member.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: rpc(client, "KV/Put", put_request(b"u")) == "OK", "a commit")
+    assert listed(leader, "quota")[0]["used_keys"] <= 1
+    ctl(leader, "del", "--prefix", "t/")
+    wait_until(lambda: rpc(client, "KV/Put", put_request(b"t/new")) == "OK", "the space is released")
 
 
 @test
@@ -223,10 +269,14 @@ def a_full_tenant_reads_shrinks_and_deletes():
     contains(rpc(client, "KV/Put", put_request(b"a/1", b"x" * 101)), "max-bytes=50")
     for method in ("Lock/Lock", "Election/Campaign"):
         contains(rpc(client, method, message(f1=b"a/l")), "RESOURCE_EXHAUSTED: etcdserver: quota exceeded")
-    delete_or_grow = txn_request([compare(0, 3, b"a/2", b"x" * 100)], [op(delete=delete_request(b"a/2"))], [op(put=put_request(b"a/4"))])
+    delete_or_shrink = txn_request([compare(0, 3, b"a/2", b"x" * 100)], [op(delete=delete_request(b"a/2"))], [op(put=put_request(b"a/2"))])
     for method, body in (("Range", range_request(b"a/1")), ("Put", put_request(b"a/1", b"y" * 100)), ("Put", put_request(b"a/1")),
-                         ("Txn", delete_or_grow), ("DeleteRange", delete_request(b"a/1")), ("Put", put_request(b"a0"))):
+                         ("Txn", delete_or_shrink), ("DeleteRange", delete_request(b"a/1")), ("Put", put_request(b"a0"))):
         equal(client.kv(method, body)[0], "OK", method)
+
+    ctl(server, "quota", "set", "", "--max-keys=0")
+    equal(client.kv("Txn", txn_request([compare(0, 0, b"compact_rev_key", 0)], [op(put=put_request(b"compact_rev_key", b"1"))]))[0], "OK")
+    ctl(server, "quota", "del", "")
 
     wait_until(lambda: client.kv("Put", put_request(b"big", b"x" * 100000))[0] != "OK", "a full database")
     alarm_comes(server)
