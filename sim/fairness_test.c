@@ -5,6 +5,7 @@
 #include "cluster_fixture.h"
 
 #include "base/planted.h"
+#include "codec/proto/pbwire.h"
 
 #include "unit.h"
 
@@ -327,4 +328,74 @@ TEST(fairness, lost_proposals_do_not_block_a_follower)
     }
     assert_true(lost > 0);
     cluster_close(cluster);
+}
+
+struct order_check {
+    size_t last;
+    unsigned inversions;
+};
+
+static bool check_order(void *ctx, struct revision revision, bool is_delete, struct slice bytes)
+{
+    struct order_check *check = ctx;
+    struct kv_row row;
+    UNUSED(revision);
+    assert_false(is_delete);
+    assert_int_equal(kv_row_decode(bytes, &row), ERR_OK);
+    check->inversions += row.value.len <= check->last;
+    check->last = row.value.len;
+    return true;
+}
+
+/* The old leader is the last to learn of the new one, so what it returns arrives late. A write's number is the
+ * length of its value. */
+TEST(fairness, a_connection_keeps_its_order_across_a_leadership_transfer)
+{
+    struct scene scene;
+    struct tally puts = {0};
+    struct order_check check = {0};
+    scene_open(&scene, 1, NS_PER_MS, 0);
+    struct cluster *cluster = &scene.cluster;
+    unsigned at = cluster->followers[0];
+    struct server *leader = cluster_server(cluster, cluster->leader);
+    cluster_shape(cluster, cluster->leader, 30 * NS_PER_MS, 0);
+    for (size_t number = 1; number <= 500; number++) {
+        cluster_put(cluster, at, "k", number, 0, &puts);
+        cluster_run(cluster, NS_PER_MS);
+        if (number == 100) {
+            sim_enter(cluster->members[cluster->leader].host);
+            raft_transfer_leader(node_raft(leader->node),
+                                 cluster_raft(cluster, cluster->followers[1]).id);
+            server__kick(leader);
+            sim_leave(cluster->members[cluster->leader].host);
+        }
+    }
+    cluster_wait_ok(cluster, &puts);
+    assert_false(leader->is_leader);
+    sim_enter(cluster->members[at].host);
+    mvcc_key_history(cluster_server(cluster, at)->machine->mvcc, SLICE("k"), 0, check_order,
+                     &check);
+    sim_leave(cluster->members[at].host);
+    assert_int_equal(check.last, 500);
+    assert_int_equal(check.inversions, 0);
+    cluster_close(cluster);
+}
+
+TEST(fairness, the_window_is_short_again_when_the_disk_has_recovered)
+{
+    struct scene scene;
+    scene_open(&scene, 1, 2 * NS_PER_MS, 2 * MB);
+    scene.has_quiet = true;
+    scene.quiet_member = scene.cluster.leader;
+    run(&scene, NS_PER_SEC);
+    uint64_t idle_ns = quiet_median_ns(&scene);
+    add_load(&scene, (struct load){1, scene.cluster.leader, 10, 20, .value_bytes = 4000});
+    set_disks(&scene, 15 * NS_PER_MS);
+    run(&scene, 4 * NS_PER_SEC);
+    assert_true(quiet_median_ns(&scene) > 8 * idle_ns);
+    set_disks(&scene, 2 * NS_PER_MS);
+    run(&scene, 8 * NS_PER_SEC);
+    run(&scene, NS_PER_SEC);
+    assert_in_range(quiet_median_ns(&scene), 0, 8 * idle_ns);
+    scene_close(&scene);
 }

@@ -458,9 +458,9 @@ void node_propose_change(struct node *node, struct raft_payload *payload)
     proposer_add_change(node->proposer, payload, true);
 }
 
-void node_request_ended(struct node *node, uint64_t position)
+void node_settled(struct node *node, uint64_t position)
 {
-    proposer_request_ended(node->proposer, position);
+    proposer_settled(node->proposer, position);
 }
 
 void node_charge(struct node *node, struct flow flow, uint64_t cost)

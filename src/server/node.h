@@ -50,7 +50,7 @@ struct node_hooks {
     void (*save_snapshot)(void *ctx, const struct raft_snapshot *snapshot);
     void (*install_snapshot)(void *ctx, const struct raft_snapshot *snapshot);
     /* Raft has appended or forwarded an `is_wanted` proposal; `attached` is its payload's. Called
-     * in the step phase, too. `position` is for node_request_ended(). May be NULL. */
+     * in the step phase, too. `position` is for node_settled(). May be NULL. */
     void (*taken)(void *ctx, void *attached, uint64_t position);
     /* Returns the bytes that can be applied before applying pauses for the database. NULL: any. */
     uint64_t (*apply_room)(void *ctx);
@@ -116,8 +116,8 @@ void node_propose_request(struct node *node, struct raft_payload *payload, struc
 /* Queues a returned proposal before all of its flow that were queued after its request `started`. */
 void node_propose_again(struct node *node, struct raft_payload *payload, struct flow flow,
                         mono_ns started);
-/* The request of a taken proposal has been applied, or given up. */
-void node_request_ended(struct node *node, uint64_t position);
+/* A taken proposal has been applied or returned. One whose request was given up may still be in flight. */
+void node_settled(struct node *node, uint64_t position);
 /* Applying a proposal of `flow` has cost this much more than its size, in bytes of payload. */
 void node_charge(struct node *node, struct flow flow, uint64_t cost);
 /* Queues a proposal that only the leader of `term` may make: dropped when this member does not lead

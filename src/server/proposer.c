@@ -16,6 +16,8 @@
 /* The least that a leader may have unapplied, whatever its throughput: an idle one starts from here
  * and doubles it with every commit. */
 #define LOG_BYTES_MIN (2 * BATCH_BYTES)
+/* After a leader change, a follower waits this long for news of what it has forwarded before. */
+#define SETTLE_NS (300 * NS_PER_MS)
 
 /* Payload that this member has applied as the leader, in periods of one election timeout. */
 struct throughput {
@@ -36,6 +38,11 @@ struct proposer {
     uint64_t forward_sequence; /* of the last message that this member has stamped */
     raft_term served_term;     /* in which a client's proposal last left the queue */
     raft_term refused_term;    /* whose leader has returned proposals since the last tick, or 0 */
+    /* Window positions of what this member has forwarded, and of what has been applied or returned since. */
+    uint64_t forwarded_position;
+    uint64_t settled_position;
+    raft_term forwarded_term;
+    mono_ns settles_until;
     struct throughput throughput;
     struct pacer pacer;
     struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
@@ -129,11 +136,23 @@ static bool is_log_full(const struct proposer *proposer)
            !PLANTED(unbounded_log);
 }
 
+/* A leader that hands over returns the proposals that it has not appended. Newer ones wait for them, so that
+ * a connection's writes keep their order. After a crash, the time is up before there is a new leader. */
+static bool awaits_returns(const struct proposer *proposer)
+{
+    return proposer->settled_position < proposer->forwarded_position &&
+           proposer->forwarded_term != raft_current_term(proposer->raft) &&
+           loop_now(proposer->options->loop) < proposer->settles_until;
+}
+
 /* True if there is a leader, and it or the connection to it can take another batch. */
 static bool has_room(const struct proposer *proposer)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
     raft_id leader = raft_leader(proposer->raft);
+    if (awaits_returns(proposer)) {
+        return false;
+    }
     if (leader == proposer->id) {
         return !is_log_full(proposer);
     }
@@ -216,6 +235,9 @@ static bool propose_batch(struct proposer *proposer)
     }
     if (!is_leader && is_wanted && !PLANTED(forward_unstamped)) {
         forward_stamped(proposer, count);
+        proposer->forwarded_position = proposer->window.sent + proposal_cost(count, bytes);
+        proposer->forwarded_term = raft_current_term(proposer->raft);
+        proposer->settles_until = batch.now + SETTLE_NS;
     } else {
         enum err err = raft_propose(proposer->raft, proposer->batch, count);
         ASSERT(err == ERR_OK); /* raft_takes_proposals() */
@@ -298,8 +320,12 @@ void proposer_applied(struct proposer *proposer, raft_index index)
 }
 
 /* The leader appends a follower's proposals in order, so the earlier ones are applied or lost. */
-void proposer_request_ended(struct proposer *proposer, uint64_t position)
+void proposer_settled(struct proposer *proposer, uint64_t position)
 {
+    if (position > proposer->settled_position && position <= proposer->forwarded_position) {
+        proposer->settled_position = position;
+        proposer->settles_until = loop_now(proposer->options->loop) + SETTLE_NS;
+    }
     if (leading_term(proposer) == 0) {
         write_window_done(&proposer->window, position, loop_now(proposer->options->loop));
     }

@@ -29,7 +29,7 @@ void proposer_changed(struct proposer *proposer);
 void proposer_tick(struct proposer *proposer);
 /* Tells Raft, too. */
 void proposer_applied(struct proposer *proposer, raft_index index);
-void proposer_request_ended(struct proposer *proposer, uint64_t position);
+void proposer_settled(struct proposer *proposer, uint64_t position);
 void proposer_charge(struct proposer *proposer, struct flow flow, uint64_t cost);
 
 size_t proposer_pending(const struct proposer *proposer);

@@ -95,7 +95,7 @@ struct server_request {
     enum request_state state;
     void *attachment;  /* the log entry's payload while proposed: a reference */
     uint64_t id;       /* in the entry of a write */
-    uint64_t position; /* of its proposal, for node_request_ended() */
+    uint64_t position; /* of its proposal, for node_settled() */
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */

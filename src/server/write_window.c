@@ -15,8 +15,10 @@
 #define SAMPLE_ROUNDS 3
 /* A large proposal may take this long (25 MB/s) before the rest of its latency counts as the base. */
 #define TRANSFER_NS_PER_BYTE 40
-/* A raised base is halved this often, because a backlog hides that the disk has recovered. */
-#define RAISED_NS (60 * NS_PER_SEC)
+/* A backlog hides that the disk has recovered, so a raised base is measured again after this time and these
+ * rounds. The window stays at its minimum meanwhile. */
+#define RAISED_NS NS_PER_SEC
+#define RAISED_ROUNDS 32
 #define BACKLOG_NS NS_PER_SEC
 /* A flight that makes no progress for so long, and for twice the last round, may be lost. Or it waits for
  * a hung disk, which the other members do not need. It no longer counts then. */
@@ -70,6 +72,7 @@ static void keep_least(uint64_t *least, uint64_t ns)
 static void end_round(struct write_window *window)
 {
     uint64_t ns = window->last_round_ns;
+    window->rounds++;
     window->base_ns = budget_least(window->base_ns, ns);
     window->raised_base_ns = budget_least(window->raised_base_ns, ns);
     if (window->is_round_small) {
@@ -95,23 +98,25 @@ void write_window_done(struct write_window *window, uint64_t position, mono_ns n
     window->progressed_at = now;
 }
 
+static bool is_measuring(const struct write_window *window, mono_ns now)
+{
+    return window->raised_base_ns != 0 && now - window->sampled_at >= RAISED_NS &&
+           window->rounds >= RAISED_ROUNDS;
+}
+
 static void sample_base(struct write_window *window, mono_ns now)
 {
-    if (now >= window->raised_until) {
-        window->raised_base_ns /= 2;
-        window->raised_until = now + RAISED_NS;
-    }
     if (now - window->sampled_at < SAMPLE_NS || window->small_rounds < SAMPLE_ROUNDS) {
         return;
     }
     if (now >= window->backlog_until) {
         window->base_ns = window->fastest_ns;
-    } else if (window->fastest_ns >
-               (WINDOW_BASES - 2) * larger(window->base_ns, window->raised_base_ns)) {
-        window->raised_base_ns = window->fastest_ns;
-        window->raised_until = now + RAISED_NS;
     }
+    /* The window can grow from its minimum unless rounds there come close to the target. */
+    bool is_slower = window->fastest_ns > (WINDOW_BASES - 2) * window->base_ns;
+    window->raised_base_ns = is_slower ? window->fastest_ns : 0;
     window->fastest_ns = 0;
+    window->rounds = 0;
     window->small_rounds = 0;
     window->sampled_at = now;
 }
@@ -125,8 +130,9 @@ static void end_period(struct write_window *window, mono_ns now)
     uint64_t cost = (uint64_t)(best_rate * (double)target_ns);
     cost = larger(cost, OVERLAP * budget_least(cost, window->period_largest + WINDOW_RESERVE / 4));
     window->short_limit = budget_least(larger(cost, WINDOW_COST_MIN), WINDOW_COST_MAX);
-    /* A period in which the clients were the limit says nothing against the capacity. */
-    window->rate_before = window->was_full ? rate : best_rate;
+    /* A period in which the clients or a measurement were the limit says nothing against the capacity. */
+    window->rate_before = window->was_full && !window->was_measuring ? rate : best_rate;
+    window->was_measuring = is_measuring(window, now);
     window->was_full = false;
     window->largest = window->period_largest;
     window->period_began = now;
@@ -136,6 +142,7 @@ static void end_period(struct write_window *window, mono_ns now)
 
 void write_window_tick(struct write_window *window, bool has_light_flow, mono_ns now)
 {
+    window->was_measuring |= is_measuring(window, now);
     sample_base(window, now);
     if (window->period_cost > 0 && now - window->period_began > window->last_round_ns) {
         end_period(window, now);
@@ -145,7 +152,8 @@ void write_window_tick(struct write_window *window, bool has_light_flow, mono_ns
     if (has_light_flow && now < window->backlog_until && !PLANTED(window_never_short)) {
         window->short_until = now + WINDOW_SHORT_NS;
     }
-    window->limit = now < window->short_until ? window->short_limit : 0;
+    uint64_t short_limit = is_measuring(window, now) ? WINDOW_COST_MIN : window->short_limit;
+    window->limit = now < window->short_until ? short_limit : 0;
     uint64_t stall_ns = budget_least(larger(2 * window->last_round_ns, STALL_MIN_NS), STALL_MAX_NS);
     if (write_window_room(window, false) == 0 && now - window->progressed_at >= stall_ns) {
         window->last_round_ns = now - window->progressed_at;

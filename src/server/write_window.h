@@ -10,7 +10,7 @@
  * writes take less than the target, and the window grows. If bandwidth or CPU time do, it levels off.
  *
  * A disk or a link that has become slower makes the window fall to its minimum. The latency that remains
- * there is no backlog, and raises the base for a while.
+ * there is no backlog, and raises the base until a later measurement there.
  *
  * One batch after the other is timed; each is a round. Positions are sums of the cost that was sent.
  *
@@ -49,9 +49,9 @@ struct write_window {
 
     uint64_t base_ns; /* 0 until a sample was taken without a backlog */
     uint64_t raised_base_ns;
-    mono_ns raised_until;
     uint64_t fastest_ns; /* of the small rounds since `sampled_at`; 0: there was none */
-    unsigned small_rounds;
+    uint64_t rounds;
+    uint64_t small_rounds;
     mono_ns sampled_at;
 
     /* Throughput, in periods of at least one tick and one round. */
@@ -59,6 +59,7 @@ struct write_window {
     uint64_t period_cost;    /* that has left the flight */
     uint64_t period_largest; /* cost of one proposal */
     bool was_full;
+    bool was_measuring;
     double rate_before; /* cost per ns, in earlier periods */
 };
 

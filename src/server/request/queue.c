@@ -82,7 +82,6 @@ void server__detach(struct server *server, struct server_request *request)
         payload->attached = NULL;
         raft_payload_unref(&payload);
         request->attachment = NULL;
-        node_request_ended(server->node, request->position);
     }
     if (request->by_id.hash != 0) {
         map_remove(&server->requests->proposed, &request->by_id);
@@ -126,6 +125,7 @@ void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, boo
         server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
         return;
     }
+    node_settled(server->node, request->position);
     request->handed_at = 0;
     request->position = 0;
     node_propose_again(server->node, request->attachment, request->flow, request->started);

@@ -90,6 +90,7 @@ void server__applied(void *ctx, const struct machine_done *done)
     mono_ns ended = env_now_mono(server->options.env);
     uint64_t took = ended - done->began;
     if (request != NULL) {
+        node_settled(server->node, request->position);
         request->began_at = done->began;
         request->ended_at = ended;
         request->revision = done->revision;
