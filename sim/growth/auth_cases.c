@@ -84,6 +84,27 @@ static void use_scattered_lease(struct growth *g)
 GROWTH_CASE(lease_under_many_permissions, .prepare = grant_permissions, .run = use_scattered_lease,
             .n = 300, .turn_steps_per_item = 40)
 
+/* Requests of bounded cost do not wait for the costly renewals that came before them. */
+static void renew_scattered_lease(struct growth *g)
+{
+    enum { RENEWALS = 200 };
+    growth_call(g, "LeaseGrant TTL=3600 ID=2");
+    growth_txn_each(g, 100, "request_put{ key=p/0/%u lease=2 }");
+    struct growth_stream *costly = growth_open(g, METHOD_LEASE_KEEP_ALIVE);
+    struct growth_stream *ordinary = growth_open(g, METHOD_LEASE_KEEP_ALIVE);
+    for (unsigned i = 0; i < RENEWALS; i++) {
+        growth_send(g, costly, "ID=1");
+    }
+    growth_wait_count(g, &costly->messages, 1);
+    growth_send(g, ordinary, "ID=2");
+    growth_call(g, "Range key=p/0/a serializable=1");
+    growth_wait_count(g, &ordinary->messages, 1);
+    assert_true(g->n < 1000 || costly->messages < RENEWALS / 2);
+    growth_wait_count(g, &costly->messages, RENEWALS);
+}
+GROWTH_CASE(renewals_under_many_permissions, .prepare = grant_permissions,
+            .run = renew_scattered_lease, .n = 200, .turn_steps_per_item = 40)
+
 static void fill_role(struct growth *g)
 {
     growth_call(g, "RoleAdd name=r");

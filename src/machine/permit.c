@@ -50,14 +50,22 @@ static void need(struct asker *asker, enum auth_right right, ProtobufCBinaryData
 
 /* ---- leases: to end, renew or use one takes the right to write all of its keys ---------------- */
 
+/* Checking this many spans costs about as much as reading one key. */
+#define CHEAP_SPANS_MAX 8
+
 /* Skips the keys that a span of the user's permissions covers, so the cost depends on the number of
- * spans that hold keys of the lease, not on the number of keys. */
-static void need_lease_keys(struct asker *asker, enum auth_right right, lease_id id)
+ * spans that hold keys of the lease, not on the number of keys. Returns false, without a verdict, if
+ * there are more than `spans_max`. */
+static bool try_lease_keys(struct asker *asker, enum auth_right right, lease_id id,
+                           size_t spans_max)
 {
     struct machine *machine = asker->machine;
     struct slice from = SLICE_EMPTY;
     struct slice key;
     while (asker->status == STATUS_OK && lessor_key_from(machine->lessor, id, from, &key)) {
+        if (spans_max-- == 0) {
+            return false;
+        }
         if (asker->user == NULL) {
             asker->status = identify(asker);
         }
@@ -66,9 +74,15 @@ static void need_lease_keys(struct asker *asker, enum auth_right right, lease_id
             asker->status = STATUS_PERMISSION_DENIED;
         }
         if (from.len == 0) {
-            return;
+            break;
         }
     }
+    return true;
+}
+
+static void need_lease_keys(struct asker *asker, enum auth_right right, lease_id id)
+{
+    (void)try_lease_keys(asker, right, id, SIZE_MAX);
 }
 
 /* As in etcd since 3.5 an administrator needs no token of the newest revision for this. */
@@ -306,6 +320,15 @@ enum status permit_lease_keys(struct machine *machine, const struct identity *wh
     struct asker asker = {.machine = machine, .who = who};
     need_lease_keys(&asker, AUTH_READ, id);
     return asker.status;
+}
+
+bool permit_lease_is_costly(struct machine *machine, const struct identity *who, int64_t id)
+{
+    struct asker asker = {.machine = machine, .who = who};
+    struct lease_info info;
+    return auth_is_enabled(machine->auth) && lessor_get(machine->lessor, id, &info) &&
+           info.key_count > CHEAP_SPANS_MAX && permit_admin(machine, who) != STATUS_OK &&
+           !try_lease_keys(&asker, AUTH_WRITE, id, CHEAP_SPANS_MAX);
 }
 
 enum status permit_keys_still(struct machine *machine, const struct identity *who,

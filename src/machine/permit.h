@@ -41,6 +41,9 @@ enum status permit_keys_still(struct machine *machine, const struct identity *wh
                               enum auth_right right, struct slice key, struct slice range_end);
 /* May `who` read all keys of the lease? Call it only while authentication is enabled. */
 enum status permit_lease_keys(struct machine *machine, const struct identity *who, int64_t id);
+/* Would authorizing `who` to renew the lease visit more than a few of its permissions? The cost of
+ * this call is bounded. */
+bool permit_lease_is_costly(struct machine *machine, const struct identity *who, int64_t id);
 /* What only administrators may do, and has no request: a snapshot. */
 enum status permit_admin(struct machine *machine, const struct identity *who);
 

@@ -246,6 +246,8 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     renewal->request = (struct server_request){
         .kind = REQUEST_LEASE_RENEW,
         .who = who,
+        .flow = {.connection =
+                     grpc_call_origin(call)->connection}, /* for its lane, if it is costly */
         .is_serializable = true,
         .message = message,
         .arena = arena,

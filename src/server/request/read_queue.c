@@ -1,6 +1,6 @@
 /* Shares the read budget of an iteration among the reads that may run.
  *
- * A read of bounded cost, such as that of one key or a lease renewal, runs in the order of arrival.
+ * A read of bounded cost, such as that of one key or most lease renewals, runs in the order of arrival.
  * Any other read becomes RANGING and waits in the lane of its connection. Lanes take turns, and so do
  * the reads of a lane, one step each. So a backlog of costly reads delays another connection's read by
  * one step for each busy lane, unless the two connections hash to the same lane.
@@ -97,8 +97,16 @@ static void run_lanes(struct server *server)
 
 /* ---- reads that have become ready ------------------------------------------------------------ */
 
-static bool has_unknown_cost(const struct server_request *request)
+static bool has_unknown_cost(struct server *server, const struct server_request *request)
 {
+    if (request->kind == REQUEST_LEASE_RENEW) {
+        const Etcdserverpb__LeaseKeepAliveRequest *renewal = request->message;
+        return !request->is_forwarded &&
+               permit_lease_is_costly(server->machine, &request->who, renewal->id);
+    }
+    if (request->kind == REQUEST_LEASE_TIME_TO_LIVE) {
+        return ((const Etcdserverpb__LeaseTimeToLiveRequest *)request->message)->keys;
+    }
     if (request->kind == REQUEST_RANGE) {
         return ((const Etcdserverpb__RangeRequest *)request->message)->range_end.len > 0;
     }
@@ -123,7 +131,10 @@ static bool run_ready(struct server *server, enum request_state state, uint64_t 
         if (server->left.reads <= reserve) {
             return false;
         }
-        if (has_unknown_cost(request)) {
+        struct server_meter meter = server__meter_begin(&server->left.reads);
+        bool needs_lane = has_unknown_cost(server, request);
+        server__meter_end(&meter);
+        if (needs_lane) {
             server__move(server, request, REQUEST_RANGING);
         } else {
             run_metered(server, request);
