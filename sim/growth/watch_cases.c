@@ -139,6 +139,47 @@ static void resume_long_histories(struct growth *g)
 GROWTH_CASE(watchers_with_long_interleaved_histories, .prepare = write_interleaved,
             .run = resume_long_histories, .n = 12)
 
+enum { KEYS_PER_WATCHER = 50 };
+
+static void put_keys_and_delete_one(struct growth *g)
+{
+    growth_put_keys(g);
+    growth_call(g, "DeleteRange key=k/000500");
+}
+
+static void resume_overlapping_without_puts(struct growth *g)
+{
+    open_first_stream(g);
+    for (unsigned i = 0; i < g->n / KEYS_PER_WATCHER; i++) {
+        growth_send(g, received.stream,
+                    "create_request{ key=j/%06u range_end=l start_revision=2 filters=0 }", i);
+    }
+    expect_events(g, g->n / KEYS_PER_WATCHER);
+}
+GROWTH_CASE(watchers_of_overlapping_ranges_filter_a_history_of_puts,
+            .prepare = put_keys_and_delete_one, .run = resume_overlapping_without_puts, .n = 2000)
+
+static void delete_keys_and_put_one(struct growth *g)
+{
+    growth_put_keys(g);
+    growth_call(g, "DeleteRange key=k/ range_end=k0");
+    growth_call(g, "Put key=k/a value=v");
+}
+
+static void resume_one_range_without_deletes(struct growth *g)
+{
+    int64_t deletion = mvcc_revision(cluster_server(&g->cluster, g->member)->machine->mvcc) - 1;
+    open_first_stream(g);
+    for (unsigned i = 0; i < g->n / KEYS_PER_WATCHER; i++) {
+        growth_send(g, received.stream,
+                    "create_request{ key=k/ range_end=k0 start_revision=%lld filters=1 }",
+                    (long long)deletion);
+    }
+    expect_events(g, g->n / KEYS_PER_WATCHER);
+}
+GROWTH_CASE(watchers_of_one_range_filter_a_history_of_deletes, .prepare = delete_keys_and_put_one,
+            .run = resume_one_range_without_deletes, .n = 2000)
+
 static void compact_history(struct growth *g)
 {
     growth_put_keys(g);

@@ -109,6 +109,9 @@ static void place_count(struct keyindex *index, struct keyindex_place *place, in
         unsigned slot = place->slot[level];
         inner->sum[slot] = count_sub(count_add(inner->sum[slot], after), before);
         inner->newest[slot] = later_of(inner->newest[slot], main);
+        if (after.keys == 0) {
+            inner->deleted[slot] = later_of(inner->deleted[slot], main);
+        }
     }
     index->newest = later_of(index->newest, main);
     index->total = count_sub(count_add(index->total, after), before);
@@ -217,6 +220,8 @@ static unsigned place_make_room(struct keyindex *index, struct keyindex_place *p
     }
     keyindex__node_insert(parent, slot + 1, right->count > 0 ? right->record[0] : record, right,
                           moved, inner_of(parent)->newest[slot]);
+    int64_t *deleted = inner_of(parent)->deleted + slot;
+    deleted[1] = deleted[1] < deleted[0] ? deleted[1] : deleted[0]; /* both are upper bounds */
     if (place->slot[level] >= cut) {
         place->node[level] = right;
         place->slot[level] = (uint16_t)(place->slot[level] - cut);
@@ -251,6 +256,7 @@ static void merge_right(struct keyindex *index, struct keyindex_inner *parent, u
     keyindex__node_fit(target);
     parent->sum[left] = count_add(parent->sum[left], parent->sum[left + 1]);
     parent->newest[left] = later_of(parent->newest[left], parent->newest[left + 1]);
+    parent->deleted[left] = later_of(parent->deleted[left], parent->deleted[left + 1]);
     bounds_add(&parent->bounds[left], &parent->bounds[left + 1]);
     keyindex__node_remove(&parent->node, left + 1);
     keyindex__node_free(index, source);
@@ -596,9 +602,10 @@ static void record_check(const struct keyindex_record *record, struct keyindex_s
     seen->key_bytes += record->key_len;
 }
 
-/* No revision in the tree of `node` may be above `newest`. */
+/* No revision in the tree of `node` may be above `newest`, and no tombstone above `deleted`. */
 static struct key_count node_check(const struct keyindex *index, const struct keyindex_node *node,
-                                   unsigned level, int64_t newest, struct keyindex_stats *seen)
+                                   unsigned level, int64_t newest, int64_t deleted,
+                                   struct keyindex_stats *seen)
 {
     ASSERT(node->is_leaf == (level + 1u == index->depth));
     ASSERT(node->count > 0 || level == 0);
@@ -614,15 +621,21 @@ static struct key_count node_check(const struct keyindex *index, const struct ke
             ASSERT((node->live >> i & 1) == record_is_live(node->record[i]));
             ASSERT(node->record[i]->mod <= newest);
             record_check(node->record[i], seen);
+            for (uint32_t k = 0; k < keyindex__record_revs(node->record[i]); k++) {
+                struct keyindex_old rev = keyindex__record_rev(node->record[i], k);
+                ASSERT(rev.row_len > 0 || rev.main <= deleted);
+            }
             sum = record_count(node->record[i]);
         } else {
             const struct keyindex_inner *inner = inner_of_const(node);
             ASSERT(inner->child[i]->record[0] == node->record[i]);
             ASSERT(inner->newest[i] <= newest);
+            ASSERT(inner->deleted[i] <= deleted);
             struct key_bounds both = keyindex__node_bounds(inner->child[i]);
             bounds_add(&both, &inner->bounds[i]);
             ASSERT(memcmp(&both, &inner->bounds[i], sizeof(both)) == 0);
-            sum = node_check(index, inner->child[i], level + 1, inner->newest[i], seen);
+            sum = node_check(index, inner->child[i], level + 1, inner->newest[i], inner->deleted[i],
+                             seen);
             ASSERT(sum.keys == inner->sum[i].keys);
             ASSERT(sum.wire_bytes == inner->sum[i].wire_bytes);
         }
@@ -635,7 +648,7 @@ static struct key_count node_check(const struct keyindex *index, const struct ke
 void keyindex_check(const struct keyindex *index)
 {
     struct keyindex_stats seen = {0};
-    struct key_count total = node_check(index, index->root, 0, index->newest, &seen);
+    struct key_count total = node_check(index, index->root, 0, index->newest, index->newest, &seen);
     ASSERT(total.keys == index->total.keys);
     ASSERT(total.wire_bytes == index->total.wire_bytes);
     ASSERT(index->stats.keys_live == total.keys);

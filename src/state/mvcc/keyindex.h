@@ -177,12 +177,13 @@ struct key_change {
 
 /* A search for all changes of a range in some revisions. It passes over the subtrees without later
  * changes, so its cost depends on the number of changed keys, not on the size of the range or of the
- * history. The index may change between steps. Set the first two fields and zero the rest. */
+ * history. The index may change between steps. Set the first three fields and zero the rest. */
 struct keyindex_search {
     int64_t first; /* main revisions, inclusive */
     int64_t last;
-    struct buf key;    /* at which the next step continues; the caller frees it */
-    int64_t key_first; /* and the revision of that key; 0: the search has not begun */
+    bool may_skip_puts; /* It also passes over the subtrees without later tombstones. */
+    struct buf key;     /* at which the next step continues; the caller frees it */
+    int64_t key_first;  /* and the revision of that key; 0: the search has not begun */
 };
 /* Calls each(ctx, change) in the order of keys. *budget is how many keys and changes may still be
  * visited; every step makes progress. Returns true when the search is complete. */

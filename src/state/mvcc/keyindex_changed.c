@@ -103,6 +103,12 @@ static bool search_record(struct search_step *step, const struct keyindex_record
     return true;
 }
 
+static bool child_may_match(const struct keyindex_inner *inner, unsigned slot,
+                            const struct keyindex_search *search)
+{
+    return (search->may_skip_puts ? inner->deleted[slot] : inner->newest[slot]) >= search->first;
+}
+
 /* Returns false if the budget has ended. Recursion is bounded by KEYINDEX_DEPTH_MAX. */
 static bool search_node(struct search_step *step, const struct keyindex_node *node)
 {
@@ -111,7 +117,7 @@ static bool search_node(struct search_step *step, const struct keyindex_node *no
                                   : keyindex__inner_search(node, step->range.from);
     budget_spend(&step->budget, node->is_leaf ? 0 : INNER_NODE_VISITS);
     for (; slot < node->count; slot++) {
-        if (!node->is_leaf && inner_of_const(node)->newest[slot] < step->search->first) {
+        if (!node->is_leaf && !child_may_match(inner_of_const(node), slot, step->search)) {
             continue;
         }
         if (is_after_range(&step->range, record_key(node->record[slot]))) {

@@ -147,6 +147,23 @@ struct key_bounds keyindex__node_bounds(const struct keyindex_node *node)
     return bounds;
 }
 
+/* Returns an upper bound for the tombstones below the node, without reading the keys' histories. */
+static int64_t node_deleted(const struct keyindex_node *node)
+{
+    int64_t latest = 0;
+    for (unsigned i = 0; i < node->count; i++) {
+        const struct keyindex_record *record = node->record[i];
+        int64_t bound = 0;
+        if (!node->is_leaf) {
+            bound = inner_of_const(node)->deleted[i];
+        } else if (record->history != NULL || !record_is_live(record)) {
+            bound = record->mod;
+        }
+        latest = bound > latest ? bound : latest;
+    }
+    return latest;
+}
+
 void keyindex__node_insert(struct keyindex_node *node, unsigned slot,
                            struct keyindex_record *record, struct keyindex_node *child,
                            struct key_count sum, int64_t newest)
@@ -168,11 +185,13 @@ void keyindex__node_insert(struct keyindex_node *node, unsigned slot,
         memmove(inner->child + slot + 1, inner->child + slot, tail * sizeof(inner->child[0]));
         memmove(inner->sum + slot + 1, inner->sum + slot, tail * sizeof(inner->sum[0]));
         memmove(inner->newest + slot + 1, inner->newest + slot, tail * sizeof(inner->newest[0]));
+        memmove(inner->deleted + slot + 1, inner->deleted + slot, tail * sizeof(inner->deleted[0]));
         memmove(inner->bounds + slot + 1, inner->bounds + slot, tail * sizeof(inner->bounds[0]));
         inner->bounds[slot] = keyindex__node_bounds(child);
         inner->child[slot] = child;
         inner->sum[slot] = sum;
         inner->newest[slot] = newest;
+        inner->deleted[slot] = node_deleted(child);
     }
     node->record[slot] = record;
     node->prefix[slot] = prefix_of(record_key(record), node->skip);
@@ -194,6 +213,7 @@ void keyindex__node_remove(struct keyindex_node *node, unsigned slot)
         memmove(inner->child + slot, inner->child + slot + 1, tail * sizeof(inner->child[0]));
         memmove(inner->sum + slot, inner->sum + slot + 1, tail * sizeof(inner->sum[0]));
         memmove(inner->newest + slot, inner->newest + slot + 1, tail * sizeof(inner->newest[0]));
+        memmove(inner->deleted + slot, inner->deleted + slot + 1, tail * sizeof(inner->deleted[0]));
         memmove(inner->bounds + slot, inner->bounds + slot + 1, tail * sizeof(inner->bounds[0]));
     }
     node->count--;
@@ -219,6 +239,8 @@ void keyindex__node_move(struct keyindex_node *target, struct keyindex_node *sou
         memcpy(to->child + target->count, inner->child + from, count * sizeof(inner->child[0]));
         memcpy(to->sum + target->count, inner->sum + from, count * sizeof(inner->sum[0]));
         memcpy(to->newest + target->count, inner->newest + from, count * sizeof(inner->newest[0]));
+        memcpy(to->deleted + target->count, inner->deleted + from,
+               count * sizeof(inner->deleted[0]));
         memcpy(to->bounds + target->count, inner->bounds + from, count * sizeof(inner->bounds[0]));
     }
     target->count = (uint16_t)(target->count + count);

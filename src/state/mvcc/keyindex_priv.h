@@ -56,7 +56,8 @@ _Static_assert(offsetof(struct keyindex_record, key) == 28, "the record of a key
  *      below it as of newest[i], and since, is what lives now.
  *   3. Every node but the root has at least one key; all leaves are equally deep.
  *   4. bounds[i] includes the revisions of every live key below child[i]. A change only widens it;
- *      keyindex_select() narrows it again. */
+ *      keyindex_select() narrows it again.
+ *   5. No tombstone below child[i] is above deleted[i]. */
 struct keyindex_node {
     uint16_t count;
     bool is_leaf;
@@ -72,6 +73,7 @@ struct keyindex_inner {
     struct keyindex_node *child[NODE_CAP];
     struct key_count sum[NODE_CAP];
     int64_t newest[NODE_CAP];
+    int64_t deleted[NODE_CAP];
     struct key_bounds bounds[NODE_CAP];
 };
 

@@ -491,7 +491,7 @@ static void check_watcher(void *ctx, struct linmap_node *node)
     ASSERT(is_future || is_on(list_of(watcher, (enum watch_state)watcher->state), &watcher->link));
     watch__group_check(hub, watcher->group);
     ASSERT(watcher->group->filters == (watcher->flags & FILTER_MASK));
-    ASSERT(watcher->backlog == 0 || hub->backlogs[watcher->backlog - 1]->owner == watcher);
+    ASSERT(watcher->backlog == 0 || hub->backlogs[watcher->backlog - 1].watcher == watcher);
     ASSERT(watcher->next <= hub->revision + 1 || has_extra);
     ASSERT((watcher->flags & WATCH_PROGRESS) == 0 || has_extra);
 }

@@ -8,6 +8,7 @@
  *   2. Otherwise the window scans, which is the fastest way for a range with many of the rows.
  *   3. If the scan finds too few events, the watcher gets a backlog up to the current revision. It is
  *      searched and sorted in slices, and serves all the watcher's windows up to that revision.
+ *      Watchers of one group share a backlog that covers their revisions, and the work of building it.
  *
  * So a watcher costs O(events * log events), whenever and at whatever pace it reads. Sharing scans
  * instead would help only watchers that lag at the same time and read at the same pace.
@@ -86,14 +87,22 @@ size_t watch__backlog_seek(const struct watch_backlog *backlog, struct revision 
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static struct watch_backlog *backlog_new(const struct watch_hub *hub, int64_t first)
+static struct watch_backlog *backlog_new(const struct watch_hub *hub, const struct watcher *watcher)
 {
     struct watch_backlog *backlog = NEW(struct watch_backlog);
     backlog->refs = 1;
     backlog->store_serial = hub->store_serial;
-    backlog->search.first = first;
+    backlog->search.first = watcher->next;
     backlog->search.last = hub->revision;
+    backlog->search.may_skip_puts = !watch__group_wants(watcher->group, false);
     return backlog;
+}
+
+static bool backlog_covers(const struct watch_hub *hub, const struct watch_backlog *backlog,
+                           int64_t revision)
+{
+    return backlog->store_serial == hub->store_serial && backlog->search.first <= revision &&
+           revision <= backlog->search.last;
 }
 
 void watch__backlog_unref(struct watch_hub *hub, struct watch_backlog *backlog)
@@ -112,12 +121,18 @@ void watch__backlog_begin(struct watch_hub *hub, struct watcher *watcher)
     ASSERT(watcher->backlog == 0);
     if (hub->backlog_count == hub->backlog_cap) {
         hub->backlog_cap = hub->backlog_cap == 0 ? CAP_MIN : 2 * hub->backlog_cap;
-        hub->backlogs = (struct watch_backlog **)mem_realloc(
-            (void *)hub->backlogs, hub->backlog_cap * sizeof(struct watch_backlog *));
+        hub->backlogs = mem_realloc(hub->backlogs, hub->backlog_cap * sizeof(hub->backlogs[0]));
     }
-    struct watch_backlog *backlog = backlog_new(hub, watcher->next);
-    backlog->owner = watcher;
-    hub->backlogs[hub->backlog_count++] = backlog;
+    ASSERT(!watcher->group->is_exact);
+    struct watch_backlog *backlog = watcher->group->backlog;
+    if (backlog != NULL && backlog_covers(hub, backlog, watcher->next)) {
+        backlog->refs++;
+    } else {
+        backlog = backlog_new(hub, watcher);
+        watcher->group->backlog = backlog;
+    }
+    backlog->users++;
+    hub->backlogs[hub->backlog_count++] = (struct backlog_use){watcher, backlog};
     watcher->backlog = (uint32_t)hub->backlog_count;
 }
 
@@ -126,12 +141,14 @@ void watch__backlog_drop(struct watch_hub *hub, struct watcher *watcher)
     if (watcher->backlog == 0) {
         return;
     }
-    struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1];
-    struct watch_backlog *last = hub->backlogs[--hub->backlog_count];
+    struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1].backlog;
+    struct backlog_use last = hub->backlogs[--hub->backlog_count];
     hub->backlogs[watcher->backlog - 1] = last;
-    last->owner->backlog = watcher->backlog;
+    last.watcher->backlog = watcher->backlog;
     watcher->backlog = 0;
-    backlog->owner = NULL;
+    if (--backlog->users == 0 && watcher->group->backlog == backlog) {
+        watcher->group->backlog = NULL;
+    }
     watch__backlog_unref(hub, backlog);
 }
 
@@ -142,7 +159,7 @@ static bool backlogs_make_room(struct watch_hub *hub, const struct watcher *keep
     size_t limit = hub->options.backlog_changes_max;
     for (unsigned i = 0; i < EVICTION_TRIES && hub->backlog_changes >= limit; i++) {
         hub->backlog_hand = (hub->backlog_hand + 1) % hub->backlog_count;
-        struct watcher *owner = hub->backlogs[hub->backlog_hand]->owner;
+        struct watcher *owner = hub->backlogs[hub->backlog_hand].watcher;
         if (owner != keeper && list_empty(&owner->stream->queue_link)) {
             watch__backlog_drop(hub, owner);
         }
@@ -183,7 +200,7 @@ static void backlog_search(struct watch_hub *hub, struct watch_backlog *backlog,
 /* Returns the watcher's whole backlog if a short search finds it, and otherwise NULL. */
 static struct watch_backlog *backlog_probe(struct watch_hub *hub, const struct watcher *watcher)
 {
-    struct watch_backlog *backlog = backlog_new(hub, watcher->next);
+    struct watch_backlog *backlog = backlog_new(hub, watcher);
     backlog_search(hub, backlog, watcher->group, hub->options.step_cost / PROBE_SHARE);
     if (!backlog->is_searched) {
         watch__backlog_unref(hub, backlog);
@@ -202,9 +219,9 @@ static struct watch_backlog *backlog_of(struct watch_hub *hub, struct watcher *w
     if (watcher->backlog == 0) {
         return NULL;
     }
-    struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1];
+    struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1].backlog;
     ASSERT(backlog->search.first <= watcher->next);
-    if (backlog->store_serial == hub->store_serial && watcher->next <= backlog->search.last) {
+    if (backlog_covers(hub, backlog, watcher->next)) {
         if (backlog->is_searched || backlogs_make_room(hub, watcher)) {
             return backlog;
         }

@@ -10,13 +10,14 @@ enum { PREFIXES = 20, EVENTS = 1500, KEYS = 700, LAST_REVISION = EVENTS + 1 };
 
 /* By stream. */
 static int64_t next_revision[WORLD_STREAMS];
+static char prefix_of_stream[WORLD_STREAMS];
 
 static void expect_every_revision(struct world_stream *stream, const struct watch_batch *batch)
 {
     struct watch_event_iter iter = watch_event_iter_init(batch->body);
     struct watch_event event;
     while (watch_event_next(&iter, &event)) {
-        assert_int_equal(event.kv.key.data[0], 'a' + stream->number);
+        assert_int_equal(event.kv.key.data[0], prefix_of_stream[stream->number]);
         assert_int_equal(event.kv.mod, next_revision[stream->number]++);
     }
     watch_event_iter_fini(&iter);
@@ -51,15 +52,22 @@ static void history_free(struct watch_world *w)
 }
 
 /* The stream takes `sends` batches (0: all) before it has no room. */
-static void resume(struct watch_world *w, unsigned stream, unsigned sends)
+static void resume_at(struct watch_world *w, unsigned stream, char prefix, int64_t start,
+                      unsigned sends)
 {
-    const char from[] = {(char)('a' + stream), 0};
-    const char end[] = {(char)('b' + stream), 0};
-    watch_world_watch(w, stream, from, end, 2, 0);
+    const char from[] = {prefix, 0};
+    const char end[] = {(char)(prefix + 1), 0};
+    watch_world_watch(w, stream, from, end, start, 0);
     w->streams[stream].on_events = expect_every_revision;
     w->streams[stream].sends_left = sends;
-    next_revision[stream] = 2;
+    next_revision[stream] = start;
+    prefix_of_stream[stream] = prefix;
     watch_world_settle(w);
+}
+
+static void resume(struct watch_world *w, unsigned stream, unsigned sends)
+{
+    resume_at(w, stream, (char)('a' + stream), 2, sends);
 }
 
 static void make_room(struct watch_world *w, unsigned stream, unsigned sends)
@@ -79,6 +87,23 @@ TEST(watch_backlog, a_slow_reader_reads_only_its_own_rows)
         make_room(w, 1, 1);
     }
     assert_in_range(w->hub->row_count, EVENTS, 2 * EVENTS);
+    assert_int_equal(w->hub->backlog_changes, 0);
+    history_free(w);
+}
+
+TEST(watch_backlog, watchers_of_one_range_share_it_if_it_covers_their_revisions)
+{
+    struct watch_world *w = history_new(NULL);
+    resume_at(w, 0, 'b', 12, 1);
+    resume_at(w, 1, 'b', 22, 1);
+    assert_int_equal(w->hub->backlog_count, 2);
+    assert_int_equal(w->hub->backlog_changes, EVENTS - 10);
+    resume_at(w, 2, 'b', 2, 1);
+    assert_int_equal(w->hub->backlog_changes, 2 * EVENTS - 10);
+    for (unsigned stream = 0; stream < 3; stream++) {
+        make_room(w, stream, 0);
+        assert_int_equal(next_revision[stream], LAST_REVISION + 1);
+    }
     assert_int_equal(w->hub->backlog_changes, 0);
     history_free(w);
 }
@@ -131,10 +156,11 @@ TEST(watch_backlog, the_index_may_change_during_the_search)
     watch_world_watch(w, 1, "b", "c", START, 0);
     w->streams[1].on_events = expect_every_revision;
     next_revision[1] = START;
+    prefix_of_stream[1] = 'b';
     watch_world_compact(w, START);
     unsigned searching_steps = 0;
     for (unsigned i = 0; watch_hub_step(w->hub); i++) {
-        if (w->hub->backlog_count > 0 && !w->hub->backlogs[0]->is_searched) {
+        if (w->hub->backlog_count > 0 && !w->hub->backlogs[0].backlog->is_searched) {
             char key[16];
             snprintf(key, sizeof(key), "b%04u+%u", i * 101 % KEYS, i);
             watch_world_put(w, key, "v");
@@ -164,7 +190,7 @@ TEST(watch_backlog, a_row_that_its_own_revision_replaced_may_be_gone)
     watch_world_end(w);
     resume(w, 1, 1);
     assert_int_equal(w->hub->backlog_changes, EVENTS + 3);
-    w->hub->backlogs[0]->owner->next = LAST_REVISION + 1; /* as if it had read up to there */
+    w->hub->backlogs[0].watcher->next = LAST_REVISION + 1; /* as if it had read up to there */
     w->streams[1].on_events = NULL;
     watch_world_compact(w, LAST_REVISION + 1);
     while (mvcc_compact_step(w->store) >= 0) {

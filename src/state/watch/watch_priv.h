@@ -109,9 +109,10 @@ struct watch_group {
     uint32_t key_len : 27;
     uint32_t filters : 3; /* of FILTER_MASK */
     uint32_t is_exact : 1;
-    uint32_t is_in_tree : 1;     /* true of every span with synced watchers, and of some others */
-    struct linmap_node by_range; /* hub->ranges */
-    struct itree_node span;      /* in the tree of hub->spans for its filters */
+    uint32_t is_in_tree : 1;       /* true of every span with synced watchers, and of some others */
+    struct linmap_node by_range;   /* hub->ranges */
+    struct itree_node span;        /* in the tree of hub->spans for its filters */
+    struct watch_backlog *backlog; /* of a span: the last one begun, without a reference; or NULL */
 };
 _Static_assert(offsetof(struct watch_group, span) == 40, "a million keys are watched");
 
@@ -131,8 +132,8 @@ enum {
 
 /* The changes of one group in some revisions, as the key index lists them. */
 struct watch_backlog {
-    uint32_t refs;                 /* of the owner and of the window of history */
-    struct watcher *owner;         /* NULL: it serves one window only */
+    uint32_t refs;                 /* of its users and of the window of history */
+    uint32_t users;                /* watchers, all of one group */
     uint64_t store_serial;         /* it is void when the store has been replaced */
     struct keyindex_search search; /* it covers the revisions from search.first to search.last */
     bool is_searched;
@@ -140,6 +141,11 @@ struct watch_backlog {
     size_t count;
     size_t cap;
     size_t unsorted;
+};
+
+struct backlog_use {
+    struct watcher *watcher;
+    struct watch_backlog *backlog; /* with a reference */
 };
 
 /* What only few watchers need. */
@@ -253,8 +259,8 @@ struct watch_hub {
     uint64_t store_serial;
     bool is_flushing;
 
-    struct list queue;               /* streams with lagging watchers, served in turn */
-    struct watch_backlog **backlogs; /* those with an owner */
+    struct list queue;            /* streams with lagging watchers, served in turn */
+    struct backlog_use *backlogs; /* one for each watcher that has a backlog */
     size_t backlog_count;
     size_t backlog_cap;
     size_t backlog_hand;    /* the next candidate for eviction */
@@ -325,7 +331,7 @@ static inline size_t watch__range_bytes(const struct key_range *range)
  * with a reference, or to NULL for a scan. Returns false if its backlog needs another slice. */
 bool watch__backlog_choose(struct watch_hub *hub, struct watcher *watcher,
                            struct watch_backlog **out);
-/* Gives the watcher an empty backlog, because scanning finds too few of its events. */
+/* Gives the watcher a backlog, its group's or an empty one, because scanning finds too few of its events. */
 void watch__backlog_begin(struct watch_hub *hub, struct watcher *watcher);
 /* Safe if the watcher has none. */
 void watch__backlog_drop(struct watch_hub *hub, struct watcher *watcher);
