@@ -34,6 +34,7 @@ struct watch_call {
     int64_t next_id;
     Etcdserverpb__ResponseHeader header; /* whose cluster it is, as last heard */
     struct list asking_link; /* on proxy->asking while its client waits for a progress note */
+    bool must_ask_again;     /* The client has sent another progress request meanwhile. */
     /* The watch that is being made. */
     struct client_call check;
     struct buf check_request;
@@ -383,8 +384,9 @@ static void ask_progress(struct watch_call *w)
         check(w);
         return;
     }
-    if (!list_empty(&w->asking_link)) {
-        return; /* The response to the request in flight serves this one too. */
+    w->must_ask_again = !list_empty(&w->asking_link);
+    if (w->must_ask_again) {
+        return; /* The answer in flight may predate a write that the client has seen since. */
     }
     ask_cluster(w);
     list_add_tail(&proxy->asking, &w->asking_link);
@@ -413,8 +415,14 @@ void proxy__watch_progress(struct grpc_proxy *proxy)
     LIST_FOR_EACH (&proxy->asking, node) {
         struct watch_call *w = CONTAINER_OF(node, struct watch_call, asking_link);
         Etcdserverpb__ResponseHeader header = header_at(w, told_by_all(w));
-        if (header.revision > 0) {
-            send_note(w, &header);
+        if (header.revision <= 0) {
+            continue;
+        }
+        send_note(w, &header);
+        if (w->must_ask_again) {
+            w->must_ask_again = false;
+            ask_cluster(w);
+        } else {
             list_del(node);
         }
     }

@@ -1,5 +1,6 @@
 """`etcd grpc-proxy start` between a fast cluster and a slow client."""
 import re
+import signal
 import time
 
 from harness import Server, equal, run, test
@@ -67,6 +68,27 @@ def a_slow_watcher_gets_the_history_from_one_watch_and_delays_no_other() -> None
 def watch_keys(stream: Stream, count: int) -> None:
     for i in range(count):
         stream.send(create_request(key=b"k%04d" % i, start=2))
+
+
+@test
+def a_progress_request_is_not_served_by_the_answer_to_an_earlier_one() -> None:
+    server = Server().start()
+    proxy = Proxy([server]).start()
+    stream = Stream(proxy)
+    watch_keys(stream, 1)
+    equal(stream.next().created, True)
+    server.process.send_signal(signal.SIGSTOP)  # both requests arrive before any answer
+    try:
+        stream.send(progress_request())
+        stream.send(progress_request())
+        stream.send(create_request(b"b", b"a"))  # the proxy itself refuses an empty range
+        equal(stream.next().created, True)
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+    equal([stream.next().id for _ in range(2)], [-1, -1])
+    stream.close()
+    proxy.stop()
+    server.stop()
 
 
 @test
