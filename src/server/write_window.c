@@ -5,9 +5,12 @@
 
 /* Below this target, the system calls of more batches would outweigh the gain. */
 #define TARGET_MIN_NS (5 * NS_PER_MS)
-/* The network and the disks work at the same time only if several proposals are in flight. So this many large
- * ones are admitted, and one more, as far as they take at most this many times the target. */
+/* The network, the disks and the event loop work at the same time only if several batches are in flight. So this
+ * many efficient ones are admitted, as far as they take at most this many times the target. */
 #define OVERLAP 3
+/* An efficient batch has one large proposal, or about 60 small puts, which share its system calls. This divided by
+ * the cost of one proposal is the cost of such a batch. */
+#define BATCH_AREA ((uint64_t)100 << 20)
 /* Less in flight delays nobody much. It is about 150 small puts. */
 #define BACKLOG_COST ((uint64_t)192 << 10)
 /* The fastest small round of such a time is a sample of the base. */
@@ -128,13 +131,16 @@ static void end_period(struct write_window *window, mono_ns now)
     uint64_t target_ns =
         larger(WINDOW_BASES * larger(window->base_ns, window->raised_base_ns), TARGET_MIN_NS);
     uint64_t cost = (uint64_t)(best_rate * (double)target_ns);
-    cost = larger(cost, OVERLAP * budget_least(cost, window->period_largest + WINDOW_RESERVE / 4));
+    uint64_t largest = window->period_largest != 0 ? window->period_largest : window->largest;
+    ASSERT(largest > 0); /* something was sent, or nothing could have left the flight */
+    uint64_t batch = larger(largest + WINDOW_RESERVE / 4, BATCH_AREA / largest);
+    cost = larger(cost, OVERLAP * budget_least(cost, batch));
     window->short_limit = budget_least(larger(cost, WINDOW_COST_MIN), WINDOW_COST_MAX);
     /* A period in which the clients or a measurement were the limit says nothing against the capacity. */
     window->rate_before = window->was_full && !window->was_measuring ? rate : best_rate;
     window->was_measuring = is_measuring(window, now);
     window->was_full = false;
-    window->largest = window->period_largest;
+    window->largest = largest;
     window->period_began = now;
     window->period_cost = 0;
     window->period_largest = 0;
