@@ -1,7 +1,7 @@
 /* Runs the table of rules, and ranks their findings.
  *
- * A cause takes the severity of its worst symptom. Findings are sorted by severity and then by the order of
- * rules.def, in which causes come first. So the worst is first, and no symptom precedes its cause. */
+ * A cause takes the severity of its worst symptom. Present faults come first, then risks, then information. Each
+ * group is sorted by severity and then by the order of rules.def, in which causes come first. */
 #include "programs/diagnosis/rules.h"
 
 #include "base/text/redact.h"
@@ -80,6 +80,16 @@ void rule_report(struct evaluation *e, enum severity severity, const struct memb
     buf_append(&e->findings, &finding, sizeof(finding));
 }
 
+void rule_report_risk(struct evaluation *e, enum severity severity,
+                      const struct member_sample *member, const char *summary, const char *evidence,
+                      const char *command)
+{
+    size_t count = 0;
+    rule_report(e, severity, member, summary, evidence, command);
+    struct finding *findings = findings_of(e, &count);
+    findings[count - 1].is_risk = true;
+}
+
 void rule_skip(struct evaluation *e, const struct member_sample *member, const char *reason)
 {
     size_t count = 0;
@@ -111,6 +121,20 @@ bool rule_has_metrics(struct evaluation *e, const struct member_sample *member)
     return member->metrics != NULL;
 }
 
+const struct member_sample *rule_rates_since(struct evaluation *e,
+                                             const struct member_sample *member)
+{
+    if (!rule_has_metrics(e, member)) {
+        return NULL;
+    }
+    const struct member_sample *before = member_before(e, member);
+    if (before == NULL || member_seconds(member, before) < RATES_SECONDS_MIN) {
+        rule_skip(e, member, SKIP_NEEDS_RATES);
+        return NULL;
+    }
+    return before;
+}
+
 bool rule_has_reported(const struct evaluation *e, const char *name)
 {
     size_t count = 0;
@@ -132,16 +156,15 @@ static void run_rule(struct evaluation *e, const struct rule *rule)
         return;
     }
     FOR_EACH_MEMBER (e->now, member) {
-        if (!rule_has_metrics(e, member)) {
+        if (rule->MEMBER != NULL) {
+            if (rule_has_metrics(e, member)) {
+                rule->MEMBER(e, member);
+            }
             continue;
         }
-        const struct member_sample *before = member_before(e, member);
-        if (rule->MEMBER != NULL) {
-            rule->MEMBER(e, member);
-        } else if (before != NULL && member_seconds(member, before) >= RATES_SECONDS_MIN) {
+        const struct member_sample *before = rule_rates_since(e, member);
+        if (before != NULL) {
             rule->RATES(e, member, before);
-        } else {
-            rule_skip(e, member, SKIP_NEEDS_RATES);
         }
     }
 }
@@ -153,7 +176,7 @@ static bool explains(const struct finding *cause, const struct finding *symptom,
         rest = slice_split(rest, ' ', &name);
         bool is_local = slice_starts(name, SLICE("="));
         if (slice_eq_str(slice_skip(name, is_local), cause->rule)) {
-            return cause->severity != SEVERITY_INFO &&
+            return cause->severity != SEVERITY_INFO && !cause->is_risk &&
                    (!is_local || strcmp(cause->member, symptom->member) == 0);
         }
     }
@@ -185,22 +208,33 @@ static void link_causes(struct finding *findings, size_t count)
     }
 }
 
+#define TIERS 5
+
+static size_t tier_of(const struct finding *finding)
+{
+    if (finding->severity == SEVERITY_INFO) {
+        return TIERS - 1;
+    }
+    return (finding->is_risk ? 2U : 0U) + (finding->severity == SEVERITY_CRITICAL ? 0U : 1U);
+}
+
 static void rank(struct evaluation *e, struct diagnosis *out)
 {
-    static const enum severity order[] = {SEVERITY_CRITICAL, SEVERITY_WARNING, SEVERITY_INFO};
     size_t count = 0;
     struct finding *findings = findings_of(e, &count);
     struct finding *ranked = arena_zalloc(e->arena, (count + 1) * sizeof(*ranked));
     link_causes(findings, count);
-    for (size_t i = 0; i < ARRAY_LEN(order); i++) {
+    for (size_t tier = 0; tier < TIERS; tier++) {
         for (size_t k = 0; k < count; k++) {
-            if (findings[k].severity == order[i]) {
+            if (tier_of(&findings[k]) == tier) {
                 ranked[out->finding_count++] = findings[k];
+            }
+            if (findings[k].severity > out->severity) {
+                out->severity = findings[k].severity;
             }
         }
     }
     out->findings = ranked;
-    out->severity = count == 0 ? SEVERITY_INFO : ranked[0].severity;
 }
 
 /* Rules that have skipped the same members for the same reason share an entry. */
@@ -261,6 +295,7 @@ struct diagnosis diagnosis_evaluate(struct arena *arena, const struct sample *co
     group_skips(&e, &out);
     take_readings(&e, &out);
     out.is_provisional = e.is_provisional;
+    out.lacks_metrics = rule_has_reported(&e, "no-metrics");
     buf_fini(&e.findings);
     buf_fini(&e.skips);
     return out;
@@ -278,6 +313,12 @@ const char *severity_name(enum severity severity)
 const char *diagnosis_status(const struct diagnosis *diagnosis)
 {
     return diagnosis->severity == SEVERITY_INFO ? "healthy" : severity_name(diagnosis->severity);
+}
+
+enum health_state diagnosis_state(const struct diagnosis *diagnosis, const struct health *health)
+{
+    return health->state == HEALTH_HEALTHY && diagnosis->severity != SEVERITY_INFO ? HEALTH_DEGRADED
+                                                                                   : health->state;
 }
 
 static void json_field(const char *name, const char *text, struct buf *out)

@@ -8,6 +8,7 @@
 #define DIAGNOSIS_DIAGNOSIS_H
 
 #include "base/bytes.h"
+#include "client/health.h"
 
 /* The values are the exit codes of `etcdctl diagnose`. */
 enum severity {
@@ -26,6 +27,7 @@ struct finding {
     const char *command;  /* What to run next. */
     const char *manual;   /* A page of docs/ with its anchor, such as "tuning.md#disk". */
     const char *cause;    /* The rule of the finding that explains this one, or "". */
+    bool is_risk;         /* It concerns a future failure; nothing fails because of it yet. */
 };
 
 /* Rules that could not be evaluated for one reason. */
@@ -52,7 +54,7 @@ struct member_reading {
 
 struct diagnosis {
     enum severity severity; /* It is the highest of the findings. */
-    /* The worst is first, and a cause precedes its symptoms. */
+    /* Present faults precede risks, the worst of each is first, and a cause precedes its symptoms. */
     const struct finding *findings;
     size_t finding_count;
     const struct unchecked *unchecked;
@@ -60,12 +62,15 @@ struct diagnosis {
     double seconds; /* Rates were measured over this time; it is 0 after the first sample. */
     /* A finding will become critical if it lasts for a few more seconds, such as a missing leader. */
     bool is_provisional;
+    bool lacks_metrics; /* Members respond, but most rules could run on none of them. */
     const struct member_reading *readings;
     size_t reading_count;
 };
 
 /* Returns "healthy", "warning" or "critical". */
 const char *diagnosis_status(const struct diagnosis *diagnosis);
+/* A cluster with a warning or a critical finding is degraded, even if all its members respond. */
+enum health_state diagnosis_state(const struct diagnosis *diagnosis, const struct health *health);
 /* Returns "info", "warning" or "critical". */
 const char *severity_name(enum severity severity);
 

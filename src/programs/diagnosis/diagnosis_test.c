@@ -67,6 +67,7 @@ struct scene {
     struct arena arena;
     struct health healths[SAMPLES];
     struct health_member rows[SAMPLES][SIZE];
+    struct health_probe *probes[SAMPLES][SIZE];
     Etcdserverpb__StatusResponse *statuses[SAMPLES][SIZE];
     struct member_sample members[SAMPLES][SIZE];
     struct sample samples[SAMPLES];
@@ -116,11 +117,11 @@ static void add_member(struct scene *scene, size_t step, size_t i, const struct 
     status->header = pb_new(arena, &etcdserverpb__response_header__descriptor);
     status->header->cluster_id = 99;
     scene->statuses[step][i] = status;
-    scene->rows[step][i] = (struct health_member){.member = member,
-                                                  .probe = ARENA_NEW(arena, struct health_probe),
-                                                  .status = status,
-                                                  .error = "",
-                                                  .is_direct = true};
+    scene->rows[step][i] =
+        (struct health_member){.member = member, .status = status, .error = "", .is_direct = true};
+    struct health_probe *probe = ARENA_NEW(arena, struct health_probe);
+    probe->endpoint = arena_printf(arena, "http://m%zu:2379", i + 1);
+    scene->rows[step][i].probe = scene->probes[step][i] = probe;
     scene->members[step][i] = (struct member_sample){
         .id = member->id,
         .name = arena_printf(arena, "m%zu", i + 1),
@@ -274,6 +275,9 @@ static const struct {
     {"warning quota m1; info no-compaction",
      {{ALL, IN_USE " 9e7+1e6"}, {ALL, "etcd_debugging_mvcc_db_compaction_last 0"},
       {ALL, "etcd_debugging_mvcc_compact_revision -1"}}},
+    {"info quota m1; info no-compaction", /* This may be a burst. */
+     {{ALL, IN_USE " 9e7+2e5"}, {ALL, "etcd_debugging_mvcc_db_compaction_last 0"},
+      {ALL, "etcd_debugging_mvcc_compact_revision -1"}}},
     {"warning limit-exceeded m1; warning requests-fail m1<limit-exceeded",
      {{1, "etcdc_limit_exceeded_total{mode=\"enforce\",user=\"a\"} 0+20"}, {1, PUT("ResourceExhausted") " 0+20"}}},
     {"", {{1, "etcdc_limit_exceeded_total{mode=\"report\"} 0+20"}, {1, PUT("NotFound") " 0+20"},
@@ -332,6 +336,11 @@ TEST(diagnosis, a_member_that_is_hidden_is_unchecked_and_no_failure)
     set_state(scene, LAST, 1, HEALTH_MEMBER_UNREACHABLE);
     assert_string_equal(findings_from(scene, 0), "warning cluster-unreachable");
     assert_string_equal(findings_from(scene, LAST), "critical cluster-unreachable");
+    scene->healths[LAST].state = HEALTH_UNKNOWN;
+    scene->samples[LAST].error = "remote error: tls: expired certificate";
+    assert_string_equal(
+        findings_from(scene, LAST),
+        "critical certificate-expiry; critical cluster-unreachable<certificate-expiry");
     scene_free(scene);
 }
 
@@ -394,6 +403,138 @@ TEST(diagnosis, a_backup_must_be_current_and_of_this_cluster)
     scene->backup.directory = NULL;
     assert_string_equal(findings_from(scene, 0), "");
     assert_true(is_unchecked(scene, "backup", ""));
+    scene_free(scene);
+}
+
+TEST(diagnosis, risks_rank_below_present_faults)
+{
+    static const struct change changes[] = {{1, EXPIRY "{kind=\"certificate\"} 1802000000"},
+                                            {2, FSYNC "_sum 2+9"},
+                                            {ALL, IN_USE " 9e7+1e7"},
+                                            {0}};
+    struct scene *scene = scene_new(changes);
+    set_state(scene, 0, 3, HEALTH_MEMBER_DOWN);
+    scene->backup.problem = "it is old";
+    assert_string_equal(findings_from(scene, 0),
+                        "warning member-down m3; warning slow-disk m2; critical backup; "
+                        "warning certificate-expiry m1; warning quota m1");
+    assert_string_equal(diagnosis_status(&scene->diagnosis), "critical");
+    scene_free(scene);
+}
+
+/* The user causes the given share of the member's load with writes. */
+static void add_usage(struct scene *scene, size_t step, size_t i, uint64_t percent)
+{
+    static uint8_t user[] = "heavy";
+    struct arena *arena = &scene->arena;
+    Etcdcpb__ReportResponse *report = pb_new(arena, &etcdcpb__report_response__descriptor);
+    Etcdcpb__Usage *usage = pb_new(arena, &etcdcpb__usage__descriptor);
+    Etcdcpb__ClientUsage *client = pb_new(arena, &etcdcpb__client_usage__descriptor);
+    client->user = (ProtobufCBinaryData){.data = user, .len = sizeof(user) - 1};
+    client->writes = step;
+    client->loop_time = step * NS_PER_SEC / 100 * percent;
+    usage->uptime = usage->loop_time = step * NS_PER_SEC;
+    usage->total = client;
+    usage->clients = &usage->total;
+    usage->n_clients = 1;
+    report->usage = usage;
+    scene->probes[step][i]->report = report;
+}
+
+TEST(diagnosis, the_member_that_knows_the_heavy_writer_is_first)
+{
+    static const struct change busy[] = {{ALL, "etcdc_loop_stall_seconds_sum 10+0.9"}, {0}};
+    struct scene *scene = scene_new(busy);
+    for (size_t step = 0; step < SAMPLES; step++) {
+        add_usage(scene, step, 0, 1);
+        add_usage(scene, step, 2, 90);
+    }
+    scene->rows[LAST][2].status = NULL; /* The last survey has missed it. */
+    assert_string_equal(findings_from(scene, 0),
+                        "warning overloaded m3; warning overloaded m1; warning overloaded m2");
+    assert_non_null(strstr(scene->diagnosis.findings[0].evidence, "the user heavy"));
+    assert_non_null(strstr(scene->diagnosis.findings[1].evidence, "the client that loads m3"));
+    scene_free(scene);
+}
+
+TEST(diagnosis, a_cluster_without_metrics_is_not_called_healthy)
+{
+    struct scene *scene = scene_new(NULL);
+    for (size_t i = 0; i < SIZE; i++) {
+        scene->members[LAST][i].metrics = NULL;
+        scene->members[LAST][i].metrics_error = "HTTP status 404";
+    }
+    assert_string_equal(findings_from(scene, LAST), "info no-metrics");
+    scene->samples[LAST].needs_metrics = true;
+    assert_string_equal(findings_from(scene, LAST), "warning no-metrics");
+    scene_free(scene);
+}
+
+/* Only m1 responds, without a login. The first `endpoints` members were named in --endpoints. */
+static struct scene *scene_without_login(const struct change *changes, size_t endpoints,
+                                         enum health_member_state state)
+{
+    struct scene *scene = scene_new(changes);
+    set_state(scene, 0, 1, state);
+    set_state(scene, 0, 2, HEALTH_MEMBER_UNREACHABLE);
+    set_state(scene, 0, 3, HEALTH_MEMBER_UNREACHABLE);
+    for (size_t step = 0; step < SAMPLES; step++) {
+        scene->healths[step] = (struct health){.note = "no list"};
+        scene->samples[step].count = endpoints;
+        scene->rows[step][0].status = NULL;
+        scene->members[step][1].id = scene->members[step][2].id = 0;
+    }
+    return scene;
+}
+
+#define KNOWN(id) "etcd_network_known_peers{Remote=\"" id "\"} 1"
+#define LOST(id) "etcd_network_active_peers{Remote=\"" id "\"} 0"
+
+TEST(diagnosis, a_member_that_may_be_cut_off_blames_no_other)
+{
+    static const struct change alone[] = {
+        {1, KNOWN("2")}, {1, KNOWN("3")}, {1, LOST("2")}, {1, LOST("3")}, {0}};
+    struct scene *scene = scene_without_login(alone, 1, HEALTH_MEMBER_NO_LEADER);
+    assert_string_equal(findings_from(scene, 0), "critical no-leader");
+    assert_non_null(strstr(scene->diagnosis.findings[0].evidence, "itself be cut off"));
+    assert_null(strstr(scene->diagnosis.findings[0].manual, "lost-majority"));
+    scene_free(scene);
+    scene = scene_without_login(alone, SIZE, HEALTH_MEMBER_NO_LEADER);
+    scene->probes[LAST][1]->is_refused = true;
+    assert_string_equal(
+        findings_from(scene, 0),
+        "critical no-leader; warning member-unreachable m2; warning member-unreachable m3");
+    scene->probes[LAST][2]->is_refused = true;
+    assert_string_equal(findings_from(scene, 0), "critical quorum-lost");
+    assert_null(strstr(scene->diagnosis.findings[0].command, "member list"));
+    scene_free(scene);
+}
+
+TEST(diagnosis, an_upstream_leader_shows_a_hung_member_and_an_alarm_without_a_login)
+{
+    static const struct change hung[] = {
+        {1, KNOWN("2")},
+        {1, KNOWN("3")},
+        {1, "etcdc_loop_stall_seconds_count"},
+        {1, "etcd_server_is_leader 1"},
+        {1, "etcd_network_peer_received_bytes_total{From=\"2\"} 100+100"},
+        {1, "etcd_network_peer_received_bytes_total{From=\"3\"} 100"},
+        {0}};
+    struct scene *scene = scene_without_login(hung, 1, HEALTH_MEMBER_OK);
+    assert_string_equal(findings_from(scene, 0), "warning member-down 3");
+    assert_true(is_unchecked(scene, "nospace-alarm", ""));
+    scene->members[LAST][0].health_text = "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}";
+    expect_and_free(scene, "critical nospace-alarm; warning member-down 3");
+}
+
+TEST(diagnosis, an_alarm_leads_to_the_member_that_needs_defragmenting)
+{
+    static const struct change compacted[] = {{2, "etcd_mvcc_db_total_size_in_bytes 2e9"}, {0}};
+    struct scene *scene = scene_new(compacted);
+    scene->members[LAST][0].health_text = "ALARM NOSPACE";
+    assert_string_equal(findings_from(scene, 0), "critical nospace-alarm; info space-unused m2");
+    assert_string_equal(scene->diagnosis.findings[0].command,
+                        "etcdctl defrag --endpoints=http://m2:2379");
     scene_free(scene);
 }
 

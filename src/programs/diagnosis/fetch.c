@@ -36,7 +36,7 @@ static void fetch_on_head(struct http_call *call, unsigned status, void *ctx)
 {
     struct fetch *fetch = ctx;
     struct slice field;
-    if (status != 200) {
+    if (status != 200 && !(status == 503 && fetch->accepts_unavailable)) {
         errf(&fetch->why, ERR_IO, "HTTP status %u", status);
         http_call_cancel(&fetch->call);
         fetch_finish(fetch);

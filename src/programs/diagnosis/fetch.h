@@ -14,6 +14,7 @@ struct fetch {
     /* The caller sets these. done() may be NULL, and must not free the fetch. */
     void (*done)(struct fetch *fetch);
     void *ctx;
+    bool accepts_unavailable; /* Status 503 counts like 200. */
     /* These are the result. */
     bool is_done;
     struct errbuf why; /* It is empty if the whole response has arrived, with status 200. */

@@ -36,7 +36,11 @@ struct monitor {
 
 struct scrape {
     const char *endpoint;
+    bool is_extra; /* The endpoint is one of options.metrics_urls. */
     struct fetch fetch;
+    bool wants_health;
+    struct fetch health;
+    const struct exposition *metrics; /* It is NULL until all have ended, and after a failure. */
 };
 
 struct checkup {
@@ -72,61 +76,125 @@ static void checkup_on_scraped(struct fetch *fetch)
     checkup_wake(fetch->ctx);
 }
 
-static const struct fetch *find_scrape(const struct checkup *checkup, const char *endpoint)
+static const struct scrape *find_scrape(const struct checkup *checkup, const char *endpoint)
 {
     for (size_t i = 0; i < checkup->scrape_count; i++) {
         if (strcmp(checkup->scrapes[i]->endpoint, endpoint) == 0) {
-            return &checkup->scrapes[i]->fetch;
+            return checkup->scrapes[i];
         }
     }
     return NULL;
 }
 
+static void start_scrape(struct checkup *checkup, struct scrape wanted, uint64_t timeout_ns)
+{
+    const struct monitor *monitor = checkup->monitor;
+    struct arena *arena = &checkup->record->arena;
+    if (checkup->scrape_count == SCRAPES_MAX || find_scrape(checkup, wanted.endpoint) != NULL) {
+        return;
+    }
+    struct scrape *scrape = ARENA_NEW(arena, struct scrape);
+    *scrape = wanted;
+    scrape->endpoint = arena_printf(arena, "%s", wanted.endpoint);
+    scrape->fetch.done = scrape->health.done = checkup_on_scraped;
+    scrape->fetch.ctx = scrape->health.ctx = checkup;
+    scrape->health.accepts_unavailable = true;
+    checkup->scrapes[checkup->scrape_count++] = scrape;
+    fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint, "/metrics",
+                timeout_ns);
+    if (scrape->wants_health) {
+        fetch_start(&scrape->health, monitor->env, monitor->surveyor, scrape->endpoint,
+                    "/health?serializable=true", timeout_ns);
+    }
+}
+
+/* /health names an alarm without a login. A status is preferred, because it names all of them. */
 static void scrape_members(struct checkup *checkup, const struct health *health,
                            uint64_t timeout_ns)
 {
-    struct monitor *monitor = checkup->monitor;
-    struct arena *arena = &checkup->record->arena;
-    for (size_t i = 0; i < health->count && checkup->scrape_count < SCRAPES_MAX; i++) {
+    const struct monitor_options *options = &checkup->monitor->options;
+    struct scrape wanted = {.is_extra = true, .wants_health = true};
+    for (size_t i = 0; i < health->count; i++) {
+        wanted.wants_health = wanted.wants_health && health->members[i].status == NULL;
+    }
+    for (size_t i = 0; i < options->metrics_url_count; i++) {
+        wanted.endpoint = options->metrics_urls[i];
+        start_scrape(checkup, wanted, timeout_ns);
+    }
+    wanted.is_extra = false;
+    for (size_t i = 0; i < health->count; i++) {
         const struct health_member *row = &health->members[i];
-        if (row->probe == NULL || row->is_foreign || row->state == HEALTH_MEMBER_DOWN ||
-            find_scrape(checkup, row->probe->endpoint) != NULL) {
-            continue;
+        if (row->probe != NULL && !row->is_foreign && row->state != HEALTH_MEMBER_DOWN) {
+            wanted.endpoint = row->probe->endpoint;
+            start_scrape(checkup, wanted, timeout_ns);
         }
-        struct scrape *scrape = ARENA_NEW(arena, struct scrape);
-        scrape->endpoint = arena_printf(arena, "%s", row->probe->endpoint);
-        scrape->fetch.done = checkup_on_scraped;
-        scrape->fetch.ctx = checkup;
-        checkup->scrapes[checkup->scrape_count++] = scrape;
-        fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint, "/metrics",
-                    timeout_ns);
     }
 }
 
 /* ---- samples --------------------------------------------------------------------------------- */
 
+static uint64_t scraped_member(const struct scrape *scrape)
+{
+    return series_member(exposition_next(scrape->metrics, "etcd_server_id", NULL), "server_id");
+}
+
+/* Returns the scrape of a metrics URL that has this member's ID, else that of its endpoint, else NULL. */
+static const struct scrape *scrape_of(const struct checkup *checkup,
+                                      const struct member_sample *member)
+{
+    const struct health_probe *probe = member->health->probe;
+    for (size_t i = 0; i < checkup->scrape_count && member->id != 0; i++) {
+        if (checkup->scrapes[i]->is_extra && scraped_member(checkup->scrapes[i]) == member->id) {
+            return checkup->scrapes[i];
+        }
+    }
+    return probe == NULL ? NULL : find_scrape(checkup, probe->endpoint);
+}
+
+/* Returns why the member has no metrics, given the reason of its endpoint. */
+static const char *explain_no_metrics(struct checkup *checkup, const struct member_sample *member,
+                                      const char *reason)
+{
+    if (checkup->monitor->options.metrics_url_count == 0) {
+        return reason;
+    }
+    for (size_t i = 0; i < checkup->scrape_count; i++) {
+        const struct scrape *scrape = checkup->scrapes[i];
+        if (scrape->is_extra && scrape->fetch.why.text[0] != 0) {
+            return arena_printf(&checkup->record->arena, "%s: %s", scrape->endpoint,
+                                scrape->fetch.why.text);
+        }
+    }
+    return member->id == 0 ? "--metrics-urls needs the member's ID, which may need a login"
+                           : "none of --metrics-urls belongs to the member";
+}
+
 /* Behind a proxy or a load balancer, the response may come from anyone. */
 static void take_metrics(struct checkup *checkup, struct member_sample *member)
 {
-    struct arena *arena = &checkup->record->arena;
-    const struct health_probe *probe = member->health->probe;
-    const struct fetch *fetch = probe == NULL ? NULL : find_scrape(checkup, probe->endpoint);
-    if (fetch == NULL || fetch->why.text[0] != 0) {
-        member->metrics_error = fetch == NULL ? "they were not requested" : fetch->why.text;
+    const struct scrape *scrape = scrape_of(checkup, member);
+    if (scrape == NULL || scrape->fetch.why.text[0] != 0) {
+        member->metrics_error = explain_no_metrics(
+            checkup, member, scrape == NULL ? "they were not requested" : scrape->fetch.why.text);
         return;
     }
-    const struct exposition *metrics = exposition_parse(arena, buf_slice(&fetch->body));
-    uint64_t id = series_member(exposition_next(metrics, "etcd_server_id", NULL), "server_id");
+    uint64_t id = scraped_member(scrape);
     if (id == 0 || (member->id != 0 && id != member->id) || member->health->is_foreign) {
-        member->metrics_error = "the endpoint returns those of another server";
+        member->metrics_error =
+            explain_no_metrics(checkup, member, "the endpoint returns those of another server");
         return;
     }
     member->id = id;
-    member->metrics = metrics;
-    member->scraped_at = fetch->received_at;
-    member->clock_min = fetch->clock_min;
-    member->clock_max = fetch->clock_max;
-    member->certificate_expiry = fetch->certificate_expiry;
+    member->metrics = scrape->metrics;
+    member->scraped_at = scrape->fetch.received_at;
+    member->clock_min = scrape->fetch.clock_min;
+    member->clock_max = scrape->fetch.clock_max;
+    member->certificate_expiry = scrape->fetch.certificate_expiry;
+    if (scrape->health.why.text[0] == 0 && scrape->health.body.len > 0) {
+        member->health_text =
+            arena_strndup(&checkup->record->arena, (const char *)scrape->health.body.data,
+                          scrape->health.body.len);
+    }
 }
 
 static int compare_members(const void *left, const void *right)
@@ -144,6 +212,12 @@ static void make_sample(struct checkup *checkup)
     struct sample *sample = &checkup->record->sample;
     struct member_sample *members =
         arena_zalloc(arena, (survey->health.count + 1) * sizeof(*members));
+    for (size_t i = 0; i < checkup->scrape_count; i++) {
+        struct scrape *scrape = checkup->scrapes[i];
+        if (scrape->fetch.why.text[0] == 0) {
+            scrape->metrics = exposition_parse(arena, buf_slice(&scrape->fetch.body));
+        }
+    }
     for (size_t i = 0; i < survey->health.count; i++) {
         const struct health_member *row = &survey->health.members[i];
         members[i] = (struct member_sample){.id = row->member->id, .health = row};
@@ -161,6 +235,7 @@ static void make_sample(struct checkup *checkup)
     sample->foreign_endpoint = survey->foreign_endpoint;
     sample->members = members;
     sample->count = survey->health.count;
+    sample->needs_metrics = checkup->monitor->options.needs_metrics;
 }
 
 static void drop_oldest(struct monitor *monitor)
@@ -208,7 +283,9 @@ static void evaluate(struct checkup *checkup)
 static void end_scrapes(struct checkup *checkup)
 {
     while (checkup->scrape_count > 0) {
-        fetch_fini(&checkup->scrapes[--checkup->scrape_count]->fetch);
+        struct scrape *scrape = checkup->scrapes[--checkup->scrape_count];
+        fetch_fini(&scrape->fetch);
+        fetch_fini(&scrape->health);
     }
 }
 
@@ -217,7 +294,9 @@ static void checkup_advance(struct task *task)
     struct checkup *checkup = CONTAINER_OF(task, struct checkup, advance);
     bool is_waiting = checkup->result.survey == NULL;
     for (size_t i = 0; i < checkup->scrape_count; i++) {
-        is_waiting = is_waiting || !checkup->scrapes[i]->fetch.is_done;
+        const struct scrape *scrape = checkup->scrapes[i];
+        is_waiting = is_waiting || !scrape->fetch.is_done ||
+                     (scrape->wants_health && !scrape->health.is_done);
     }
     if (is_waiting) {
         return;

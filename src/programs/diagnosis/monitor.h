@@ -26,6 +26,11 @@ struct monitor_options {
     uint64_t window_ns;
     /* It is borrowed, and read by each checkup. NULL omits the rule about backups. */
     const struct backup_check *backup;
+    /* Further URLs that serve the /metrics of members, in any order. They are borrowed. */
+    const char *const *metrics_urls;
+    size_t metrics_url_count;
+    /* It is a warning if no member returns its metrics; otherwise that is only information. */
+    bool needs_metrics;
 };
 
 /* Creates a surveyor, and has its errors. */

@@ -38,9 +38,16 @@ typedef void rule_RATES_fn(struct evaluation *e, const struct member_sample *mem
 /* `member` is NULL for the whole cluster. The texts are constants or live in e->arena. */
 void rule_report(struct evaluation *e, enum severity severity, const struct member_sample *member,
                  const char *summary, const char *evidence, const char *command);
+/* Reports what will or may fail later. That ranks below every present fault. */
+void rule_report_risk(struct evaluation *e, enum severity severity,
+                      const struct member_sample *member, const char *summary, const char *evidence,
+                      const char *command);
 void rule_skip(struct evaluation *e, const struct member_sample *member, const char *reason);
 /* Returns true if the member has metrics, and otherwise calls rule_skip(). */
 bool rule_has_metrics(struct evaluation *e, const struct member_sample *member);
+/* Returns the sample from which the member's rates count, or NULL after calling rule_skip(). */
+const struct member_sample *rule_rates_since(struct evaluation *e,
+                                             const struct member_sample *member);
 /* Returns true if an earlier rule of this name has reported something. */
 bool rule_has_reported(const struct evaluation *e, const char *name);
 
@@ -71,6 +78,8 @@ const struct member_sample *member_before(const struct evaluation *e,
 bool member_is_same_process(const struct member_sample *a, const struct member_sample *b);
 bool member_is_running(const struct member_sample *member);
 bool member_has_leader(const struct member_sample *member);
+/* Returns true if the request for its status got no response in time. */
+bool member_has_timed_out(const struct member_sample *member);
 bool member_is_voter(const struct member_sample *member);
 /* Returns true if the member is known to run etcd.c. */
 bool member_is_etcdc(const struct member_sample *member);
@@ -108,6 +117,8 @@ struct observations member_observations(struct arena *arena, const struct member
 const char *text_seconds(const struct evaluation *e, double seconds); /* "300 ms", "12 days" */
 const char *text_bytes(const struct evaluation *e, double bytes);
 const char *text_of(const struct evaluation *e, struct slice text);
+/* Returns text from the network if it is safe in a shell command, and otherwise the placeholder. */
+const char *text_for_shell(const char *text, const char *placeholder);
 /* Returns `list` with one more item; the empty list is "". */
 const char *text_list(const struct evaluation *e, const char *list, const char *item);
 

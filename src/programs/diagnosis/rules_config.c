@@ -14,24 +14,21 @@
 static void check_expiry(struct evaluation *e, const struct member_sample *member, double expiry,
                          bool is_spare, const char *what, const char *path)
 {
-    static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
     double left = expiry - e->now->wall;
     struct buf date = {0};
     if (!(left < EXPIRY_WARNING && expiry > (double)GO_SECONDS_MIN)) {
         return;
     }
     go_format_date_time((int64_t)expiry, &date);
-    /* The operator pastes the command into a shell, and the path comes from the network. */
-    bool is_plain = path[0] != 0 && path[strspn(path, plain)] == 0;
-    rule_report(e, left <= 0 && !is_spare ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
-                left <= 0
-                    ? "a certificate has expired"
-                    : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, left)),
-                arena_printf(e->arena, "%s is valid until %sZ%s", what, buf_cstr(&date),
-                             is_spare ? "; its file has a later one" : ""),
-                arena_printf(e->arena, "openssl storeutl -noout -text -certs %s",
-                             is_plain ? path : "FILE"));
+    bool is_fault = left <= 0 && !is_spare;
+    (is_fault ? rule_report : rule_report_risk)(
+        e, is_fault ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+        left <= 0 ? "a certificate has expired"
+                  : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, left)),
+        arena_printf(e->arena, "%s is valid until %sZ%s", what, buf_cstr(&date),
+                     is_spare ? "; its file has a later one" : ""),
+        arena_printf(e->arena, "openssl storeutl -noout -text -certs %s",
+                     text_for_shell(path, "FILE")));
     buf_fini(&date);
 }
 
@@ -95,6 +92,12 @@ static void check_certificates(struct evaluation *e, const struct member_sample 
 
 void rule_certificate(struct evaluation *e)
 {
+    if (e->now->health->state == HEALTH_UNKNOWN &&
+        strstr(e->now->error, "remote error: tls: expired certificate") != NULL) {
+        rule_report(e, SEVERITY_CRITICAL, NULL, "this client's certificate has expired",
+                    "the server rejects the certificate of --cert, and may itself be healthy",
+                    "openssl storeutl -noout -text -certs FILE");
+    }
     FOR_EACH_MEMBER (e->now, member) {
         if (strstr(member->health->error, "x509: certificate has expired") != NULL) {
             rule_report(e, SEVERITY_CRITICAL, member, "a certificate has expired",
@@ -102,6 +105,29 @@ void rule_certificate(struct evaluation *e)
         } else if (rule_has_metrics(e, member)) {
             check_certificates(e, member);
         }
+    }
+}
+
+/* ---- metrics --------------------------------------------------------------------------------- */
+
+/* Without metrics, the absence of other findings says almost nothing. */
+void rule_no_metrics(struct evaluation *e)
+{
+    const struct member_sample *running = NULL;
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member->metrics != NULL) {
+            return;
+        }
+        running = running == NULL && member_is_running(member) ? member : running;
+    }
+    if (running != NULL) {
+        rule_report(e, e->now->needs_metrics ? SEVERITY_WARNING : SEVERITY_INFO, NULL,
+                    "most rules could not be checked",
+                    arena_printf(e->arena,
+                                 "no member has returned its /metrics (%s); name the members' "
+                                 "--listen-metrics-urls or --listen-client-http-urls",
+                                 running->metrics_error),
+                    "etcdctl diagnose --metrics-urls=URL,URL,URL");
     }
 }
 
@@ -166,9 +192,9 @@ void rule_versions(struct evaluation *e)
                                 ? difference(e, member, version_of, "")
                                 : NULL;
         if (found != NULL) {
-            rule_report(e, SEVERITY_WARNING, member, "the version differs",
-                        arena_printf(e->arena, "it runs %s; finish the upgrade", found),
-                        "etcdctl endpoint status --cluster -w table");
+            rule_report_risk(e, SEVERITY_WARNING, member, "the version differs",
+                             arena_printf(e->arena, "it runs %s; finish the upgrade", found),
+                             "etcdctl endpoint status --cluster -w table");
         }
     }
 }
@@ -209,8 +235,8 @@ void rule_settings(struct evaluation *e)
                 add_difference(e, member, evidence, text_of(e, series_label(series, "name")));
         }
         if (evidence[0] != 0) {
-            rule_report(e, SEVERITY_WARNING, member, "settings differ", evidence,
-                        "systemctl cat etcd");
+            rule_report_risk(e, SEVERITY_WARNING, member, "settings differ", evidence,
+                             "systemctl cat etcd");
         }
         if (isnan(member_metric(member, SETTING_METRIC))) {
             rule_skip(e, member, "it exports only its quota");

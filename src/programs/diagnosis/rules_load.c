@@ -71,44 +71,66 @@ static void check_go_runtime(struct evaluation *e, const struct member_sample *m
     }
 }
 
-/* Returns NULL if the member has not reported its usage twice. */
-static const char *describe_busiest_client(const struct evaluation *e,
-                                           const struct member_sample *member,
-                                           const struct member_sample *before)
+struct culprit {
+    const char *text; /* This describes the busiest client, or why none is named. It may be NULL. */
+    bool is_named;
+    bool writes;
+};
+
+/* A member under load misses some surveys, so its first and last reports in the window count. */
+static struct culprit find_culprit(const struct evaluation *e, const struct member_sample *member)
 {
-    const Etcdcpb__ReportResponse *first = member_report(before);
-    const Etcdcpb__ReportResponse *last = member_report(member);
+    const Etcdcpb__ReportResponse *first = NULL;
+    const Etcdcpb__ReportResponse *last = NULL;
     const Etcdcpb__ClientUsage *top = NULL;
+    struct culprit culprit = {0};
     struct usage_delta usage;
-    if (first == NULL || last == NULL ||
-        !usage_subtract(first->usage, last->usage, e->arena, &usage)) {
-        return NULL;
+    for (size_t i = 0; i < e->count; i++) {
+        const struct member_sample *then = sample_find(e->samples[i], member->id);
+        if (then != NULL && member_report(then) != NULL) {
+            last = member_report(then);
+            first = first == NULL ? last : first;
+        }
     }
-    if (last->hides_clients) {
-        return "only the role root may see which client causes it";
+    if (first == NULL || !usage_subtract(first->usage, last->usage, e->arena, &usage)) {
+        if (member_has_timed_out(member)) {
+            culprit.text = "its status timed out; a longer --command-timeout may name the client";
+        }
+        return culprit;
     }
     for (size_t i = 0; i < usage.count; i++) {
         top = top == NULL || usage.clients[i].loop_time > top->loop_time ? &usage.clients[i] : top;
     }
-    if (top == NULL || (double)top->loop_time <= CLIENT_SHARE * (double)usage.loop_ns) {
-        return "no single client causes much of it";
+    if (last->hides_clients || top == NULL ||
+        (double)top->loop_time <= CLIENT_SHARE * (double)usage.loop_ns) {
+        culprit.text = last->hides_clients ? "only the role root may see which client causes it"
+                                           : "none of its own clients causes much of it";
+        return culprit;
     }
     double seconds = (double)usage.interval_ns / (double)NS_PER_SEC;
     double share =
         top->loop_time < usage.loop_ns ? (double)top->loop_time / (double)usage.loop_ns : 1;
-    return arena_printf(e->arena,
-                        "%s%s at %s causes %.0f%% of that, with %.0f requests and %s of responses "
-                        "per second",
-                        top->user.len == 0 ? "the client" : "the user ",
-                        text_of(e, slice_of(top->user.data, top->user.len)),
-                        text_of(e, slice_of(top->host.data, top->host.len)), 100 * share,
-                        (double)top->requests / seconds,
-                        text_bytes(e, (double)top->bytes_sent / seconds));
+    culprit.is_named = true;
+    culprit.writes = top->writes > 0;
+    culprit.text = arena_printf(
+        e->arena,
+        "%s%s at %s causes %.0f%% of that, with %.0f requests and %s of responses "
+        "per second",
+        top->user.len == 0 ? "the client" : "the user ",
+        text_of(e, slice_of(top->user.data, top->user.len)),
+        text_of(e, slice_of(top->host.data, top->host.len)), 100 * share,
+        (double)top->requests / seconds, text_bytes(e, (double)top->bytes_sent / seconds));
+    return culprit;
 }
 
-void rule_overloaded(struct evaluation *e, const struct member_sample *member,
-                     const struct member_sample *before)
+/* Returns true if the event loop is overloaded. `culprit` may be NULL. */
+static bool check_load(struct evaluation *e, const struct member_sample *member,
+                       const char *culprit)
 {
+    const struct member_sample *before = rule_rates_since(e, member);
+    if (before == NULL) {
+        return false;
+    }
     double seconds = member_seconds(member, before);
     double cpu = member_increase(member, before, "process_cpu_seconds_total") / seconds;
     double busy = member_increase(member, before, "etcdc_loop_stall_seconds_sum") / seconds;
@@ -116,10 +138,10 @@ void rule_overloaded(struct evaluation *e, const struct member_sample *member,
         member_observations(e->arena, member, before, "etcdc_loop_stall_seconds", STALL_SECONDS);
     if (!member_is_etcdc(member)) {
         check_go_runtime(e, member, cpu);
-        return;
+        return false;
     }
     if (!(busy >= SATURATED || turns.slow >= STALLS)) {
-        return;
+        return false;
     }
     const char *evidence =
         arena_printf(e->arena, "it was busy %.0f%% of the time", busy > 1 ? 100 : 100 * busy);
@@ -127,7 +149,6 @@ void rule_overloaded(struct evaluation *e, const struct member_sample *member,
         evidence = arena_printf(e->arena, "%s, and %.0f iterations took over %s", evidence,
                                 turns.slow, text_seconds(e, STALL_SECONDS));
     }
-    const char *culprit = describe_busiest_client(e, member, before);
     if (culprit != NULL) {
         evidence = arena_printf(e->arena, "%s; %s", evidence, culprit);
     }
@@ -139,6 +160,28 @@ void rule_overloaded(struct evaluation *e, const struct member_sample *member,
     rule_report(e, SEVERITY_WARNING, member,
                 busy >= SATURATED ? "the event loop is saturated" : "the event loop stalls",
                 evidence, "etcdctl top");
+    return true;
+}
+
+/* Every member applies a write, but only the one that received it knows the client. That one comes first. */
+void rule_overloaded(struct evaluation *e)
+{
+    const struct member_sample *members = e->now->members;
+    struct culprit *culprits = arena_zalloc(e->arena, (e->now->count + 1) * sizeof(*culprits));
+    const char *elsewhere = NULL;
+    for (size_t i = 0; i < e->now->count; i++) {
+        culprits[i] = find_culprit(e, &members[i]);
+        if (culprits[i].is_named && check_load(e, &members[i], culprits[i].text) &&
+            culprits[i].writes) {
+            elsewhere = arena_printf(e->arena, "it applies the writes of the client that loads %s",
+                                     members[i].name);
+        }
+    }
+    for (size_t i = 0; i < e->now->count; i++) {
+        if (!culprits[i].is_named) {
+            check_load(e, &members[i], elsewhere != NULL ? elsewhere : culprits[i].text);
+        }
+    }
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

@@ -13,6 +13,8 @@
 #define ELECTIONS_IN_QUARTER_HOUR 4
 #define ELECTIONS_IN_WINDOW 3
 
+#define KNOWN_PEERS "etcd_network_known_peers"
+
 #define READ_LOG "journalctl -u etcd -n 50"
 #define LIST_MEMBERS "etcdctl member list --status --consistency=s"
 
@@ -50,20 +52,21 @@ static bool is_leaderless(const struct sample *sample, const struct member_sampl
 }
 
 /* Upstream members stay connected to one that hangs. But it no longer acknowledges the leader's heartbeats. */
-static bool is_silent_to_leader(const struct evaluation *e, const struct member_sample *member)
+static bool is_silent_to(const struct evaluation *e, const struct member_sample *leader,
+                         uint64_t id)
 {
-    const struct member_sample *leader = sample_find(e->now, e->now->health->leader);
     const struct member_sample *before = leader == NULL ? NULL : member_before(e, leader);
     return member_metric(before, "etcd_server_is_leader") == 1 && !member_is_etcdc(leader) &&
            member_seconds(leader, before) >= 1 &&
            member_about_peer(leader, before, "etcd_network_peer_received_bytes_total", "From",
-                             member->id) == 0;
+                             id) == 0;
 }
 
 static bool has_failed(const struct evaluation *e, const struct member_sample *member)
 {
+    const struct member_sample *leader = sample_find(e->now, e->now->health->leader);
     return !member_is_running(member) && (member->health->state != HEALTH_MEMBER_UNREACHABLE ||
-                                          (member->id != 0 && is_silent_to_leader(e, member)));
+                                          (member->id != 0 && is_silent_to(e, leader, member->id)));
 }
 
 struct voters {
@@ -85,6 +88,68 @@ static struct voters count_voters(const struct evaluation *e)
     return voters;
 }
 
+/* What is known of the members that have no row, because there is no member list. */
+struct unlisted {
+    size_t peers;          /* The metrics of one member have the IDs of this many. */
+    size_t lost;           /* That member has no connection to this many of them. */
+    size_t silent;         /* This many endpoints do not respond, and their members are unknown. */
+    size_t refusing;       /* At this many of those, nothing listens. */
+    const char *endpoints; /* These are the silent ones. */
+};
+
+static bool is_unlisted(const struct evaluation *e, const struct series *known)
+{
+    uint64_t id = series_member(known, "Remote");
+    return known->value == 1 && id != 0 && sample_find(e->now, id) == NULL;
+}
+
+static bool is_connected(const struct member_sample *witness, uint64_t id)
+{
+    return member_about_peer(witness, NULL, "etcd_network_active_peers", "Remote", id) == 1;
+}
+
+static struct unlisted count_unlisted(const struct evaluation *e)
+{
+    struct unlisted out = {.endpoints = ""};
+    FOR_EACH_MEMBER (e->now, member) {
+        const struct health_probe *probe = member->health->probe;
+        if (member->id == 0 && !member_is_running(member)) {
+            out.silent++;
+            out.refusing += probe != NULL && probe->is_refused;
+            out.endpoints = text_list(e, out.endpoints, member->name);
+        }
+        const struct exposition *metrics = out.peers == 0 ? member->metrics : NULL;
+        EXPOSITION_FOR_EACH (metrics, KNOWN_PEERS, known) {
+            out.peers += is_unlisted(e, known);
+            out.lost +=
+                is_unlisted(e, known) && !is_connected(member, series_member(known, "Remote"));
+        }
+    }
+    return out;
+}
+
+/* The list needs a login if authentication is enabled, and a login needs a leader. */
+static const char *command_without_leader(const struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member->health->status != NULL) {
+            return LIST_MEMBERS;
+        }
+    }
+    return READ_LOG;
+}
+
+/* A host accepts connections for a process that cannot serve them. */
+static const char *explain_silence(const struct evaluation *e, const char *error)
+{
+    return strstr(error, "timed out") == NULL
+               ? error
+               : arena_printf(e->arena,
+                              "%s; the member may be out of file descriptors, overloaded, or "
+                              "behind a firewall",
+                              error);
+}
+
 void rule_unreachable(struct evaluation *e)
 {
     if (!is_silent(e->now, NULL)) {
@@ -95,22 +160,37 @@ void rule_unreachable(struct evaluation *e)
         !is_silent(e->samples[0], NULL) && sample_lasted(e, is_silent, NULL) < outage_seconds(e);
     e->is_provisional = e->is_provisional || is_recent;
     rule_report(e, is_recent ? SEVERITY_WARNING : SEVERITY_CRITICAL, NULL, "no member responds",
-                e->now->error, "etcdctl endpoint health");
+                explain_silence(e, e->now->error), "etcdctl endpoint health");
 }
 
+/* Without a member list, it takes a refusing endpoint for each missing member. Otherwise those that respond may
+ * be the ones that are cut off. */
 void rule_quorum(struct evaluation *e)
 {
     struct voters voters = count_voters(e);
-    if (!e->now->health->is_complete && is_leaderless(e->now, NULL)) {
-        rule_skip(e, NULL, e->now->health->note);
-    } else if (is_leaderless(e->now, NULL) && voters.failed > 0 &&
-               2 * (voters.all - voters.failed) <= voters.all) {
+    if (!is_leaderless(e->now, NULL)) {
+        return;
+    }
+    if (!e->now->health->is_complete) {
+        struct unlisted unlisted = count_unlisted(e);
+        if (unlisted.lost == 0 || unlisted.lost < unlisted.peers ||
+            unlisted.refusing < unlisted.lost) {
+            rule_skip(e, NULL, e->now->health->note);
+            return;
+        }
+        voters.all = e->now->count - unlisted.silent + unlisted.lost;
+        voters.failed = unlisted.lost;
+        voters.failed_names = unlisted.endpoints;
+    }
+    if (voters.failed > 0 && 2 * (voters.all - voters.failed) <= voters.all) {
         rule_report(e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
                     arena_printf(e->arena,
-                                 "%zu of %zu voters are down (%s), so writes and linearizable "
+                                 "%zu of %zu %s are down (%s), so writes and linearizable "
                                  "reads fail; start them again",
-                                 voters.failed, voters.all, voters.failed_names),
-                    LIST_MEMBERS);
+                                 voters.failed, voters.all,
+                                 e->now->health->is_complete ? "voters" : "members",
+                                 voters.failed_names),
+                    command_without_leader(e));
     }
 }
 
@@ -126,20 +206,28 @@ void rule_foreign(struct evaluation *e)
     }
 }
 
-/* Without a member list, the metrics still have the IDs of a member's peers. */
+/* Without a member list, the metrics still have the IDs of a member's peers. A member without a leader is no
+ * witness, because it may itself be cut off. */
 static void find_unlisted_peers(struct evaluation *e)
 {
+    struct unlisted unlisted = count_unlisted(e);
     FOR_EACH_MEMBER (e->now, witness) {
-        EXPOSITION_FOR_EACH (witness->metrics, "etcd_network_known_peers", known) {
+        bool leads = member_metric(witness, "etcd_server_is_leader") == 1;
+        EXPOSITION_FOR_EACH (member_has_leader(witness) ? witness->metrics : NULL, KNOWN_PEERS,
+                             known) {
             uint64_t id = series_member(known, "Remote");
-            if (known->value != 1 || id == 0 || sample_find(e->now, id) != NULL ||
-                member_about_peer(witness, NULL, "etcd_network_active_peers", "Remote", id) == 1) {
+            bool is_lost = !is_connected(witness, id);
+            if (!is_unlisted(e, known) || !(is_lost || (leads && is_silent_to(e, witness, id)))) {
                 continue;
             }
             const struct member_sample peer = {.id = id,
                                                .name = text_of(e, series_label(known, "Remote"))};
             rule_report(e, SEVERITY_WARNING, &peer, "the member is down or cut off",
-                        arena_printf(e->arena, "%s has no connection to it", witness->name),
+                        arena_printf(e->arena, "%s %s%s%s", witness->name,
+                                     is_lost ? "has no connection to it"
+                                             : "leads, and hears nothing from it",
+                                     unlisted.silent == 0 ? "" : "; no response from ",
+                                     unlisted.endpoints),
                         READ_LOG);
         }
         if (rule_has_reported(e, "member-down")) {
@@ -177,17 +265,20 @@ void rule_member_down(struct evaluation *e)
 void rule_member_unreachable(struct evaluation *e)
 {
     size_t reached = 0;
+    /* These findings name the endpoints whose members are unknown. */
+    bool is_named = rule_has_reported(e, "quorum-lost") || rule_has_reported(e, "member-down");
     FOR_EACH_MEMBER (e->now, member) {
         reached += member->health->is_direct;
     }
     FOR_EACH_MEMBER (e->now, member) {
-        if (member_is_running(member) || has_failed(e, member) || is_silent(e->now, NULL)) {
+        if (member_is_running(member) || has_failed(e, member) || is_silent(e->now, NULL) ||
+            (member->id == 0 && is_named)) {
             continue;
         }
         bool is_direct = member->id == 0 || (reached >= 2 && reached + 1 == e->now->count);
         rule_report(e, is_direct ? SEVERITY_WARNING : SEVERITY_INFO, member,
-                    "the member is not reachable from here", member->health->error,
-                    "etcdctl endpoint health --cluster");
+                    "the member is not reachable from here",
+                    explain_silence(e, member->health->error), "etcdctl endpoint health --cluster");
     }
 }
 
@@ -196,7 +287,9 @@ static void report_leaderless_cluster(struct evaluation *e)
     const char *silent = "";
     double lasted = sample_lasted(e, is_leaderless, NULL);
     bool is_outage = lasted >= outage_seconds(e);
+    bool may_be_cut_off = !e->now->health->is_complete && count_unlisted(e).lost > 0;
     FOR_EACH_MEMBER (e->now, member) {
+        may_be_cut_off = may_be_cut_off || !(member_is_running(member) || has_failed(e, member));
         silent = member_is_running(member) ? silent : text_list(e, silent, member->name);
     }
     const char *evidence =
@@ -204,10 +297,16 @@ static void report_leaderless_cluster(struct evaluation *e)
                                  text_seconds(e, lasted))
                   : "an election may be in progress";
     e->is_provisional = e->is_provisional || !is_outage;
-    rule_report(e, is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING, NULL, "there is no leader",
-                arena_printf(e->arena, "%s; writes and linearizable reads fail%s%s", evidence,
+    rule_report(e, is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING, NULL,
+                may_be_cut_off ? "no member that responds has a leader" : "there is no leader",
+                arena_printf(e->arena, "%s%s; writes and linearizable reads fail%s%s%s",
+                             may_be_cut_off ? "this endpoint may itself be cut off from a healthy "
+                                              "majority, so ask the other members first; "
+                                            : "",
+                             evidence, may_be_cut_off ? " here" : "",
                              silent[0] == 0 ? "" : "; no response from ", silent),
-                LIST_MEMBERS);
+                may_be_cut_off ? "etcdctl diagnose --endpoints=URLS_OF_ALL_MEMBERS"
+                               : command_without_leader(e));
 }
 
 void rule_no_leader(struct evaluation *e)
@@ -333,7 +432,9 @@ void rule_elections(struct evaluation *e)
     }
     if (recent >= ELECTIONS_IN_QUARTER_HOUR || sampled >= ELECTIONS_IN_WINDOW) {
         rule_report(e, SEVERITY_WARNING, NULL, "the leader changes often",
-                    arena_printf(e->arena, "%.0f changes within 15 minutes, %.0f during the sample",
+                    arena_printf(e->arena,
+                                 "%.0f changes within 15 minutes, %.0f during the sample; "
+                                 "planned ones, such as by move-leader, count too",
                                  recent > sampled ? recent : sampled, sampled),
                     "journalctl -u etcd -g 'elected leader|lost leader|heartbeat'");
     }

@@ -11,11 +11,14 @@
 #define QUOTA_CRITICAL 0.9
 #define QUOTA_WARNING 0.8
 #define GROWTH_HORIZON (4 * HOUR)
+/* A sample that is shorter than COMPACTION_INTERVAL may be a burst, and warns only this far ahead. */
+#define BURST_HORIZON HOUR
 /* The database grows between two compactions. Kubernetes compacts this often. */
 #define COMPACTION_INTERVAL (5 * MINUTE)
 /* Automatic compaction runs at least hourly, once it has begun. */
 #define COMPACTION_OVERDUE (2 * HOUR)
 #define HISTORY_REVISIONS 100000
+#define SHORT_HISTORY 10
 #define UNUSED_SIZE_MIN 200e6
 
 #define COMPARE_HASHES "etcdctl endpoint hashkv --cluster -w table"
@@ -24,28 +27,47 @@
 
 /* ---- alarms and data ------------------------------------------------------------------------- */
 
-/* Finds an error such as "memberID:123 alarm:NOSPACE " in a status. The member is NULL if the alarm names none
- * that is listed. The Alarm request is not used, because it is a Raft entry and needs a quorum. */
-static bool has_alarm(struct evaluation *e, const char *alarm, const struct member_sample **out)
+static const char *explain_no_status(const struct evaluation *e)
 {
+    const char *reason = "no member has returned its status";
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member_has_timed_out(member)) {
+            return "no member has returned its status in time; try a longer --command-timeout";
+        }
+        if (member->health->state == HEALTH_MEMBER_OK) {
+            reason = "no member has returned its status, which may need a login or the role root";
+        }
+    }
+    return reason;
+}
+
+/* Finds an error such as "memberID:123 alarm:NOSPACE " in a status, or "ALARM NOSPACE" in /health, which names
+ * only one alarm. The member is NULL if it is unknown. The Alarm request is not used, because it is a Raft
+ * entry and needs a quorum. */
+static bool has_alarm(struct evaluation *e, const char *type, const struct member_sample **out)
+{
+    const char *in_status = arena_printf(e->arena, "alarm:%s", type);
+    const char *in_health = arena_printf(e->arena, "ALARM %s", type);
     bool is_known = false;
+    bool is_active = false;
     FOR_EACH_MEMBER (e->now, member) {
         const Etcdserverpb__StatusResponse *status = member->health->status;
-        is_known = is_known || status != NULL;
+        const char *health = member->health_text == NULL ? "" : member->health_text;
+        is_known = is_known || status != NULL || strstr(health, "\"health\":\"true\"") != NULL;
+        is_active = is_active || strstr(health, in_health) != NULL;
         for (size_t i = 0; status != NULL && i < status->n_errors; i++) {
             const char *id = strstr(status->errors[i], "memberID:");
-            if (strstr(status->errors[i], alarm) != NULL) {
+            if (strstr(status->errors[i], in_status) != NULL) {
                 *out = id == NULL ? NULL
                                   : sample_find(e->now, strtoull(strchr(id, ':') + 1, NULL, 10));
                 return true;
             }
         }
     }
-    if (!is_known) {
-        rule_skip(e, NULL,
-                  "no member has returned its status, which may need a login or the role root");
+    if (!is_known && !is_active) {
+        rule_skip(e, NULL, explain_no_status(e));
     }
-    return false;
+    return is_active;
 }
 
 /* Returns the status if the member has applied nothing for a second: then its index and revision belong
@@ -110,7 +132,7 @@ void rule_inconsistent(struct evaluation *e)
                     arena_printf(e->arena, "no majority agrees, according to %s", disputing),
                     COMPARE_HASHES);
     }
-    if (!rule_has_reported(e, "data-inconsistent") && has_alarm(e, "alarm:CORRUPT", &alarmed)) {
+    if (!rule_has_reported(e, "data-inconsistent") && has_alarm(e, "CORRUPT", &alarmed)) {
         rule_report(e, SEVERITY_CRITICAL, alarmed, "the CORRUPT alarm is active",
                     "a check has found different data; requests fail until the alarm is disarmed",
                     COMPARE_HASHES);
@@ -156,7 +178,9 @@ void rule_disk_stalled(struct evaluation *e, const struct member_sample *member)
     if (isnan(seconds)) {
         rule_skip(e, member, SKIP_NOT_EXPORTED);
     } else if (seconds > 0) {
-        rule_report(e, seconds >= STALL_CRITICAL_SECONDS ? SEVERITY_CRITICAL : SEVERITY_WARNING,
+        rule_report(e,
+                    seconds >= STALL_CRITICAL_SECONDS && member_is_voter(member) ? SEVERITY_CRITICAL
+                                                                                 : SEVERITY_WARNING,
                     member, "the disk does not respond",
                     arena_printf(e->arena, "a WAL write has been in progress for %s",
                                  text_seconds(e, seconds)),
@@ -186,9 +210,10 @@ static bool is_slow(struct observations seen, double bound)
 
 static void report_slow_disk(struct evaluation *e, enum severity severity,
                              const struct member_sample *member, const struct disk_operation *what,
-                             struct observations seen, const char *when)
+                             struct observations seen, const char *when, bool is_current)
 {
-    rule_report(e, severity, member, "the disk is slow",
+    rule_report(e, severity, member,
+                is_current ? "the disk is slow" : "the disk was slow, and is idle now",
                 arena_printf(e->arena, "%.0f %s %s took %s on average, and %.0f took over %s",
                              seen.count, what->plural, when, text_seconds(e, seen.mean), seen.slow,
                              text_seconds(e, what->bound)),
@@ -204,7 +229,7 @@ void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
         struct observations seen =
             member_observations(e->arena, member, before, what->histogram, what->bound);
         if (is_slow(seen, what->bound)) {
-            report_slow_disk(e, SEVERITY_WARNING, member, what, seen, "during the sample");
+            report_slow_disk(e, SEVERITY_WARNING, member, what, seen, "during the sample", true);
             return;
         }
     }
@@ -219,7 +244,7 @@ void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
     if (all.slow >= 3 && all.slow >= all.count / 10) {
         bool is_clear = all.slow > all.count / 2 && all.mean > 1.5 * fsync->bound;
         report_slow_disk(e, is_clear ? SEVERITY_WARNING : SEVERITY_INFO, member, fsync, all,
-                         "since its start");
+                         "since its start", before == NULL || recent.slow > 0);
     } else {
         rule_skip(e, member,
                   before == NULL ? SKIP_NEEDS_RATES : "too few writes during the sample");
@@ -252,13 +277,14 @@ static bool is_compacted_regularly(const struct evaluation *e, const struct memb
 static const char *describe_space(const struct evaluation *e, const struct member_sample *member)
 {
     double quota = member_metric(member, DB_QUOTA);
+    double keys = member_metric(member, "etcd_debugging_mvcc_keys_total");
     return arena_printf(e->arena,
-                        "the database has %s (%s in use) of a quota of %s, with %.0f keys and a "
-                        "history of %.0f revisions",
+                        "the database has %s (%s in use) of a quota of %s, with %.0f key%s and a "
+                        "history of %.0f revision%s",
                         text_bytes(e, member_metric(member, DB_SIZE)),
-                        text_bytes(e, member_metric(member, DB_IN_USE)), text_bytes(e, quota),
-                        member_metric(member, "etcd_debugging_mvcc_keys_total"),
-                        history_of(member));
+                        text_bytes(e, member_metric(member, DB_IN_USE)), text_bytes(e, quota), keys,
+                        keys == 1 ? "" : "s", history_of(member),
+                        history_of(member) == 1 ? "" : "s");
 }
 
 /* Returns the share of the quota, or NAN if there is none. */
@@ -282,19 +308,44 @@ static const struct member_sample *find_fullest(struct evaluation *e)
     return fullest;
 }
 
+/* The command affects only the member at its endpoint. */
+static const char *defrag_command(const struct evaluation *e, const struct member_sample *member)
+{
+    const struct health_probe *probe = member->health->probe;
+    return arena_printf(e->arena, "etcdctl defrag --endpoints=%s",
+                        text_for_shell(probe == NULL ? "" : probe->endpoint, "URL"));
+}
+
+/* Upstream etcd counts the pages that a compaction has freed as in use until later writes, which the alarm
+ * prevents. */
+static bool may_shrink(const struct member_sample *member)
+{
+    return member_metric(member, DB_IN_USE) < QUOTA_WARNING * member_metric(member, DB_SIZE) ||
+           (!member_is_etcdc(member) && history_of(member) < SHORT_HISTORY &&
+            member_metric(member, "etcd_debugging_mvcc_compact_revision") > 0 &&
+            member_metric(member, "etcd_disk_backend_defrag_duration_seconds_count") == 0);
+}
+
+/* The fullest member decides the next step, because it would raise the alarm again. */
 void rule_nospace(struct evaluation *e)
 {
-    const struct member_sample *member = NULL;
-    if (!has_alarm(e, "alarm:NOSPACE", &member)) {
+    const struct member_sample *alarmed = NULL;
+    if (!has_alarm(e, "NOSPACE", &alarmed)) {
         return;
     }
+    const struct member_sample *fullest = find_fullest(e);
     const char *evidence = "all writes that add data fail";
-    if (member != NULL && member->metrics != NULL) {
-        evidence = arena_printf(e->arena, "%s; %s", evidence, describe_space(e, member));
+    const char *command = FIND_SPACE;
+    if (fullest != NULL) {
+        evidence = arena_printf(e->arena, "%s; on %s, %s", evidence, fullest->name,
+                                describe_space(e, fullest));
     }
-    bool is_freed = quota_share(member, DB_SIZE) < 0.5 && !rule_has_reported(e, "disk-full");
-    rule_report(e, SEVERITY_CRITICAL, member, "the NOSPACE alarm is active", evidence,
-                is_freed ? "etcdctl alarm disarm" : FIND_SPACE);
+    if (fullest != NULL && !rule_has_reported(e, "disk-full")) {
+        command = quota_share(fullest, DB_SIZE) < 0.5 ? "etcdctl alarm disarm"
+                  : may_shrink(fullest)               ? defrag_command(e, fullest)
+                                                      : FIND_SPACE;
+    }
+    rule_report(e, SEVERITY_CRITICAL, alarmed, "the NOSPACE alarm is active", evidence, command);
 }
 
 /* Returns the growth in bytes per second. With three samples, it is that of the slower half of the window,
@@ -324,14 +375,17 @@ static void check_growth(struct evaluation *e, const struct member_sample *membe
     double left = member_metric(member, DB_QUOTA) - member_metric(member, DB_IN_USE);
     if (left < growth * GROWTH_HORIZON) {
         bool may_level_off = is_compacted && left > growth * 2 * COMPACTION_INTERVAL;
-        rule_report(e, may_level_off ? SEVERITY_INFO : SEVERITY_WARNING, member,
-                    arena_printf(e->arena, "the quota will be reached in %s",
-                                 text_seconds(e, left / growth)),
-                    arena_printf(e->arena, "if the growth of %s per second continues %s; %s",
-                                 text_bytes(e, growth),
-                                 is_compacted ? "despite compaction" : "without compaction",
-                                 describe_space(e, member)),
-                    "etcdctl top --sort=bytes");
+        bool may_be_burst =
+            member_seconds(member, before) < COMPACTION_INTERVAL && left > growth * BURST_HORIZON;
+        rule_report_risk(e, may_level_off || may_be_burst ? SEVERITY_INFO : SEVERITY_WARNING,
+                         member,
+                         arena_printf(e->arena, "the quota will be reached in %s",
+                                      text_seconds(e, left / growth)),
+                         arena_printf(e->arena, "if the growth of %s per second continues %s; %s",
+                                      text_bytes(e, growth),
+                                      is_compacted ? "despite compaction" : "without compaction",
+                                      describe_space(e, member)),
+                         "etcdctl top --sort=bytes");
     }
 }
 
@@ -348,10 +402,11 @@ void rule_quota(struct evaluation *e)
         return;
     }
     /* Free pages are reused, so the file grows only when they run out. */
-    rule_report(e, in_use >= QUOTA_CRITICAL || size >= 1 ? SEVERITY_CRITICAL : SEVERITY_WARNING,
-                member,
-                arena_printf(e->arena, "the database is at %.0f%% of its quota", 100 * size),
-                describe_space(e, member), in_use < 0.5 ? "etcdctl defrag" : FIND_SPACE);
+    bool is_full = in_use >= QUOTA_CRITICAL || size >= 1;
+    (is_full ? rule_report : rule_report_risk)(
+        e, is_full ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+        arena_printf(e->arena, "the database is at %.0f%% of its quota", 100 * size),
+        describe_space(e, member), in_use < 0.5 ? defrag_command(e, member) : FIND_SPACE);
 }
 
 void rule_compaction(struct evaluation *e)
@@ -366,11 +421,11 @@ void rule_compaction(struct evaluation *e)
     bool is_filling = quota_share(member, DB_IN_USE) >= 0.5;
     if (history > 2 * member_metric(member, "etcd_debugging_mvcc_keys_total") &&
         (is_filling || history >= HISTORY_REVISIONS)) {
-        rule_report(e, is_filling ? SEVERITY_WARNING : SEVERITY_INFO, NULL,
-                    "the history is not being compacted",
-                    arena_printf(e->arena, "set --auto-compaction-retention; %s",
-                                 describe_space(e, member)),
-                    FIND_SPACE);
+        rule_report_risk(e, is_filling ? SEVERITY_WARNING : SEVERITY_INFO, NULL,
+                         "the history is not being compacted",
+                         arena_printf(e->arena, "set --auto-compaction-retention; %s",
+                                      describe_space(e, member)),
+                         FIND_SPACE);
     }
 }
 
@@ -382,7 +437,7 @@ void rule_unused_space(struct evaluation *e, const struct member_sample *member)
         rule_report(e, SEVERITY_INFO, member, "most of the database file is free space",
                     arena_printf(e->arena, "%s of %s are in use", text_bytes(e, in_use),
                                  text_bytes(e, size)),
-                    "etcdctl defrag");
+                    defrag_command(e, member));
     }
 }
 
@@ -410,15 +465,15 @@ void rule_backup(struct evaluation *e)
     }
     const char *status = arena_printf(e->arena, "etcdctl backup status %s", backup->directory);
     if (backup->problem != NULL) {
-        rule_report(e, SEVERITY_CRITICAL, NULL, "the backup is not current", backup->problem,
-                    status);
+        rule_report_risk(e, SEVERITY_CRITICAL, NULL, "the backup is not current", backup->problem,
+                         status);
     } else if (is_of_another_cluster(e)) {
-        rule_report(e, SEVERITY_CRITICAL, NULL, "the backup is of another cluster",
-                    arena_printf(e->arena, "it records the cluster %llx",
-                                 (unsigned long long)backup->cluster_id),
-                    status);
+        rule_report_risk(e, SEVERITY_CRITICAL, NULL, "the backup is of another cluster",
+                         arena_printf(e->arena, "it records the cluster %llx",
+                                      (unsigned long long)backup->cluster_id),
+                         status);
     } else if (e->now->wall - backup->timeline_start < HOUR) {
-        rule_report(
+        rule_report_risk(
             e, SEVERITY_WARNING, NULL, "the backup has started a new timeline",
             "the cluster was restored or rebuilt within the last hour, and may have lost data",
             arena_printf(e->arena, "etcdctl backup list %s", backup->directory));

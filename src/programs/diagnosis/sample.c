@@ -77,6 +77,11 @@ bool member_has_leader(const struct member_sample *member)
            member_metric(member, "etcd_server_has_leader") == 1;
 }
 
+bool member_has_timed_out(const struct member_sample *member)
+{
+    return strstr(member->health->error, "timed out") != NULL;
+}
+
 bool member_is_voter(const struct member_sample *member)
 {
     return !member->health->member->islearner;
@@ -200,6 +205,13 @@ const char *text_bytes(const struct evaluation *e, double bytes)
 const char *text_of(const struct evaluation *e, struct slice text)
 {
     return text.len == 0 ? "" : arena_strndup(e->arena, (const char *)text.data, text.len);
+}
+
+const char *text_for_shell(const char *text, const char *placeholder)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/.:_-";
+    return text[0] != 0 && text[strspn(text, plain)] == 0 ? text : placeholder;
 }
 
 const char *text_list(const struct evaluation *e, const char *list, const char *item)

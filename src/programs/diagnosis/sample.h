@@ -25,6 +25,8 @@ struct member_sample {
     double clock_max;
     /* The first expiry in the chain that the endpoint presented, in seconds since 1970; 0 without TLS. */
     int64_t certificate_expiry;
+    /* The response to GET /health, or NULL. It is requested if no member returns its status. */
+    const char *health_text;
 };
 
 struct sample {
@@ -36,6 +38,7 @@ struct sample {
     const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
     const struct member_sample *members;
     size_t count;
+    bool needs_metrics; /* See struct monitor_options. */
 };
 
 /* Evaluates all rules. There is at least one sample, and the oldest is first. `backup` may be NULL. */

@@ -78,7 +78,8 @@ static void append_result(const struct loads *loads, const struct checkup_result
         buf_append_str(out, i == 0 ? "" : ",");
         pbjson_encode(result->alarms->alarms[i], PBJSON_PROTO, out);
     }
-    buf_printf(out, "],\"state\":\"%s\",\"leader\":\"", health_state_name(health->state));
+    buf_printf(out, "],\"state\":\"%s\",\"leader\":\"",
+               health_state_name(diagnosis_state(&checkup->diagnosis, health)));
     if (health->leader != 0) {
         buf_printf(out, "%llx", (unsigned long long)health->leader);
     }

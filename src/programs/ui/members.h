@@ -2,7 +2,7 @@
  *
  *   {"state": "healthy",       "healthy":   there is a leader, and no member is known to have failed
  *                              "degraded":  there is a leader, but a member is down, differs or has no leader,
- *                                           or a voter has not started
+ *                                           a voter has not started, or a finding is a warning or critical
  *                              "no_leader": no member that responds has a leader
  *    "leader": "7119bf42",     the leader's ID, even if it is unreachable; "" if it is unknown
  *    "isQuorumLost": false,    true only if so many voters are down that the others cannot elect a leader

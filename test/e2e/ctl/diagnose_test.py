@@ -9,7 +9,7 @@ import subprocess
 import tarfile
 import threading
 
-from harness import ETCD, RECENT, ROOT, Server, Skip, contains, ctl, equal, if_official, run, scratch, test, wait_until
+from harness import ETCD, RECENT, ROOT, Server, Skip, contains, ctl, equal, free_port, if_official, run, scratch, test, wait_until
 from certificates import Authority, SecureServer
 from cluster import Load, same_state, status
 from diagnosis import (OF_THE_MACHINE, concurrently, diagnose, first_finding, host_fault, on_sick_host, problems, rules, sick_cluster,
@@ -129,7 +129,7 @@ def it_works_without_permissions_and_without_a_quorum():
             ctl(first, *words.split())
         anonymous = diagnose(first, "--command-timeout=30s")
         equal(critical(anonymous), [], binary)
-        equal(("nospace-alarm" in unchecked(anonymous), "descriptors" in unchecked(anonymous)), (True, False), str(anonymous))
+        equal(("nospace-alarm" in unchecked(anonymous), "descriptors" in unchecked(anonymous)), (False, False), str(anonymous))
         code, output, error = ctl(first, "diagnose", "--user=app:wrong", "--dial-timeout=30s", check=False)
         equal((code, output), (2, ""))
         contains(error, "authentication failed")
@@ -141,6 +141,19 @@ def it_works_without_permissions_and_without_a_quorum():
         finding = first_finding(first, "no-leader", "", "--user=root:r", "--dial-timeout=300ms", "--command-timeout=1s")
         equal(finding["severity"], "critical")
         first.kill()
+    concurrently([ETCD, *if_official(RECENT)], scenario)
+
+
+@test
+def metrics_urls_replace_a_grpc_port_without_http():
+    def scenario(binary):
+        url = f"http://127.0.0.1:{free_port()}"
+        server = on_sick_host(Server(binary=binary, flags=[f"--listen-client-http-urls={url}"]))
+        server.start(wait=False)
+        first_finding(server, "no-metrics", "")
+        report = diagnose(server, f"--metrics-urls=http://127.0.0.1:{free_port()},{url}", "--command-timeout=30s")
+        equal((unexplained(report), "descriptors" in unchecked(report)), ([], False), binary)
+        server.kill()
     concurrently([ETCD, *if_official(RECENT)], scenario)
 
 
@@ -217,6 +230,8 @@ def no_value_and_no_secret_is_in_a_bundle():
         wanted = {"status.json", "metrics-start.txt", "metrics-end.txt", "command-line.txt", "stacks.txt", "heap.pprof", "cpu.pprof"}
         equal(wanted - {name for name, data in own.items() if data}, set(), binary)
         contains(own["command-line.txt"], b"\n--snapshot-count\n12345\n--initial-cluster-token=(hidden)\n")
+        if binary == ETCD:
+            contains([(one["user"], one["host"]) for one in json.loads(own["clients.json"])["clients"]], ("root", "127.0.0.1"))
         code, output, error = ctl(server, "diagnose", *flags, check=False)
         equal((code, output, bundle_files(path)), (6, "", files), error)
         server.stop()

@@ -4,6 +4,8 @@
 #include "programs/common/output/width.h"
 
 #define WORD_COLUMNS_MAX 200
+/* A longer list of members is only counted. */
+#define NAMES_LEN_MAX 24
 /* A longer list of rules is only counted. */
 #define RULES_LISTED_MAX 5
 
@@ -75,6 +77,39 @@ static void print_details(const struct finding *finding, struct buf *out)
     buf_fini(&text);
 }
 
+static bool is_repetition(const struct finding *a, const struct finding *b)
+{
+    return a->severity == b->severity && a->member[0] != 0 && b->member[0] != 0 &&
+           strcmp(a->member, b->member) != 0 && strcmp(a->rule, b->rule) == 0 &&
+           strcmp(a->summary, b->summary) == 0;
+}
+
+struct diagnosis findings_merge(struct arena *arena, const struct diagnosis *diagnosis)
+{
+    struct finding *merged = arena_zalloc(arena, (diagnosis->finding_count + 1) * sizeof(*merged));
+    struct diagnosis out = *diagnosis;
+    out.findings = merged;
+    out.finding_count = 0;
+    for (size_t i = 0; i < diagnosis->finding_count;) {
+        const struct finding *first = &diagnosis->findings[i++];
+        struct finding *one = &merged[out.finding_count++];
+        size_t others = 0;
+        *one = *first;
+        while (i < diagnosis->finding_count && is_repetition(first, &diagnosis->findings[i])) {
+            one->member =
+                arena_printf(arena, "%s, %s", one->member, diagnosis->findings[i++].member);
+            others++;
+        }
+        if (others > 0 && strlen(one->member) > NAMES_LEN_MAX) {
+            one->member = arena_printf(arena, "%s and %zu more", first->member, others);
+        }
+        if (others > 0) {
+            one->evidence = arena_printf(arena, "%s: %s", first->member, first->evidence);
+        }
+    }
+    return out;
+}
+
 /* ---- what was not checked -------------------------------------------------------------------- */
 
 static bool is_listed_before(const struct diagnosis *diagnosis, size_t group, const char *rule)
@@ -137,8 +172,9 @@ static void print_layout(const struct diagnosis *diagnosis, struct layout layout
                                                                        out);
     }
     if (layout.findings < diagnosis->finding_count) {
-        buf_printf(out, "... and %zu more findings; -w json shows all\n",
-                   diagnosis->finding_count - layout.findings);
+        size_t more = diagnosis->finding_count - layout.findings;
+        buf_printf(out, "... and %zu more finding%s; -w json shows all\n", more,
+                   more == 1 ? "" : "s");
     }
     if (layout.unchecked < diagnosis->unchecked_count) {
         buf_printf(out, "\nNot checked: %zu rules in all; -w json shows every reason\n",
@@ -180,10 +216,18 @@ void findings_print(const struct diagnosis *diagnosis, size_t rows, struct buf *
     struct layout layout = {diagnosis->finding_count, diagnosis->finding_count,
                             diagnosis->unchecked_count};
     struct buf text = {0};
-    do {
-        buf_reset(&text);
-        print_layout(diagnosis, layout, &text);
-    } while (count_lines(&text) > rows && shrink(&layout));
+    print_layout(diagnosis, layout, &text);
+    if (count_lines(&text) > rows) {
+        struct arena arena;
+        arena_init(&arena);
+        const struct diagnosis merged = findings_merge(&arena, diagnosis);
+        layout.details = layout.findings = merged.finding_count;
+        do {
+            buf_reset(&text);
+            print_layout(&merged, layout, &text);
+        } while (count_lines(&text) > rows && shrink(&layout));
+        arena_fini(&arena);
+    }
     buf_append_slice(out, buf_slice(&text));
     buf_fini(&text);
 }

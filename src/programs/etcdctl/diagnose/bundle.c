@@ -5,6 +5,7 @@
 #include "codec/json/json.h"
 #include "codec/json/pbjson.h"
 #include "programs/common/output/findings.h"
+#include "programs/common/output/readable.h"
 #include "programs/diagnosis/fetch.h"
 #include "programs/etcdctl/diagnose/command_line.h"
 
@@ -102,6 +103,31 @@ static void add_message(struct bundle *bundle, const char *directory, const char
     struct buf text = {0};
     pbjson_encode(message, PBJSON_PROTO, &text);
     add_text(bundle, directory, name, &text);
+    buf_fini(&text);
+}
+
+/* The JSON form of a ClientUsage has its user and host in base64, so they are put beside it. */
+static void add_clients(struct bundle *bundle, const char *directory, const Etcdcpb__Usage *usage)
+{
+    struct buf text = {0};
+    Etcdcpb__Usage member = *usage;
+    member.n_clients = 0;
+    buf_append_str(&text, "{\"member\":");
+    pbjson_encode(&member, PBJSON_PROTO, &text);
+    buf_append_str(&text, ",\"clients\":[");
+    for (size_t i = 0; i < usage->n_clients; i++) {
+        Etcdcpb__ClientUsage client = *usage->clients[i];
+        buf_append_str(&text, i == 0 ? "\n{" : ",\n{");
+        readable_member("user", slice_of(client.user.data, client.user.len), &text);
+        buf_append_byte(&text, ',');
+        readable_member("host", slice_of(client.host.data, client.host.len), &text);
+        buf_append_str(&text, ",\"usage\":");
+        client.user.len = client.host.len = 0;
+        pbjson_encode(&client, PBJSON_PROTO, &text);
+        buf_append_byte(&text, '}');
+    }
+    buf_append_str(&text, "]}");
+    add_text(bundle, directory, "clients.json", &text);
     buf_fini(&text);
 }
 
@@ -208,7 +234,7 @@ static void add_members(struct bundle *bundle, const struct health *health)
         }
         add_message(bundle, directory, "status.json", row->status);
         if (row->probe->report != NULL && row->probe->report->usage != NULL) {
-            add_message(bundle, directory, "clients.json", row->probe->report->usage);
+            add_clients(bundle, directory, row->probe->report->usage);
         }
     }
     add_text(bundle, "", "members.txt", &text);

@@ -11,11 +11,14 @@ static const struct pflag_spec diagnose_flags[] = {
     {"bundle", 0, PFLAG_NONEMPTY, "",
      "also write a support archive (.tar.gz) to this file, which must not exist", NULL},
     {"duration", 0, PFLAG_INTERVAL, "5s", "sampling time, from 1s to 10m", NULL},
+    {"metrics-urls", 0, PFLAG_STRINGS, "",
+     "URLs that serve the members' /metrics, if their endpoints do not", NULL},
 };
 
 static const char diagnose_long[] =
-    "Samples the status and the metrics of every member, and prints what is wrong: the worst\n"
-    "finding first, and causes before their symptoms. It also lists what it could not check.\n"
+    "Samples the status and the metrics of every member, and prints what is wrong: present\n"
+    "faults before risks, and causes before their symptoms. It also lists what it could not "
+    "check.\n"
     "The exit status is 0 if the cluster is healthy, 1 for a warning and 2 for a critical "
     "finding.\n"
     "It reads no keys, needs no quorum, and works with upstream etcd.\n"
@@ -95,13 +98,16 @@ static void sample_cluster(struct diagnose *diagnose)
 }
 
 /* Only wrong credentials end the command. Any other failure of the login is a symptom. */
-static int connect_monitor(struct diagnose *diagnose)
+static int connect_monitor(struct diagnose *diagnose, const struct pflag *urls)
 {
     struct ctl *ctl = diagnose->ctl;
     struct errbuf why = {{0}};
     const char *error = NULL;
     const struct monitor_options options = {.window_ns = diagnose->duration_ns + EXTENSION_NS,
-                                            .backup = &diagnose->backup};
+                                            .backup = &diagnose->backup,
+                                            .metrics_urls = urls->list.items,
+                                            .metrics_url_count = urls->list.count,
+                                            .needs_metrics = true};
     ctl->options.log = NULL; /* The findings show what fails. */
     if (monitor_new(ctl->env, ctl->loop, &ctl->options, &options, &diagnose->monitor, &why) !=
         ERR_OK) {
@@ -144,7 +150,9 @@ static int diagnose_run(const struct command_call *call)
     struct ctl *ctl = ctl_of(call);
     struct diagnose diagnose = {.ctl = ctl};
     int code = read_flags(&diagnose, call);
-    code = code == CTL_OK ? connect_monitor(&diagnose) : code;
+    code = code == CTL_OK
+               ? connect_monitor(&diagnose, pflag_find(call->flags, SLICE("metrics-urls")))
+               : code;
     if (code == CTL_OK) {
         sample_cluster(&diagnose);
         const struct diagnosis *diagnosis = &diagnose.result->diagnosis;

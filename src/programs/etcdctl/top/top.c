@@ -257,24 +257,30 @@ static void show_members(const struct top *top, struct buf *out)
     }
 }
 
-/* A cluster with a warning or a critical finding is not healthy, even if all its members respond. */
 static enum health_state state_of(const struct top *top)
 {
-    enum health_state state = top->members.result->health.state;
-    return state == HEALTH_HEALTHY && top->members.diagnosis->severity != SEVERITY_INFO
-               ? HEALTH_DEGRADED
-               : state;
+    return diagnosis_state(top->members.diagnosis, &top->members.result->health);
+}
+
+static const char *state_text(const struct top *top)
+{
+    if (state_of(top) == HEALTH_HEALTHY && top->members.diagnosis->lacks_metrics) {
+        return "has a leader, but no /metrics show its health";
+    }
+    return state_of(top) == HEALTH_NO_LEADER ? "no leader" : health_state_name(state_of(top));
 }
 
 static void show_cluster(const struct top *top, struct buf *out)
 {
     const struct health *health = &top->members.result->health;
-    const struct diagnosis *diagnosis = top->members.diagnosis;
+    struct arena arena;
+    arena_init(&arena);
+    const struct diagnosis merged = findings_merge(&arena, top->members.diagnosis);
+    const struct diagnosis *diagnosis = &merged;
     struct buf line = {0};
     size_t shown = 0;
-    buf_printf(&line, "cluster: %s%s%s",
-               state_of(top) == HEALTH_NO_LEADER ? "no leader" : health_state_name(state_of(top)),
-               health->note[0] == 0 ? "" : "; ", health->note);
+    buf_printf(&line, "cluster: %s%s%s", state_text(top), health->note[0] == 0 ? "" : "; ",
+               health->note);
     buf_append_byte(out, '\n');
     findings_wrap("", buf_cstr(&line), out);
     buf_fini(&line);
@@ -282,12 +288,14 @@ static void show_cluster(const struct top *top, struct buf *out)
         findings_print_headline(&diagnosis->findings[shown], out);
     }
     if (shown < diagnosis->finding_count) {
-        buf_printf(out, "%zu more findings; ", diagnosis->finding_count - shown);
+        size_t more = diagnosis->finding_count - shown;
+        buf_printf(out, "%zu more finding%s; ", more, more == 1 ? "" : "s");
     }
     if (diagnosis->unchecked_count > 0) {
         buf_printf(out, "rules not checked: %zu; ", findings_unchecked_rules(diagnosis));
     }
     buf_append_str(out, shown + diagnosis->unchecked_count > 0 ? "see etcdctl diagnose\n" : "");
+    arena_fini(&arena);
     if (health->tolerance != NULL) {
         members_print_tolerance(health->tolerance, out);
     }
