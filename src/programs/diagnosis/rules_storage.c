@@ -316,14 +316,16 @@ static const char *defrag_command(const struct evaluation *e, const struct membe
                         text_for_shell(probe == NULL ? "" : probe->endpoint, "URL"));
 }
 
-/* Upstream etcd counts the pages that a compaction has freed as in use until later writes, which the alarm
- * prevents. */
+/* Compaction comes first, unless most of the file is free. Upstream etcd counts the pages that a compaction has
+ * freed as in use until later writes, which the alarm prevents. */
 static bool may_shrink(const struct member_sample *member)
 {
-    return member_metric(member, DB_IN_USE) < QUOTA_WARNING * member_metric(member, DB_SIZE) ||
-           (!member_is_etcdc(member) && history_of(member) < SHORT_HISTORY &&
-            member_metric(member, "etcd_debugging_mvcc_compact_revision") > 0 &&
-            member_metric(member, "etcd_disk_backend_defrag_duration_seconds_count") == 0);
+    double used = member_metric(member, DB_IN_USE) / member_metric(member, DB_SIZE);
+    bool is_compacted = member_metric(member, "etcd_debugging_mvcc_compact_revision") > 0;
+    bool may_overcount =
+        !member_is_etcdc(member) && history_of(member) < SHORT_HISTORY &&
+        member_metric(member, "etcd_disk_backend_defrag_duration_seconds_count") == 0;
+    return used < 0.5 || (is_compacted && (used < QUOTA_WARNING || may_overcount));
 }
 
 /* The fullest member decides the next step, because it would raise the alarm again. */
