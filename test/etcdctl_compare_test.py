@@ -436,6 +436,7 @@ def plain_table(text):
 def plain_errors(text):
     text = re.sub(rb"^(Error: EOF): .*", rb"\1", text, flags=re.M)  # ours says why, and how to write it
     text = re.sub(rb" \(valid values: .* and \w+\)$", b"", text, flags=re.M)
+    text = text.replace(b"\tlock\n\tlimit\n", b"\tlock\n")  # ours also suggests a command of its own
     text = text.replace(b' (write it like this: mod("key") > "0")', b"")
     lines = [DURATION.sub("<took>", line) for line in text.decode("utf-8", "surrogateescape").split("\n")
              if line and not LOG_LINE.match(line)]

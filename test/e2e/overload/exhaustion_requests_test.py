@@ -3,6 +3,7 @@ for what must hold."""
 import gzip
 import json
 import os
+import re
 import subprocess
 import threading
 import time
@@ -245,30 +246,39 @@ def snapshots_that_nobody_takes(member: Server):
     equal(left, [], "temporary files")
 
 
-@beside.attack(mib=320, writes=False)
-def a_flood_of_transactions_is_refused(member: Server):
-    """While 5,000 are committed and not applied, writes get etcd's error; reads go on, and then writes do.
-
-    The last attack: the controls that write hear of it, too."""
+def flood_of_transactions(member: Server) -> subprocess.Popen[bytes]:
     body = os.path.join(member.dir, "txn")
     message = txn_request([], [op(put=put_request(b"flood/%d" % i, b"v")) for i in range(24)])
     with open(body, "wb") as file:
         file.write(b"\0" + len(message).to_bytes(4, "big") + message)
-    command = ["h2load", "-n", "60000", "-c", "12", "-m", "1000", "-d", body, "-H", "content-type: application/grpc",
-               "-H", "te: trailers", member.url + "/etcdserverpb.KV/Txn"]
     which("h2load")
+    return subprocess.Popen(["h2load", "-n", "60000", "-c", "12", "-m", "1000", "-d", body, "-H", "content-type: application/grpc",
+                             "-H", "te: trailers", member.url + "/etcdserverpb.KV/Txn"], stdout=subprocess.DEVNULL)
+
+
+@beside.attack(mib=320, writes=False)
+def a_flood_of_transactions_does_not_stop_other_clients(member: Server):
+    """The last attack, because the controls that write may be refused until the write window has shrunk."""
     client = Client(member)
     answers = set()
-    end = time.monotonic() + SECONDS
-    while ("UNKNOWN", "etcdserver: too many requests") not in answers:
-        equal(time.monotonic() < end, True, f"no write was refused: {answers}")
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as flood:
-            while flood.poll() is None:
-                answers.add(client.call("/etcdserverpb.KV/Put", put_request(b"a", b"1"))[:2])
-    equal(answers - {("OK", ""), ("UNKNOWN", "etcdserver: too many requests")}, set())
-    while client.call("/etcdserverpb.KV/Put", put_request(b"a", b"1"))[0] != "OK":
-        equal(time.monotonic() < end, True, "writes are refused for ever")
+    with flood_of_transactions(member) as flood:
+        while flood.poll() is None:
+            answers.add(client.call("/etcdserverpb.KV/Put", put_request(b"a", b"1"))[:2])
+    equal(answers - {("UNKNOWN", "etcdserver: too many requests")}, {("OK", "")})
     client.close()
+
+
+@test
+def writes_are_refused_while_too_many_are_committed_and_not_applied():
+    """No quiet client competes here, so the write window stays long enough for 5,000 entries."""
+    member = Server().start()
+    refused = 'grpc_server_handled_total{grpc_code="Unknown",grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"}'
+    end = time.monotonic() + SECONDS
+    while not re.search(re.escape(refused) + " [1-9]", member.get("/metrics")[2]):
+        equal(time.monotonic() < end, True, "no write was refused")
+        flood_of_transactions(member).wait()
+    ctl(member, "put", "a", "1")
+    member.stop()
 
 
 @test

@@ -26,7 +26,8 @@ LIVE_ROWS = 15
 HELPERS = "const all = (selector) => [...document.querySelectorAll(selector)], text = (selector) => document.querySelector(selector)?.innerText ?? '';"
 # Each view has an address, the element that carries its mark, and an expression for what it shows.
 VIEWS = {
-    "key": ("#/keys/t%2Fkey", ".key-panel", "[text('.value'), text('.facts dd')]"),
+    "key": ("#/keys/t%2Fkey", ".key-panel",
+            "[text('.value'), all('.facts dt').find((term) => term.textContent === 'Changed at revision')?.nextElementSibling.innerText ?? '']"),
     "tree": ("#/keys/t%2Fkey", ".tree", "all('.tree-row').map((row) => [row.title, row.ariaExpanded === 'true', row.querySelector('.count')?.innerText])"),
     "history": ("#/keys/t%2Fkey?", ".history", "all('.timeline li').map((row) => [Number(row.querySelector('strong').innerText), row.className])"),
     "folder": ("#/folder/t%2F", ".sum", "parseInt(text('.sum'))"),
