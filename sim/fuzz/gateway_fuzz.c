@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 /* A model of the routing, which shares no code with it. Returns the path without escapes, and with /v3 for /v3beta. */
 static void decode_path(struct slice target, struct buf *out)
 {
-    for (size_t i = 0; i < target.len && strchr("?#\n ", target.data[i]) == NULL; i++) {
+    for (size_t i = 0; i < target.len && strchr("?\n ", target.data[i]) == NULL; i++) {
         const uint8_t *at = target.data + i;
         if (at[0] == '%' && i + 2 < target.len && hex_value(at[1]) >= 0 && hex_value(at[2]) >= 0) {
             buf_append_byte(out, (uint8_t)(hex_value(at[1]) * 16 + hex_value(at[2])));

@@ -16,6 +16,7 @@ struct world {
     struct buf said;
     struct list streams;
     bool is_closed;
+    size_t told_at_end; /* the length of `told` after a GOAWAY without open streams, or 0 */
 };
 
 struct stream {
@@ -102,6 +103,9 @@ static void on_goaway(void *ctx, int32_t last_id, uint32_t code, struct slice de
 {
     struct world *world = ctx;
     buf_printf(&world->told, "goaway %d %u %zu\n", last_id, code, debug.len);
+    if (list_empty(&world->streams) && world->told_at_end == 0) {
+        world->told_at_end = world->told.len;
+    }
 }
 
 static void *on_keep(void *owner)
@@ -221,9 +225,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     world_send(&worlds[0]);
     world_send(&worlds[1]);
-    ASSERT(worlds[0].is_closed == worlds[1].is_closed);
+    ASSERT(worlds[0].told_at_end == worlds[1].told_at_end);
+    if (worlds[0].told_at_end > 0) {
+        /* nghttp2 ignores input from its next call on, and the cache changes where calls begin. */
+        worlds[0].told.len = worlds[1].told.len = worlds[0].told_at_end;
+    } else {
+        ASSERT(worlds[0].is_closed == worlds[1].is_closed);
+        ASSERT(slice_eq(buf_slice(&worlds[0].said), buf_slice(&worlds[1].said)));
+    }
     ASSERT(slice_eq(buf_slice(&worlds[0].told), buf_slice(&worlds[1].told)));
-    ASSERT(slice_eq(buf_slice(&worlds[0].said), buf_slice(&worlds[1].said)));
     world_fini(&worlds[0]);
     world_fini(&worlds[1]);
     return 0;

@@ -35,6 +35,13 @@ static size_t write_words(struct arena *arena, const struct pflag_set *set, cons
         if (!flag->changed) {
             continue;
         }
+        if (flag->spec->type == PFLAG_REPEATED) {
+            for (size_t k = 0; k < flag->list.count; k++) {
+                words[count++] =
+                    arena_printf(arena, "--%s=%s", flag->spec->name, flag->list.items[k]);
+            }
+            continue;
+        }
         buf_reset(&word);
         buf_printf(&word, "--%s=", flag->spec->name);
         pflag_format(flag, &word);

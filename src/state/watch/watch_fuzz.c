@@ -242,9 +242,7 @@ static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const 
 
 static void check_progress(struct model *m, struct seen *seen, int64_t revision)
 {
-    size_t at = 0;
-    const struct entry *entry = next_wanted(m, seen, &at);
-    ASSERT(entry == NULL || entry->rev.main > revision);
+    check_resumable(m, seen, revision);
     ASSERT(seen->next <= revision + 1);
     seen->next = revision + 1;
 }
