@@ -352,6 +352,8 @@ def rules_and_their_series_are_bounded():
 def a_mixed_cluster_names_the_member_that_does_not_enforce():
     cluster = Cluster(2, binaries=[ETCD, os.path.join(official("3.7"), "etcd")]).start()
     ours, theirs = cluster.members
+    # In a new cluster, upstream learns the client URL from a second publication, once the cluster version is set.
+    wait_until(lambda: ours.url in ctl(theirs, "member", "list")[1], "the client URL is published")
     for member in cluster.members:
         contains(ctl(member, "quota", "set", "a/", "--max-keys=0")[2], "(m2) runs upstream etcd")
     contains(fails(ours, "put", "a/1", ""), "quota exceeded")
