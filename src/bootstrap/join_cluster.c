@@ -56,6 +56,7 @@ struct join_cluster {
     void (*due)(struct join_cluster *join);   /* when the timer is */
     void (*again)(struct join_cluster *join); /* the beginning of this part */
     mono_ns pause_ns;
+    bool has_removed; /* a previous member at this address */
     /* Looking. */
     struct dial *dial;
     struct target *targets;
@@ -395,7 +396,9 @@ static void on_removed(void *ctx, const struct client_result *result, void *repl
                  "rejoining as a new member",
                  log_hex("removed-member-id", join->removed));
         join->pause_ns = NS_PER_SEC;
-        after(join, 0, join->again);
+        /* A cluster that keeps listing a member at this address must not cause a busy loop. */
+        after(join, join->has_removed ? CLAIM_RETRY_NS : 0, join->again);
+        join->has_removed = true;
     }
 }
 
