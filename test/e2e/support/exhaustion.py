@@ -127,9 +127,10 @@ class Beside:
         """Runs the attack; what is to be printed."""
         members = self.cluster.members
         target = at or members[0]
+        # In this order, memory that a member returns between the two steps does not count as growth.
+        before = {member.name: memory_mib(member, "VmRSS") for member in members}
         for member in members:
             peak_reset(member)
-        before = {member.name: memory_mib(member, "VmRSS") for member in members}
         terms = self.terms()
         controls = [self.control(member, writes) for member in (target, self.cluster.others(target)[0])]
         for control in controls:

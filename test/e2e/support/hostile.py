@@ -172,8 +172,8 @@ def attack_on(server, mib=32):
     def register(function):
         def wrapped():
             started = time.monotonic()
-            peak_reset(server)
             before = memory_mib(server, "VmRSS")
+            peak_reset(server)
             with Witness(server) as witness:
                 function()
             equal(server.process.poll(), None, "the server is up")
