@@ -10,7 +10,7 @@ if not meson.is_cross_build()
     'powershell': ['@0@.ps1', 'etcd.c'],
   }
   foreach name, program : {'etcd': etcd, 'etcdctl': etcdctl, 'etcdutl': etcdutl, 'benchmark': benchmark}
-    written += custom_target(name + '.1', input: 'manual' / name + '.1', output: name + '.1',
+    written += custom_target(name + '.1', input: 'reference/man' / name + '.1', output: name + '.1',
       build_by_default: true, depends: program,
       command: ['sh', '-c', '"$0" __manual && cat "$1"', program, '@INPUT@'], capture: true,
       install: name != 'benchmark', install_dir: get_option('mandir') / 'man1')

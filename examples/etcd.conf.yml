@@ -14,7 +14,7 @@ initial-advertise-peer-urls: http://127.0.0.1:2380
 initial-cluster: default=http://127.0.0.1:2380
 initial-cluster-state: new
 
-# Enable TLS before listening on other addresses, and change the URLs to https (docs/tls.md).
+# Enable TLS before listening on other addresses, and change the URLs to https (docs/deployment/tls.md).
 # client-transport-security:
 #   cert-file: /etc/etcd/server.crt
 #   key-file: /etc/etcd/server.key

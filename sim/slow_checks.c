@@ -134,7 +134,7 @@ static void check_catch_up(struct slow *slow)
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
-/* The bounds of the table in docs/flow-control.md. Each may be passed by one batch. */
+/* The bounds of the table in docs/internals/flow-control.md. Each may be passed by one batch. */
 static void check_queues(struct slow *slow, unsigned member)
 {
     const struct knobs *knobs = &slow->world->options.knobs;

@@ -1,7 +1,7 @@
 # The manifest that `kubeadm init` writes to /etc/kubernetes/manifests/etcd.yaml, with the image of `make image`. Load that
 # into the node's containerd first (ctr -n k8s.io images import image.tar), then change the line `image:` alone:
 # the flags, the certificates and the data in /var/lib/etcd stay. Here the node is m1, at 10.0.0.1.
-# `kubeadm upgrade` reads the tag as etcd's version: see docs/kubernetes.md.
+# `kubeadm upgrade` reads the tag as etcd's version: see docs/deployment/kubeadm.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -33,7 +33,7 @@ static void frame_state(const struct original *original, struct slice contents, 
     put_le32(buf_extend(out, 4), crc);
 }
 
-/* docs/formats/times.md */
+/* docs/internals/formats/times.md */
 static void frame_times(const struct original *original, struct slice contents, struct buf *out)
 {
     timeline_write_head(original->cluster_id, out);

@@ -1,6 +1,6 @@
 /* Change files of a backup: what was written to a cluster between two revisions, as rows of etcd's
  * database, with the times at which revisions were current. Several files joined, one behind the other,
- * are one file (docs/formats/backup.md).
+ * are one file (docs/internals/formats/backup.md).
  *
  * Threads: one at a time. */
 #ifndef BACKUP_CHANGEFILE_H

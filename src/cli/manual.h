@@ -1,6 +1,6 @@
 /* Manual pages in the macros of man(7), from the tables that help is printed from.
  *
- * `PROGRAM __manual` prints a page up to its options or commands; docs/manual/PROGRAM.1 has the
+ * `PROGRAM __manual` prints a page up to its options or commands; docs/reference/man/PROGRAM.1 has the
  * sections behind them, and the build puts both together. */
 #ifndef CLI_MANUAL_H
 #define CLI_MANUAL_H

@@ -49,8 +49,8 @@ foreach file : ['etcdclient-config.cmake', 'etcdclient-config-version.cmake']
     }, install: true, install_dir: get_option('libdir') / 'cmake/etcdclient')
 endforeach
 install_headers('etcdclient.h', 'etcdclient.hpp')
-install_man('../../docs/etcdclient.3', '../../docs/etcdclient_async.3',
-  '../../docs/etcdclient_cluster.3', '../../docs/etcdclient_lock.3', '../../docs/etcdclient_watch.3')
+install_man('../../docs/reference/man/etcdclient.3', '../../docs/reference/man/etcdclient_async.3',
+  '../../docs/reference/man/etcdclient_cluster.3', '../../docs/reference/man/etcdclient_lock.3', '../../docs/reference/man/etcdclient_watch.3')
 # No Requires.private: pkg-config would look for all of these files even for --cflags, and find none
 # where only this library is installed. libuv_a is Debian's name of the static libuv.
 etcdclient_needs = [cc.find_library('uv_a', required: false).found() ? '-luv_a' : '-luv',

@@ -61,7 +61,7 @@ int64_t timeline_confirmed(struct timeline_point point);
 /* Returns true if the time of the writes between two consecutive points counts as known. */
 bool timeline_is_known(struct timeline_point before, struct timeline_point after, int64_t now_ms);
 
-/* ---- in a file: docs/formats/times.md -------------------------------------------------------- */
+/* ---- in a file: docs/internals/formats/times.md ---------------------------------------------- */
 
 #define TIMELINE_RECORD_LEN ((size_t)20)
 

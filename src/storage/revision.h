@@ -6,7 +6,7 @@
  *   9       8     sub revision, big-endian: counts the changes of that transaction from 0
  *   17      1     't', only in a tombstone
  *
- * (docs/formats/db.md.) Byte order of the keys is the order of revisions. */
+ * (docs/internals/formats/db.md.) Byte order of the keys is the order of revisions. */
 #ifndef STORAGE_REVISION_H
 #define STORAGE_REVISION_H
 

@@ -1,7 +1,7 @@
 /* Snapshot files: the raft state machine at one index, one file each.
  *
  * A file is named <term>-<index>.snap (16 hex digits each) and holds a checksummed raftpb.Snapshot
- * (docs/formats/snap.md), byte for byte etcd's. Which of them count is the log's to say: a file
+ * (docs/internals/formats/snap.md), byte for byte etcd's. Which of them count is the log's to say: a file
  * without a record in the WAL is an orphan (wal_snapshots()). "<index>.snap.db" beside them are
  * whole databases received from a leader.
  *

@@ -1,4 +1,4 @@
-/* Enforces the limits and quotas of state/rule.h on this member's clients (docs/noisy-clients.md).
+/* Enforces the limits and quotas of state/rule.h on this member's clients (docs/operations/noisy-clients.md).
  *
  * A request is judged once, before the server sees it. Nothing here takes part in applying an entry, so
  * no rule can make members differ. Rates and counts are this member's own.

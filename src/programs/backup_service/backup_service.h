@@ -1,4 +1,4 @@
-/* The service of `etcdctl backup run`: keeps a backup directory (docs/formats/backup.md) up to date.
+/* The service of `etcdctl backup run`: keeps a backup directory (docs/internals/formats/backup.md) up to date.
  *
  *     TRY(backup_service_open(env, loop, &options, &service, why));
  *     backup_service_start(service, &client);

@@ -25,7 +25,7 @@ struct finding {
     const char *summary;  /* A few words without the member, such as "slow disk". */
     const char *evidence; /* What was measured. */
     const char *command;  /* What to run next. */
-    const char *manual;   /* A page of docs/ with its anchor, such as "tuning.md#disk". */
+    const char *manual;   /* Relative to docs/, such as "operations/tuning.md#disk". */
     const char *cause;    /* The rule of the finding that explains this one, or "". */
     bool is_risk;         /* It concerns a future failure; nothing fails because of it yet. */
 };
@@ -78,7 +78,7 @@ const char *severity_name(enum severity severity);
  *
  *   {"status": "warning", "seconds": 5.002,
  *    "findings": [{"rule": "slow-disk", "severity": "warning", "member": "m2", "member_id": "7119bf42",
- *                  "summary": "...", "evidence": "...", "command": "...", "manual": "tuning.md#disk",
+ *                  "summary": "...", "evidence": "...", "command": "...", "manual": "operations/tuning.md#disk",
  *                  "cause": ""}],
  *    "unchecked": [{"rules": ["clock-skew"], "members": "m1, m3", "reason": "..."}]}
  *

@@ -1,5 +1,5 @@
 /* grep: searches key names and values (programs/search/search.h) with the conventions of GNU grep. A key takes
- * the place of a file. docs/search.md lists the differences. */
+ * the place of a file. docs/operations/search.md lists the differences. */
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
 #include "programs/common/output/progress.h"

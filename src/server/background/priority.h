@@ -1,4 +1,4 @@
-/* Leader priority (docs/leader-priority.md): the leader hands over to a healthy voter with a higher
+/* Leader priority (docs/deployment/leader-priority.md): the leader hands over to a healthy voter with a higher
  * --leader-priority.
  *
  * Priorities only start ordinary leadership transfers and postpone campaigns. They never influence

@@ -1,4 +1,4 @@
-/* Read replicas (docs/read-replicas.md): learners that serve clients and are never promoted.
+/* Read replicas (docs/deployment/read-replicas.md): learners that serve clients and are never promoted.
  *
  * A replica handles requests like any follower. This module keeps replicas from burdening the voters,
  * and keeps them apart from members that would treat them as ordinary learners: upstream etcd and

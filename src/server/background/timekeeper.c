@@ -1,7 +1,7 @@
 /* Records which revision was current when, for clients that ask for the state as of a time.
  *
  * Each member keeps its own points (state/timeline.h), by its own clock, in memory and in the file
- * member/times (docs/formats/times.md). They are not replicated.
+ * member/times (docs/internals/formats/times.md). They are not replicated.
  *
  * A member that is paused, cut off or slow applies writes late, and cannot tell that from heartbeats,
  * which may have waited in a socket. Only a round trip proves that it is up to date. So it requests a

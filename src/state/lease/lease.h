@@ -3,7 +3,7 @@
  * What is replicated is that a lease exists, its time to live, how much of that was left at its
  * last checkpoint, and its keys: grants, revokes, checkpoints, puts and deletes come out of the
  * log and are the same on every member. Those of a lease are rows of bucket `lease`
- * (docs/formats/db.md); its keys are told by their own rows, through mvcc_hooks.attach.
+ * (docs/internals/formats/db.md); its keys are told by their own rows, through mvcc_hooks.attach.
  *
  * When a lease runs out is known to the leader alone, the primary, and lives in memory. Between
  * lessor_promote() and lessor_demote() every lease has a deadline; before and after none has one,

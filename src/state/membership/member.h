@@ -4,7 +4,7 @@
  * good, and the cluster version. It changes only when configuration entries and attribute
  * requests are applied. It knows three forms:
  *
- *   v3 rows     buckets `members` and `members_removed` (docs/formats/db.md): one JSON a member
+ *   v3 rows     buckets `members` and `members_removed` (docs/internals/formats/db.md): one JSON a member
  *   v2 store    files in a tree (state/v2store/v2store.h), from which etcd 3.4 and 3.5 recover it
  *   conf change the JSON context of a raftpb.ConfChange
  *

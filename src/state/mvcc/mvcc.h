@@ -2,7 +2,7 @@
  *
  * A write transaction takes one main revision; its changes count sub revisions from 0. Every
  * change is a row of bucket `key`: a marshalled mvccpb.KeyValue, byte for byte as Go writes it, so
- * that replies and watch events can carry the stored bytes (docs/formats/db.md). Reads are as of a
+ * that replies and watch events can carry the stored bytes (docs/internals/formats/db.md). Reads are as of a
  * revision; compaction takes the readable past away.
  *
  * It is not the apply layer: requests, sorting, filters, quota and permissions are machine/apply's.

@@ -219,7 +219,7 @@ static size_t model_keep(const struct model *model, int64_t at, bool *kept)
     return count;
 }
 
-/* HashKV (docs/formats/db.md), in the plainest way. */
+/* HashKV (docs/internals/formats/db.md), in the plainest way. */
 static uint32_t model_hash(const struct model *model, int64_t at)
 {
     bool *kept = mem_array(ROWS_MAX, sizeof(*kept));

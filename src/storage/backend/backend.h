@@ -36,7 +36,7 @@
 struct backend;
 struct loop;
 
-/* The top-level buckets, in the order of their names (docs/formats/db.md). */
+/* The top-level buckets, in the order of their names (docs/internals/formats/db.md). */
 enum backend_bucket {
     BUCKET_ALARM,
     BUCKET_AUTH,

@@ -6,7 +6,7 @@
  *
  * Each slice reads the newest state, so a pass retains no pages however long it takes.
  *
- * A record (docs/formats/README.md) carries the schedule across restarts: the time since the last
+ * A record (docs/internals/formats/README.md) carries the schedule across restarts: the time since the last
  * pass, and the position of a pass in progress. Time that the member runs is counted on the monotonic
  * clock and saved periodically. The wall clock only adds the downtime, so a wrong one can make a pass
  * early, but never later than one interval of running time. Without a valid record, a database that

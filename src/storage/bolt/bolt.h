@@ -1,6 +1,6 @@
 /* bolt: a copy-on-write B+tree of nested buckets in one file, in the bbolt format.
  *
- * A file is an array of pages (docs/formats/bolt.md). Two meta pages take turns in naming the
+ * A file is an array of pages (docs/internals/formats/bolt.md). Two meta pages take turns in naming the
  * root; everything reachable from the newer valid one is the committed state. A write transaction
  * never touches a page that a committed state uses: it writes new pages, syncs, writes the older
  * meta page, syncs. So a crash at any moment leaves exactly the old or the new state, and a reader

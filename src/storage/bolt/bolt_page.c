@@ -1,4 +1,4 @@
-/* Bytes of pages. All integers are little-endian; docs/formats/bolt.md has the offsets. */
+/* Bytes of pages. All integers are little-endian; docs/internals/formats/bolt.md has the offsets. */
 #include "storage/bolt/bolt_priv.h"
 
 #include "base/digest.h"

@@ -1,4 +1,4 @@
-/* Shared inside the bolt module only. See bolt.h for the contract, docs/formats/bolt.md for the
+/* Shared inside the bolt module only. See bolt.h for the contract, docs/internals/formats/bolt.md for the
  * bytes.
  *
  * Files:  bolt.c         open, close, metas, views and readers

@@ -268,7 +268,7 @@ FALLIBLE bolt_scrub_step(struct bolt_scrub *scrub, struct bolt_tx *tx, uint64_t 
     return ERR_OK;
 }
 
-/* ---- saved positions: docs/formats/README.md --------------------------------------------------- */
+/* ---- saved positions: docs/internals/formats/README.md ----------------------------------------- */
 
 static void key_save(const struct buf *key, struct buf *out)
 {

@@ -1,6 +1,6 @@
 /* Write-ahead log: the record of everything raft must not forget.
  *
- * A wal is a directory of segment files, each a run of checksummed records (docs/formats/wal.md),
+ * A wal is a directory of segment files, each a run of checksummed records (docs/internals/formats/wal.md),
  * byte for byte etcd's. What one wal_append() holds becomes durable together with everything
  * appended before it: one write and one fdatasync. While a sync is in flight the next appends
  * gather and share the following one, which may wait a fraction of a sync for those who are about

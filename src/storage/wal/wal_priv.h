@@ -1,6 +1,6 @@
 /* Shared inside the wal: names, frames, the reader.
  *
- * A segment is a run of frames and then zeros (docs/formats/wal.md):
+ * A segment is a run of frames and then zeros (docs/internals/formats/wal.md):
  *
  *   offset  size  meaning
  *   0       8     little-endian: low 56 bits = bytes of the record; top byte 0 without padding,

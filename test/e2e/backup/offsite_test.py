@@ -1,4 +1,4 @@
-"""Runs the commands and scripts of docs/backup-off-site.md, unchanged, against a local rclone remote."""
+"""Runs the commands and scripts of docs/operations/off-site-backups.md, unchanged, against a local rclone remote."""
 import datetime
 import glob
 import gzip
@@ -10,7 +10,7 @@ from harness import BUILD, ROOT, Skip, contains, equal, run, scratch, test
 from alone import be_alone, need_to_be_alone
 from docs_session import Shell, sessions
 
-with open(os.path.join(ROOT, "docs/backup-off-site.md"), encoding="utf-8") as page:
+with open(os.path.join(ROOT, "docs/operations/off-site-backups.md"), encoding="utf-8") as page:
     SESSION = [(command, lines) for _, command, lines in sessions(page.read())]
 FIRST, SECOND = "20200101000000-ffffff", "20200301000000-000001"
 

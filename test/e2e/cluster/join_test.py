@@ -342,7 +342,7 @@ def clusters_of_one_that_were_meant_as_one_are_noticed() -> None:
 
 
 class Machine(Shell):
-    """A host of docs/members.md, which has a name of its own, too."""
+    """A host of docs/operations/membership.md, which has a name of its own, too."""
 
     def __init__(self, number: int, ids: dict[str, str]) -> None:
         super().__init__(scratch("machine"))
@@ -362,10 +362,10 @@ class Machine(Shell):
 
 @test
 def what_the_page_says_about_one_that_becomes_three() -> None:
-    """Commands of docs/members.md with a machine's name in front of the prompt."""
+    """Commands of docs/operations/membership.md with a machine's name in front of the prompt."""
     ids: dict[str, str] = {}
     machines = {f"m{number + 1}": Machine(number, ids) for number in range(min(HOSTS, len(network().hosts)))}
-    with open(os.path.join(ROOT, "docs/members.md"), encoding="utf-8") as page:
+    with open(os.path.join(ROOT, "docs/operations/membership.md"), encoding="utf-8") as page:
         typed = [session for session in sessions(page.read()) if session[0]]
     equal(len(typed) > 4, True)
     for name, command, lines in typed:

@@ -1,4 +1,4 @@
-"""Types docs/three-hosts.md on three machines: each has a root directory and an address of its own, and gets the packages of
+"""Types docs/deployment/three-member-cluster.md on three machines: each has a root directory and an address of its own, and gets the packages of
 `make deb`. Then one loses its disk and joins again, and certificates expire."""
 import os
 import shutil
@@ -95,7 +95,7 @@ def three_empty_hosts_become_a_cluster():
         folder = f"{shared}/{network.address(number)}/etc/etcd"
         os.makedirs(folder)
         subprocess.run(["mount", "--bind", folder, host.machine.path("etc/etcd")], check=True)
-    type_page(hosts, "docs/three-hosts.md")
+    type_page(hosts, "docs/deployment/three-member-cluster.md")
     m1, m3 = hosts["m1"], hosts["m3"]
     # m3 gets a new disk, and keeps its settings.
     m3.machine.service.kill()
@@ -107,7 +107,7 @@ def three_empty_hosts_become_a_cluster():
     m1.type("etcdctl --user root:top-secret endpoint health --cluster 2>&1 | grep -c 'is healthy'", ["3"])
     expire(hosts)
     for _ in range(2):
-        type_page(hosts, "docs/runbooks/certificates.md")
+        type_page(hosts, "docs/operations/runbooks/certificate-rotation.md")
     for host in hosts.values():
         host.machine.stop()
 

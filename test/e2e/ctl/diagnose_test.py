@@ -51,7 +51,7 @@ def every_rule_links_to_the_manual_and_follows_its_causes():
 def each_alert_belongs_to_one_rule_and_the_manual_lists_both():
     alerts = re.findall(r"alert: (\w+)", read("monitoring/etcd.rules.yml"))
     equal(sorted(alert for rule in rules().values() for alert in rule["alerts"]), sorted(alerts))
-    table = read("docs/trouble.md").split("## Findings")[1].split("\n## ")[0]
+    table = read("docs/operations/troubleshooting.md").split("## Findings")[1].split("\n## ")[0]
     rows = [row.split(" | ", 1) for row in table.splitlines() if row.startswith("| `")]
     listed = {name: re.findall(r"Etcd\w+", rest) for names, rest in rows for name in re.findall(r"`(.*?)`", names)}
     equal(listed, {name: rule["alerts"] for name, rule in rules().items()})

@@ -112,7 +112,7 @@ def top_shows_latencies_and_the_busiest_clients() -> None:
         equal([row["address"] for row in limited["clients"]], [client["address"]])
         equal([row["watches"] for row in told["clients"]].count(1), 1, "etcdctl's own")
         contains(text, f"  {client['address']}\n")
-        with open(os.path.join(ROOT, "docs/monitoring.md"), encoding="utf-8") as page:
+        with open(os.path.join(ROOT, "docs/operations/monitoring.md"), encoding="utf-8") as page:
             equal(titles(text), titles(page.read()), "the page shows other columns")
 
 

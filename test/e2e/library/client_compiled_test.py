@@ -55,7 +55,7 @@ def start(program, server, *args):
 
 def of_the_manual(page, server):
     """The program that a man page begins with."""
-    with open(os.path.join(ROOT, "docs", page), encoding="ascii") as file:
+    with open(os.path.join(ROOT, "docs/reference/man", page), encoding="ascii") as file:
         text = file.read().split(".Bd -literal -offset indent\n")[1].split(".Ed\n")[0]
     return compiled("first.c", source=text.replace("\\e", "\\").replace("127.0.0.1:2379", server.url[7:]))
 
@@ -107,7 +107,7 @@ def closing_the_client_first_is_named():
 @test
 def man_finds_each_function_by_its_name():
     """It looks into the section NAME alone."""
-    for path in sorted(glob.glob(os.path.join(ROOT, "docs/etcdclient*.3"))):
+    for path in sorted(glob.glob(os.path.join(ROOT, "docs/reference/man/etcdclient*.3"))):
         with open(path, encoding="ascii") as file:
             name, synopsis = file.read().split(".Sh DESCRIPTION\n")[0].split(".Sh SYNOPSIS\n")
         equal(re.findall(r"^\.Nm (\w+)", name, re.M)[1:], re.findall(r"^\.Fn (\w+)", synopsis, re.M), path)

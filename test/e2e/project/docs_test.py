@@ -14,7 +14,7 @@ from docs_session import Shell, sessions
 
 
 def table():
-    with open(os.path.join(ROOT, "docs/testing.md"), encoding="utf-8") as page:
+    with open(os.path.join(ROOT, "docs/internals/testing.md"), encoding="utf-8") as page:
         return page.read()
 
 
@@ -50,7 +50,7 @@ def every_program_and_part_of_it_that_the_failures_name_is_there():
             raise AssertionError(f"{transcript} is not there")
 
 
-KUBERNETES = "docs/kubernetes.md"
+KUBERNETES = "docs/deployment/kubeadm.md"
 
 
 def kubernetes():
@@ -103,7 +103,7 @@ def typed(page):
 def test_pages():
     """One test for every page with a session on one machine."""
     pages = ["README.md"] + sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
-    pages.remove("docs/backup-off-site.md")  # offsite_test.py runs it
+    pages.remove("docs/operations/off-site-backups.md")  # offsite_test.py runs it
     for page in pages:
         if any(machine == "" for machine, _, _ in sessions(read(os.path.join(ROOT, page)))):
             def types(page=page):

@@ -1,4 +1,4 @@
-"""Types the runbooks of docs/runbooks as they stand, on machines that have lost what the page speaks of.
+"""Types the runbooks of docs/operations/runbooks as they stand, on machines that have lost what the page speaks of.
 
 Each page is typed twice on the same machines, so that the second run meets what the first has left behind. No command is
 retried or delayed for the page: it must wait for itself. Each page ends by comparing the members' hashes."""
@@ -17,7 +17,7 @@ from cluster import Load, same_state, status
 from docs_session import Shell, sessions
 from mounts import fill, mounted
 
-PAGES = os.path.join(ROOT, "docs/runbooks")
+PAGES = os.path.join(ROOT, "docs/operations/runbooks")
 ADDRESSES = {f"m{number}": f"10.0.0.{number}" for number in (1, 2, 3, 4)}
 HEALTHY_SECONDS = 60
 RUNS = 2
@@ -207,7 +207,7 @@ def a_lost_machine() -> None:
     with Machines(has_backup=True) as machines:
         for failed, new, swap in (("m3", "m4", None), ("m4", "m3", ("m3", "m4")), ("m3", "m4", None)):
             machines.all[failed].kill()
-            machines.type("lost-machine.md", swap)
+            machines.type("replace-machine.md", swap)
             machines.check(["m1", "m2", new])
 
 
@@ -216,7 +216,7 @@ def a_lost_disk() -> None:
     with Machines(has_backup=True) as machines:
         for lose in (Machine.lose_all, Machine.kill):
             lose(machines.all["m3"])
-            machines.type("lost-disk.md")
+            machines.type("replace-disk.md")
             machines.check(["m1", "m2", "m3"])
 
 
@@ -230,7 +230,7 @@ def a_full_disk() -> None:
                 if ctl(machines.founders[0], "put", "big", stdin="x" * 1_000_000, check=False)[0] != 0:
                     break
             alarm_comes(machines.founders[0])
-            machines.type("full-disk.md")
+            machines.type("database-space-exceeded.md")
             machines.check(["m1", "m2", "m3"])
 
 
@@ -244,7 +244,7 @@ def a_lost_majority(programs: str) -> None:
             left.stop()
             for machine in machines.founders:
                 machine.type(f"export PATH={BUILD}:$PATH", [])
-            machines.type("lost-majority.md")
+            machines.type("quorum-loss.md")
             machines.check(["m1", "m2", "m3"])
             equal(len(glob.glob(f"{kept_disk.folder}/m3.etcd.old-*/member/snap/db")), runs, "databases moved aside")
             equal(len(glob.glob(f"{left.folder}/m1.etcd.copy-*/member/snap/db")), runs, "copies")
@@ -286,7 +286,7 @@ def a_lost_cluster() -> None:
             kept_disk.kill()
             for machine in others:
                 machine.lose_all()
-            machines.type("lost-cluster.md")
+            machines.type("restore-cluster.md")
             machines.check(["m1", "m2", "m3"])
             cluster_ids.add(cluster_of(kept_disk))
             equal(len(glob.glob(f"{kept_disk.folder}/m1.etcd.old-*/member/snap/db")), runs, "databases moved aside")
@@ -300,7 +300,7 @@ def from_go_and_back(version: str, runs: int = 1) -> None:
         load = Load(machines.founders, writers=3)
         before = [machine.program() for machine in machines.founders]
         for _ in range(runs):
-            machines.type("from-go.md")
+            machines.type("migrate-from-upstream.md")
         load.stop()
         machines.check(["m1", "m2", "m3"])
         equal([machine.program() for machine in machines.founders], before)
@@ -340,7 +340,7 @@ def one_from_go(version: str, runs: int = 1) -> None:
                 first.serve("etcd")
                 first.wait_healthy()
             load = Load(machines.founders, writers=1)
-            machines.type("one-from-go.md")
+            machines.type("expand-upstream-member.md")
             load.stop()
             machines.check(["m1", "m2", "m3"])
             load.check(machines.all["m3"])

@@ -5,7 +5,7 @@ import re
 from harness import ETCD, Server, equal, official, run, test
 from pbtiny import Client, compare, delete_request, message, op, put_request, range_request, txn_request
 
-# What a real one has and this one lacks, with the reason; docs/monitoring.md has the same list.
+# What a real one has and this one lacks, with the reason; docs/operations/monitoring.md has the same list.
 NOT_OURS = {
     r"go_|etcd_server_go_version$": "no Go runtime",
     r"etcd_debugging_store_": "no v2 API",

@@ -1,4 +1,4 @@
-"""Writes the files of a backup (docs/formats/backup.md) from a server's answers, step by step, so that a test
+"""Writes the files of a backup (docs/internals/formats/backup.md) from a server's answers, step by step, so that a test
 knows what is in each of them."""
 import datetime
 import gzip

@@ -1,6 +1,6 @@
 """The page of `etcdctl ui` in Chromium: each kind of server, the cluster and its users, screens, keyboard, speed.
 
-    ui_page_test.py --pictures docs/images    makes the pictures of README.md and docs/ui.md
+    ui_page_test.py --pictures docs/images    makes the pictures of README.md and docs/operations/web-ui.md
 """
 import datetime
 import http.client
@@ -151,7 +151,7 @@ def an_alarm_is_a_critical_finding_with_its_page():
     server = Server().start()
     page = Page(server.url)
     member = call(server, "maintenance/status")["header"]["member_id"]
-    for alarm, rule, helps in (("NOSPACE", "nospace-alarm", "docs/runbooks/full-disk.md"), ("CORRUPT", "data-inconsistent", "docs/reliability.md")):
+    for alarm, rule, helps in (("NOSPACE", "nospace-alarm", "docs/operations/runbooks/database-space-exceeded.md"), ("CORRUPT", "data-inconsistent", "docs/reference/reliability.md")):
         call(server, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm=alarm)
         browser.open(page, "#/cluster")
         browser.shows(alarm, f'.sign.bad[data-rule="{rule}"]')
@@ -181,7 +181,7 @@ def a_database_near_its_quota_is_a_yellow_light_with_its_page():
     browser.shows("of its quota", ".sign.warn")
     browser.find(".light.warn", "default: ")
     browser.check()
-    browser.click(".sign a", "docs/disk-space.md")
+    browser.click(".sign a", "docs/operations/disk-space.md")
     browser.find("h1", "Disk space")
     page.stop()
     server.stop()

@@ -90,7 +90,7 @@ function verbs({ canRead, canWrite }) {
   return canRead && canWrite ? 'read and write' : canRead ? 'read' : 'write';
 }
 
-const NO_USERS = 'Authentication is disabled: any client that reaches a member can read and write every key. See docs/users.md to enable it.';
+const NO_USERS = 'Authentication is disabled: any client that reaches a member can read and write every key. See docs/operations/authentication.md to enable it.';
 
 /** @param {Rights} rights @param {Bytes} key @returns {Node} what roles give, also while users are switched off */
 function whoMayTable(rights, key) {

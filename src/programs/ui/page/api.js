@@ -32,20 +32,20 @@ const REQUEST_MS = 30_000;
 /** @type {[RegExp | number, string][]} */
 const ADVICE = [
   [/authentication failed|invalid auth|user name is empty/i,
-    'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
+    'Restart etcdctl ui with --user NAME:PASSWORD. See docs/operations/authentication.md for authentication.'],
   // These say themselves what to do.
   [/etcdctl ui|--backup/i, ''],
   [/read-?only/i, 'Restart etcdctl ui with --write to allow changes.'],
-  [/permission denied/i, 'The current user lacks the required permission. See docs/users.md to grant roles.'],
-  [/space exceeded/i, 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/disk-space.md for the steps.'],
+  [/permission denied/i, 'The current user lacks the required permission. See docs/operations/authentication.md to grant roles.'],
+  [/space exceeded/i, 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/operations/disk-space.md for the steps.'],
   [/compacted/i, 'That revision has been compacted. Choose a later revision, or open a backup with etcdctl ui --backup.'],
   [/no leader/i, 'An election is in progress, or the member cannot reach a majority. The Cluster view shows which.'],
-  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MiB by default. See docs/limits.md for all limits.'],
-  [/corrupt/i, 'Data inconsistency detected between members. See docs/reliability.md for recovery.'],
-  [16, 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/users.md for authentication.'],
-  [7, 'The current user lacks the required permission. See docs/users.md to grant roles.'],
-  [14, 'Check that the members are running and that --endpoints of etcdctl ui is correct. See docs/trouble.md for troubleshooting.'],
-  [4, 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/trouble.md for troubleshooting.'],
+  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MiB by default. See docs/reference/limits.md for all limits.'],
+  [/corrupt/i, 'Data inconsistency detected between members. See docs/reference/reliability.md for recovery.'],
+  [16, 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/operations/authentication.md for authentication.'],
+  [7, 'The current user lacks the required permission. See docs/operations/authentication.md to grant roles.'],
+  [14, 'Check that the members are running and that --endpoints of etcdctl ui is correct. See docs/operations/troubleshooting.md for troubleshooting.'],
+  [4, 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/operations/troubleshooting.md for troubleshooting.'],
 ];
 
 /** A request that was not done: the message is a sentence with the cause, `advice` says what to do. */

@@ -5,10 +5,12 @@ import { getText } from './api.js';
 /** @typedef {import('./dom.js').Leaf} Leaf */
 
 /** Those in the binary; meson.build names the same. */
-const PAGES = new Set(['backup-every-change.md', 'backup.md', 'configuration.md', 'disk-space.md',
-  'full-disk.md', 'hardware.md', 'limits.md', 'lost-cluster.md',
-  'lost-disk.md', 'lost-machine.md', 'lost-majority.md', 'members.md', 'monitoring.md', 'noisy-clients.md', 'reliability.md', 'tls.md',
-  'trouble.md', 'tuning.md', 'upgrades.md', 'users.md']);
+const PAGES = new Set([
+  'authentication.md', 'configuration.md', 'database-space-exceeded.md', 'disk-space.md', 'hardware.md', 'limits.md',
+  'membership.md', 'monitoring.md', 'noisy-clients.md', 'point-in-time-recovery.md', 'quorum-loss.md', 'reliability.md',
+  'replace-disk.md', 'replace-machine.md', 'restore-cluster.md', 'snapshots.md', 'tls.md', 'troubleshooting.md',
+  'tuning.md', 'upgrades.md',
+]);
 
 const INLINE = /`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\(([^)]+)\)/g;
 const BLOCK = /^(?:#+ |\||- |\d+\. | {4}|```)/;

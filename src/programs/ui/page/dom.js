@@ -112,12 +112,12 @@ export function table(titles, rows, className = '') {
       h('tbody', {}, rows.map((cells) => h('tr', {}, cells.map((cell, i) => h('td', { 'data-title': titles[i] }, cell)))))));
 }
 
-/** @param {string} page such as users.md or users.md#roles @returns {string} where it is shown */
+/** @param {string} page such as authentication.md or authentication.md#roles @returns {string} where it is shown */
 export function docHref(page) {
   return `#/docs/${page}`;
 }
 
-/** @param {string} text @returns {Leaf[]} with names such as docs/users.md as links to these pages */
+/** @param {string} text @returns {Leaf[]} with names such as docs/operations/authentication.md as links to these pages */
 export function withDocs(text) {
   return text.split(/(docs\/[\w/-]+\.md(?:#[\w-]+)?)/).map((part, i) =>
     i % 2 === 0 ? part : h('a', { href: docHref(part.slice(part.lastIndexOf('/') + 1)) }, part.replace(/#.*/, '')));
