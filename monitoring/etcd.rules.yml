@@ -1,5 +1,5 @@
 # Alerts for clusters whose scrape job has "etcd" in its name, one job for each cluster.
-# Each corresponds to a rule of `etcdctl diagnose`, which docs/operations/troubleshooting.md lists.
+# Each corresponds to a rule of `etcdctl diagnose`, which docs/operations/troubleshooting.md#findings lists.
 # Tests: monitoring/etcd.rules.test.yml
 groups:
   - name: etcd
