@@ -3,7 +3,20 @@
  *   election  the leader that wins must stay to the end
  *   filling   every key is written once
  *   load      steady writes, bursts, reads, compactions, leases, a slow client, and one event
- *   rest      every request is answered, every lease expires, every member catches up */
+ *   rest      every request is answered, every lease expires, every member catches up
+ *
+ * It is a scale model: latencies and timeouts are real, throughputs are divided by 4 to 32, and the
+ * byte limits of queues by 64 to 256. Values are about as large as a Raft message. The profiles are
+ * those of docs/reference/performance.md; the uneven one has one member or one database disk ten
+ * times slower. In a third of the seeds, the peers and clients of each member share its outgoing
+ * bandwidth, which is then the bottleneck.
+ *
+ * Clients write steadily and in bursts, read, compact every second and renew up to 160 leases. One
+ * client on a slow link lists all keys, downloads snapshots or watches. Meanwhile a follower may
+ * restart, all disks may be busy, the leader's connections may be refused for 0.4 s, or a member may
+ * be scrubbed or defragmented.
+ *
+ * Not modeled: I/O and CPU time on the event loop, packet loss, and a host's incoming bandwidth. */
 #include "slow_priv.h"
 
 #include "base/mem.h"

@@ -1,5 +1,15 @@
-/* What the members of a slow but healthy seed must keep to: one term, bounded queues, heap and file,
- * and a catch-up that sends little more than what is missing. Clients check the rest. */
+/* The requirements of a slow but healthy seed. This file checks the members, and clients the rest.
+ *
+ *   availability  no request fails, and the term never changes
+ *   leases        one that is renewed never expires; any other does within the latency bound below
+ *   memory, file  unapplied entries, pending writes, the Raft log, the heap and the database file
+ *                 stay within bounds that do not grow with time
+ *   catch-up      a restarted follower gets at most one snapshot, and 1.2 times the bytes it lacks
+ *   isolation     whatever a slow client or follower does, other requests take at most a second,
+ *                 plus five round trips and commits, plus the time to drain a burst
+ *
+ * The heap bound includes 12 MiB that do not scale, so it catches only gross growth; the bounds of
+ * the queues are tight. */
 #include "slow_priv.h"
 
 #define ENTRY_OVERHEAD_BYTES 30
