@@ -1,4 +1,4 @@
-"""The audit log answers "who deleted this key?" and "who copied the database?". The jq queries are those of docs/operations/authentication.md."""
+"""The audit log answers "who deleted this key?" and "who copied the database?". The jq queries are those of docs/operations/audit-log.md."""
 import base64
 import json
 import os
@@ -308,7 +308,7 @@ def a_snapshot_for_a_new_member_is_logged():
 @test
 def the_documented_queries_answer_both_questions():
     which("jq")
-    deleter, holder, v2, copier = re.findall(r"^    (jq .*(?:\n      .*)*)", Path(ROOT, "docs/operations/authentication.md").read_text(), re.M)[-4:]
+    deleter, holder, v2, copier = re.findall(r"^    (jq .*(?:\n      .*)*)", Path(ROOT, "docs/operations/audit-log.md").read_text(), re.M)[-4:]
     server = with_users("--enable-v2")
     client, ann = Client(server), login(server, "ann")
     call(client, "Lease/LeaseGrant", message(f1=600, f2=0x694d7b5f3c2a1e07), ann)

@@ -1,7 +1,8 @@
 """Types the runbooks of docs/operations/runbooks as they stand, on machines that have lost what the page speaks of.
 
 Each page is typed twice on the same machines, so that the second run meets what the first has left behind. No command is
-retried or delayed for the page: it must wait for itself. Each page ends by comparing the members' hashes."""
+retried or delayed for the page: it must wait for itself. The checks of the README, to which each page links,
+run before and after it."""
 import glob
 import os
 import re
@@ -145,7 +146,7 @@ class Machines:
     def running(self) -> list[Machine]:
         return [machine for machine in self.all.values() if machine.server is not None]
 
-    def type(self, page: str, swap: tuple[str, str] | None = None) -> None:
+    def type(self, page: str, swap: tuple[str, str] | None = None, has_backup: bool = True) -> None:
         """Every command of the page where its prompt says; with `each$ ` on m1, m2 and m3. `swap` exchanges two machines."""
         text = read(page)
         if swap:
@@ -153,6 +154,8 @@ class Machines:
             names = {one: other, other: one, ADDRESSES[one]: ADDRESSES[other], ADDRESSES[other]: ADDRESSES[one]}
             text = re.sub("|".join(map(re.escape, names)), lambda found: names[found[0]], text)
         for name, command, lines in sessions(text):
+            if name == "backup" and not has_backup:
+                continue
             for machine in self.founders if name == "each" else [self.backup if name == "backup" else self.all[name]]:
                 try:
                     machine.type(command, lines)
@@ -169,8 +172,7 @@ class Machines:
             equal(sorted((row[2], row[1], row[5]) for row in rows), [(name, "started", "false") for name in names])
             equal(len(ctl(machine, "get", "row/", "--prefix", "--keys-only")[1].split()), ROWS)
         same_state(running)
-        if self.backup.background:
-            self.type("README.md")
+        self.type("README.md", has_backup=bool(self.backup.background))
 
     def __enter__(self) -> "Machines":
         return self
@@ -196,9 +198,11 @@ def go_programs(version: str) -> str:
 
 @test
 def every_page_ends_by_comparing_hashes() -> None:
+    _, command, lines = sessions(read("README.md"))[-1]
+    equal(("endpoint hashkv --cluster --rev" in command, lines), (True, ["3 members agree"]))
     for page in set(os.listdir(PAGES)) - {"README.md"}:
-        _, command, lines = sessions(read(page))[-1]
-        equal(("endpoint hashkv --cluster --rev" in command, lines), (True, ["3 members agree"]), page)
+        *_, last = (paragraph for paragraph in read(page).split("\n\n") if not paragraph.startswith("    "))
+        contains(last, "(README.md#comparing-the-members)", page)
 
 
 @test
@@ -354,6 +358,46 @@ def one_from_3_4() -> None:
 @test
 def one_from_3_7() -> None:
     one_from_go("3.7", RUNS)
+
+
+def a_trial_as_a_learner(version: str) -> None:
+    """Under load. The learner never votes, and the upstream members keep their processes and their leader."""
+    with Machines(go_programs(version)) as machines:
+        learner = machines.all["m4"]
+        before = [(machine.server.pid, status(machine)["term"]) for machine in machines.founders]
+        load = Load(machines.founders, writers=1)
+        *trial, removal = sessions(read("../../getting-started/try-as-a-learner.md"))
+        for name, command, lines in trial:
+            machines.all[name].type(command, lines)
+        equal(learner.program(), os.path.realpath(os.path.join(BUILD, "etcd")))
+        contains(ctl(machines.founders[0], "member", "list")[1], f"started, m4, http://10.0.0.4:2380, {learner.url}, true")
+        machines.all[removal[0]].type(*removal[1:])
+        equal(learner.server.wait(HEALTHY_SECONDS), 0)
+        learner.stop()
+        load.stop()
+        machines.check(["m1", "m2", "m3"])
+        load.check(machines.founders[0])
+        equal([(machine.server.pid, status(machine)["term"]) for machine in machines.founders], before)
+
+
+@test
+def a_trial_in_3_4() -> None:
+    a_trial_as_a_learner("3.4")
+
+
+@test
+def a_trial_in_3_5() -> None:
+    a_trial_as_a_learner("3.5")
+
+
+@test
+def a_trial_in_3_6() -> None:
+    a_trial_as_a_learner("3.6")
+
+
+@test
+def a_trial_in_3_7() -> None:
+    a_trial_as_a_learner("3.7")
 
 
 if __name__ == "__main__":
