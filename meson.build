@@ -1,5 +1,6 @@
 project('etcd.c', 'c',
-  version: '0.1.0',
+  version: run_command('sed', '-n', 's/^#define CONFIG_OWN_VERSION "\\(.*\\)"/\\1/p', 'src/config/config.h',
+    check: true).stdout().strip(),
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
   # Warnings end the builds of the Makefile, which sets werror, and no packager's.

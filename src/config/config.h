@@ -38,7 +38,9 @@
 /* How we present ourselves to clients that switch features on by version. */
 #define CONFIG_ETCD_VERSION "3.7.0"
 #define CONFIG_ETCD_MINOR "3.7"
-#define CONFIG_OWN_VERSION "0.1.0"
+
+/* The release of etcd.c. meson.build and tools/version read it from here. */
+#define CONFIG_OWN_VERSION "0.2.0"
 
 #define CONFIG_LEADER_PRIORITY_DEFAULT 1
 #define CONFIG_LEADER_PRIORITY_MAX 1000

@@ -42,6 +42,8 @@
 #define ETCDCLIENT_H
 
 #include <stdbool.h>
+#include "etcdclient_version.h"
+
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -50,7 +52,7 @@
 extern "C" {
 #endif
 
-#define ETCDCLIENT_VERSION "0.1.0"
+/* ETCDCLIENT_VERSION is the version of the headers, such as "1.2.3". */
 const char *etcd_client_version(void); /* of the library that runs; static */
 
 /* ---- values and errors -------------------------------------------------------------------- */

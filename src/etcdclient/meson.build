@@ -17,7 +17,9 @@ etcdclient_sources = files(
   'etcdclient_stm.c',
   'etcdclient_watch.c',
 )
-etcdclient_version = '0.1.0'
+etcdclient_version = meson.project_version()
+configure_file(input: 'etcdclient_version.h.in', output: 'etcdclient_version.h',
+  configuration: {'version': etcdclient_version}, install: true, install_dir: get_option('includedir'))
 etcdclient_map = meson.current_source_dir() / 'etcdclient.map'
 
 etcdclient_lib = shared_library('etcdclient', etcdclient_sources, include_directories: inc,
@@ -60,5 +62,5 @@ import('pkgconfig').generate(name: 'etcdclient', description: 'A client of etcd'
 
 fuzzers += [
   ['client', [files('client_fuzz.c', '../net/net_fixture.c'), etcdclient_sources],
-    [client_dep, proto_dep, threads_dep]],
+    [client_dep, proto_dep, threads_dep, declare_dependency(include_directories: '.')]],
 ]

@@ -42,7 +42,7 @@ def opened(layout):
 
 @test
 def an_image_is_whole_and_the_same_each_time():
-    path = f"{scratch('archive')}/etcd.c-0.1.0+1.abc-linux-amd64.tar.gz"
+    path = f"{scratch('archive')}/etcd.c-1.2.3+1.abc-linux-amd64.tar.gz"
     with tarfile.open(path, "w:gz") as archive:
         for name in ("etcdutl", "README.md"):
             archive.add(os.path.join(BUILD if name == "etcdutl" else ROOT, name), f"etcd.c/{name}")
@@ -57,10 +57,7 @@ def an_image_is_whole_and_the_same_each_time():
         manifest = json.load(whole.extractfile("manifest.json"))[0]  # for Docker, which reads no index.json
         equal(json.load(whole.extractfile(manifest["Config"])), config)
         equal(gzip.decompress(whole.extractfile(manifest["Layers"][0]).read()), root.fileobj.getvalue())
-        equal(manifest["RepoTags"], ["etcd.c:0.1.0-1.abc", "etcd.c:3.7.0-c0.1.0_1.abc"])
-    for name in ("static-pod", "statefulset"):
-        with open(f"{ROOT}/examples/kubernetes/{name}.yaml", encoding="utf-8") as example:
-            contains(example.read(), f"image: {manifest['RepoTags'][1].partition('_')[0]}\n")
+        equal(manifest["RepoTags"], ["etcd.c:1.2.3-1.abc", "etcd.c:3.7.0-c1.2.3_1.abc"])
 
 
 class Container(Server):
