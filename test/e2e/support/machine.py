@@ -27,6 +27,8 @@ class Machine:
         self.name = socket.gethostname()
         if subprocess.run(["mount", "-t", "tmpfs", "none", self.place], capture_output=True, check=False).returncode:
             raise Unsupported("needs the right to mount")
+        # Before the harness deletes its scratch directory, which would otherwise reach the host's /dev below.
+        atexit.register(subprocess.run, ["umount", "--lazy", self.place], check=False)
         self.root = f"{self.place}/root"
         for name in ("root", "upper", "work"):
             os.mkdir(f"{self.place}/{name}")
@@ -67,27 +69,32 @@ class Machine:
     def state(self, package):
         return self.run("dpkg-query", "-W", "-f", "${db:Status-Status}", package, check=False)
 
-    def start(self):
-        """What systemd would run, and how, of what etcd.service says; waits until the service is ready."""
-        with open(self.path(UNIT), encoding="utf-8") as file:
+    def service_of(self, path=UNIT):
+        """(command, variables): what systemd would run for this unit, and how."""
+        with open(self.path(path), encoding="utf-8") as file:
             lines = re.findall(r"^(\w+)=(.*)$", file.read(), re.M)
         unit = dict(lines)
         equal(unit["Type"], "notify")
         variables = dict(word.replace("%H", self.name).split("=", 1)
                          for name, value in lines if name == "Environment" for word in shlex.split(value))
-        settings = self.path(unit["EnvironmentFile"].replace("%p", "etcd").lstrip("-/"))
-        with open(settings, encoding="utf-8") as file:
-            variables.update(re.findall(r"^([A-Z_]+)=(.*)$", file.read(), re.M))
+        if "EnvironmentFile" in unit:
+            settings = self.path(unit["EnvironmentFile"].replace("%p", "etcd").lstrip("-/"))
+            with open(settings, encoding="utf-8") as file:
+                variables.update(re.findall(r"^([A-Z_]+)=(.*)$", file.read(), re.M))
         command = [word for part in shlex.split(unit["ExecStart"])
                    for word in (variables.get(part[1:], "").split() if part[0] == "$" else [part])]
+        return [*self.inside, "chroot", f"--userspec={unit['User']}:{unit['User']}", self.root, *command], variables
+
+    def start(self):
+        """Starts etcd.service, and waits until it is ready."""
+        command, variables = self.service_of()
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.bind(self.path("run/notify"))
             os.chmod(self.path("run/notify"), 0o777)
             manager.settimeout(90)
             with open(f"{self.place}/log", "ab") as log:
                 self.service = subprocess.Popen(
-                    [*self.inside, "chroot", f"--userspec={unit['User']}:{unit['User']}", self.root, *command],
-                    stdout=log, stderr=log, env=dict(variables, NOTIFY_SOCKET="/run/notify", PATH=QUIET["PATH"]))
+                    command, stdout=log, stderr=log, env=dict(variables, NOTIFY_SOCKET="/run/notify", PATH=QUIET["PATH"]))
             atexit.register(self.service.kill)  # a test that fails does not stop it
             try:
                 contains(manager.recv(1000), b"READY=1")
