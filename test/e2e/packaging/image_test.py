@@ -1,5 +1,6 @@
 """The container image of `make image`: whole by its digests, and its programs run in it as a container's do. The second
 needs the archive of `make dist`, which is built where ETCDC_LONG is set."""
+import filecmp
 import glob
 import gzip
 import hashlib
@@ -15,9 +16,9 @@ from harness import BUILD, LONG_ONLY, ROOT, Server, Skip, contains, ctl, equal, 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 
 
-def image(archive):
+def image(*archives):
     out = f"{scratch('image')}/image"
-    subprocess.run([f"{ROOT}/tools/make-image", archive, out], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([f"{ROOT}/tools/make-image", *archives, out], check=True, stdout=subprocess.DEVNULL)
     return out
 
 
@@ -38,6 +39,37 @@ def opened(layout):
     roots = [gzip.decompress(blob(layout, layer)) for layer in manifest["layers"]]
     equal([f"sha256:{hashlib.sha256(root).hexdigest()}" for root in roots], config["rootfs"]["diff_ids"])
     return config, tarfile.open(fileobj=io.BytesIO(roots[0]))
+
+
+def small_archive(arch, *files):
+    path = f"{scratch('archive')}/etcd.c-1.2.3-linux-{arch}.tar.gz"
+    with tarfile.open(path, "w:gz") as archive:
+        for name in files:
+            member = tarfile.TarInfo(f"etcd.c/{name}")
+            member.size = len(arch)
+            archive.addfile(member, io.BytesIO(arch.encode()))
+    return path
+
+
+@test
+def several_archives_give_one_image_with_a_manifest_for_each():
+    archives = [small_archive(arch, "etcd", "licenses/libseccomp-dev") for arch in ("amd64", "arm64")]
+    layout = image(*archives)
+    with open(f"{layout}/index.json", encoding="utf-8") as index:
+        first, second = json.load(index)["manifests"]
+    equal((first["mediaType"], first["digest"]), ("application/vnd.oci.image.index.v1+json", second["digest"]))
+    manifests = json.loads(blob(layout, first))["manifests"]
+    equal([entry["platform"]["architecture"] for entry in manifests], ["amd64", "arm64"])
+    for entry in manifests:
+        layer = blob(layout, json.loads(blob(layout, entry))["layers"][0])
+        with tarfile.open(fileobj=io.BytesIO(layer)) as root:
+            for name in ("usr/local/bin/etcd", "usr/share/doc/etcd.c/licenses/libseccomp-dev"):
+                equal(root.extractfile(name).read().decode(), entry["platform"]["architecture"])
+    with tarfile.open(f"{layout}.tar") as whole:
+        equal([entry["RepoTags"][0] for entry in json.load(whole.extractfile("manifest.json"))], ["etcd.c:1.2.3", "etcd.c:1.2.3-arm64"])
+    assert filecmp.cmp(f"{layout}.tar", f"{image(*archives)}.tar", shallow=False)
+    twice = subprocess.run([f"{ROOT}/tools/make-image", archives[0], archives[0], layout], capture_output=True, check=False)
+    equal(twice.returncode, 2)
 
 
 @test
