@@ -43,7 +43,7 @@ OPTIONS_fuzz := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=address,unde
 OPTIONS_bench := --buildtype=release -Db_lto=true -Dtests=disabled
 OPTIONS_instructions := --buildtype=release -Dtests=disabled
 OPTIONS_static := --buildtype=release -Dwerror=$(WERROR) -Db_lto=true -Dtests=disabled \
-    -Dbenches=false -Dprefer_static=true -Dc_link_args=-static-pie
+    -Dbenches=false -Dprefer_static=true -Dseccomp=enabled -Dc_link_args=-static-pie
 OPTIONS_static-$(ARCH) = $(OPTIONS_static) --cross-file build/sysroot-$(ARCH)/meson.ini
 # The counters are in a mapped file (%c) that all runs of a program share (%m), so a killed or sandboxed server counts too.
 COVER_FLAGS := -fprofile-instr-generate=$(CURDIR)/build/cover/profiles/%m%c.profraw
@@ -75,7 +75,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
-        bench-conditions bench-kubernetes bench-replicas bench-fairness bench-instructions cover cover-build clean deps deps-test deb dist image
+        bench-conditions bench-kubernetes bench-replicas bench-fairness bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -149,7 +149,15 @@ ifneq ($(ARCH),)
 endif
 
 image: dist ## a container image, without a container engine: build/image (OCI layout), build/image.tar
+	@tools/setup image
 	@tools/make-image $$(ls -t build/dist/*.tar.gz | head -n 1) build/image
+
+artifacts: ## everything that a release publishes, in build/artifacts: archives, packages, image, SBOMs, checksums
+	@tools/make-artifacts --check
+	@tools/setup build deb image cross-arm64
+	@$(MAKE) --no-print-directory dist ARCH=arm64
+	@$(MAKE) --no-print-directory deb
+	@tools/make-artifacts
 
 # A first `make run` skips link-time optimization, which halves the build. It never downgrades a build of `make release`,
 # which also adds the benchmark program, the library and the manual pages.
