@@ -1,0 +1,99 @@
+# Every push and pull request runs the first two test tiers, and a weekly run has the third. A tag that passes becomes a
+# draft release. Only the last job has a token that can write, and it runs no code of the repository.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * 6"
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: make ${{ matrix.tier }}
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: ${{ fromJSON(github.event_name == 'schedule' && '["test-long"]' || '["test", "test-full"]') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.tier == 'test-long' && 360 || 90 }}
+    container:
+      # Debian 12, with the Go that builds upstream etcd.
+      image: golang:1.26-bookworm
+      # The later tiers create namespaces, mounts and loop devices.
+      options: --init ${{ matrix.tier != 'test' && '--privileged' || '' }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # upgrade tests build earlier commits
+          persist-credentials: false
+      - name: Give the checkout to the user that runs the tests
+        run: chown -R root:root .
+      - if: matrix.tier != 'test'
+        uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - if: matrix.tier != 'test'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make ${{ matrix.tier }} STRICT=true WERROR=true
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.tier }}
+          path: build/test-logs
+
+  build:
+    name: make artifacts
+    if: github.ref_type == 'tag'
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container: debian:12
+    steps:
+      - name: Install Git, and the security updates of the libraries that are linked statically
+        run: apt-get update && apt-get upgrade -y && apt-get install -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the version
+        run: test "v$(tools/version | cut -d ' ' -f 1)" = "$GITHUB_REF_NAME"
+      - run: make artifacts
+      - name: Take the notes from the first section of the changelog
+        run: |
+          awk '/^## / { section++; next } section == 1' CHANGELOG.md |
+            sed -E "s|\]\(([^):]+)\)|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1)|g" >build/notes
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: |
+            build/artifacts
+            build/notes
+          if-no-files-found: error
+
+  publish:
+    name: draft release
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - run: cd artifacts && sha256sum --check SHA256SUMS
+      - env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "etcd.c ${GITHUB_REF_NAME#v}" --notes-file notes artifacts/*

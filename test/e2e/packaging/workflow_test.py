@@ -1,0 +1,85 @@
+"""The workflow for GitHub Actions, as far as it can be checked without GitHub, and the checks before a release is built."""
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import yaml
+
+from harness import ROOT, Skip, Unsupported, contains, equal, run, scratch, test, which
+
+WORKFLOW = Path(ROOT, ".github/workflows/ci.yml")
+
+
+def actionlint():
+    root = os.path.join(os.environ.get("XDG_CACHE_HOME", os.path.expanduser("~/.cache")), "etcdc-actionlint")
+    if not os.access(f"{root}/bin/actionlint", os.X_OK):
+        done = subprocess.run([which("micromamba"), "create", "-q", "-y", "-p", root, "--override-channels", "-c", "conda-forge",
+                               "actionlint"], capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise Skip(f"actionlint cannot be installed from conda-forge: {done.stderr[-300:]}")
+    return f"{root}/bin/actionlint"
+
+
+@test
+def actionlint_accepts_the_workflow_and_rejects_a_broken_one():
+    def lint(text):
+        done = subprocess.run([actionlint(), "-"], input=text, capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout + done.stderr
+
+    equal(lint(WORKFLOW.read_text()), (0, ""))
+    status, output = lint(WORKFLOW.read_text().replace("needs: test", "needs: tests"))
+    equal(status, 1)
+    contains(output, '"tests"')
+
+
+@test
+def only_a_job_without_a_checkout_can_write_and_only_after_the_tests():
+    workflow = yaml.safe_load(WORKFLOW.read_text())
+    jobs = workflow["jobs"]
+    equal(workflow["permissions"], {"contents": "read"})
+    equal({name: job["permissions"] for name, job in jobs.items() if "permissions" in job}, {"publish": {"contents": "write"}})
+    equal((jobs["publish"]["needs"], jobs["build"]["needs"]), ("build", "test"))
+    checkouts = {name: step["with"]["persist-credentials"] for name, job in jobs.items() for step in job["steps"]
+                 if step.get("uses", "").startswith("actions/checkout@")}
+    equal(checkouts, {"test": False, "build": False})
+
+
+@test
+def the_notes_of_a_release_are_its_section_with_absolute_links():
+    script, = (step["run"] for step in yaml.safe_load(WORKFLOW.read_text())["jobs"]["build"]["steps"] if "CHANGELOG" in step.get("run", ""))
+    tree = Path(scratch("notes"))
+    (tree / "build").mkdir()
+    (tree / "CHANGELOG.md").write_text("# Notes\n## 2\n### New\n[a](docs/a#b), [c](https://c.example)\n## 1\nOld\n")
+    variables = {"GITHUB_SERVER_URL": "https://git.example", "GITHUB_REPOSITORY": "o/r", "GITHUB_REF_NAME": "v2"}
+    subprocess.run(["sh", "-ec", script], cwd=tree, env=dict(os.environ, **variables), check=True)
+    equal((tree / "build/notes").read_text(), "### New\n[a](https://git.example/o/r/blob/v2/docs/a#b), [c](https://c.example)\n")
+
+
+@test
+def a_release_is_refused_if_the_checkout_differs_from_its_commit():
+    if os.uname().machine != "x86_64":
+        raise Unsupported("a release is built on amd64")
+    tree = Path(scratch("tree"))
+    for name in ("tools", "examples"):
+        (tree / name).mkdir()
+    shutil.copy(f"{ROOT}/tools/make-artifacts", tree / "tools")
+    (tree / ".gitignore").write_text("*.etcd\n")
+    subprocess.run("git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -qm test",
+                   shell=True, cwd=tree, check=True)
+
+    def check():
+        done = subprocess.run(["tools/make-artifacts", "--check"], cwd=tree, capture_output=True, text=True, check=False)
+        return done.returncode, re.findall(r"^(?:\?\?|!!) (.*)", done.stderr, re.M)
+
+    (tree / "default.etcd").touch()  # ignored, and not packaged
+    equal(check(), (0, []))
+    for name in ("new", "examples/default.etcd"):
+        (tree / name).touch()
+        status, listed = check()
+        equal((status, len(listed)), (1, 1), name)
+        (tree / name).unlink()
+
+
+run()
