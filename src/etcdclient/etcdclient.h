@@ -41,8 +41,8 @@
 #ifndef ETCDCLIENT_H
 #define ETCDCLIENT_H
 
-#include <stdbool.h>
 #include "etcdclient_version.h"
+#include <stdbool.h>
 
 #include <stddef.h>
 #include <stdint.h>
