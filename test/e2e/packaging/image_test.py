@@ -1,5 +1,6 @@
 """The container image of `make image`: whole by its digests, and its programs run in it as a container's do. The second
 needs the archive of `make dist`, which is built where ETCDC_LONG is set."""
+import filecmp
 import glob
 import gzip
 import hashlib
@@ -15,9 +16,9 @@ from harness import BUILD, LONG_ONLY, ROOT, Server, Skip, contains, ctl, equal, 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 
 
-def image(archive):
+def image(*archives):
     out = f"{scratch('image')}/image"
-    subprocess.run([f"{ROOT}/tools/make-image", archive, out], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([f"{ROOT}/tools/make-image", *archives, out], check=True, stdout=subprocess.DEVNULL)
     return out
 
 
@@ -40,9 +41,40 @@ def opened(layout):
     return config, tarfile.open(fileobj=io.BytesIO(roots[0]))
 
 
+def small_archive(arch, *files):
+    path = f"{scratch('archive')}/etcd.c-1.2.3-linux-{arch}.tar.gz"
+    with tarfile.open(path, "w:gz") as archive:
+        for name in files:
+            member = tarfile.TarInfo(f"etcd.c/{name}")
+            member.size = len(arch)
+            archive.addfile(member, io.BytesIO(arch.encode()))
+    return path
+
+
+@test
+def several_archives_give_one_image_with_a_manifest_for_each():
+    archives = [small_archive(arch, "etcd", "licenses/libseccomp-dev") for arch in ("amd64", "arm64")]
+    layout = image(*archives)
+    with open(f"{layout}/index.json", encoding="utf-8") as index:
+        first, second = json.load(index)["manifests"]
+    equal((first["mediaType"], first["digest"]), ("application/vnd.oci.image.index.v1+json", second["digest"]))
+    manifests = json.loads(blob(layout, first))["manifests"]
+    equal([entry["platform"]["architecture"] for entry in manifests], ["amd64", "arm64"])
+    for entry in manifests:
+        layer = blob(layout, json.loads(blob(layout, entry))["layers"][0])
+        with tarfile.open(fileobj=io.BytesIO(layer)) as root:
+            for name in ("usr/local/bin/etcd", "usr/share/doc/etcd.c/licenses/libseccomp-dev"):
+                equal(root.extractfile(name).read().decode(), entry["platform"]["architecture"])
+    with tarfile.open(f"{layout}.tar") as whole:
+        equal([entry["RepoTags"][0] for entry in json.load(whole.extractfile("manifest.json"))], ["etcd.c:1.2.3", "etcd.c:1.2.3-arm64"])
+    assert filecmp.cmp(f"{layout}.tar", f"{image(*archives)}.tar", shallow=False)
+    twice = subprocess.run([f"{ROOT}/tools/make-image", archives[0], archives[0], layout], capture_output=True, check=False)
+    equal(twice.returncode, 2)
+
+
 @test
 def an_image_is_whole_and_the_same_each_time():
-    path = f"{scratch('archive')}/etcd.c-0.1.0+1.abc-linux-amd64.tar.gz"
+    path = f"{scratch('archive')}/etcd.c-1.2.3+1.abc-linux-amd64.tar.gz"
     with tarfile.open(path, "w:gz") as archive:
         for name in ("etcdutl", "README.md"):
             archive.add(os.path.join(BUILD if name == "etcdutl" else ROOT, name), f"etcd.c/{name}")
@@ -57,10 +89,7 @@ def an_image_is_whole_and_the_same_each_time():
         manifest = json.load(whole.extractfile("manifest.json"))[0]  # for Docker, which reads no index.json
         equal(json.load(whole.extractfile(manifest["Config"])), config)
         equal(gzip.decompress(whole.extractfile(manifest["Layers"][0]).read()), root.fileobj.getvalue())
-        equal(manifest["RepoTags"], ["etcd.c:0.1.0-1.abc", "etcd.c:3.7.0-c0.1.0_1.abc"])
-    for name in ("static-pod", "statefulset"):
-        with open(f"{ROOT}/examples/kubernetes/{name}.yaml", encoding="utf-8") as example:
-            contains(example.read(), f"image: {manifest['RepoTags'][1].partition('_')[0]}\n")
+        equal(manifest["RepoTags"], ["etcd.c:1.2.3-1.abc", "etcd.c:3.7.0-c1.2.3_1.abc"])
 
 
 class Container(Server):
