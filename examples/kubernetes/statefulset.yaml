@@ -73,7 +73,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: etcd
-        image: etcd.c:3.7.0-c0.1.0
+        image: etcd.c:3.7.0-c0.2.0
         command:
         - etcd
         - --name=$(POD_NAME)
