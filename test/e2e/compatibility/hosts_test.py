@@ -50,10 +50,13 @@ def the_wal_does_not_fill_a_small_file_system():
 @test
 def data_of_upstream_and_a_restored_snapshot_serve_on_a_small_file_system():
     upstream = os.path.join(official("3.7"), "etcd")
-    point = mounted(64 * MIB, "tmpfs")
+    # Upstream's attempt to preallocate a second WAL segment fills a small file system for a moment, which a
+    # concurrent commit does not survive. So the file system shrinks only after upstream has stopped.
+    point = mounted(256 * MIB, "tmpfs")
     server = Server(binary=upstream, data_dir=os.path.join(point, "data")).start()
     ctl(server, "put", "old", "1")
     server.stop()
+    subprocess.run(["mount", "-o", f"remount,size={64 * MIB}", point], check=True)
     server.binary = ETCD
     server.start()
     write(server, 100)
