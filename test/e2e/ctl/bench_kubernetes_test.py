@@ -21,6 +21,7 @@ def bench(*arguments):
 def each_workload_reports_the_cpu_of_the_event_loop():
     report = bench("leases", "pods", "list", "keys", "--passes=1")
     equal(len(re.findall(r"^\| [^|]+ \| etcd\.c[^|]* \| [^|]*loop \d", report, re.M)), 4, report)
+    equal(len(re.findall(r"^\| [^|]+ \| floor \|[ |]+\d", report, re.M)), 2, report)
 
 
 @test
