@@ -75,7 +75,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
-        bench-conditions bench-kubernetes bench-replicas bench-fairness bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
+        bench-conditions bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -261,6 +261,9 @@ bench-replicas: deps-test release ## measure the CPU time that read replicas tak
 
 bench-fairness: deps-test release ## measure a quiet client beside a flood of puts, with upstream etcd
 	@bench/bench-fairness $(ARGS)
+
+bench-tls: deps-test release ## measure the CPU time and memory of a TLS connection, with upstream etcd
+	@bench/bench-tls $(ARGS)
 
 bench-instructions: deps ## instructions of one operation each, under callgrind
 	$(call configure,instructions)

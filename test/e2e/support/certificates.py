@@ -15,7 +15,9 @@ def openssl(folder: str, *args: str) -> None:
 
 
 class Authority:
-    def __init__(self, name: str = "Test CA", days: int = 30) -> None:
+    def __init__(self, name: str = "Test CA", days: int = 30, curve: str | None = "prime256v1") -> None:
+        """Without a curve, all keys are RSA keys of 2,048 bits."""
+        self.curve = curve
         self.days = str(days)
         self.dir = scratch("certificates")
         self._key("ca")
@@ -25,7 +27,10 @@ class Authority:
         self.ca = os.path.join(self.dir, "ca.pem")
 
     def _key(self, name: str) -> None:
-        openssl(self.dir, "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", f"{name}.key")
+        if self.curve:
+            openssl(self.dir, "ecparam", "-name", self.curve, "-genkey", "-noout", "-out", f"{name}.key")
+        else:
+            openssl(self.dir, "genrsa", "-out", f"{name}.key", "2048")
 
     def sign(self, name: str, names: str = "", use: str = "serverAuth,clientAuth", common_name: str = "") -> tuple[str, str]:
         """(certificate, key) as files; `names` as in "IP:127.0.0.1,DNS:localhost"."""
