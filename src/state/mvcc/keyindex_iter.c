@@ -120,21 +120,51 @@ static bool iter_has(const struct keyindex_iter *iter, struct slice key)
     return true;
 }
 
+/* A record with a typical key spans two cache lines. */
+static void record_prefetch(const struct keyindex_record *record)
+{
+    __builtin_prefetch(record);
+    __builtin_prefetch((const uint8_t *)record + 64);
+}
+
+/* Returns the record `ahead` slots after the place, if it is in this leaf or in its next sibling. */
+static const struct keyindex_record *record_ahead(const struct keyindex_place *place,
+                                                  unsigned ahead)
+{
+    unsigned leaf = place->depth - 1u;
+    const struct keyindex_node *node = place->node[leaf];
+    unsigned slot = place->slot[leaf] + ahead;
+    if (slot >= node->count && leaf > 0 &&
+        place->slot[leaf - 1] + 1 < place->node[leaf - 1]->count) {
+        slot -= node->count;
+        node = inner_of_const(place->node[leaf - 1])->child[place->slot[leaf - 1] + 1];
+    }
+    return slot < node->count ? node->record[slot] : NULL;
+}
+
 /* Each record is memory that no cache has, as a rule: it is asked for some keys ahead. */
 static void iter_prefetch(const struct keyindex_iter *iter)
 {
-    enum { AHEAD = 6 };
+    enum { AHEAD = 12 };
     unsigned leaf = iter->place.depth - 1u;
-    const struct keyindex_node *node = iter->place.node[leaf];
     unsigned slot = iter->place.slot[leaf];
-    if (!iter->is_reverse && slot + AHEAD < node->count) {
-        __builtin_prefetch(node->record[slot + AHEAD]);
-    } else if (iter->is_reverse && slot >= AHEAD) {
-        __builtin_prefetch(node->record[slot - AHEAD]);
+    if (iter->range.kind == KEY_ONE) {
+        return;
     }
+    if (iter->is_reverse) {
+        if (slot >= AHEAD) {
+            record_prefetch(iter->place.node[leaf]->record[slot - AHEAD]);
+        }
+        return;
+    }
+    const struct keyindex_record *far = record_ahead(&iter->place, AHEAD);
     /* A record that was requested earlier has arrived, and says where its history is. */
-    if (!iter->is_reverse && slot + AHEAD / 2 < node->count) {
-        __builtin_prefetch(node->record[slot + AHEAD / 2]->history);
+    const struct keyindex_record *near = record_ahead(&iter->place, AHEAD / 2);
+    if (far != NULL) {
+        record_prefetch(far);
+    }
+    if (near != NULL) {
+        __builtin_prefetch(near->history);
     }
 }
 
