@@ -36,8 +36,8 @@ static FALLIBLE write_rows(const struct batch *batch, struct bolt_bucket *bucket
     for (size_t i = 0; i < batch->row_count; i++) {
         const struct pending_kv *row = &batch->rows[i];
         if (!row->is_dead) {
-            TRY(bolt_put(bucket, revision_encode(row->rev, row->is_tombstone, key),
-                         slice_of(row->data, row->len)));
+            TRY(bolt_put_borrowed(bucket, revision_encode(row->rev, row->is_tombstone, key),
+                                  slice_of(row->data, row->len)));
         }
     }
     return ERR_OK;

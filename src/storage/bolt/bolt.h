@@ -139,6 +139,8 @@ FALLIBLE bolt_get(struct bolt_bucket *bucket, struct slice key, struct slice *ou
  * ERR_INVALID: an empty key, or a bucket is there, or it is the root bucket, which holds buckets
  * only. ERR_TOO_LARGE: key or value over the limit. */
 FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice value);
+/* The same without a copy of the value, which must stay valid until the transaction ends. */
+FALLIBLE bolt_put_borrowed(struct bolt_bucket *bucket, struct slice key, struct slice value);
 /* ERR_NOT_FOUND: nothing was there. ERR_INVALID: a bucket is there. */
 FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key);
 

@@ -564,7 +564,7 @@ FALLIBLE bolt_get(struct bolt_bucket *bucket, struct slice key, struct slice *ou
     return ERR_OK;
 }
 
-FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice value)
+FALLIBLE bolt_put_borrowed(struct bolt_bucket *bucket, struct slice key, struct slice value)
 {
     struct bolt_tx *tx = bucket->tx;
     ASSERT(tx->is_writable);
@@ -580,13 +580,16 @@ FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice val
                               "a value of %zu bytes exceeds the database's limit of %llu bytes",
                               value.len, BOLT_VALUE_MAX);
     }
-    uint8_t *copy = arena_alloc(&tx->arena, key.len + value.len);
-    memcpy(copy, key.data, key.len);
-    if (value.len > 0) {
-        memcpy(copy + key.len, value.data, value.len);
+    return bolt__bucket_put(bucket, slice_of(arena_dup(&tx->arena, key.data, key.len), key.len),
+                            value, 0);
+}
+
+FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice value)
+{
+    if (value.len > 0 && value.len <= BOLT_VALUE_MAX) {
+        value.data = arena_dup(&bucket->tx->arena, value.data, value.len);
     }
-    return bolt__bucket_put(bucket, slice_of(copy, key.len), slice_of(copy + key.len, value.len),
-                            0);
+    return bolt_put_borrowed(bucket, key, value);
 }
 
 FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key)

@@ -476,6 +476,9 @@ uint8_t *bolt__page_buffer(struct bolt_tx *tx, uint64_t pgno, uint64_t count)
     }
     tx->dirty[tx->dirty_count++] = (struct bolt_dirty){.pgno = pgno, .count = count, .data = data};
     bolt__free_note_written(&db->free, tx->meta.txid, pgno, count);
+    for (uint64_t i = 0; i < count; i++) {
+        bolt__sums_clear(db->sums, pgno + i);
+    }
     return data;
 }
 
@@ -529,9 +532,6 @@ FALLIBLE bolt__dirty_write(struct bolt_tx *tx, struct errbuf *why)
                tx->dirty[i].data == first->data + (count << db->page_shift)) {
             count += tx->dirty[i].count;
             i++;
-        }
-        for (uint64_t pgno = first->pgno; pgno < first->pgno + count; pgno++) {
-            bolt__sums_clear(db->sums, pgno);
         }
         TRY(file_pwrite(db->file, first->data, (size_t)count << db->page_shift,
                         first->pgno << db->page_shift, why));

@@ -145,7 +145,9 @@ bool bolt__freelist_is_broken(struct slice page);
 struct bolt_sums *bolt__sums_new(void);
 void bolt__sums_free(struct bolt_sums **sums);
 uint32_t bolt__sums_get(const struct bolt_sums *sums, uint64_t pgno); /* 0: unknown */
-void bolt__sums_clear(struct bolt_sums *sums, uint64_t pgno);         /* the writer's */
+/* These two are the writer's, for blocks that it has allocated. */
+void bolt__sums_clear(struct bolt_sums *sums, uint64_t pgno);
+void bolt__sums_record(struct bolt *db, uint64_t pgno, uint64_t count, const uint8_t *data);
 
 /* How much of a mapped leaf is verified. Other pages are always verified as a whole. */
 enum bolt_extent {

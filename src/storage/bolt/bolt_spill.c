@@ -239,6 +239,7 @@ static FALLIBLE spill_parts(struct bolt_bucket *bucket, const struct bolt_node *
         if (seal_len > 0) {
             bolt__checksum_put(data, pages * page_size, tx->meta.txid);
         }
+        bolt__sums_record(tx->db, pgno, pages, data);
         *bolt__node_insert(tx, parent, parent->count) = (struct bolt_inode){
             .key = count > 0 ? part[0].key : NULL,
             .key_len = count > 0 ? part[0].key_len : 0,

@@ -1,9 +1,10 @@
 /* Verification of pages, every time that they are used.
  *
  * The map shows what the file holds now, not what it held when a page was last verified, so no
- * earlier result is trusted. The first use of a page checks its stored checksum (bolt_checksum.c)
- * and records the CRC-32C of each of its blocks in memory. A block is page_size bytes: a page with
- * overflow has several. Every later use compares the blocks that it needs with those sums. So:
+ * earlier result is trusted. The writer keeps the CRC-32C of each block that it renders in memory. A
+ * block is page_size bytes: a page with overflow has several. For any other page, the
+ * first use does so, and checks its stored checksum (bolt_checksum.c). Every other use compares the
+ * blocks that it needs with those sums. So:
  *
  *   - a read of one row, or of a piece of one, does not pay for a long value in the same page
  *   - a copy of any bytes is verified on the copy itself, without a second copy of the page
@@ -11,11 +12,11 @@
  *     the file is closed
  *
  * Invariants:
- *  1. A sum is 0, or that of the block as it was when its page passed the first check.
- *  2. The sum of a page's first block is stored last, so the others are known once it is.
- *  3. The writer clears the sums of the blocks that it writes; no transaction reads those then.
+ *  1. A sum is 0, or that of the block as it was rendered, or as its page passed the first check.
+ *  2. That check stores the sum of the first block last, so the others are known once it is.
+ *  3. The writer clears the sums of the blocks that it allocates; no transaction reads those then.
  *
- * The sums take a thousandth of the bytes that have been read. Pages beyond the table, which covers
+ * The sums take a thousandth of the bytes that have been read or written. Pages beyond the table, which covers
  * 1 TiB of 4 KiB pages, get the first check at every use. */
 #include "storage/bolt/bolt_priv.h"
 
@@ -107,7 +108,25 @@ static uint32_t sum_of(uint32_t crc)
     return crc == 0 ? 1 : crc;
 }
 
+void bolt__sums_record(struct bolt *db, uint64_t pgno, uint64_t count, const uint8_t *data)
+{
+    for (uint64_t i = 0; i < count; i++) {
+        sum_store(db->sums, pgno + i, sum_of(crc32c(0, data + i * db->page_size, db->page_size)));
+    }
+}
+
 /* ---- blocks ---------------------------------------------------------------------------------- */
+
+/* A block of the map is seldom in the processor's cache, and the CRC reads it in three streams that are
+ * too short for the hardware's prefetcher. */
+static uint32_t mapped_crc(const uint8_t *block, size_t len)
+{
+    enum { CACHE_LINE = 64 };
+    for (size_t at = 0; at < len; at += CACHE_LINE) {
+        __builtin_prefetch(block + at);
+    }
+    return crc32c(0, block, len);
+}
 
 static FALLIBLE block_compare(struct bolt_tx *tx, uint64_t pgno, uint32_t crc)
 {
@@ -151,13 +170,13 @@ static FALLIBLE mapped_block_verify(struct bolt_tx *tx, uint64_t pgno)
     const uint8_t *block = tx->view->map->base + (pgno << tx->db->page_shift);
     size_t at = pgno % RECENT_SLOTS;
     if (tx->epoch == 0) {
-        return bolt__verify_blocks(tx, pgno, 1, block);
+        return block_compare(tx, pgno, mapped_crc(block, tx->db->page_size));
     }
     if (tx->recent == NULL) {
         tx->recent = ARENA_NEW(&tx->arena, struct bolt_recent);
     }
     if (tx->recent->slot[at].pgno != pgno || tx->recent->slot[at].epoch != tx->epoch) {
-        TRY(bolt__verify_blocks(tx, pgno, 1, block));
+        TRY(block_compare(tx, pgno, mapped_crc(block, tx->db->page_size)));
         tx->recent->slot[at].pgno = pgno;
         tx->recent->slot[at].epoch = tx->epoch;
     }
@@ -216,7 +235,7 @@ static FALLIBLE first_check(struct bolt_tx *tx, uint64_t pgno, const struct bolt
     uint32_t one = 0;
     uint32_t *sums = count == 1 ? &one : mem_array(count, sizeof(sums[0]));
     for (size_t i = 0; i < count; i++) {
-        sums[i] = sum_of(crc32c(0, page->data + i * size, size));
+        sums[i] = sum_of(mapped_crc(page->data + i * size, size));
     }
     bool is_broken = bolt__checksum_check(page, tx->view->meta.txid, &problem) == CHECKSUM_BROKEN;
     for (size_t i = count; !is_broken && i > 0; i--) {

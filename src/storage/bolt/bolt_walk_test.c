@@ -199,6 +199,7 @@ TEST(bolt_walk, a_child_that_is_no_page_is_damage)
         put_le64(branch + PAGE_HEADER_LEN + ELEM_LEN + 8, child);
         size_t seal = PAGE_HEADER_LEN + (size_t)get_le16(branch + 10) * ELEM_LEN;
         bolt__checksum_put(branch, 1024, get_le64(branch + seal + 4)); /* its checksum is right */
+        bolt__sums_clear(db->sums, bucket->root);
         bolt_walk_enter(walk, bucket);
         unsigned failed = 0;
         for (int i = 0; i < 200; i++) {
