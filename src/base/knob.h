@@ -27,6 +27,7 @@ struct knobs {
     uint64_t retained_bytes;
     uint64_t read_ahead_bytes;
     uint64_t watch_window_rows;
+    uint64_t watch_recent_bytes_min;
     uint64_t confirm_every_ms;
 };
 

@@ -404,6 +404,7 @@ void watch_hub_restored(struct watch_hub *hub, struct mvcc *store)
     ASSERT(!hub->is_flushing);
     watch_hub_flush(hub);
     watch__give_up_window(hub);
+    watch__recent_drop(hub, NULL);
     hub->store = store;
     hub->store_serial++;
     hub->revision = mvcc_revision(store);

@@ -247,6 +247,21 @@ static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
     }
 }
 
+/* The body is complete, and begins with the watcher's first event in the window. */
+static void keep_recent(struct watch_hub *hub, const struct watch_window *window,
+                        const struct watcher *watcher, const struct body_cache *cache)
+{
+    const struct recent_body recent = {
+        .group = watcher->group,
+        .wants_prev = (watcher->flags & WATCH_PREV_KV) != 0,
+        .first = watcher->next > window->first ? watcher->next : window->first,
+        .first_event = window->events[window->hits[cache->first].event].rev.main,
+        .last = window->slot == WINDOW_TURN ? hub->revision : window->last,
+        .body = cache->body,
+    };
+    watch__recent_add(hub, &recent);
+}
+
 bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
                      const struct watcher *watcher, int64_t limit, struct watch_body **out)
 {
@@ -265,9 +280,10 @@ bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
     }
     if (cache->next != NO_HIT) {
         cache_fill(hub, cache, window, wants_prev, limit);
-    }
-    if (cache->next != NO_HIT) {
-        return false;
+        if (cache->next != NO_HIT) {
+            return false;
+        }
+        keep_recent(hub, window, watcher, cache);
     }
     *out = watch_body_ref(cache->body);
     return true;

@@ -154,6 +154,7 @@ void watch__group_unref(struct watch_hub *hub, struct watch_group *group)
 {
     ASSERT(group->refs > 0);
     if (--group->refs == 0) {
+        watch__recent_drop(hub, group);
         group_free(hub, group);
     }
 }

@@ -1,7 +1,7 @@
 /* Inside the hub: watch.c (streams, watchers), watch_group.c (whom a change concerns), watch_body.c
  * (encoding), watch_window.c (events of some revisions), watch_backlog.c (where in the history the
  * events of a range are), watch_step.c (delivery), watch_prefetch.c (waiting for rows that are not
- * in memory).
+ * in memory), watch_recent.c (bodies that are kept for lagging watchers).
  *
  * Words:
  *   group    the watchers with the same range and the same filters
@@ -232,6 +232,22 @@ struct body_cache {
     struct watch_body *body;
 };
 
+/* All events of a group in the revisions from `first` to `last`. */
+struct recent_body {
+    const struct watch_group *group; /* without a reference: freeing it drops its bodies */
+    bool wants_prev;
+    int64_t first;
+    int64_t first_event;
+    int64_t last;
+    struct watch_body *body;
+};
+
+struct recent_bodies {
+    struct recent_body all[32]; /* the oldest first, each with a reference to its body */
+    size_t count;
+    size_t bytes;
+};
+
 struct watch_hub {
     struct watch_options options;
     struct mvcc *store;
@@ -270,6 +286,7 @@ struct watch_hub {
     struct watch_backlog *backlog; /* that it is filled from; NULL: one key's history, or a scan */
     size_t miss_cost;              /* of the rows that were read for it in vain */
     struct revision resume;        /* where filling goes on */
+    int64_t history_end;           /* the window ends before this revision at the latest */
     struct list members;
     size_t member_count;
     struct chunk_pool pool;        /* for rows of history */
@@ -278,6 +295,7 @@ struct watch_hub {
     size_t prev_prefetched;        /* events of the window whose prev_kv has been looked for */
 
     struct body_cache cache[WINDOW_COUNT][2]; /* by WATCH_PREV_KV */
+    struct recent_bodies recent;
     uint64_t serial;
     uint64_t slice;
     int cost_left;
@@ -346,6 +364,16 @@ size_t watch__backlog_seek(const struct watch_backlog *backlog, struct revision 
 bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
                      const struct watcher *watcher, int64_t limit, struct watch_body **out);
 void watch__cache_drop(struct watch_hub *hub, unsigned slot);
+
+/* watch_recent.c */
+/* Keeps a body that has just been encoded, if that is worthwhile. */
+void watch__recent_add(struct watch_hub *hub, const struct recent_body *added);
+/* Returns the earliest body of which the watcher lacks every event, or NULL. The watcher may also lack
+ * events before it. The result is valid until the next call of the other two functions. */
+const struct recent_body *watch__recent_find(const struct watch_hub *hub,
+                                             const struct watcher *watcher);
+/* Drops the bodies of a group, or all if it is NULL. */
+void watch__recent_drop(struct watch_hub *hub, const struct watch_group *group);
 
 /* watch_window.c */
 void watch__window_begin(struct watch_hub *hub, struct watch_window *window, unsigned slot,

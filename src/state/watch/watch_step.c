@@ -279,6 +279,13 @@ void watch__turn_over(struct watch_hub *hub)
     watch__window_begin(hub, &hub->turn, WINDOW_TURN, hub->revision + 1);
 }
 
+static void trim_recent(struct watch_hub *hub)
+{
+    if (hub->behind_count == 0 && !hub->is_looking) {
+        watch__recent_drop(hub, NULL);
+    }
+}
+
 void watch_hub_flush(struct watch_hub *hub)
 {
     hub->turn_changes = 0;
@@ -301,6 +308,7 @@ void watch_hub_flush(struct watch_hub *hub)
         watch__look_begin(hub);
     }
     hub->is_flushing = false;
+    trim_recent(hub);
 }
 
 /* ---- those who are behind ------------------------------------------------------------------- */
@@ -348,6 +356,18 @@ static void open_window(struct watch_hub *hub, struct watcher *watcher)
     watch__window_begin(hub, &hub->history, WINDOW_HISTORY, watcher->next);
     watch__window_add(&hub->history, watcher->group);
     watch__set_state(watcher, WATCHER_IN_WINDOW);
+}
+
+/* Sends the watcher a body that was encoded for another, or else begins to read history up to the next one. */
+static void serve_behind(struct watch_hub *hub, struct watcher *watcher)
+{
+    const struct recent_body *recent = watch__recent_find(hub, watcher);
+    if (recent != NULL && recent->first <= watcher->next) {
+        deliver(watcher, watch_body_ref(recent->body), recent->last);
+        return;
+    }
+    hub->history_end = recent == NULL ? INT64_MAX : recent->first;
+    open_window(hub, watcher);
 }
 
 /* Adds the stream's first lagging watchers to the whole window, as long as it serves them. Returns
@@ -474,7 +494,7 @@ static void catch_up(struct watch_hub *hub)
             if (watcher == NULL) {
                 return;
             }
-            open_window(hub, watcher);
+            serve_behind(hub, watcher);
         } else if (list_empty(&hub->members)) {
             if (watch__window_trim(hub)) {
                 close_window(hub);
@@ -528,6 +548,7 @@ bool watch_hub_step(struct watch_hub *hub)
     free_closed(hub);
     hub->cost_left = reserved + (hub->cost_left > 0 ? hub->cost_left : 0);
     catch_up(hub);
+    trim_recent(hub);
     bool catches_up = (hub->is_open || !list_empty(&hub->queue)) && !waits_for_disk(hub);
     return has_arrivals || catches_up || !list_empty(&hub->closing) || !list_empty(&hub->answers) ||
            !list_empty(&hub->ticking);

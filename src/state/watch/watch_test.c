@@ -1,3 +1,5 @@
+#include "base/knob.h"
+#include "base/mem.h"
 #include "state/watch/watch_fixture.h"
 
 #include "state/watch/watch_priv.h"
@@ -404,6 +406,34 @@ TEST(watch, a_reader_without_room_costs_a_cursor_and_gets_everything_later)
     watch_world_put(w, "k", "x");
     expect_flush(w, "2: 0 @52 PUT k=x(52,52,1)\n"
                     "1: 0 @52 PUT k=x(52,52,1)\n");
+    world_free(w);
+}
+
+TEST(watch, one_that_lags_a_little_takes_the_large_bodies_of_another)
+{
+    static char large[20000];
+    struct watch_world *w = world_new();
+    struct watch_stats stats;
+    memset(large, 'v', sizeof(large) - 1);
+    watch_world_watch(w, 1, "k", "l", 0, WATCH_PREV_KV);
+    watch_world_watch(w, 2, "k", "l", 0, WATCH_PREV_KV);
+    w->streams[1].is_full = true;
+    for (unsigned i = 0; i < 7; i++) {
+        watch_world_put(w, i == 3 ? "k-small" : "k", i == 3 ? "v" : large);
+        watch_hub_flush(w->hub);
+    }
+    char *wanted = mem_strdup(watch_world_told(w));
+    for (char *line = wanted; *line != 0; line = strchr(line, '\n') + 1) {
+        *line = '1';
+    }
+    w->streams[1].is_full = false;
+    watch_stream_writable(w->streams[1].stream);
+    watch_world_settle(w);
+    assert_string_equal(watch_world_told(w), wanted);
+    watch_hub_stats(w->hub, &stats);
+    assert_int_equal(stats.behind, 0);
+    assert_int_equal(stats.history_rows, 1); /* the small one */
+    mem_free(wanted);
     world_free(w);
 }
 
@@ -829,6 +859,8 @@ TEST(watch, random_operations_agree_with_a_sorted_log)
             state ^= state << 17;
             bytes[i] = (uint8_t)(state >> 32);
         }
+        (void)knobs_set(&(struct knobs){.watch_recent_bytes_min = run % 2});
         LLVMFuzzerTestOneInput(bytes, LEN);
     }
+    (void)knobs_set(&(struct knobs){0});
 }

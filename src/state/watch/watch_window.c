@@ -395,7 +395,7 @@ static bool is_boundary(const struct fill *fill, struct revision rev)
     const struct watch_hub *hub = fill->hub;
     bool is_full = fill->rows == fill->rows_max || fill->rows >= WINDOW_ROWS ||
                    hub->history.event_count >= (size_t)WINDOW_ROWS ||
-                   hub->history.bytes >= WINDOW_BYTES;
+                   hub->history.bytes >= WINDOW_BYTES || rev.main >= hub->history_end;
     return is_full && rev.main != hub->resume.main && rev.main > hub->history.first;
 }
 
