@@ -27,10 +27,11 @@ class Authority:
     def _key(self, name: str) -> None:
         openssl(self.dir, "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", f"{name}.key")
 
-    def sign(self, name: str, names: str = "", use: str = "serverAuth,clientAuth", common_name: str = "") -> tuple[str, str]:
-        """(certificate, key) as files; `names` as in "IP:127.0.0.1,DNS:localhost"."""
+    def sign(self, name: str, names: str = "", use: str = "serverAuth,clientAuth", common_name: str = "",
+             subject: str = "") -> tuple[str, str]:
+        """(certificate, key) as files; `names` as in "IP:127.0.0.1,DNS:localhost". `subject` replaces the common name."""
         self._key(name)
-        openssl(self.dir, "req", "-new", "-key", f"{name}.key", "-subj", f"/CN={common_name or name}", "-out", f"{name}.csr")
+        openssl(self.dir, "req", "-new", "-key", f"{name}.key", "-subj", subject or f"/CN={common_name or name}", "-out", f"{name}.csr")
         with open(os.path.join(self.dir, f"{name}.ext"), "w", encoding="utf-8") as extensions:
             extensions.write(f"extendedKeyUsage={use}\n" + (f"subjectAltName={names}\n" if names else ""))
         openssl(self.dir, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",

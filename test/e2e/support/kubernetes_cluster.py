@@ -20,22 +20,26 @@ CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME", os.path.expanduser("~/.cac
 START_SECONDS = 300
 
 
-def programs() -> str:
-    """Returns the directory of PROGRAMS, and installs them if necessary."""
+def conda_programs(environment: str, packages: Sequence[str], names: Sequence[str]) -> str:
+    """Returns the directory of the programs `names`. If necessary, it installs `packages` into that environment in the cache."""
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
         raise Skip(LONG_ONLY)
-    root = os.path.join(CACHE, "conda")
+    root = os.path.join(CACHE, environment)
     directory = os.path.join(root, "bin")
     os.makedirs(CACHE, exist_ok=True)
     with open(os.path.join(CACHE, "conda.lock"), "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Concurrent tests install the programs only once.
-        if not all(os.access(os.path.join(directory, name), os.X_OK) for name in PROGRAMS):
-            done = subprocess.run([which("micromamba"), "create", "-y", "-p", root, "--override-channels", "-c", "conda-forge",
-                                   f"kubernetes-server={VERSION}", f"kubernetes-client={VERSION}"],
+        if not all(os.access(os.path.join(directory, name), os.X_OK) for name in names):
+            done = subprocess.run([which("micromamba"), "create", "-y", "-p", root, "--override-channels", "-c", "conda-forge", *packages],
                                   capture_output=True, text=True, check=False)
             if done.returncode != 0:
-                raise Skip(f"Kubernetes {VERSION} cannot be installed from conda-forge: {done.stderr[-300:]}")
+                raise Skip(f"{' '.join(packages)} cannot be installed from conda-forge: {done.stderr[-300:]}")
     return directory
+
+
+def programs() -> str:
+    """Returns the directory of PROGRAMS, and installs them if necessary."""
+    return conda_programs("conda", [f"kubernetes-server={VERSION}", f"kubernetes-client={VERSION}"], PROGRAMS)
 
 
 class Component(Server):
