@@ -1,5 +1,7 @@
 # Three members for programs of your own that run on Kubernetes: `kubectl apply -f statefulset.yaml`. They are served inside
 # the cluster as http://etcd-client:2379, without TLS and users. A pod that loses its volume rejoins automatically.
+# Once they run, `kubectl create configmap etcd-bootstrapped --from-literal=state=existing` keeps them from bootstrapping an
+# empty cluster if all volumes are lost. The Helm chart in deploy/helm adds TLS, authentication and backups to these objects.
 apiVersion: v1
 kind: Service
 metadata:
@@ -55,6 +57,8 @@ spec:
       labels:
         app: etcd
     spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -69,6 +73,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -84,35 +89,42 @@ spec:
         - --initial-advertise-peer-urls=http://$(POD_NAME).etcd:2380
         - --join=http://etcd-0.etcd:2379,http://etcd-1.etcd:2379,http://etcd-2.etcd:2379
         - --cluster-size=3
+        - --initial-cluster-token=etcd
         - --listen-metrics-urls=http://0.0.0.0:2381
         env:
         - name: POD_NAME
           valueFrom:
             fieldRef:
               fieldPath: metadata.name
+        - name: ETCD_INITIAL_CLUSTER_STATE
+          valueFrom:
+            configMapKeyRef:
+              name: etcd-bootstrapped
+              key: state
+              optional: true
         ports:
         - name: client
           containerPort: 2379
         - name: peer
           containerPort: 2380
-        - name: probe
+        - name: metrics
           containerPort: 2381
         startupProbe:
           httpGet:
-            path: /readyz
-            port: probe
+            path: /livez
+            port: metrics
           periodSeconds: 5
-          failureThreshold: 60
+          failureThreshold: 360
         livenessProbe:
           httpGet:
             path: /livez
-            port: probe
+            port: metrics
           timeoutSeconds: 15
           failureThreshold: 8
         readinessProbe:
           httpGet:
             path: /readyz
-            port: probe
+            port: metrics
           timeoutSeconds: 15
         resources:
           requests:
