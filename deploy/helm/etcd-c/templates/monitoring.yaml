@@ -1,0 +1,39 @@
+{{- $job := include "etcd-c.job" . }}
+{{- if .Values.monitoring.podMonitor }}
+{{- range $component, $suffix := dict "member" "" "backup" "-backup" }}
+{{- if or (eq $component "member") $.Values.backup.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  {{- include "etcd-c.metadata" (list $ $suffix $component) | nindent 2 }}
+    {{- with $.Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "etcd-c.selector" (list $ $component) | nindent 6 }}
+  podMetricsEndpoints:
+  - port: metrics
+    relabelings:
+    - {action: replace, targetLabel: job, replacement: {{ print $job $suffix | quote }}}
+    {{- /* Alerts compare series across restarts, and the default instance, the pod's address, changes with each. */}}
+    - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- if .Values.monitoring.alerts }}
+{{- /* The file is a symbolic link. Each series gets this release's job, or several releases would raise each other's alerts. */}}
+{{- $rules := .Files.Get "files/etcd.rules.yml" | replace `job=~".*etcd.*"` (printf "job=%q" $job) }}
+{{- $rules = regexReplaceAll `etcdc_tls_\w+` $rules (printf "${0}{job=%q}" $job) }}
+{{- $rules = regexReplaceAll `etcdc_backup_\w+` $rules (printf `${0}{job="%s-backup"}` $job) | replace `"}{` `", ` }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "etcd-c.metadata" (list . "" "member") | nindent 2 }}
+    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  groups:
+  {{- (fromYaml $rules).groups | required "files/etcd.rules.yml is not a rule file; it must link to monitoring/etcd.rules.yml" | toYaml | nindent 2 }}
+{{- end }}
