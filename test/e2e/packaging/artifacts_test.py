@@ -208,8 +208,7 @@ def upgrades_under_load(kind: type[Host]) -> None:
 def a_release_has_these_files_and_their_checksums() -> None:
     names = [f"etcd.c-{VERSION}-linux-{arch}.{ending}" for arch in ARCHITECTURES for ending in ("tar.gz", "spdx.json")]
     names += [f"{name}_{VERSION}_amd64.deb" for name in (*PACKAGES, "libetcdclient0", "libetcdclient-dev")]
-    names += [f"etcd.c-{VERSION}-image.tar"]
-    names += [f"{chart.name}-{VERSION}.tgz" for chart in Path(builder().root).glob("first/deploy/helm/*")]
+    names += [f"etcd.c-{VERSION}-image.tar", f"etcd-c-{VERSION}.tgz"]
     equal(sorted(os.listdir(release())), sorted([*names, "SHA256SUMS"]))
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=release(), text=True)
     equal(checked.splitlines(), [f"{name}: OK" for name in sorted(names)])

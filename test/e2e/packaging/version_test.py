@@ -29,4 +29,11 @@ def the_example_manifests_name_the_image_of_the_version():
         equal(set(tags), {VERSION}, name)
 
 
+@test
+def the_chart_and_the_compose_file_have_the_version():
+    chart = Path(ROOT, "deploy/helm/etcd-c/Chart.yaml").read_text()
+    equal(re.findall(r"^(version|appVersion): (.*)", chart, re.M), [("version", VERSION), ("appVersion", VERSION)])
+    equal(re.findall(r"etcd\.c:([\d.]+)", Path(ROOT, "deploy/compose/compose.yaml").read_text()), [VERSION])
+
+
 run()
