@@ -145,7 +145,7 @@ bool bolt__freelist_is_broken(struct slice page);
 struct bolt_sums *bolt__sums_new(void);
 void bolt__sums_free(struct bolt_sums **sums);
 uint32_t bolt__sums_get(const struct bolt_sums *sums, uint64_t pgno); /* 0: unknown */
-/* These two are the writer's, for blocks that it has allocated. */
+/* Only the writer clears or records sums, and only for blocks that it has allocated. */
 void bolt__sums_clear(struct bolt_sums *sums, uint64_t pgno);
 void bolt__sums_record(struct bolt *db, uint64_t pgno, uint64_t count, const uint8_t *data);
 
