@@ -207,6 +207,31 @@ TEST(fairness, a_quiet_client_does_not_wait_for_a_flood)
     assert_int_equal(failures > 0, bug != NULL);
 }
 
+/* The follower's own large put waits at the leader for those of the other members. If the follower took that
+ * for a slow link, it would forward several at a time, and the quiet client would wait for all of them. */
+TEST(fairness, a_quiet_client_at_a_follower_waits_for_one_round_of_the_members)
+{
+    const uint64_t rate = 30 * MB;
+    const size_t value_bytes = 400000;
+    struct scene scene;
+    scene_open(&scene, 1, 100 * NS_PER_US, rate);
+    set_disks(&scene, 200 * NS_PER_US);
+    scene.has_quiet = true;
+    scene.quiet_member = member_at(&scene, true);
+    run(&scene, 600 * NS_PER_MS);
+    unsigned per_second = 0;
+    for (unsigned at = 0; at < MEMBERS; at++) {
+        add_load(&scene, (struct load){1, at, 2, 5, .value_bytes = value_bytes});
+    }
+    measure(&scene);
+    for (unsigned at = 0; at < MEMBERS; at++) {
+        per_second += scene.loads[at].measured;
+    }
+    assert_in_range(per_second * value_bytes, rate * 8 / 10, UINT64_MAX);
+    assert_in_range(quiet_median_ns(&scene), 0, (MEMBERS + 2) * NS_PER_SEC / per_second);
+    scene_close(&scene);
+}
+
 static uint64_t measured_cost(const struct load *load)
 {
     return load->measured * (load->value_bytes + 1024);

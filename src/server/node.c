@@ -479,6 +479,9 @@ FALLIBLE node_step(struct node *node, const struct raft_message *message)
     if (message->type == RAFT_MSG_TIMEOUT_NOW && is_stalled(node)) {
         return ERR_AGAIN; /* it is to lead, and cannot */
     }
+    if (message->type == RAFT_MSG_APP) {
+        proposer_replicated(node->proposer, message);
+    }
     return message->type == RAFT_MSG_PROP ? proposer_step(node->proposer, message)
                                           : raft_step(node->raft, message);
 }

@@ -319,6 +319,14 @@ void proposer_applied(struct proposer *proposer, raft_index index)
     proposer->applied = index;
 }
 
+void proposer_replicated(struct proposer *proposer, const struct raft_message *message)
+{
+    for (size_t i = 0; i < message->entry_count; i++) {
+        write_window_replicated(&proposer->window,
+                                raft_payload_slice(message->entries[i].payload).len);
+    }
+}
+
 /* The leader appends a follower's proposals in order, so the earlier ones are applied or lost. */
 void proposer_settled(struct proposer *proposer, uint64_t position)
 {

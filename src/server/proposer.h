@@ -29,6 +29,8 @@ void proposer_changed(struct proposer *proposer);
 void proposer_tick(struct proposer *proposer);
 /* Tells Raft, too. */
 void proposer_applied(struct proposer *proposer, raft_index index);
+/* Reports a MsgApp that this member has received. */
+void proposer_replicated(struct proposer *proposer, const struct raft_message *message);
 void proposer_settled(struct proposer *proposer, uint64_t position);
 void proposer_charge(struct proposer *proposer, struct flow flow, uint64_t cost);
 

@@ -61,10 +61,16 @@ void write_window_sent(struct write_window *window, uint64_t cost, uint64_t larg
     if (window->round_end <= window->done) {
         window->round_end = window->sent;
         window->round_began = now;
+        window->round_replicated = 0;
         window->is_round_small = write_window_in_flight(window) <=
                                  WINDOW_COST_MIN + 2 * WINDOW_RESERVE + window->largest;
         window->round_largest = budget_least(window->largest, write_window_in_flight(window));
     }
+}
+
+void write_window_replicated(struct write_window *window, uint64_t bytes)
+{
+    window->round_replicated += bytes;
 }
 
 static void keep_least(uint64_t *least, uint64_t ns)
@@ -78,7 +84,9 @@ static void end_round(struct write_window *window)
     window->rounds++;
     window->base_ns = budget_least(window->base_ns, ns);
     window->raised_base_ns = budget_least(window->raised_base_ns, ns);
-    if (window->is_round_small) {
+    bool has_waited_for_others = window->round_largest > WINDOW_COST_MIN &&
+                                 window->round_replicated > window->round_largest / 2 * 3;
+    if (window->is_round_small && !has_waited_for_others) {
         uint64_t transfer_ns =
             budget_least(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);
         keep_least(&window->fastest_ns, larger(ns - transfer_ns, 1));

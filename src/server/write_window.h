@@ -45,6 +45,7 @@ struct write_window {
     mono_ns round_began;
     bool is_round_small; /* It began with no more in flight than the minimum and one proposal. */
     uint64_t round_largest;
+    uint64_t round_replicated; /* payload that the leader has sent to this member meanwhile */
     uint64_t last_round_ns;
 
     uint64_t base_ns; /* 0 until a sample was taken without a backlog */
@@ -77,6 +78,9 @@ static inline uint64_t write_window_limit(const struct write_window *window)
 uint64_t write_window_room(const struct write_window *window, bool is_light);
 /* Reports a batch of total `cost`, whose most expensive proposal costs `largest`. */
 void write_window_sent(struct write_window *window, uint64_t cost, uint64_t largest, mono_ns now);
+/* Reports payload from the leader. A follower's large proposal waits there for those of other members, and such
+ * a round says nothing about the base. */
+void write_window_replicated(struct write_window *window, uint64_t bytes);
 /* Everything up to `position` has left the flight. An earlier position than the last has no effect. */
 void write_window_done(struct write_window *window, uint64_t position, mono_ns now);
 /* Call it at each of Raft's ticks. `has_light_flow`: fair_queue_sweep() has found one. */
