@@ -373,7 +373,7 @@ static void call_failed(struct client_call *call, uint32_t status, const char *m
     bool is_safe = client_error_is_retryable(status, message, call->is_repeatable, client->count);
     /* A login goes through the log, which a member with a full disk does not write: another may. */
     is_safe = is_safe || (call->is_login && status == GRPC_RESOURCE_EXHAUSTED && client->count > 1);
-    bool is_stale = !call->is_login && client__auth_is_stale(client, message);
+    bool is_stale = !call->is_login && client__auth_is_stale(client, call->had_token, message);
     if (call->attempt >= ATTEMPTS_MAX) {
         client__call_end(call, status, message, SLICE_EMPTY);
     } else if (is_stale && client__has_credentials(client)) {
@@ -446,6 +446,7 @@ void client__call_send(struct client_call *call)
     timer_stop(client->loop, &call->timer);
     call->state = CALL_RUNNING;
     call->was_sent = true;
+    call->had_token = client->token.len > 0;
     call->stream = grpc_unary(remote->conn, call->path, call->request, metadata, count,
                               call->deadline, call_reply, call);
 }

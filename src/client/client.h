@@ -109,6 +109,7 @@ struct client_call {
     bool is_login;
     bool needs_leader; /* this attempt is for a member that has one */
     bool was_sent;
+    bool had_token; /* in the last attempt */
 };
 
 void client_call_start(struct client *client, struct client_call *call);

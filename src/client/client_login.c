@@ -119,13 +119,16 @@ void client_login(struct client *client, client_login_fn *done, void *ctx)
 }
 
 /* A token holds the auth revision of its login, so a new login is needed after users or roles have changed.
- * A request with a client certificate gets the current revision each time: sending it again is enough. */
-bool client__auth_is_stale(const struct client *client, const char *message)
+ * A request with a client certificate gets the current revision each time: sending it again is enough.
+ * Without a token, which is the state when authentication is enabled after the login, the server checks the
+ * permissions of the certificate's common name. Its refusal says nothing about the user's permissions. */
+bool client__auth_is_stale(const struct client *client, bool had_token, const char *message)
 {
     bool is_old = strcmp(message, "etcdserver: revision of auth store is old") == 0;
     if (!client__has_credentials(client)) {
         return is_old && client->token.len == 0;
     }
     return is_old || strcmp(message, "etcdserver: user name is empty") == 0 ||
-           strcmp(message, "etcdserver: invalid auth token") == 0;
+           strcmp(message, "etcdserver: invalid auth token") == 0 ||
+           (!had_token && strcmp(message, "etcdserver: permission denied") == 0);
 }

@@ -120,9 +120,9 @@ static inline size_t client__metadata_own(const struct grpc_metadata *own, size_
 }
 /* Serve it only while the member knows a leader; one more beside those. */
 extern const struct grpc_metadata client__needs_leader;
-/* Whether the request failed because of an outdated token or auth revision, before it did anything: after
+/* Whether the request failed because of a missing or outdated token or auth revision, before it did anything: after
  * client__login_start() it can be sent again. */
-bool client__auth_is_stale(const struct client *client, const char *message);
+bool client__auth_is_stale(const struct client *client, bool had_token, const char *message);
 /* Gets a new token, when that is not under way; calls and streams that wait go on then. Does nothing for a
  * client without a user name and a password. */
 void client__login_start(struct client *client);

@@ -65,7 +65,7 @@ static void on_end(struct grpc_stream *grpc, const struct grpc_result *result, v
 {
     struct client_stream *stream = ctx;
     ASSERT(stream->stream == grpc);
-    if (client__auth_is_stale(stream->client, result->message)) {
+    if (client__auth_is_stale(stream->client, stream->had_token, result->message)) {
         client__login_start(stream->client);
     }
     stream_end(stream, result->status, result->message);
@@ -126,6 +126,7 @@ static void stream_start(struct client_stream *stream)
     timer_stop(client->loop, &stream->timer);
     stream->state = STREAM_RUNNING;
     stream->at = remote;
+    stream->had_token = client->token.len > 0;
     stream->stream = grpc_stream_open(remote->conn, stream->path, metadata, count, stream->deadline,
                                       &grpc_events, stream);
     send_unsent(stream);

@@ -47,6 +47,7 @@ struct client_stream {
     struct grpc_stream *stream;
     struct buf unsent; /* messages behind their lengths, while it waits */
     bool is_half_closed;
+    bool had_token; /* when it was last sent */
     int state;
 };
 

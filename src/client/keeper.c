@@ -139,7 +139,7 @@ static void on_end(struct client_stream *stream, const struct client_result *res
 {
     struct client_keeper *keeper = CONTAINER_OF(stream, struct client_keeper, stream);
     struct client *client = keeper->client;
-    bool wants_login = client__auth_is_stale(client, result->message);
+    bool wants_login = client__auth_is_stale(client, stream->had_token, result->message);
     bool is_passing =
         result->status == GRPC_UNAVAILABLE || result->status == GRPC_INTERNAL ||
         client_error_is_retryable(result->status, result->message, false, client->count);

@@ -312,7 +312,7 @@ static void end_stream(struct client_watcher *watcher, const char *error)
  * have a leader, or be no learner. When none has one, nothing changes that a watch could miss. */
 static bool is_final(const struct client_watcher *watcher, const struct client_result *result)
 {
-    if (client__auth_is_stale(watcher->client, result->message)) {
+    if (client__auth_is_stale(watcher->client, watcher->stream.had_token, result->message)) {
         return watcher->auth_attempts >= AUTH_TRIES_MAX;
     }
     if (result->status != GRPC_UNAVAILABLE && result->status != GRPC_INTERNAL) {
@@ -329,7 +329,8 @@ static void on_end(struct client_stream *stream, const struct client_result *res
         end_all(watcher, result->status, result->error);
         return;
     }
-    watcher->auth_attempts += client__auth_is_stale(watcher->client, result->message);
+    watcher->auth_attempts +=
+        client__auth_is_stale(watcher->client, watcher->stream.had_token, result->message);
     resume_later(watcher);
 }
 
@@ -350,7 +351,8 @@ static void close_if_unused(struct client_watcher *watcher)
 static bool wants_other_token(const struct client_watcher *watcher, const char *reason)
 {
     const char *text = strstr(reason, "desc = ");
-    return client__auth_is_stale(watcher->client, text == NULL ? reason : text + strlen("desc = "));
+    return client__auth_is_stale(watcher->client, watcher->stream.had_token,
+                                 text == NULL ? reason : text + strlen("desc = "));
 }
 
 /* False: that is not why it was canceled. Else all go on, on a new stream: also one that began before

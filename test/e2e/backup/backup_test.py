@@ -15,7 +15,7 @@ import grpc
 from harness import ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, free_port, run, scratch, test, which
 from acked import hash_kv
 from backups import HASH, LEASE, WAIT_SECONDS, Backup, backup_ctl, changes, check_complete, fill_up, records, spans
-from certificates import Authority
+from certificates import Authority, SecureServer
 from cluster import Cluster, Load, Writer
 from mounts import mounted
 from pbtiny import Client, message, parse
@@ -287,6 +287,29 @@ def users_and_certificates():
         secure_ctl("--user", "root:secret", "put", "a", "1")
         backup.wait(lambda: any(os.path.basename(path).startswith(f"{2:012}_") for path in backup.snapshots()))
         backup.wait(lambda: len(backup.change_files()), 1)
+    server.stop()
+
+
+@test
+def the_user_counts_and_not_the_common_name_also_when_authentication_is_enabled_later():
+    authority = Authority()
+    server = SecureServer(authority, authority.sign("server", "IP:127.0.0.1"), authority.sign("nobody")).start()
+    as_root = [*server.credentials(), "--user", "root:secret"]
+
+    def is_recorded(backup, key):
+        ctl(server, *as_root, "put", key, "1")
+        revision = json.loads(ctl(server, *as_root, "get", key, "-w", "json")[1])["header"]["revision"]
+        return backup.wait_current()["covered"]["revision"] == revision
+    with Backup(server.url, *as_root) as backup:
+        assert is_recorded(backup, "before")
+        ctl(server, *as_root, "user", "add", "root:secret")
+        ctl(server, *as_root, "auth", "enable")
+        assert is_recorded(backup, "after")
+    with Backup(server.url, *as_root) as backup:
+        assert is_recorded(backup, "fresh")
+    with Backup(server.url, *server.credentials(), "--user", "root:wrong") as backup:
+        equal(backup.process.wait(WAIT_SECONDS), 1)
+        contains(backup.said(), "authentication failed")
     server.stop()
 
 
