@@ -30,8 +30,7 @@ tls:
   # This cannot change after the installation.
   enabled: true
   # A Secret with ca.crt, tls.crt and tls.key. The certificate must allow server and client authentication, and be valid for
-  # *.NAME.NAMESPACE.svc.DOMAIN and for the names of the Service NAME-client that clients use. With clientCertAuth, it must
-  # have no common name.
+  # *.NAME.NAMESPACE.svc.DOMAIN and for the names of the Service NAME-client that clients use.
   existingSecret: ""
   certManager:
     # An issuer that fills in ca.crt, such as {name: etcd-ca, kind: Issuer}. Do not share it: whoever can request

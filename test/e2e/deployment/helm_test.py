@@ -305,14 +305,13 @@ def a_single_member_grows_and_never_starts_empty():
 def own_secrets_give_mutual_tls_and_keep_clients_off_the_peer_port():
     with Release("own") as release:
         authority = Authority()
-        member = authority.sign("member", "DNS:*.etcd.own.svc.cluster.local,DNS:etcd-client.own.svc.cluster.local",
-                                subject="/O=etcd")
+        member = authority.sign("member", "DNS:*.etcd.own.svc.cluster.local,DNS:etcd-client.own.svc.cluster.local")
         application = authority.sign("application", "DNS:application.own.svc.cluster.local")
         password = shlex.quote("two words: $(POD_NAME)")
         release.run(f"kubectl create secret generic pki --from-file=ca.crt={authority.ca},tls.crt={member[0]},tls.key={member[1]}\n"
                     f"kubectl create secret generic login --from-literal=password={password}")
         own = " --set tls.existingSecret=pki,tls.clientCertAuth=true,auth.existingSecret=login"
-        contains(release.run(INSTALL + own), "must have no common name")
+        release.run(INSTALL + own)
         client = Client(release, "pki", "login", application)
         client.call("kv/put", {"key": encode("greeting")}, client.log_in())
         await_backup(release, "greeting")

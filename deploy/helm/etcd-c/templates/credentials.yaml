@@ -24,7 +24,7 @@ metadata:
 spec:
   secretName: {{ include "etcd-c.tlsSecret" . }}
   issuerRef: {{ toJson .Values.tls.certManager.issuerRef }}
-  {{- /* With clientCertAuth, the backup service would act as the user that a common name denotes, instead of logging in. */}}
+  {{- /* No common name: with clientCertAuth, it would denote a user. */}}
   subject:
     organizations: [{{ include "etcd-c.name" . | quote }}]
   dnsNames: {{ include "etcd-c.dnsNames" . }}
