@@ -210,7 +210,8 @@ void keyindex_compaction_fini(struct keyindex_compaction *walk);
 /* Goes on until it is done or `budget` is used up: a key looked at and a revision forgotten take
  * one each, long keys more. Calls gone() for each revision that it forgets, of one key the oldest
  * first. A key is forgotten with its last revision. */
-typedef void keyindex_gone_fn(void *ctx, struct revision rev, bool is_tombstone);
+typedef void keyindex_gone_fn(void *ctx, struct revision rev,
+                              uint32_t row_len); /* 0: a tombstone */
 void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, uint32_t budget,
                       keyindex_gone_fn *gone, void *ctx);
 

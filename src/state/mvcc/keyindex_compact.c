@@ -116,7 +116,7 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
             return;
         }
         struct keyindex_old oldest = keyindex__record_rev(record, 0);
-        gone(ctx, (struct revision){oldest.main, oldest.sub}, oldest.row_len == 0);
+        gone(ctx, (struct revision){oldest.main, oldest.sub}, oldest.row_len);
         index->stats.revisions--;
         if (keyindex__record_revs(record) > 1) {
             keyindex__record_shift(index, record); /* and looks at the key again */

@@ -132,14 +132,14 @@ struct compaction {
 };
 
 /* Each revision that is told belongs to a key that does not keep it, and is its oldest. */
-static void on_gone(void *ctx, struct revision rev, bool is_tombstone)
+static void on_gone(void *ctx, struct revision rev, uint32_t row_len)
 {
     struct compaction *compaction = ctx;
     for (unsigned i = 0; i < KEYS; i++) {
         struct model_key *key = &compaction->world->key[i];
         if (key->count > 0 && revision_cmp(key->revs[0].rev, rev) == 0) {
             ASSERT(rev.main <= compaction->at);
-            ASSERT(is_tombstone == (key->revs[0].row_len == 0));
+            ASSERT(row_len == key->revs[0].row_len);
             key->count--;
             memmove(key->revs, key->revs + 1, key->count * sizeof(key->revs[0]));
             compaction->count++;

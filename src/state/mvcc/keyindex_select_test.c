@@ -44,7 +44,7 @@ static void change_key(struct store *store, unsigned i, bool is_delete)
     }
 }
 
-static void ignore_gone(void *ctx, struct revision rev, bool is_tombstone)
+static void ignore_gone(void *ctx, struct revision rev, uint32_t row_len)
 {
 }
 

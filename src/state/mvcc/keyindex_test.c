@@ -30,10 +30,10 @@ struct gone {
     size_t count;
 };
 
-static void on_gone(void *ctx, struct revision rev, bool is_tombstone)
+static void on_gone(void *ctx, struct revision rev, uint32_t row_len)
 {
     struct gone *gone = ctx;
-    UNUSED(is_tombstone);
+    UNUSED(row_len);
     assert_true(gone->count < ARRAY_LEN(gone->main));
     gone->main[gone->count++] = rev.main;
 }

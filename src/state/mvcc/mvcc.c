@@ -114,7 +114,7 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
     }
     if (!keyindex_restore(store->index, row.key, rev, is_tombstone ? 0 : row.create,
                           is_tombstone ? 0 : row.version, is_tombstone ? 0 : (uint32_t)value.len)) {
-        mvcc__orphan_add(store, rev, is_tombstone);
+        mvcc__orphan_add(store, rev, is_tombstone ? 0 : (uint32_t)value.len);
     }
     loading->last = rev;
     loading->has_leases = loading->has_leases || row.lease != 0;

@@ -29,6 +29,9 @@
 /* Rows removed ahead of the commit that takes them out of the file, unless there is debt: it reads the
  * page of each, and small commits disturb the WAL's syncs least. */
 #define AHEAD_MAX 1000
+/* A row counts once more for each of these. A commit copies the rows that share a page with a removed one before it
+ * frees that page, so the file grows by as much as one commit copies. */
+#define AHEAD_ROW_BYTES 2048
 /* Rows of debt for each change. With compaction at regular intervals, a removal then ends within about
  * half an interval. */
 #define DEBT_PER_CHANGE 3
@@ -62,10 +65,10 @@ static void orphans_resize(struct orphans *orphans, size_t cap)
     orphans->cap = cap;
 }
 
-void mvcc__orphan_add(void *ctx, struct revision rev, bool is_tombstone)
+void mvcc__orphan_add(void *ctx, struct revision rev, uint32_t row_len)
 {
     struct orphans *orphans = &((struct mvcc *)ctx)->orphans;
-    struct orphan row = {.main = rev.main, .sub = rev.sub, .is_tombstone = is_tombstone};
+    struct orphan row = {.main = rev.main, .sub = rev.sub, .row_len = row_len};
     if (orphans->count == orphans->cap) {
         orphans_resize(orphans, orphans->cap == 0 ? ORPHANS_CAP_MIN : 2 * orphans->cap);
     }
@@ -229,11 +232,11 @@ static void remove_rows(struct mvcc *store, uint32_t limit)
     FAILPOINT(compactBeforeCommitBatch);
     backend_fetch_rows(store->backend, revs, count);
     for (size_t i = 0; i < count; i++) {
-        backend_delete_row(store->backend, revs[i], rows[i].is_tombstone);
+        backend_delete_row(store->backend, revs[i], rows[i].row_len == 0);
+        store->ahead += 1 + rows[i].row_len / AHEAD_ROW_BYTES;
     }
     FAILPOINT(compactAfterCommitBatch);
     store->batch_rows += (uint32_t)count;
-    store->ahead += (uint32_t)count;
     store->debt -= (int64_t)count;
     store->stats.compacted_rows += count;
 }

@@ -21,7 +21,7 @@ struct mvcc_loading {
 struct orphan {
     int64_t main;
     uint32_t sub;
-    bool is_tombstone;
+    uint32_t row_len; /* 0: a tombstone */
 };
 
 /* A min-heap, so that they go in the order of revisions, in which they lie in the file. */
@@ -79,7 +79,7 @@ struct mvcc {
     int64_t finished;     /* the last whose rows are gone; -1: none */
     uint32_t batch_rows;  /* removed since the last sleep */
     bool is_removing;     /* orphans: until none at or below `target` is left */
-    uint32_t ahead;       /* removed since the backend has ended a commit */
+    uint32_t ahead;       /* weight of the rows removed since the backend has ended a commit */
     uint64_t commits;     /* that it had ended by then */
     int64_t debt;         /* rows by which the removal lags behind the writes; negative: it leads */
     bool waits_for_reads; /* as the last step found */
@@ -110,7 +110,7 @@ struct slice mvcc__row_at(struct mvcc *store, struct revision rev);
  * markers. */
 void mvcc__compact_resume(struct mvcc *store, int64_t scheduled);
 void mvcc__compact_note_changes(struct mvcc *store, size_t count);
-void mvcc__orphan_add(void *store, struct revision rev, bool is_tombstone);
+void mvcc__orphan_add(void *store, struct revision rev, uint32_t row_len);
 bool mvcc__is_orphan(const struct mvcc *store, struct revision rev); /* slow: for checks */
 void mvcc__compact_fini(struct mvcc *store);
 /* True if the removal in progress may take a row of the read's revision. */

@@ -592,6 +592,33 @@ TEST(mvcc, removal_waits_for_the_commits)
     teardown(&f);
 }
 
+/* A commit copies the neighbors of the rows that it removes, and the file grows by those copies. */
+TEST(mvcc, a_commit_removes_fewer_rows_if_they_are_large)
+{
+    enum { PUTS = 300 };
+    static char value[20001];
+    struct fixture f;
+    struct mvcc_stats stats;
+    setup(&f);
+    memset(value, 'x', sizeof(value) - 1);
+    for (int i = 0; i < PUTS; i++) {
+        put(&f, "a", value);
+    }
+    manual_settle(&f.manual);
+    assert_int_equal(mvcc_compact(f.store, mvcc_revision(f.store)), ERR_OK);
+    for (int i = 0; i < PUTS; i++) {
+        assert_true(mvcc_compact_step(f.store) >= 0);
+    }
+    mvcc_stats(f.store, &stats);
+    assert_in_range(stats.compacted_rows * sizeof(value), 1000000, 3000000);
+    while (mvcc_compact_step(f.store) >= 0) {
+        manual_settle(&f.manual);
+    }
+    mvcc_stats(f.store, &stats);
+    assert_int_equal(stats.compacted_rows, PUTS - 1);
+    teardown(&f);
+}
+
 struct counted {
     struct revision last;
     size_t rows;
