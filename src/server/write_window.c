@@ -4,7 +4,7 @@
 #include "base/planted.h"
 
 /* Below this target, the system calls of more batches would outweigh the gain. */
-#define TARGET_MIN_NS (5 * NS_PER_MS)
+#define TARGET_MIN_NS (4 * NS_PER_MS)
 /* The network, the disks and the event loop work at the same time only if several batches are in flight. So this
  * many efficient ones are admitted, as far as they take at most this many times the target. */
 #define OVERLAP 3

@@ -20,7 +20,7 @@
 
 #include "env/env.h"
 
-#define WINDOW_BASES 6
+#define WINDOW_BASES 5
 #define WINDOW_COST_MIN ((uint64_t)32 << 10)
 /* The limit while no light flow competes. */
 #define WINDOW_COST_MAX ((uint64_t)32 << 20)
