@@ -2,8 +2,9 @@
  * The last few are kept. A question for the hash at such a revision gets the same answer as before the
  * compaction, and members compare by them what they have compacted (server/background/corruption.c).
  *
- * Compatibility: etcd computes them while it removes the rows. Here a job hashes a view of the store that
- * was taken before the first row went. */
+ * Compatibility: etcd computes them while it removes the rows. Here a job hashes a view of the store, and
+ * the removal waits for it: no page can be reused while the view is open, so the file would grow by all that
+ * the removal copies. */
 #include "server/background/duties.h"
 
 #define KEPT 10 /* Source: etcd's hashStorageMaxSize. */
@@ -62,18 +63,18 @@ bool compact_hashes_begin(struct compact_hashes *hashes)
 {
     struct server *server = hashes->server;
     struct mvcc *store = server->machine->mvcc;
-    if (!mvcc_hash_compaction_is_due(store) || is_too_costly(server)) {
-        return true;
-    }
     if (hashes->hash != NULL) {
         return false;
+    }
+    if (!mvcc_hash_compaction_is_due(store) || is_too_costly(server)) {
+        return true;
     }
     mvcc_hash_compaction_begin(store, &hashes->hash);
     hashes->revision = mvcc_compact_revision(store);
     hashes->job = (struct job){.run = hash_run, .done = hash_done};
     server->working++;
     executor_submit(env_pool(server->options.env, POOL_HASH), &hashes->job);
-    return true;
+    return false;
 }
 
 bool compact_hashes_is_coming(const struct server *server, int64_t revision)

@@ -29,9 +29,9 @@
 /* Rows removed ahead of the commit that takes them out of the file, unless there is debt: it reads the
  * page of each, and small commits disturb the WAL's syncs least. */
 #define AHEAD_MAX 1000
-/* A row counts once more for each of these. A commit copies the rows that share a page with a removed one before it
- * frees that page, so the file grows by as much as one commit copies. */
-#define AHEAD_ROW_BYTES 2048
+/* A commit copies the rows that share a page with a removed one, and that page is free only some commits later. The
+ * file grows by those copies. So a row next to one that stays counts once more for each of these bytes. */
+#define AHEAD_ROW_BYTES 512
 /* Rows of debt for each change. With compaction at regular intervals, a removal then ends within about
  * half an interval. */
 #define DEBT_PER_CHANGE 3
@@ -216,6 +216,11 @@ static bool is_ahead(struct mvcc *store)
     return true;
 }
 
+static bool may_be_adjacent(const struct orphan *a, const struct orphan *b)
+{
+    return b->sub == 0 ? b->main == a->main + 1 : b->main == a->main && b->sub == a->sub + 1;
+}
+
 static void remove_rows(struct mvcc *store, uint32_t limit)
 {
     struct orphan rows[SLICE_ROWS];
@@ -233,7 +238,8 @@ static void remove_rows(struct mvcc *store, uint32_t limit)
     backend_fetch_rows(store->backend, revs, count);
     for (size_t i = 0; i < count; i++) {
         backend_delete_row(store->backend, revs[i], rows[i].row_len == 0);
-        store->ahead += 1 + rows[i].row_len / AHEAD_ROW_BYTES;
+        bool follows_gap = i > 0 && !may_be_adjacent(&rows[i - 1], &rows[i]);
+        store->ahead += 1 + (follows_gap ? rows[i].row_len / AHEAD_ROW_BYTES : 0);
     }
     FAILPOINT(compactAfterCommitBatch);
     store->batch_rows += (uint32_t)count;

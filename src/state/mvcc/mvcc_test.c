@@ -537,6 +537,7 @@ TEST(mvcc, a_step_of_removal_is_bounded_by_the_bytes_of_keys_too)
     assert_int_equal(mvcc_compact(f.store, mvcc_revision(f.store)), ERR_OK);
     while (mvcc_compact_step(f.store) >= 0) {
         steps++;
+        manual_settle(&f.manual);
     }
     assert_true(steps >= 6); /* 20 keys, five a step, and then four rows a step */
     mvcc_check(f.store);
@@ -592,31 +593,41 @@ TEST(mvcc, removal_waits_for_the_commits)
     teardown(&f);
 }
 
-/* A commit copies the neighbors of the rows that it removes, and the file grows by those copies. */
-TEST(mvcc, a_commit_removes_fewer_rows_if_they_are_large)
+static uint64_t large_rows_of_first_commit(unsigned count, bool has_neighbors)
 {
-    enum { PUTS = 300 };
-    static char value[20001];
+    static char value[10001];
     struct fixture f;
-    struct mvcc_stats stats;
+    struct mvcc_stats first;
+    struct mvcc_stats last;
     setup(&f);
     memset(value, 'x', sizeof(value) - 1);
-    for (int i = 0; i < PUTS; i++) {
+    for (unsigned i = 0; i <= count; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "stays%u", i);
         put(&f, "a", value);
+        if (has_neighbors) {
+            put(&f, key, "x");
+        }
     }
     manual_settle(&f.manual);
     assert_int_equal(mvcc_compact(f.store, mvcc_revision(f.store)), ERR_OK);
-    for (int i = 0; i < PUTS; i++) {
-        assert_true(mvcc_compact_step(f.store) >= 0);
+    for (unsigned i = 0; i < count && mvcc_compact_step(f.store) >= 0; i++) {
     }
-    mvcc_stats(f.store, &stats);
-    assert_in_range(stats.compacted_rows * sizeof(value), 1000000, 3000000);
+    mvcc_stats(f.store, &first);
     while (mvcc_compact_step(f.store) >= 0) {
         manual_settle(&f.manual);
     }
-    mvcc_stats(f.store, &stats);
-    assert_int_equal(stats.compacted_rows, PUTS - 1);
+    mvcc_stats(f.store, &last);
+    assert_int_equal(last.compacted_rows, count);
     teardown(&f);
+    return first.compacted_rows;
+}
+
+/* A commit copies the rows that stay on a page, and the file grows by those copies. */
+TEST(mvcc, a_commit_removes_few_large_rows_if_their_neighbors_stay)
+{
+    assert_in_range(large_rows_of_first_commit(200, true), 1, 100);
+    assert_int_equal(large_rows_of_first_commit(200, false), 200);
 }
 
 struct counted {
