@@ -228,7 +228,7 @@ TEST(fairness, a_quiet_client_at_a_follower_waits_for_one_round_of_the_members)
         per_second += scene.loads[at].measured;
     }
     assert_in_range(per_second * value_bytes, rate * 8 / 10, UINT64_MAX);
-    assert_in_range(quiet_median_ns(&scene), 0, (MEMBERS + 2) * NS_PER_SEC / per_second);
+    assert_in_range(quiet_median_ns(&scene), 0, (MEMBERS + 1) * NS_PER_SEC / per_second);
     scene_close(&scene);
 }
 

@@ -20,7 +20,9 @@ struct fair_share {
     struct heap_node in_parent; /* while it has items */
     uint64_t start;
     uint64_t next_cost;
-    uint64_t serial; /* of its last move in the heap; equal shares take turns by it */
+    uint64_t large_cost; /* of the last item that was a run by itself */
+    uint64_t grace;      /* what may still be served as if that item had not been charged */
+    uint64_t serial;     /* of its last move in the heap; equal shares take turns by it */
 
     /* The cost that has arrived in the last periods between sweeps; the current one is first. */
     uint64_t arrived[PERIODS];
@@ -50,12 +52,18 @@ static struct fair_share *share_at(const struct heap_node *node)
     return CONTAINER_OF((struct heap_node *)(uintptr_t)node, struct fair_share, in_parent);
 }
 
+static uint64_t finish_of(const struct fair_share *share)
+{
+    uint64_t finish = share->start + share->next_cost;
+    return share->next_cost <= share->grace ? finish - share->large_cost : finish;
+}
+
 static bool finishes_first(const struct heap_node *left, const struct heap_node *right)
 {
     const struct fair_share *a = share_at(left);
     const struct fair_share *b = share_at(right);
-    if (a->start + a->next_cost != b->start + b->next_cost) {
-        return a->start + a->next_cost < b->start + b->next_cost;
+    if (finish_of(a) != finish_of(b)) {
+        return finish_of(a) < finish_of(b);
     }
     return a->serial < b->serial;
 }
@@ -145,7 +153,8 @@ static uint64_t next_run_cost(const struct fair_share *leaf)
 }
 
 /* Charges `cost` to a leaf and its ancestors, and moves them to their places for the next item. */
-static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t cost)
+static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t cost,
+                   bool is_large_item)
 {
     for (struct fair_share *share = leaf; share->parent != NULL; share = share->parent) {
         struct fair_share *parent = share->parent;
@@ -156,6 +165,11 @@ static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t c
         }
         heap_remove(&parent->waiting, &share->in_parent);
         share->start += cost;
+        budget_spend(&share->grace, cost);
+        if (is_large_item) {
+            share->large_cost = cost;
+            share->grace = FAIR_LIGHT_COST;
+        }
         parent->now += cost / parent->child_count;
         if (item != NULL || child != NULL) {
             share->next_cost = item != NULL ? next_run_cost(share) : share_at(child)->next_cost;
@@ -168,7 +182,7 @@ static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t c
 static void end_run(struct fair_queue *queue)
 {
     if (queue->run != NULL) {
-        update(queue, queue->run, queue->run_cost);
+        update(queue, queue->run, queue->run_cost, queue->run_cost > FAIR_RUN_COST);
         queue->run = NULL;
         queue->run_cost = 0;
     }
@@ -247,7 +261,7 @@ void fair_queue_remove(struct fair_queue *queue, struct fair_item *item)
     list_del(&item->link);
     item->leaf = NULL;
     if (was_first) {
-        update(queue, leaf, 0);
+        update(queue, leaf, 0, false);
     }
 }
 
@@ -255,7 +269,7 @@ void fair_queue_charge(struct fair_queue *queue, const struct fair_path *path, u
 {
     struct fair_share *leaf = find_leaf(queue, path);
     end_run(queue);
-    update(queue, leaf, cost);
+    update(queue, leaf, cost, false);
 }
 
 void fair_queue_note(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)

@@ -5,6 +5,9 @@
  * served, and the sibling whose next run would finish first is served next. A share that was idle
  * resumes at its parent's virtual time, so it saves no credit, and a cheap item passes a backlog at once.
  *
+ * A large item puts its share far ahead. Up to FAIR_LIGHT_COST that follow it do not wait for the siblings to
+ * catch up: the leader sees all clients of a follower as one leaf, and the cheap item may be another client's.
+ *
  * A run serves one leaf for up to FAIR_RUN_COST, or one item. Its responses then leave in one write.
  *
  * Ownership: items are embedded in the caller's structures. Shares are allocated as needed, and freed by

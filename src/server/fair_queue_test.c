@@ -102,6 +102,24 @@ TEST(fair_queue, backlogged_leaves_get_the_shares_of_the_model_in_order)
     }
 }
 
+TEST(fair_queue, a_few_cheap_items_follow_a_large_one_of_their_leaf_at_once)
+{
+    struct leaf leaves[3] = {0};
+    struct fair_queue *queue = fair_queue_new();
+    for (size_t i = 0; i < ARRAY_LEN(leaves); i++) {
+        leaves[i].path.ids[0] = i;
+        push(queue, &leaves[i], COST_MAX);
+    }
+    struct leaf *first = serve(queue, leaves, ARRAY_LEN(leaves));
+    for (uint64_t cost = 0; cost < FAIR_LIGHT_COST; cost += 1024) {
+        push(queue, first, 1024);
+        assert_ptr_equal(serve(queue, leaves, ARRAY_LEN(leaves)), first);
+    }
+    push(queue, first, 1024);
+    assert_ptr_not_equal(serve(queue, leaves, ARRAY_LEN(leaves)), first);
+    drain(&queue, leaves, ARRAY_LEN(leaves));
+}
+
 TEST(fair_queue, a_cheap_item_passes_a_backlog_and_a_charged_one_does_not)
 {
     struct leaf leaves[LEAVES] = {0};

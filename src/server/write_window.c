@@ -64,7 +64,10 @@ void write_window_sent(struct write_window *window, uint64_t cost, uint64_t larg
         window->round_replicated = 0;
         window->is_round_small = write_window_in_flight(window) <=
                                  WINDOW_COST_MIN + 2 * WINDOW_RESERVE + window->largest;
-        window->round_largest = budget_least(window->largest, write_window_in_flight(window));
+        /* Under a backlog, even a round of small proposals waits for a large one of another member. */
+        window->round_largest = now < window->backlog_until
+                                    ? window->largest
+                                    : budget_least(window->largest, write_window_in_flight(window));
     }
 }
 
@@ -86,7 +89,10 @@ static void end_round(struct write_window *window)
     window->raised_base_ns = budget_least(window->raised_base_ns, ns);
     bool has_waited_for_others = window->round_largest > WINDOW_COST_MIN &&
                                  window->round_replicated > window->round_largest / 2 * 3;
-    if (window->is_round_small && !has_waited_for_others) {
+    if (window->is_round_small && has_waited_for_others) {
+        window->raised_base_ns =
+            0; /* The leader is busy, so more in flight would only wait there. */
+    } else if (window->is_round_small) {
         uint64_t transfer_ns =
             budget_least(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);
         keep_least(&window->fastest_ns, larger(ns - transfer_ns, 1));
