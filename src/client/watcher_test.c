@@ -122,8 +122,11 @@ static void world_init_members(struct world *world, size_t count)
     world->loop = loop_new(world->env);
     world_listen(world, "0");
     const char *endpoints[] = {world->endpoint, world->endpoint};
-    struct client_options options = {
-        .endpoints = endpoints, .endpoint_count = count, .username = "root", .password = "secret"};
+    struct client_options options = {.endpoints = endpoints,
+                                     .endpoint_count = count,
+                                     .username = "root",
+                                     .password = "secret",
+                                     .token = "first"};
     struct errbuf why = {{0}};
     assert_int_equal(client_new(world->env, world->loop, &options, &world->client, &why), ERR_OK);
     world->watcher = client_watcher_new(world->client, false);
