@@ -42,6 +42,7 @@ struct unchecked {
 struct backup_check {
     const char *directory; /* NULL: the user has named none, which is listed as unchecked. */
     const char *problem;   /* Why the backup is not current, or NULL. */
+    const char *failure;   /* What the service last reported as failing, or NULL. */
     uint64_t cluster_id;   /* The cluster that it records; 0 if that is unknown. */
     double timeline_start; /* In seconds since 1970; 0 if the directory has only one timeline. */
 };

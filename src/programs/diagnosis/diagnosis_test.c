@@ -396,6 +396,10 @@ TEST(diagnosis, a_backup_must_be_current_and_of_this_cluster)
 {
     struct scene *scene = scene_new(NULL);
     scene->backup.cluster_id = 99;
+    assert_string_equal(findings_from(scene, 0), "");
+    scene->backup.failure = "etcdserver: user name is empty";
+    assert_string_equal(findings_from(scene, 0), "warning backup");
+    scene->backup.failure = NULL;
     scene->backup.timeline_start = WALL - 60;
     assert_string_equal(findings_from(scene, 0), "warning backup");
     scene->backup.cluster_id = 98;

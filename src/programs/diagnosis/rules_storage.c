@@ -474,6 +474,9 @@ void rule_backup(struct evaluation *e)
                          arena_printf(e->arena, "it records the cluster %llx",
                                       (unsigned long long)backup->cluster_id),
                          status);
+    } else if (backup->failure != NULL) {
+        rule_report_risk(e, SEVERITY_WARNING, NULL, "the backup service reports an error",
+                         backup->failure, status);
     } else if (e->now->wall - backup->timeline_start < HOUR) {
         rule_report_risk(
             e, SEVERITY_WARNING, NULL, "the backup has started a new timeline",

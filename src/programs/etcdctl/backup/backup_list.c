@@ -374,6 +374,9 @@ struct backup_check ctl__backup_check(struct ctl *ctl, const char *path, uint64_
     } else if (judge(&found, now_ms, (int64_t)(age_max_ns / NS_PER_MS), &why) != ERR_OK) {
         check.problem = arena_printf(&ctl->arena, "%s", why.text);
     }
+    if (found.status_err == ERR_OK && found.status.trouble_count > 0) {
+        check.failure = arena_printf(&ctl->arena, "%s", found.status.troubles[0]);
+    }
     check.cluster_id = found.status.cluster_id;
     if (backup_folder_select_first(&found.folder) &&
         found.folder.timeline < found.status.timeline) {
