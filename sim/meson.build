@@ -52,6 +52,7 @@ if cmocka_dep.found()
     ['operator', files('operator_test.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
     ['overload', files('overload_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
     ['fairness', files('fairness_test.c', 'cluster_fixture.c'), sim_dep],
+    ['queue_order', files('queue_order_test.c'), sim_dep],
     ['write_order', files('write_order_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
     ['priority', files('priority_test.c', 'cluster_fixture.c'), sim_dep],
     ['replay', files('replay_test.c', 'cluster_fixture.c'), world_dep],

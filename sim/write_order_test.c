@@ -91,7 +91,6 @@ static void overload_leader(struct run *run)
     sim_net_uplink(sim_network(cluster->sim),
                    sim_host_number(cluster->members[cluster->leader].host), 25 * BULK_BYTES);
     for (uint64_t passed = 0; passed < 12 * NS_PER_SEC; passed += STEP_NS) {
-        bulk.flow.connection++; /* so many flows that the writers' turns come late, too */
         cluster_put(cluster, cluster->followers[0], "bulk", BULK_BYTES, 0, &bulk);
         write_for(run, STEP_NS);
     }

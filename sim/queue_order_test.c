@@ -1,0 +1,82 @@
+/* The leader's queue serves what one follower has forwarded in its order, or not at all, also while it sheds.
+ * A cluster seldom reaches that state, because a follower holds back its own backlog, so this drives the queue alone.
+ *
+ * SEED and SEEDS choose the runs. With SIM_BUG, the test passes only if a run finds that planted bug. */
+#include "base/planted.h"
+#include "env/sim/sim.h"
+#include "server/proposal_queue.h"
+
+#include "unit.h"
+
+#include <stdlib.h>
+
+#define FOLLOWERS 2
+#define STEPS 600
+#define STEP_NS (50 * NS_PER_MS)
+#define TERM 1
+
+/* The length of a payload is its number among those of its follower. */
+static void forward(struct proposal_queue *queue, raft_id member, size_t number, mono_ns now)
+{
+    static const uint8_t zeros[4 * STEPS];
+    assert_true(number <= sizeof(zeros));
+    struct proposal proposal = {.payload = raft_payload_copy(slice_of(zeros, number)),
+                                .term = TERM,
+                                .origin = member,
+                                .member = member,
+                                .expires_at = now + 3 * NS_PER_SEC,
+                                .queued_at = now};
+    proposal_queue_push(queue, &proposal);
+    raft_payload_unref(&proposal.payload);
+}
+
+/* Twice as much arrives as is served. */
+static bool keeps_order(uint64_t seed)
+{
+    struct proposal_queue queue;
+    struct sim_rng rng;
+    size_t sent[FOLLOWERS + 1] = {0};
+    size_t served[FOLLOWERS + 1] = {0};
+    bool is_in_order = true;
+    sim_rng_init(&rng, seed);
+    proposal_queue_init(&queue, NULL, NULL);
+    for (mono_ns now = STEP_NS; now <= STEPS * STEP_NS; now += STEP_NS) {
+        const struct proposal_batch batch = {.now = now, .leading_term = TERM};
+        for (uint64_t count = sim_rng_below(&rng, 5); count > 0; count--) {
+            raft_id member = 1 + sim_rng_below(&rng, FOLLOWERS);
+            forward(&queue, member, ++sent[member], now);
+        }
+        proposal_queue_prune(&queue, now, TERM);
+        proposal_queue_shed(&queue, now, 1);
+        (void)proposal_queue_sweep(&queue);
+        const struct proposal *next = proposal_queue_next(&queue, &batch);
+        if (next != NULL) {
+            is_in_order &= next->payload->len > served[next->member];
+            served[next->member] = next->payload->len;
+            proposal_queue_served(&queue, next, now);
+        }
+    }
+    assert_true(queue.forwarded_dropped > 0 || !is_in_order);
+    proposal_queue_fini(&queue);
+    return is_in_order;
+}
+
+static uint64_t number_from_environment(const char *name, uint64_t otherwise)
+{
+    const char *text = getenv(name);
+    return text == NULL ? otherwise : strtoull(text, NULL, 10);
+}
+
+TEST(queue_order, shedding_keeps_the_order_of_a_follower)
+{
+    uint64_t first = number_from_environment("SEED", 1);
+    uint64_t count = number_from_environment("SEEDS", 50);
+    const char *bug = getenv("SIM_BUG");
+    unsigned failures = 0;
+    assert_true(bug == NULL || planted_choose(bug));
+    for (uint64_t seed = first; seed < first + count; seed++) {
+        failures += !keeps_order(seed);
+    }
+    assert_true(bug == NULL || planted_choose(""));
+    assert_int_equal(failures > 0, bug != NULL);
+}
