@@ -32,6 +32,8 @@
 /* A commit copies the rows that share a page with a removed one, and that page is free only some commits later. The
  * file grows by those copies. So a row next to one that stays counts once more for each of these bytes. */
 #define AHEAD_ROW_BYTES 512
+/* How often a removal that is ahead looks for the end of the commit. The sleep is for full batches. */
+#define COMMIT_POLL_MS 2
 /* Rows of debt for each change. With compaction at regular intervals, a removal then ends within about
  * half an interval. */
 #define DEBT_PER_CHANGE 3
@@ -300,8 +302,11 @@ int mvcc_compact_step(struct mvcc *store)
         return -1;
     }
     store->waits_for_reads = is_held_back(store);
-    if (store->waits_for_reads || is_ahead(store)) {
+    if (store->waits_for_reads) {
         return (int)store->options.compact_sleep_ms;
+    }
+    if (is_ahead(store)) {
+        return COMMIT_POLL_MS;
     }
     FAILPOINT(compactAfterAcquiredBatchTxLock);
     if (!store->is_removing) {
