@@ -194,10 +194,19 @@ static void run_lease(struct server *server, struct server_request *request)
     lease_desk_run(server, request);
 }
 
+/* A copy that begins before a compaction has removed its rows takes them along, and the new file is then larger
+ * than the old one. The wait is bounded, because etcdctl gives up after 5 s. */
+#define DEFRAGMENT_WAIT_NS (2 * NS_PER_SEC)
+
 static void run_defragment(struct server *server, struct server_request *request)
 {
     if (server__is_installing(server) || resync_is_placing(server)) {
         return; /* it stays in its list: the new file of the old state would replace the new one's */
+    }
+    const struct mvcc *store = server->machine->mvcc;
+    if (!mvcc_is_compacted(store, mvcc_compact_revision(store)) &&
+        loop_now(server->loop) - request->started < DEFRAGMENT_WAIT_NS) {
+        return;
     }
     server__defragment(server, request);
 }

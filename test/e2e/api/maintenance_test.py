@@ -139,6 +139,21 @@ def defragmentation_gives_space_back_and_changes_nothing_else():
 
 
 @test
+def a_defragmentation_right_after_a_compaction_leaves_its_rows_behind():
+    server = Server(flags=["--compaction-batch-limit=100", "--compaction-sleep-interval=50ms"]).start()
+    client = Client(server)
+    client.put_all((b"stays/%d" % i if i % 2 else b"goes", os.urandom(17000)) for i in range(600))
+    revision = dict(parse(dict(parse(must(client.kv("Put", put_request(b"last", b"row")))))[1]))[3]
+    must(client.kv("Compact", message(f1=revision)))
+    must(client.maintenance("Defragment"))
+    log = server.logged()
+    assert log.index("finished scheduled compaction") < log.index("starting defragment")
+    assert sizes(client)[0] < 300 * 17000 * 1.5, sizes(client)
+    client.close()
+    server.stop()
+
+
+@test
 def clients_are_served_while_it_runs():
     server = Server().start()
     client = Client(server)
