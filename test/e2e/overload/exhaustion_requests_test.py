@@ -246,14 +246,15 @@ def snapshots_that_nobody_takes(member: Server):
     equal(left, [], "temporary files")
 
 
-def flood_of_transactions(member: Server) -> subprocess.Popen[bytes]:
+def flood_of_transactions(member: Server, connections: int = 12) -> subprocess.Popen[bytes]:
     body = os.path.join(member.dir, "txn")
     message = txn_request([], [op(put=put_request(b"flood/%d" % i, b"v")) for i in range(24)])
     with open(body, "wb") as file:
         file.write(b"\0" + len(message).to_bytes(4, "big") + message)
     which("h2load")
-    return subprocess.Popen(["h2load", "-n", "60000", "-c", "12", "-m", "1000", "-d", body, "-H", "content-type: application/grpc",
-                             "-H", "te: trailers", member.url + "/etcdserverpb.KV/Txn"], stdout=subprocess.DEVNULL)
+    return subprocess.Popen(["h2load", "-n", "60000", "-c", str(connections), "-m", str(12000 // connections), "-d", body,
+                             "-H", "content-type: application/grpc", "-H", "te: trailers", member.url + "/etcdserverpb.KV/Txn"],
+                            stdout=subprocess.DEVNULL)
 
 
 @beside.attack(mib=320, writes=False)
@@ -270,13 +271,13 @@ def a_flood_of_transactions_does_not_stop_other_clients(member: Server):
 
 @test
 def writes_are_refused_while_too_many_are_committed_and_not_applied():
-    """No quiet client competes here, so the write window stays long enough for 5,000 entries."""
+    """One connection, because one of several may count as a quiet client. The write window would then be too short for 5,000 entries."""
     member = Server().start()
     refused = 'grpc_server_handled_total{grpc_code="Unknown",grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"}'
     end = time.monotonic() + SECONDS
     while not re.search(re.escape(refused) + " [1-9]", member.get("/metrics")[2]):
         equal(time.monotonic() < end, True, "no write was refused")
-        flood_of_transactions(member).wait()
+        flood_of_transactions(member, connections=1).wait()
     ctl(member, "put", "a", "1")
     member.stop()
 
