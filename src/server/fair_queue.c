@@ -20,7 +20,7 @@ struct fair_share {
     struct heap_node in_parent; /* while it has items */
     uint64_t start;
     uint64_t next_cost;
-    uint64_t large_cost; /* of the last item that was a run by itself */
+    uint64_t large_cost; /* of the last item above FAIR_RUN_COST */
     uint64_t grace;      /* what may still be served as if that item had not been charged */
     uint64_t serial;     /* of its last move in the heap; equal shares take turns by it */
 

@@ -222,7 +222,7 @@ void server__compacted(void *ctx, int64_t revision); /* machine_hooks.compacted 
 void server__compact_give_up(struct server *server);
 
 /* Call it before rows are removed: it begins the hash of a compaction that has not removed any yet.
- * False: a hash is under way, and the rows have to wait. */
+ * Returns false while a hash is in progress; the removal must wait for it. */
 bool compact_hashes_begin(struct compact_hashes *hashes);
 /* Is a hash for this revision being made, or about to be? */
 bool compact_hashes_is_coming(const struct server *server, int64_t revision);

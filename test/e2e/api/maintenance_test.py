@@ -154,6 +154,20 @@ def a_defragmentation_right_after_a_compaction_leaves_its_rows_behind():
 
 
 @test
+def a_defragmentation_does_not_wait_for_a_slow_compaction():
+    server = Server(flags=["--compaction-batch-limit=10", "--compaction-sleep-interval=1h"]).start()
+    client = Client(server)
+    client.put_all((b"key", b"%d" % i) for i in range(100))
+    must(client.kv("Compact", message(f1=101)))
+    before = hash_kv(client)
+    must(client.maintenance("Defragment"))
+    assert "finished scheduled compaction" not in server.logged()
+    equal(hash_kv(client), before)
+    client.close()
+    server.stop()
+
+
+@test
 def clients_are_served_while_it_runs():
     server = Server().start()
     client = Client(server)
