@@ -224,6 +224,21 @@ TEST(server_corruption, periodic_checks_go_on_without_an_alarm)
     close_all(&w);
 }
 
+/* The hash's view would keep every page that the removal frees. */
+TEST(server_corruption, a_compaction_removes_its_rows_after_its_hash)
+{
+    struct world w;
+    open_with(&w, NULL, 0);
+    put_for(&w, 1);
+    call_end(&w, call_submit(&w, call_compact(mvcc_revision(w.server->machine->mvcc), true)),
+             STATUS_OK);
+    run_for(&w, MINUTE);
+    const char *hashed = strstr(buf_cstr(&lines), "storing new hash");
+    assert_non_null(hashed);
+    assert_non_null(strstr(hashed, "finished scheduled compaction"));
+    close_all(&w);
+}
+
 TEST(server_corruption, compactions_of_a_large_database_are_hashed_only_for_the_check)
 {
     static const char *const flags[] = {"--feature-gates=CompactHashCheck=true"};

@@ -90,8 +90,8 @@ static void end_round(struct write_window *window)
     bool has_waited_for_others = window->round_largest > WINDOW_COST_MIN &&
                                  window->round_replicated > window->round_largest / 2 * 3;
     if (window->is_round_small && has_waited_for_others) {
-        window->raised_base_ns =
-            0; /* The leader is busy, so more in flight would only wait there. */
+        /* The leader is busy, so more in flight would only wait there. */
+        window->raised_base_ns = 0;
     } else if (window->is_round_small) {
         uint64_t transfer_ns =
             budget_least(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);

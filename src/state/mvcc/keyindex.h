@@ -209,9 +209,8 @@ struct keyindex_compaction {
 void keyindex_compaction_fini(struct keyindex_compaction *walk);
 /* Goes on until it is done or `budget` is used up: a key looked at and a revision forgotten take
  * one each, long keys more. Calls gone() for each revision that it forgets, of one key the oldest
- * first. A key is forgotten with its last revision. */
-typedef void keyindex_gone_fn(void *ctx, struct revision rev,
-                              uint32_t row_len); /* 0: a tombstone */
+ * first. A key is forgotten with its last revision. `row_len` is 0 for a tombstone. */
+typedef void keyindex_gone_fn(void *ctx, struct revision rev, uint32_t row_len);
 void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, uint32_t budget,
                       keyindex_gone_fn *gone, void *ctx);
 
