@@ -396,6 +396,48 @@ TEST(bolt_crash, commits_go_on_out_of_the_reserve_when_the_disk_is_full)
     sim_disk_free(&disk);
 }
 
+/* Puts `count` large rows from key `first` on, or deletes two of every four. */
+static enum err commit_large_rows(struct bolt *db, unsigned first, unsigned count, bool is_delete)
+{
+    static const uint8_t value[400000] = {1};
+    struct bolt_tx *tx = NULL;
+    struct bolt_bucket *bucket = NULL;
+    struct errbuf why = {0};
+    assert_int_equal(bolt_write_begin(db, &tx, &why), ERR_OK);
+    assert_int_equal(bolt_bucket_ensure(bolt_root(tx), SLICE("b"), &bucket), ERR_OK);
+    for (unsigned n = first; n < first + count; n++) {
+        uint8_t key[4];
+        put_be32(key, n);
+        if (!is_delete) {
+            assert_int_equal(bolt_put(bucket, slice_of(key, 4), slice_of(value, sizeof(value))),
+                             ERR_OK);
+        } else if (n % 4 < 2) {
+            assert_int_equal(bolt_delete(bucket, slice_of(key, 4)), ERR_OK);
+        }
+    }
+    return bolt_commit(&tx, &why);
+}
+
+/* Each free run holds two rows, and the last leaf would grow to three. */
+TEST(bolt_crash, large_rows_fit_into_short_free_runs_when_the_disk_is_full)
+{
+    struct disk *disk = sim_disk_new();
+    struct bolt_options options = {.reserve_bytes = 65536, .growth_bytes = 65536};
+    struct bolt *db = NULL;
+    struct errbuf why = {0};
+    assert_int_equal(bolt_open(disk, "db", &options, &db, &why), ERR_OK);
+    assert_int_equal(commit_large_rows(db, 0, 24, false), ERR_OK);
+    assert_int_equal(commit_large_rows(db, 0, 20, true), ERR_OK);
+    sim_disk_set_capacity(disk, sim_disk_used(disk));
+    assert_int_equal(commit_large_rows(db, 24, 1, false), ERR_NOSPACE);
+    assert_int_equal(commit_large_rows(db, 24, 1, false), ERR_OK);
+    struct bolt_tx *tx = bolt_read_begin(db);
+    assert_int_equal(bolt_check(tx, &why), ERR_OK);
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    sim_disk_free(&disk);
+}
+
 /* A bit that rots in the newer meta page gives the state before; in a page, damage or nothing. */
 TEST(bolt_crash, bit_rot_is_found_or_does_no_harm)
 {

@@ -15,6 +15,9 @@
 
 /* A page's positions are 32 bits wide, so a page of several huge values must be cut early. */
 #define PAGE_BYTES_MAX ((uint64_t)1 << 31)
+/* The limit for a leaf while the file cannot grow. Free runs may then all be too short for several
+ * large values, and the deletions that would free longer ones are behind this commit. */
+#define SHORT_LEAF_PAGES 64
 
 /* ---- rebalance ----------------------------------------------------------------------------- */
 
@@ -191,18 +194,20 @@ static uint32_t part_length(const struct bolt_bucket *bucket, bool is_leaf,
                             const struct bolt_inode *inodes, uint32_t count, uint64_t left_size,
                             uint64_t *size_out)
 {
-    uint64_t page_size = bucket->tx->db->page_size;
+    const struct bolt *db = bucket->tx->db;
+    uint64_t page_size = db->page_size;
+    uint64_t most = is_leaf && db->is_short ? SHORT_LEAF_PAGES * page_size : PAGE_BYTES_MAX;
     bool is_whole = count <= 2 * KEYS_PER_PAGE_MIN || left_size <= page_size;
-    if (is_whole && left_size <= PAGE_BYTES_MAX) {
+    if (is_whole && left_size <= most) {
         *size_out = left_size;
         return count;
     }
-    uint64_t limit = is_whole ? PAGE_BYTES_MAX : page_size * bucket->fill / 100;
-    uint64_t size = PAGE_HEADER_LEN + bolt__checksum_len(bucket->tx->db);
+    uint64_t limit = is_whole ? most : page_size * bucket->fill / 100;
+    uint64_t size = PAGE_HEADER_LEN + bolt__checksum_len(db);
     uint32_t i = 0;
     for (; i < count; i++) {
         uint64_t next = inode_size(&inodes[i], is_leaf);
-        bool must_take = i < KEYS_PER_PAGE_MIN && !(i > 0 && size + next > PAGE_BYTES_MAX);
+        bool must_take = i < KEYS_PER_PAGE_MIN && !(i > 0 && size + next > most);
         bool must_leave = !is_whole && count - i <= KEYS_PER_PAGE_MIN;
         if (!must_take && (must_leave || size + next > limit)) {
             break;
