@@ -464,6 +464,30 @@ TEST(server_space, a_disk_full_of_the_member_s_own_data_takes_more_after_each_co
     teardown(&w);
 }
 
+/* Only the database has space to give, and most of it is free after a compaction. */
+TEST(server_space, the_database_shrinks_without_its_delay_if_the_log_lacks_space)
+{
+    struct world w;
+    setup(&w);
+    for (unsigned i = 0; i < 100; i++) {
+        assert_int_equal(put_large(&w, 0, 600000), STATUS_OK);
+        pass(&w, 150);
+    }
+    call_end(&w, call_submit(&w, call_compact(mvcc_revision(w.server->machine->mvcc), true)),
+             STATUS_OK);
+    /* Another program takes all free space, also what the WAL releases. */
+    for (unsigned i = 0; w.server->duties->space->wal < WAL_SPACE_LOW; i++) {
+        assert_true(i < 1000);
+        sim_disk_set_capacity(w.disk, 1);
+        (void)put_large(&w, 0, 10000);
+        pass(&w, 50);
+    }
+    sim_disk_set_capacity(w.disk, sim_disk_used(w.disk) - ((uint64_t)1 << 20));
+    pass(&w, 15000);
+    assert_true(has_space(&w));
+    teardown(&w);
+}
+
 /* Fills the quota with values of 100,000 bytes; how many fitted. */
 static unsigned fill_quota(struct world *w)
 {

@@ -336,6 +336,7 @@ struct space {
     mono_ns alarm_proposed_at;
     mono_ns replica_warned_at; /* when a read replica last logged its lack of space; 0: never */
     unsigned alarm_put_off;    /* for so many retries: a defragmentation gives space back; 0: not */
+    unsigned wal_low_retries;  /* since the WAL last had space */
     struct timer retry;
     mono_ns disarmed_at; /* when this member has proposed that its alarm goes; 0: never */
     struct server *server;

@@ -30,6 +30,8 @@
 #define RETRY_NS NS_PER_SEC
 /* The first one asks for the space that is back, the second has the answer. */
 #define PUT_OFF_RETRIES 2
+/* The database shrinks for the WAL only after this many retries: removing segments is cheaper. */
+#define SHRINK_RETRIES 5
 /* Operations that may wait in memory for a database that cannot grow. */
 #define PENDING_OPS_MAX 100000
 /* More than a .snap file has, which is a list of the members. */
@@ -138,7 +140,7 @@ static void disarm(struct server *server, uint64_t owner, uint64_t in_use)
 }
 
 /* Called in each tick. While the alarm keeps everybody from writing, free pages are of no use in
- * the file. */
+ * the file, and neither while the WAL lacks the space that they take. */
 static void mind_mark(struct server *server)
 {
     const struct config *config = server->config;
@@ -148,7 +150,8 @@ static void mind_mark(struct server *server)
     bool is_next = is_next_to_disarm(server, &owner);
     bool is_waiting =
         config->nospace_disarm_threshold_percent > 0 && (is_next || is_raised(server));
-    backend_set_shrink(server->machine->backend, (uint64_t)delay, is_waiting);
+    bool is_wal_short = server->duties->space->wal_low_retries >= SHRINK_RETRIES;
+    backend_set_shrink(server->machine->backend, (uint64_t)delay, is_waiting || is_wal_short);
     mono_ns patience = (mono_ns)config_request_timeout_ns(config);
     bool is_proposed = server->duties->space->disarmed_at > 0 &&
                        loop_now(server->loop) - server->duties->space->disarmed_at < patience;
@@ -222,6 +225,9 @@ void server_space_wal(enum wal_space space, void *ctx)
     struct server *server = ctx;
     enum wal_space before = server->duties->space->wal;
     server->duties->space->wal = space;
+    if (space < WAL_SPACE_LOW) {
+        server->duties->space->wal_low_retries = 0;
+    }
     if (before >= WAL_SPACE_LOW || space >= WAL_SPACE_LOW) {
         changed(server, "the log", config_wal_dir(server->config));
     }
@@ -276,6 +282,7 @@ static void on_retry(struct timer *timer)
         --server->duties->space->alarm_put_off == 0) {
         server__raise_nospace(server);
     }
+    server->duties->space->wal_low_retries += server->duties->space->wal >= WAL_SPACE_LOW;
     server_space_retry_wal(server);
     backend_retry(server->machine->backend);
     snapshotter_make_room(server->duties->snapshotter);
