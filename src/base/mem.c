@@ -304,19 +304,21 @@ void arena_reset(struct arena *arena)
     if (arena->head == NULL) {
         return;
     }
-    struct arena_block *first = arena->head;
-    while (first->prev != NULL) {
-        first = first->prev;
+    struct arena_block *kept = arena->head;
+    while (kept->prev != NULL && kept->cap > ARENA_BLOCK_KEPT) {
+        kept = kept->prev;
     }
-    blocks_free_until(arena->head, first);
-    arena->head = first;
-    if (first->cap > ARENA_BLOCK_MAX) {
+    blocks_free_until(arena->head, kept);
+    blocks_free_until(kept->prev, NULL);
+    kept->prev = NULL;
+    arena->head = kept;
+    if (kept->cap > ARENA_BLOCK_MAX) {
         arena_fini(arena);
         return;
     }
-    arena->next = first->bytes;
-    arena->end = first->bytes + first->cap;
-    POISON(first->bytes, first->cap);
+    arena->next = kept->bytes;
+    arena->end = kept->bytes + kept->cap;
+    POISON(kept->bytes, kept->cap);
 }
 
 void arena_fini(struct arena *arena)

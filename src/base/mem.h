@@ -72,8 +72,8 @@ static inline size_t mem_secrets_ever(void)
 /* An arena: many small allocations, freed together.
  *
  * Embedded by whoever owns the request or the stream. Blocks grow by doubling up to
- * ARENA_BLOCK_MAX; what is larger gets a block of its own. arena_reset() keeps the first
- * block, so a reused arena allocates nothing in the steady state. */
+ * ARENA_BLOCK_MAX; what is larger gets a block of its own. arena_reset() keeps one
+ * block, so a reused arena of small requests allocates nothing in the steady state. */
 struct arena_block;
 struct arena {
     struct arena_block *head; /* newest block */
@@ -84,6 +84,8 @@ struct arena {
 
 #define ARENA_BLOCK_MIN 1008 /* with its header the largest size that glibc caches by thread */
 #define ARENA_BLOCK_MAX 65536
+/* A reset keeps the newest block up to this size, else the first. It holds a small Txn and its response. */
+#define ARENA_BLOCK_KEPT ((size_t)2 * ARENA_BLOCK_MIN)
 
 void arena_init(struct arena *arena); /* allocates nothing yet */
 void arena_reset(struct arena *arena);

@@ -9,7 +9,7 @@ TEST(mem, an_arena_hands_out_aligned_bytes_and_keeps_its_first_block)
 {
     struct arena arena;
     arena_init(&arena);
-    uint8_t *first = arena_alloc(&arena, 10);
+    (void)arena_alloc(&arena, 10);
     for (size_t len = 0; len < 300; len++) {
         uint8_t *at = arena_alloc(&arena, len);
         assert_int_equal((uintptr_t)at % 16, 0);
@@ -18,7 +18,14 @@ TEST(mem, an_arena_hands_out_aligned_bytes_and_keeps_its_first_block)
     assert_true(arena.used > 0);
     arena_reset(&arena);
     assert_int_equal(arena.used, 0);
-    assert_ptr_equal(arena_alloc(&arena, 10), first);
+    const struct arena_block *kept = arena.head;
+    assert_non_null(kept);
+    memset(arena_alloc(&arena, ARENA_BLOCK_KEPT - 64), 0xaa, ARENA_BLOCK_KEPT - 64);
+    assert_ptr_equal(arena.head, kept);
+    (void)arena_alloc(&arena, 128);
+    assert_ptr_not_equal(arena.head, kept);
+    arena_reset(&arena);
+    assert_ptr_equal(arena.head, kept);
     arena_fini(&arena);
 }
 
