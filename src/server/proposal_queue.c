@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "base/planted.h"
+#include "base/poison.h"
 
 #include <stdlib.h>
 
@@ -13,10 +14,17 @@
 /* One part in this many of the cost goes to the oldest proposal, if it has waited for OLD_NS. */
 #define OLDEST_PARTS 16
 #define OLD_NS (100 * NS_PER_MS)
+/* Released nodes that are kept for reuse, because a batch overflows the allocator's own cache. With ASan
+ * there are none, so that its quarantine shows a use after release. */
+#ifdef HAS_ASAN
+#define SPARE_MAX 0
+#else
+#define SPARE_MAX 1024
+#endif
 
 struct queued {
     struct proposal proposal;
-    struct list link; /* in proposal_queue.by_age */
+    struct list link; /* in proposal_queue.by_age or .spare */
     struct fair_item item;
     uint64_t serial; /* orders proposals of the same time */
 };
@@ -58,7 +66,21 @@ static void release(struct proposal_queue *queue, struct queued *queued)
     queue->count--;
     queue->payload_bytes -= queued->proposal.payload->len;
     raft_payload_unref(&queued->proposal.payload);
-    mem_free(queued);
+    if (queue->spare_count == SPARE_MAX) {
+        mem_free(queued);
+    } else {
+        list_add_head(&queue->spare, &queued->link);
+        queue->spare_count++;
+    }
+}
+
+static struct queued *acquire(struct proposal_queue *queue)
+{
+    if (queue->spare_count == 0) {
+        return mem_alloc(sizeof(struct queued));
+    }
+    queue->spare_count--;
+    return queued_at(list_pop(&queue->spare));
 }
 
 static void drop(struct proposal_queue *queue, struct queued *queued)
@@ -71,6 +93,7 @@ void proposal_queue_init(struct proposal_queue *queue, proposal_return_fn *give_
 {
     *queue = (struct proposal_queue){.fair = fair_queue_new(), .give_back = give_back, .ctx = ctx};
     list_init(&queue->by_age);
+    list_init(&queue->spare);
 }
 
 void proposal_queue_clear(struct proposal_queue *queue)
@@ -84,13 +107,16 @@ void proposal_queue_clear(struct proposal_queue *queue)
 void proposal_queue_fini(struct proposal_queue *queue)
 {
     proposal_queue_clear(queue);
+    while (queue->spare_count > 0) {
+        mem_free(acquire(queue));
+    }
     fair_queue_free(&queue->fair);
 }
 
 void proposal_queue_push(struct proposal_queue *queue, const struct proposal *proposal)
 {
     ASSERT(proposal->payload != NULL);
-    struct queued *queued = mem_alloc(sizeof(*queued));
+    struct queued *queued = acquire(queue);
     queued->proposal = *proposal;
     queued->item = (struct fair_item){.cost = proposal_cost(1, proposal->payload->len)};
     queued->serial = queue->next_serial++;

@@ -55,6 +55,8 @@ struct proposal_queue {
 
     /* Private. */
     struct list by_age;
+    struct list spare;
+    size_t spare_count;
     bool is_unsorted;
     uint64_t next_serial;
     struct fair_queue *fair; /* holds the oldest `fair_count` proposals */
