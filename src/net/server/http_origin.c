@@ -4,6 +4,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 
+enum { SEED_NAME = 1, SEED_HOST };
+
 static struct slice host_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -31,8 +33,15 @@ struct http_origin *http_origin_new(const char *address, struct slice common_nam
         .host = host_of(text),
         .common_name = slice_of(text + address_size, common_name.len),
     };
+    origin->client =
+        common_name.len > 0 ? http_origin_client_of(common_name) : hash64(SEED_HOST, origin->host);
     list_init(&origin->close_hooks);
     return origin;
+}
+
+uint64_t http_origin_client_of(struct slice name)
+{
+    return hash64(SEED_NAME, name);
 }
 
 struct http_origin *http_origin_ref(struct http_origin *origin)

@@ -21,6 +21,7 @@ struct http_origin {
     const char *address;      /* "127.0.0.1:41234", "[::1]:41234" or the path of a Unix socket */
     struct slice host;        /* "127.0.0.1", "::1" or that path */
     struct slice common_name; /* of the client's certificate; empty without one */
+    uint64_t client;          /* http_origin_client_of() the common name, else a hash of the host */
     bool is_closed;
     struct list close_hooks;
     struct usage_meter meter;
@@ -28,6 +29,8 @@ struct http_origin {
 
 /* Copies the strings. `serial` numbers the connections of one listener. */
 struct http_origin *http_origin_new(const char *address, struct slice common_name, uint64_t serial);
+/* Identifies the client with this name. A user who is named like a host differs from that host. */
+uint64_t http_origin_client_of(struct slice name);
 struct http_origin *http_origin_ref(struct http_origin *origin);
 /* Has closed() called once, when the connection closes. It must be open. */
 void http_origin_on_close(struct http_origin *origin, struct http_close_hook *hook,
