@@ -89,7 +89,9 @@ void buf_init(struct buf *buf)
 
 void buf_fini(struct buf *buf)
 {
-    mem_free(buf->data);
+    if (buf->data != NULL) { /* most buffers of a request are never used */
+        mem_free(buf->data);
+    }
     *buf = (struct buf){0};
 }
 

@@ -110,21 +110,35 @@ static void push(struct outq *queue, struct outq_segment segment)
     queue->len += segment.len;
 }
 
+/* Lengthens the last segment, and returns where the bytes go. NULL: it cannot grow by `len` in place. */
+static inline uint8_t *extend_last(struct outq *queue, size_t len)
+{
+    struct outq_block *tail = queue->tail;
+    if (queue->count == 0 || tail == NULL || len > OUTQ_BLOCK - tail->len) {
+        return NULL;
+    }
+    struct outq_segment *last = segment_at(queue, queue->count - 1);
+    uint8_t *target = tail->data + tail->len;
+    if (last->owner != &tail->owner || last->data + last->len != target) {
+        return NULL;
+    }
+    tail->len += len;
+    last->len += len;
+    queue->len += len;
+    return target;
+}
+
 /* The next `len` bytes of the tail block, which has them; grows the last segment when it ends
  * there. */
 static uint8_t *extend(struct outq *queue, size_t len)
 {
-    struct outq_block *tail = queue->tail;
-    uint8_t *target = tail->data + tail->len;
-    tail->len += len;
-    if (queue->count > 0) {
-        struct outq_segment *last = segment_at(queue, queue->count - 1);
-        if (last->owner == &tail->owner && last->data + last->len == target) {
-            last->len += len;
-            queue->len += len;
-            return target;
-        }
+    uint8_t *target = extend_last(queue, len);
+    if (target != NULL) {
+        return target;
     }
+    struct outq_block *tail = queue->tail;
+    target = tail->data + tail->len;
+    tail->len += len;
     outq_owner_ref(&tail->owner);
     push(queue, (struct outq_segment){.data = target, .len = len, .owner = &tail->owner});
     return target;
@@ -148,9 +162,9 @@ uint8_t *outq_room(struct outq *queue, size_t len)
     return extend(queue, len);
 }
 
-void outq_append(struct outq *queue, const void *data, size_t len)
+static __attribute__((noinline)) void append_in_parts(struct outq *queue, const uint8_t *next,
+                                                      size_t len)
 {
-    const uint8_t *next = data;
     while (len > 0) {
         tail_ready(queue, 1);
         size_t room = OUTQ_BLOCK - queue->tail->len;
@@ -158,6 +172,17 @@ void outq_append(struct outq *queue, const void *data, size_t len)
         memcpy(extend(queue, part), next, part);
         next += part;
         len -= part;
+    }
+}
+
+/* A small response takes seven appends, so the usual case must be short. */
+void outq_append(struct outq *queue, const void *data, size_t len)
+{
+    uint8_t *target = len > 0 ? extend_last(queue, len) : NULL;
+    if (target != NULL) {
+        memcpy(target, data, len);
+    } else {
+        append_in_parts(queue, data, len);
     }
 }
 
