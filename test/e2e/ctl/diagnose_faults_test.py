@@ -14,7 +14,7 @@ from certificates import Authority, SecureServer
 from cluster import same_state, status
 from diagnosis import LASTING, concurrently, diagnose, first_finding, host_fault, on_sick_host, problems, sick_cluster
 from h2raw import Peer
-from mounts import mounted, unmount
+from mounts import fill, mounted, unmount
 from pbtiny import Client, op, parse, put_request, range_request, txn_request
 from peer_gate import PeerGate
 from slowfs import Disk, slow_disk
@@ -135,7 +135,7 @@ def space(binary):
     expect(leader, "settings-differ", victim, evidence="--quota-backend-bytes is 16000000, but 2147483648")
     client = Client(victim)
 
-    def fill(size):
+    def grow_to(size):
         """Rewrites one key. The size is that of the last commit, which comes every 100 ms."""
         while (missing := size - victim.metric("etcd_mvcc_db_total_size_in_use_in_bytes")) > 0:
             commits = victim.metric("etcd_disk_backend_commit_duration_seconds_count")
@@ -143,9 +143,9 @@ def space(binary):
             wait_until(lambda: victim.metric("etcd_disk_backend_commit_duration_seconds_count") > commits, "a commit")
     with writes(leader, 1000):
         contains(expect(leader, "quota", victim, evidence="without compaction")["summary"], "will be reached")
-    fill(8400000)
+    grow_to(8400000)
     expect(leader, "no-compaction", "", evidence="--auto-compaction-retention")
-    fill(13000000)
+    grow_to(13000000)
     contains(expect(leader, "quota", victim)["summary"], "% of its quota")
     wait_until(lambda: client.kv("Put", put_request(b"noisy", 100000 * b"x"))[0] != "OK", "a full database")
     equal(expect(leader, "nospace-alarm", victim, severity="critical")["command"], "etcdctl du --history")
@@ -337,9 +337,7 @@ def a_full_disk_ranks_above_its_alarm():
     point = mounted(200 << 20, "tmpfs")
     victim.data_dir = os.path.join(point, "data")
     cluster.start()
-    with open(os.path.join(point, "filler"), "wb") as filler:
-        space_left = os.statvfs(point)
-        os.posix_fallocate(filler.fileno(), 0, space_left.f_bavail * space_left.f_frsize)
+    fill(point, 0)
     with contextlib.closing(Client(first)) as client:
         wait_until(lambda: client.kv("Put", put_request(b"k", 500000 * b"x"))[0] != "OK", "a rejected write")
     expect(first, "disk-full", victim, severity="critical")

@@ -12,7 +12,7 @@ import time
 from harness import ETCDCTL, Server, Skip, Unsupported, contains, ctl, equal, run, scratch, test, which
 from badfs import shim
 from datadir import check_db, first, hash_kv, must, note, serving
-from mounts import own_mounts
+from mounts import fill, own_mounts
 from pbtiny import Client, put_request, range_request
 
 MIB = 1 << 20
@@ -65,23 +65,6 @@ def clean():
 
 own_mounts()
 atexit.register(clean)  # runs before the harness removes the scratch directory
-
-
-def fill(point, leave):
-    """Somebody else takes all but `leave` bytes."""
-    path = os.path.join(point, "filler")
-    with open(path, "ab") as file:
-        for step in (8 * MIB, MIB, 64 * 1024, 4096):
-            while True:
-                room = os.statvfs(point)
-                if room.f_bavail * room.f_frsize < leave + step:
-                    break
-                at = os.path.getsize(path)
-                try:
-                    os.posix_fallocate(file.fileno(), at, step)
-                except OSError:
-                    break
-    return path
 
 
 def refused(client):

@@ -1,6 +1,7 @@
 """Small file systems of a test's own, to be filled up or taken away. They end with the test."""
 import atexit
 import ctypes
+import errno
 import functools
 import os
 import subprocess
@@ -56,13 +57,19 @@ def unmount(point: str) -> None:
 
 
 def fill(point: str, leave: int) -> str:
-    """A file that takes all but `leave` bytes; returns its path."""
+    """A file that takes all but `leave` bytes; returns its path.
+
+    It grows in steps, because a running server can take some of the space that statvfs() has just reported."""
     path = os.path.join(point, "filler")
-    room = os.statvfs(point)
-    take = room.f_bavail * room.f_frsize - leave
-    if take > 0:
-        with open(path, "ab") as file:
-            os.posix_fallocate(file.fileno(), file.tell() or os.path.getsize(path), take)
+    with open(path, "ab") as file:
+        for step in (8 << 20, 1 << 20, 64 << 10, 4 << 10):
+            while (room := os.statvfs(point)).f_bavail * room.f_frsize >= leave + step:
+                try:
+                    os.posix_fallocate(file.fileno(), os.path.getsize(path), step)
+                except OSError as error:
+                    if error.errno != errno.ENOSPC:
+                        raise
+                    break
     return path
 
 
