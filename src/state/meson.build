@@ -52,7 +52,7 @@ units += [
   ['rule', files('rule_test.c'), state_dep],
   ['timeline', files('timeline_test.c'), state_dep],
   ['v2store', files('v2store/v2store_test.c'), state_dep],
-  ['watch', files('watch/watch_test.c', 'watch/watch_backlog_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
+  ['watch', files('watch/watch_test.c', 'watch/watch_backlog_test.c', 'watch/watch_recent_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
 ]
 
 fuzzers += [
