@@ -384,16 +384,10 @@ static bool run_seed(uint64_t seed, unsigned *rejoins, struct errbuf *why)
     return why->text[0] == 0;
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t fallback)
-{
-    const char *text = getenv(name);
-    return text == NULL ? fallback : strtoull(text, NULL, 10);
-}
-
 TEST(bootstrap, there_is_one_cluster_and_no_acknowledged_write_is_lost)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     unsigned rejoins = 0;
     unsigned failures = 0;
     const char *bug = getenv("SIM_BUG");

@@ -643,16 +643,10 @@ static void run_free(struct run *run)
     mem_free(run);
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t fallback)
-{
-    const char *text = getenv(name);
-    return text == NULL ? fallback : strtoull(text, NULL, 10);
-}
-
 TEST(corruption, a_flipped_bit_is_never_served_laundered_or_spread)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     struct totals totals = {0};
     unsigned failures = 0;
     const char *bug = getenv("SIM_BUG");

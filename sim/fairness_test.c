@@ -187,16 +187,10 @@ static bool quiet_client_is_served(uint64_t seed)
     return is_served;
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t otherwise)
-{
-    const char *text = getenv(name);
-    return text == NULL ? otherwise : strtoull(text, NULL, 10);
-}
-
 TEST(fairness, a_quiet_client_does_not_wait_for_a_flood)
 {
-    uint64_t first = number_from_environment("SEED", 3);
-    uint64_t count = number_from_environment("SEEDS", test_is_long() ? 32 : 8);
+    uint64_t first = test_number("SEED", 3);
+    uint64_t count = test_number("SEEDS", test_is_long() ? 32 : 8);
     const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
     assert_true(bug == NULL || planted_choose(bug));

@@ -607,16 +607,10 @@ static bool run_seed(uint64_t seed, struct errbuf *why)
     return why->text[0] == 0;
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t fallback)
-{
-    const char *text = getenv(name);
-    return text == NULL ? fallback : strtoull(text, NULL, 10);
-}
-
 TEST(identity, reused_names_and_addresses_harm_no_cluster)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     unsigned failures = 0;
     const char *bug = getenv("SIM_BUG");
     assert_true(bug == NULL || planted_choose(bug));

@@ -759,16 +759,10 @@ static void run_seed(struct run *run, uint64_t seed)
     run_close(run);
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t fallback)
-{
-    const char *text = getenv(name);
-    return text == NULL ? fallback : strtoull(text, NULL, 10);
-}
-
 TEST(operator, no_automatic_action_loses_data_after_restores_and_disk_images)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     unsigned failures = 0;
     unsigned replacements = 0;
     unsigned diverged = 0;

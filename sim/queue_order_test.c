@@ -61,16 +61,10 @@ static bool keeps_order(uint64_t seed)
     return is_in_order;
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t otherwise)
-{
-    const char *text = getenv(name);
-    return text == NULL ? otherwise : strtoull(text, NULL, 10);
-}
-
 TEST(queue_order, shedding_keeps_the_order_of_a_follower)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", 50);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", 50);
     const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
     assert_true(bug == NULL || planted_choose(bug));
@@ -79,4 +73,26 @@ TEST(queue_order, shedding_keeps_the_order_of_a_follower)
     }
     assert_true(bug == NULL || planted_choose(""));
     assert_int_equal(failures > 0, bug != NULL);
+}
+
+TEST(queue_order, a_drained_backlog_leaves_few_spare_nodes)
+{
+    enum { BACKLOG = 2000, SPARES_MAX = 1024 };
+    const struct proposal_batch batch = {.now = STEP_NS, .leading_term = TERM};
+    struct proposal_queue queue;
+    proposal_queue_init(&queue, NULL, NULL);
+    for (unsigned round = 0; round < 2; round++) { /* The second round reuses the nodes. */
+        for (size_t number = 1; number <= BACKLOG; number++) {
+            forward(&queue, 1, number, batch.now);
+        }
+        for (size_t number = 1; number <= BACKLOG; number++) {
+            const struct proposal *next = proposal_queue_next(&queue, &batch);
+            assert_non_null(next);
+            assert_int_equal(next->payload->len, number);
+            proposal_queue_served(&queue, next, batch.now);
+        }
+        assert_int_equal(queue.count, 0);
+        assert_in_range(queue.spare_count, 0, SPARES_MAX);
+    }
+    proposal_queue_fini(&queue);
 }

@@ -338,16 +338,10 @@ static void run_seed(struct run *run, uint64_t seed)
     check_state_free(&run->state);
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t fallback)
-{
-    const char *text = getenv(name);
-    return text == NULL ? fallback : strtoull(text, NULL, 10);
-}
-
 TEST(replay, a_replay_with_any_other_flags_gives_the_same_state)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     const char *bug = getenv("SIM_BUG");
     struct run *run = NEW(struct run);
     unsigned failures = 0;

@@ -251,16 +251,10 @@ static bool run_seed(uint64_t seed, unsigned *asked, unsigned *known)
     return is_good;
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t fallback)
-{
-    const char *text = getenv(name);
-    return text == NULL ? fallback : strtoull(text, NULL, 10);
-}
-
 TEST(times, a_member_gives_the_revision_of_a_time_or_none)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
     unsigned asked = 0;

@@ -117,16 +117,10 @@ static bool run_seed(uint64_t seed, struct errbuf *why)
     return is_in_order;
 }
 
-static uint64_t number_from_environment(const char *name, uint64_t otherwise)
-{
-    const char *text = getenv(name);
-    return text == NULL ? otherwise : strtoull(text, NULL, 10);
-}
-
 TEST(write_order, an_abandoned_write_never_follows_a_later_one)
 {
-    uint64_t first = number_from_environment("SEED", 1);
-    uint64_t count = number_from_environment("SEEDS", SEEDS);
+    uint64_t first = test_number("SEED", 1);
+    uint64_t count = test_number("SEEDS", SEEDS);
     const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
     assert_true(bug == NULL || planted_choose(bug));

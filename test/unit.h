@@ -41,5 +41,7 @@ const char *test_dir(void);
 bool test_rewrite(void);
 /* Environment variable ETCDC_LONG=1 (make test-long): random tests use more seeds. */
 bool test_is_long(void);
+/* The decimal number in an environment variable, such as SEED; `fallback` if it is not set. */
+uint64_t test_number(const char *name, uint64_t fallback);
 
 #endif

@@ -45,6 +45,12 @@ bool test_rewrite(void)
     return value != NULL && strcmp(value, "1") == 0;
 }
 
+uint64_t test_number(const char *name, uint64_t fallback)
+{
+    const char *text = getenv(name);
+    return text == NULL ? fallback : strtoull(text, NULL, 10);
+}
+
 bool test_is_long(void)
 {
     const char *value = getenv("ETCDC_LONG");
