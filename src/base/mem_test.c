@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-TEST(mem, an_arena_hands_out_aligned_bytes_and_keeps_its_first_block)
+TEST(mem, an_arena_hands_out_aligned_bytes_and_keeps_one_small_block)
 {
     struct arena arena;
     arena_init(&arena);

@@ -24,7 +24,7 @@ client_lib = static_library('client', files(
 client_dep = declare_dependency(link_with: client_lib, dependencies: [net_dep, codec_dep, env_dep])
 
 units += [
-  ['client', files('client_test.c'), client_dep],
+  ['client', files('client_test.c', 'endpoint_test.c'), client_dep],
   ['client_stream', files('client_stream_test.c'), client_dep],
   ['health', files('health_test.c'), client_dep],
   ['keeper', files('keeper_test.c'), client_dep],
