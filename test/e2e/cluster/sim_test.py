@@ -68,6 +68,15 @@ def bootstraps_go_well() -> None:
 
 
 @test
+def the_proposal_queue_bounds_its_spare_nodes() -> None:
+    """The unit tests run under ASan, where the queue keeps none."""
+    done = subprocess.run([built("build/sim/test/queue_order_test"), "a_drained_backlog"], stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, text=True, check=False)
+    equal(done.returncode, 0, done.stdout)
+    contains(done.stdout, "ok 1 - queue_order: a_drained_backlog")
+
+
+@test
 def operator_mistakes_go_well_with_many_seeds() -> None:
     if not long_form():
         raise Skip(LONG_ONLY)
