@@ -22,7 +22,7 @@ class PeerGate:
         self.without_log = ""  # the id of a member that gets no entries, but all other messages
         self.breaks_at = 0  # bytes: the next request that is as long breaks off there; 0: none does
         self.refuses_snapshots = False
-        self.probe_delays: dict[str, float] = {}  # seconds by name: its responses to probes of the round trip are this late
+        self.probe_delays: dict[str, float] = {}  # seconds by name: probes of the round trip reach it this late
         ports = {member.name: free_port() for member in cluster.members}
         founders = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in ports.items())
         for member in cluster.members:
@@ -50,6 +50,11 @@ class PeerGate:
     def join(self) -> None:
         self.cut_off = set()
 
+    def delay_probe(self, name: str, piece: bytes) -> None:
+        """For each piece of a request: a probe can reuse a connection that began with another request."""
+        if name in self.probe_delays and piece.startswith(b"GET /raft/probing"):
+            time.sleep(self.probe_delays[name])
+
     def _accept(self, listener: socket.socket, name: str, port: int) -> None:
         while True:
             caller, _ = listener.accept()
@@ -68,21 +73,19 @@ class PeerGate:
                     return
                 member = socket.create_connection(("127.0.0.1", port))
                 self.links.append((ends, [caller, member]))
+            self.delay_probe(name, head)
             member.sendall(head)
         except OSError:
             caller.close()
             return
         reader = source.group(1).decode() if source and b"/raft/stream/msgapp" in head else ""
-        delay = self.probe_delays.get(name, 0) if b" /raft/probing" in head else 0
-        threading.Thread(target=self._answer, args=(member, caller, reader, delay), daemon=True).start()
-        _pump(caller, member, self)
+        threading.Thread(target=self._answer, args=(member, caller, reader), daemon=True).start()
+        _pump(caller, member, self, name)
 
-    def _answer(self, member: socket.socket, caller: socket.socket, reader: str, delay: float) -> None:
+    def _answer(self, member: socket.socket, caller: socket.socket, reader: str) -> None:
         """`reader`: the id of the member whose entries these are; empty: something else comes."""
         try:
             while piece := member.recv(65536):
-                if delay:
-                    time.sleep(delay)
                 if not reader or reader != self.without_log:
                     caller.sendall(piece)
         except OSError:
@@ -91,10 +94,11 @@ class PeerGate:
         _end(caller)
 
 
-def _pump(source: socket.socket, target: socket.socket, gate: PeerGate) -> None:
+def _pump(source: socket.socket, target: socket.socket, gate: PeerGate, name: str) -> None:
     passed = 0
     try:
         while piece := source.recv(65536):
+            gate.delay_probe(name, piece)
             target.sendall(piece)
             passed += len(piece)
             if 0 < gate.breaks_at <= passed:
