@@ -80,9 +80,10 @@ static void on_login(struct grpc_call *call, struct slice message)
 static const struct grpc_handler watch_handler = {
     .start = on_start, .message = on_message, .half_close = on_half_close, .cancel = on_cancel};
 static const struct grpc_handler login_handler = {.message = on_login};
-static const struct grpc_method watch_methods[] = {{"Watch", GRPC_BIDI, &watch_handler, NULL}};
+static const struct grpc_method watch_methods[] = {
+    {"Watch", GRPC_BIDI, &watch_handler, NULL, false}};
 static const struct grpc_method auth_methods[] = {
-    {"Authenticate", GRPC_UNARY, &login_handler, NULL}};
+    {"Authenticate", GRPC_UNARY, &login_handler, NULL, false}};
 static const struct grpc_service watch_service = {"etcdserverpb.Watch", watch_methods, 1};
 static const struct grpc_service auth_service = {"etcdserverpb.Auth", auth_methods, 1};
 

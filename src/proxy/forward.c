@@ -368,7 +368,11 @@ static void add_method(struct grpc_proxy *proxy, struct http_server *server,
         .keys = keys,
         .counters =
             rpc_metrics_method(proxy->rpc_metrics, spec->service, spec->name, kinds[spec->kind]),
-        .registered = {.name = spec->name, .kind = spec->kind, .handler = handler, .tag = binding},
+        .registered = {.name = spec->name,
+                       .kind = spec->kind,
+                       .handler = handler,
+                       .tag = binding,
+                       .is_write = method_is_write(method)},
         .service = {.name = spec->service, .methods = &binding->registered, .method_count = 1},
     };
     http_server_service(server, &binding->service);

@@ -576,8 +576,11 @@ static void table_add(struct api *api, struct rpc_tables *tables, const struct r
     binding->row = *row;
     binding->counters =
         rpc_metrics_method(api->rpc_metrics, spec->service, spec->name, kind_name(spec->kind));
-    binding->method = (struct grpc_method){
-        .name = spec->name, .kind = spec->kind, .handler = handler, .tag = binding};
+    binding->method = (struct grpc_method){.name = spec->name,
+                                           .kind = spec->kind,
+                                           .handler = handler,
+                                           .tag = binding,
+                                           .is_write = row->is_write};
     binding->service = (struct grpc_service){
         .name = spec->service, .methods = &binding->method, .method_count = 1};
 }
@@ -596,7 +599,9 @@ static struct rpc_tables *tables_new(struct api *api)
 {
     struct rpc_tables *tables = NEW(struct rpc_tables);
     for (enum method_id id = METHOD_FIRST; id < METHOD_COUNT; id++) {
-        struct rpc_method row = {.spec = method_get(id)->spec, .handler = handlers[id]};
+        struct rpc_method row = {.spec = method_get(id)->spec,
+                                 .handler = handlers[id],
+                                 .is_write = method_is_write(method_get(id))};
         if (row.handler != NULL) {
             table_add(api, tables, &row, rpc__token_handler(&row));
         } else {

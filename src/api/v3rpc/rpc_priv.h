@@ -17,6 +17,7 @@ struct rpc_method {
     struct method_spec spec;
     const struct grpc_handler *handler; /* NULL: one request */
     enum request_kind request;          /* the kind of it */
+    bool is_write;
 };
 
 struct api *rpc__api(const struct grpc_call *call);

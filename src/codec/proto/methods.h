@@ -47,6 +47,12 @@ struct method {
 /* Returns the row of a method from METHOD_FIRST to METHOD_COUNT - 1. */
 const struct method *method_get(enum method_id id);
 
+/* Returns true for a unary method that may change state. */
+static inline bool method_is_write(const struct method *method)
+{
+    return method->spec.kind == GRPC_UNARY && method->access != METHOD_ACCESS_READ;
+}
+
 /* Returns the gRPC path, for example "/etcdserverpb.KV/Range". */
 const char *method_path(enum method_id id);
 

@@ -11,6 +11,10 @@
 #define SEND_HIGH_WHEN_SHORT ((size_t)4096)
 /* Memory that a spare call may keep. */
 #define KEEP_MAX ((size_t)16 * 1024)
+/* A write that has timed out ends this long after its deadline. A client's own timer fires first, so it reports
+ * its usual deadline error. Only a client without such a timer, or with a slower clock, sees the status. */
+#define WRITE_GRACE_NS NS_PER_SEC
+#define WRITE_TIMED_OUT "etcdserver: request timed out"
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
@@ -68,6 +72,16 @@ void grpc_call__free_spare(struct http_server *server)
     server->spare_count = 0;
 }
 
+/* A write that its handler has received may take effect, so the call must not end as CANCELED or
+ * DEADLINE_EXCEEDED: clientv3 sends any such call again while its context is alive. */
+static void time_out_write(struct grpc_call *call)
+{
+    struct loop *loop = call->server->loop;
+    call->has_timed_out = true;
+    timer_start(loop, &call->timer, loop_now(loop) + WRITE_GRACE_NS);
+    grpc_call__cancel(call, GRPC_DEADLINE_EXCEEDED);
+}
+
 /* A reset between the parts of a message makes grpc-go 1.64 report an internal error, so a call that
  * has sent something ends behind its last whole message. */
 static void on_deadline(struct timer *timer)
@@ -75,6 +89,10 @@ static void on_deadline(struct timer *timer)
     struct grpc_call *call = CONTAINER_OF(timer, struct grpc_call, timer);
     if (grpc_call__is_local(call) || call->headers_sent) {
         grpc_call__abort(call, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
+    } else if (call->has_timed_out) {
+        grpc_call__abort(call, GRPC_UNAVAILABLE, WRITE_TIMED_OUT);
+    } else if (call->has_handler && call->method->is_write) {
+        time_out_write(call);
     } else {
         grpc_call__reset(call, H2_CANCEL, GRPC_DEADLINE_EXCEEDED);
     }
@@ -432,6 +450,13 @@ static void adapt_running_limit(struct http_conn *conn, uint64_t response_bytes)
     }
 }
 
+/* A proxy gets these statuses from its own timer, or from a member. */
+static bool invites_repetition(const struct grpc_call *call, enum grpc_status status)
+{
+    return (status == GRPC_CANCELED || status == GRPC_DEADLINE_EXCEEDED) && call->method != NULL &&
+           call->method->is_write;
+}
+
 void grpc_call_finish(struct grpc_call *call, enum grpc_status status, const char *message)
 {
     ASSERT(call->has_handler);
@@ -439,6 +464,8 @@ void grpc_call_finish(struct grpc_call *call, enum grpc_status status, const cha
     grpc_call__run_end(call);
     if (grpc_call__is_local(call)) {
         grpc_call__local_finish(call, status, message);
+    } else if (!call->is_canceled && call->conn != NULL && invites_repetition(call, status)) {
+        time_out_write(call);
     } else if (!call->is_canceled && call->conn != NULL) {
         /* As in Go's server the deadline is the handler's: a reply is sent to its end. */
         timer_stop(call->server->loop, &call->timer);

@@ -80,6 +80,7 @@ struct grpc_call {
     size_t field_cap; /* 0: of the head, or none */
     bool is_grpc;
     const char *head_error; /* a bad timeout or metadata, or NULL */
+    uint64_t timeout_ns;    /* grpc-timeout, if there is a deadline */
     mono_ns deadline;
     mono_ns started;
     struct timer timer;
@@ -105,6 +106,7 @@ struct grpc_call {
     bool is_web;                  /* no gRPC call: no method, and no trailers (http_web.c) */
     bool has_handler;             /* it owns the call: started and not finished */
     bool is_canceled;
+    bool has_timed_out; /* A write waits for `timer` to send its status. */
     void *data;
     const void *trace;
 

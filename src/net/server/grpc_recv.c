@@ -55,6 +55,14 @@ static void field_add(struct grpc_call *call, struct slice name, struct slice va
         (struct call_field){.name = keep(call, name), .value = value};
 }
 
+/* The loop's cached time may precede the moment at which the client sent the request. A deadline that is
+ * counted from it would pass before the client's. */
+static void deadline_set(struct grpc_call *call, uint64_t timeout_ns)
+{
+    call->timeout_ns = timeout_ns;
+    call->deadline = env_now_mono(call->server->env) + timeout_ns;
+}
+
 static void timeout_set(struct grpc_call *call, struct slice value)
 {
     struct errbuf why;
@@ -63,7 +71,7 @@ static void timeout_set(struct grpc_call *call, struct slice value)
         call->head_error = arena_printf(&call->arena, "malformed grpc-timeout: %s", why.text);
         return;
     }
-    call->deadline = call->started + ns;
+    deadline_set(call, ns);
 }
 
 static void metadata_add(struct grpc_call *call, struct slice name, struct slice value)
@@ -159,7 +167,7 @@ static void *on_keep(void *stream)
     *head = (struct grpc_head){
         .refs = 1,
         .method = call->method,
-        .timeout_ns = call->deadline == UINT64_MAX ? UINT64_MAX : call->deadline - call->started,
+        .timeout_ns = call->deadline == UINT64_MAX ? UINT64_MAX : call->timeout_ns,
         .field_count = call->field_count,
     };
     head->path = head_text(&next, call->path);
@@ -185,7 +193,7 @@ static void head_use(struct grpc_call *call, struct grpc_head *head)
     call->field_count = head->field_count;
     call->field_cap = 0;
     if (head->timeout_ns != UINT64_MAX) {
-        call->deadline = call->started + head->timeout_ns;
+        deadline_set(call, head->timeout_ns);
     }
 }
 

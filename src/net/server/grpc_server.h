@@ -16,7 +16,8 @@
  *
  * Deadline: when grpc-timeout passes before grpc_call_finish(), cancel(GRPC_DEADLINE_EXCEEDED) comes; a
  * request still queued then must be dropped instead of proposed. The stream is reset, or ends behind the
- * last message that the handler has sent. What a finished call has to send goes out whole.
+ * last message that the handler has sent. What a finished call has to send goes out whole. A write that
+ * has reached its handler ends with GRPC_UNAVAILABLE instead, a second later, so that no client repeats it.
  *
  * Threads: loop thread only. Handlers run in the input phase; what they send leaves in the output
  * phase of the same turn, one write a connection. Nothing here calls a handler from inside a
@@ -54,6 +55,7 @@ struct grpc_method {
     enum grpc_kind kind;
     const struct grpc_handler *handler;
     const void *tag; /* the registrant's: grpc_call_method(call)->tag */
+    bool is_write;   /* A unary method that may change state; see "Deadline" above. */
 };
 
 /* Registered with http_server_service(); borrowed as long as the server lives. */

@@ -186,3 +186,11 @@ class Peer:
 
     def says(self, kind, stream=None):
         return [f for f in self.frames if f[0] == kind and stream in (None, f[2])]
+
+
+def grpc_call(stream, path, request, *fields):
+    """The frames of a whole unary call. `fields` are further pairs of name and value."""
+    head = b"".join(literal(name.encode(), value.encode()) for name, value in (
+        (":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "localhost"),
+        ("content-type", "application/grpc"), ("te", "trailers"), *fields))
+    return frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, b"\0" + u32(len(request)) + request)
