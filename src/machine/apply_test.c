@@ -109,14 +109,13 @@ TEST(apply, a_sort_order_comes_before_the_limit)
     run_close(&run);
 }
 
-/* etcd's behaviour: without an order, limit + 1 keys are fetched first and sorted then. */
-TEST(apply, a_target_without_an_order_sorts_what_the_limit_let_through)
+TEST(apply, a_target_without_an_order_sorts_all_keys_before_the_limit)
 {
     struct run run;
     fill(&run);
     assert_range(&run, RANGE(ALL, TARGET(VALUE)), "[b=1 d=1 c=2 a=3 #4]@7");
     assert_range(&run, RANGE(ALL, TARGET(VALUE), .limit = 1), "[b=1 #4 more]@7");
-    assert_range(&run, RANGE(ALL, TARGET(VALUE), .limit = 2), "[b=1 c=2 #4 more]@7");
+    assert_range(&run, RANGE(ALL, TARGET(VALUE), .limit = 2), "[b=1 d=1 #4 more]@7");
     run_close(&run);
 }
 

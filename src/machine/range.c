@@ -1,10 +1,9 @@
-/* Etcd's order of things:
+/* A Range has these steps:
  *
- *   1. fetch  with a sort order or a filter everything, else limit + 1 keys
- *   2. filter by mod and create revision
- *   3. sort   by the target; a target other than KEY without an order sorts ascending what was
- *             fetched, so after the limit: that is etcd's behaviour
- *   4. cut    to the limit; `more` when something was cut
+ *   1. filter by mod and create revision
+ *   2. sort   by the target, ascending if there is no order. In that case upstream etcd sorts only the
+ *             first limit + 1 keys, and so returns wrong ones
+ *   3. cut    to the limit; `more` when something was cut
  *
  * `count` is of the whole range, before filters and limit.
  *
@@ -54,13 +53,6 @@ static struct key_bounds filter_of(const RangeRequest *request)
         .create = span_of(request->min_create_revision, request->max_create_revision),
         .mod = span_of(request->min_mod_revision, request->max_mod_revision),
     };
-}
-
-/* Without an order and a filter, only the first limit + 1 keys are sorted. */
-static bool sorts_all(const RangeRequest *request)
-{
-    return request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE ||
-           has_filter(request);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -433,7 +425,7 @@ static bool heap_make(struct range *range, uint64_t *budget)
 static bool sift_rest(struct range *range, uint64_t *budget)
 {
     struct key_version version;
-    while (sorts_all(range->request) || range->found <= range->limit) {
+    for (;;) {
         if (!next_key(range, &version, budget)) {
             if (!mvcc_read_is_done(&range->read)) {
                 return false;
@@ -708,7 +700,7 @@ bool range_is_selection(const RangeRequest *request, struct key_selection *out)
     out->is_descending = request->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
     out->wanted = (size_t)request->limit + has_filter(request); /* one more tells `more` */
     out->visits = 0;
-    return sorts_all(request) && request->limit > 0 && request->limit < KEYINDEX_SELECT_MAX &&
+    return request->limit > 0 && request->limit < KEYINDEX_SELECT_MAX &&
            (out->is_by_create ||
             request->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD);
 }

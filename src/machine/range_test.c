@@ -87,10 +87,7 @@ static void model(struct run *run, const RangeRequest *request, struct buf *out)
     struct reply_header header = apply_header(run->apply);
     bool has_order = request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
     bool has_target = request->sort_target != ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
-    bool has_filter = request->min_mod_revision != 0 || request->max_mod_revision != 0 ||
-                      request->min_create_revision != 0 || request->max_create_revision != 0;
     size_t limit = request->limit > 0 ? (size_t)request->limit : SIZE_MAX;
-    size_t fetch = has_order || has_filter || limit == SIZE_MAX ? SIZE_MAX : limit + 1;
     size_t total = 0;
     size_t count = 0;
     struct mvcc_read read;
@@ -99,7 +96,8 @@ static void model(struct run *run, const RangeRequest *request, struct buf *out)
     while (mvcc_read_next(&read, &raw)) {
         struct model_row row = {.request = request, .at = count};
         assert_int_equal(mvcc_row_parse(raw, &row.row), ERR_OK);
-        if (total++ < fetch && model_passes(request, &row.row)) {
+        total++;
+        if (model_passes(request, &row.row)) {
             buf_append_slice(&row.raw, raw);
             assert_true(count < 2000);
             rows[count++] = row;
