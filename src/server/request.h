@@ -99,7 +99,7 @@ struct server_request {
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */
-    uint64_t committed;        /* when a renewal did not find its lease: up to here it may come */
+    uint64_t committed;        /* the commit index when a lease request first ran here, or 0 */
     struct backend_read *rows; /* that a read waits for while it is WORKING, or NULL */
     bool is_prefetched;        /* a read's rows have been looked for */
     struct server_read *read;  /* while it is RANGING, once it has begun */

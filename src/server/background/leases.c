@@ -41,6 +41,8 @@
 #define CHECKPOINTS_MAX 1000
 /* Ticks that may be missed before this member doubts that it leads; etcd's number. */
 #define DOUBT_TICKS 3
+/* Leases that share a slot wait for each other's committed revocations. It is prime, to spread the IDs. */
+#define REVOCATION_SLOTS 1021
 
 struct lease_desk {
     struct server *server;
@@ -55,6 +57,9 @@ struct lease_desk {
     mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
 
     struct read_attempts doubt; /* whose response confirms that this member still leads */
+
+    raft_index scanned; /* `revoked_at` covers the unapplied entries up to here */
+    raft_index revoked_at[REVOCATION_SLOTS]; /* the last committed LeaseRevoke, by lease ID */
 };
 
 static bool is_ready(const struct lease_desk *desk)
@@ -324,16 +329,47 @@ void lease_desk_complete_grant(struct server *server, struct server_request *req
     request->encoded = slice_of(encoded, len);
 }
 
-/* Another member may have told its client of a grant that this one has not applied yet. A lease that is
- * known needs no such wait. */
-static bool may_come(struct server *server, struct server_request *request)
+/* Returns true while entries that were committed when the request arrived are not applied. Another member may
+ * have applied them, and acknowledged a grant or a revocation. */
+static bool is_behind(struct server *server, struct server_request *request)
 {
     if (request->committed == 0) {
-        struct raft_status status;
-        raft_status(node_raft(server->node), &status);
-        request->committed = status.hard_state.commit;
+        request->committed = server_commit_index(server);
     }
     return server->machine->applied < request->committed;
+}
+
+/* All members write the request before the header, so only the first field is read. */
+static void note_revocation(struct lease_desk *desk, const struct raft_entry *entry)
+{
+    enum { REVOKE_ID = 1 };
+    struct pbwire_iter fields = pbwire_iter_init(raft_payload_slice(entry->payload));
+    struct pbwire_field field;
+    if (entry->type != RAFT_ENTRY_NORMAL || !pbwire_next(&fields, &field) ||
+        field.number != request_type(REQUEST_LEASE_REVOKE)->field || field.type != PBWIRE_BYTES) {
+        return;
+    }
+    for (fields = pbwire_iter_init(field.bytes); pbwire_next(&fields, &field);) {
+        if (field.number == REVOKE_ID && field.type == PBWIRE_VARINT) {
+            desk->revoked_at[field.value % REVOCATION_SLOTS] = entry->index;
+        }
+    }
+}
+
+/* Returns true if a committed entry that is not applied yet may revoke the lease. Other renewals must not wait
+ * for a backlog of entries, or their leases would expire. Each entry is read at most once. */
+static bool may_be_revoked(struct lease_desk *desk, raft_index committed, lease_id id)
+{
+    raft_index applied = desk->server->machine->applied;
+    desk->scanned = desk->scanned > applied ? desk->scanned : applied;
+    for (; desk->scanned < committed; desk->scanned++) {
+        const struct raft_entry *entry = NULL;
+        if (raft_entry_at(node_raft(desk->server->node), desk->scanned + 1, &entry) != ERR_OK) {
+            return true;
+        }
+        note_revocation(desk, entry);
+    }
+    return desk->revoked_at[(uint64_t)id % REVOCATION_SLOTS] > applied;
 }
 
 /* False: it waits on. */
@@ -345,12 +381,15 @@ static bool try_renew(struct lease_desk *desk, struct server_request *request)
     FAILPOINT(beforeCheckpointInLeaseRenew);
     switch (lessor_renew(server->machine->lessor, message->id, &ttl)) {
     case LEASE_UNKNOWN:
-        if (may_come(server, request)) {
+        if (is_behind(server, request)) {
             return false;
         }
         server__reply_no_lease(server, request);
         return true;
     case LEASE_RENEWED:
+        if (is_behind(server, request) && may_be_revoked(desk, request->committed, message->id)) {
+            return false;
+        }
         server__reply_renewed(server, request, ttl);
         return true;
     case LEASE_CLEAR:
@@ -390,6 +429,9 @@ static bool try_answer(struct lease_desk *desk, struct server_request *request)
     }
     if (request->kind == REQUEST_LEASE_RENEW) {
         return try_renew(desk, request);
+    }
+    if (is_behind(desk->server, request)) {
+        return false;
     }
     answer_time(desk, request);
     return true;
