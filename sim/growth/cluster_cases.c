@@ -61,7 +61,8 @@ GROWTH_CASE(consistency_checks, .prepare = fill_state, .run = check_consistency,
             .members = 3,
             .flags = {"--corrupt-check-time=5s", "--compact-hash-check-time=5s",
                       "--feature-gates=CompactHashCheck=true"},
-            .duties = {&checker_duty, &digests_duty, &comparison_duty, &divergence_duty})
+            .duties = {&checker_duty, &digests_duty, &comparison_duty, &divergence_duty,
+                       &upstream_check_duty})
 
 /* A follower gets a key that no entry has written. */
 static void repair_follower(struct growth *g)
@@ -106,7 +107,7 @@ static void change_leader(struct growth *g)
     growth_call(g, "LeaseTimeToLive ID=1 keys=1");
 }
 GROWTH_CASE(leader_changes, .prepare = fill_state, .run = change_leader, .n = 200, .members = 3,
-            .duties = {&transfer_duty, &election_duty, &versions_duty})
+            .duties = {&transfer_duty, &election_duty, &versions_duty, &dialects_duty})
 
 static void change_members(struct growth *g)
 {

@@ -17,7 +17,7 @@ static FALLIBLE number_read(struct slice text, uint32_t *out)
     return ERR_OK;
 }
 
-FALLIBLE version_read(struct slice text, struct version *out)
+FALLIBLE version_read_patch(struct slice text, struct version *out, uint32_t *patch_out)
 {
     struct version version;
     uint32_t patch;
@@ -34,7 +34,14 @@ FALLIBLE version_read(struct slice text, struct version *out)
         return ERR_INVALID;
     }
     *out = version;
+    *patch_out = patch;
     return ERR_OK;
+}
+
+FALLIBLE version_read(struct slice text, struct version *out)
+{
+    uint32_t patch;
+    return version_read_patch(text, out, &patch);
 }
 
 FALLIBLE version_read_short(struct slice text, struct version *out)

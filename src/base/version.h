@@ -13,6 +13,8 @@ struct version {
 
 /* ERR_INVALID: not three numbers with points between them, and perhaps a "-..." or "+..." behind. */
 FALLIBLE version_read(struct slice text, struct version *out);
+/* The same, and gives the third number too. */
+FALLIBLE version_read_patch(struct slice text, struct version *out, uint32_t *patch_out);
 /* Takes "3.5", too, as clients may write it. */
 FALLIBLE version_read_short(struct slice text, struct version *out);
 

@@ -34,6 +34,11 @@ void apply_set_term(struct apply *apply, uint64_t term)
     apply->term = term;
 }
 
+void apply_set_dialect(struct apply *apply, dialect_flags dialect)
+{
+    apply->dialect = dialect;
+}
+
 struct reply_header apply_header(const struct apply *apply)
 {
     return (struct reply_header){
@@ -104,6 +109,11 @@ static uint64_t cost_txn(const Etcdserverpb__TxnRequest *request, size_t depth)
 uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *request)
 {
     return cost_txn(request, 1);
+}
+
+uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnRequest *request)
+{
+    return cost_txn(request, (apply->dialect & DIALECT_FREE_NESTING) != 0 ? TXN_DEPTH_MAX : 1);
 }
 
 void apply__charge(struct apply *apply, uint64_t cost)

@@ -18,6 +18,7 @@
 #include "machine/range.h"
 #include "machine/reply.h"
 #include "machine/status.h"
+#include "state/dialect.h"
 #include "state/mvcc/mvcc.h"
 
 #include "raft_internal.pb-c.h"
@@ -40,6 +41,8 @@ void apply_free(struct apply **apply);
 
 /* The term that reply headers carry from now on. */
 void apply_set_term(struct apply *apply, uint64_t term);
+/* Sets the dialect of the next entry. */
+void apply_set_dialect(struct apply *apply, dialect_flags dialect);
 /* A header with the current revision, for replies made elsewhere. */
 struct reply_header apply_header(const struct apply *apply);
 

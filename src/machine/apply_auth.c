@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/password.h"
 #include "codec/proto/pb.h"
+#include "state/auth/gosort.h"
 #include "storage/bolt/bolt.h"
 
 #include "auth.pb-c.h"
@@ -110,7 +111,7 @@ static bool decode_hash(const struct machine *machine, const char *hashed, const
     out->data = arena_dup(arena, bytes.data, bytes.len);
     out->len = bytes.len;
     buf_fini(&bytes);
-    return is_good;
+    return is_good || (machine->entry.dialect & DIALECT_3_4) != 0;
 }
 
 enum status machine__apply_user_add(struct machine *machine, const void *message,
@@ -302,14 +303,6 @@ static struct slice bytes_of(ProtobufCBinaryData data)
     return slice_of(data.data, data.len);
 }
 
-/* Compatibility: etcd refuses no key, and a range that ends before it begins. */
-static bool makes_sense(const Authpb__Permission *permission)
-{
-    struct slice end = bytes_of(permission->range_end);
-    return permission->key.len > 0 && (end.len == 0 || slice_eq(end, slice_of("", 1)) ||
-                                       slice_cmp(bytes_of(permission->key), end) < 0);
-}
-
 static bool are_same(const Authpb__Permission *a, ProtobufCBinaryData key, ProtobufCBinaryData end)
 {
     return slice_eq(bytes_of(a->key), bytes_of(key)) &&
@@ -324,6 +317,65 @@ static int compare_permissions(const void *a, const void *b)
     return order != 0 ? order : slice_cmp(bytes_of(first->range_end), bytes_of(second->range_end));
 }
 
+static Authpb__Role grant_replacing(const Authpb__Role *old, Authpb__Permission *granted,
+                                    struct arena *arena)
+{
+    Authpb__Role role = *old;
+    role.keypermission = arena_alloc(arena, (old->n_keypermission + 1) * sizeof(void *));
+    role.n_keypermission = 0;
+    for (size_t i = 0; i < old->n_keypermission; i++) {
+        if (!are_same(old->keypermission[i], granted->key, granted->range_end)) {
+            role.keypermission[role.n_keypermission++] = old->keypermission[i];
+        }
+    }
+    role.keypermission[role.n_keypermission++] = granted;
+    qsort(role.keypermission, role.n_keypermission, sizeof(void *), compare_permissions);
+    return role;
+}
+
+static bool has_lower_key(const void *a, const void *b)
+{
+    return slice_cmp(bytes_of(((const Authpb__Permission *)a)->key),
+                     bytes_of(((const Authpb__Permission *)b)->key)) < 0;
+}
+
+/* Upstream replaces a permission only if it is the first with its key. Otherwise it adds another one, and sorts by the
+ * key alone. The resulting order decides what the next grant does. */
+static Authpb__Role grant_as_upstream(const Authpb__Role *old, Authpb__Permission *granted,
+                                      dialect_flags dialect, struct arena *arena)
+{
+    size_t count = old->n_keypermission;
+    size_t first = 0;
+    void **list = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        list[i] = old->keypermission[i];
+        first += has_lower_key(list[i], granted);
+    }
+    if (first < count && are_same(list[first], granted->key, granted->range_end)) {
+        list[first] = granted;
+    } else {
+        list[count++] = granted;
+        gosort(list, count, has_lower_key,
+               (dialect & DIALECT_3_4) != 0 ? GOSORT_1_19 : GOSORT_CURRENT);
+    }
+    Authpb__Role role = *old;
+    role.keypermission = arena_dup(arena, list, count * sizeof(void *));
+    role.n_keypermission = count;
+    return role;
+}
+
+static bool keeps_other_type(const Authpb__Role *role, const Authpb__Permission *granted)
+{
+    for (size_t i = 0; i < role->n_keypermission; i++) {
+        const Authpb__Permission *other = role->keypermission[i];
+        if (other->permtype != granted->permtype &&
+            are_same(other, granted->key, granted->range_end)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum status machine__apply_grant_permission(struct machine *machine, const void *message,
                                             struct arena *arena, struct slice *reply_out)
 {
@@ -331,23 +383,28 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
     if (grant->perm == NULL) {
         return STATUS_PERMISSION_NOT_GIVEN;
     }
-    if (!makes_sense(grant->perm)) {
+    if (!auth_permission_is_valid(grant->perm) &&
+        (machine->entry.dialect & DIALECT_ANY_GRANT) == 0) {
         return STATUS_INVALID_AUTH_MANAGEMENT;
     }
     const Authpb__Role *found = auth_role(machine->auth, slice_str(grant->name));
     if (found == NULL) {
         return STATUS_ROLE_NOT_FOUND;
     }
-    Authpb__Role role = *found;
-    role.keypermission = arena_alloc(arena, (found->n_keypermission + 1) * sizeof(void *));
-    role.n_keypermission = 0;
-    for (size_t i = 0; i < found->n_keypermission; i++) {
-        if (!are_same(found->keypermission[i], grant->perm->key, grant->perm->range_end)) {
-            role.keypermission[role.n_keypermission++] = found->keypermission[i];
+    Authpb__Role role = grant_as_upstream(found, grant->perm, machine->entry.dialect, arena);
+    if ((machine->entry.dialect & DIALECT_UPSTREAM) == 0) {
+        Authpb__Role upstream = role;
+        role = grant_replacing(found, grant->perm, arena);
+        if (!slice_eq(pb_encode_arena(&role, arena), pb_encode_arena(&upstream, arena))) {
+            machine->exempt_index = machine->entry.index;
         }
+    } else if (keeps_other_type(&role, grant->perm)) {
+        LOG_WARN(
+            &machine->options.log,
+            "the role keeps an earlier permission for the same range, as it does on the upstream "
+            "members; to replace it, revoke the range and grant it again",
+            log_str("role-name", grant->name));
     }
-    role.keypermission[role.n_keypermission++] = grant->perm; /* in the place of an older one */
-    qsort(role.keypermission, role.n_keypermission, sizeof(void *), compare_permissions);
     auth_put_role(machine->auth, &role);
     return changed(machine, arena, reply_out);
 }
@@ -379,9 +436,10 @@ enum status machine__apply_revoke_permission(struct machine *machine, const void
 
 /* The password was checked by the member that was asked. The token is the same on all members: the
  * letters that one has drawn, and a number. Compatibility: since etcd 3.5 that of the entry before. */
-char *machine_token(struct arena *arena, const char *letters, raft_index index)
+char *machine_token(const struct machine *machine, struct arena *arena, const char *letters)
 {
-    return arena_printf(arena, "%s.%" PRIu64, letters, index - 1);
+    bool is_own_index = (machine->entry.dialect & DIALECT_3_4) != 0;
+    return arena_printf(arena, "%s.%" PRIu64, letters, machine->entry.index - !is_own_index);
 }
 
 enum status machine__apply_authenticate(struct machine *machine, const void *message,
@@ -397,8 +455,7 @@ enum status machine__apply_authenticate(struct machine *machine, const void *mes
     struct reply_header header = apply_header(machine->apply);
     struct buf out = {0};
     reply_put_header(&out, 1, &header);
-    reply_put_bytes(&out, 2,
-                    slice_str(machine_token(arena, login->simple_token, machine->entry.index)));
+    reply_put_bytes(&out, 2, slice_str(machine_token(machine, arena, login->simple_token)));
     *reply_out = slice_of(arena_dup(arena, out.data, out.len), out.len);
     buf_fini(&out);
     return STATUS_OK;

@@ -15,7 +15,8 @@
 struct apply {
     struct apply_options options;
     uint64_t term;
-    struct buf scratch; /* the reply being made: reused */
+    dialect_flags dialect; /* of the entry being applied */
+    struct buf scratch;    /* the reply being made: reused */
     /* Room for the list of operations of a small request (txn_exec.c); NULL while a request uses
      * it. */
     struct txn_exec_op *ops;
@@ -35,6 +36,8 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
 /* Whether a put could be applied: its lease and, where it refers to it, its key exist. */
 enum status apply__put_check(struct apply *apply, const Etcdserverpb__PutRequest *request);
 
+/* The cost of a Txn in the dialect of the entry being applied. */
+uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnRequest *request);
 /* Records the cost of a write for apply_take_cost(). */
 void apply__charge(struct apply *apply, uint64_t cost);
 

@@ -83,6 +83,15 @@ static enum txn_exec_kind exec_kind(enum request_kind kind)
                                           : TXN_EXEC_REVOKE;
 }
 
+/* A dialect may apply a Txn whose user has lost a permission since the proposal. Its reads stay hidden. */
+static bool gets_reply(struct machine *machine, const struct machine_request *request)
+{
+    dialect_flags strict = request->dialect & ~(dialect_flags)DIALECT_UNCHECKED;
+    return request->owner != NULL && (strict == request->dialect ||
+                                      permit_entry(machine, strict, &request->who, request->kind,
+                                                   request->message) == STATUS_OK);
+}
+
 static void apply_request(struct machine *machine, const struct machine_request *request,
                           uint64_t *budget)
 {
@@ -90,9 +99,12 @@ static void apply_request(struct machine *machine, const struct machine_request 
     mono_ns began = env_now_mono(machine->options.env);
     struct slice reply = SLICE_EMPTY;
     ASSERT(type->field != 0);
-    enum status allowed = PLANTED(rights_once) ? STATUS_OK
-                                               : permit_entry(machine, &request->who, request->kind,
-                                                              request->message);
+    machine->entry.dialect = request->dialect;
+    apply_set_dialect(machine->apply, request->dialect);
+    enum status allowed = PLANTED(rights_once)
+                              ? STATUS_OK
+                              : permit_entry(machine, request->dialect, &request->who,
+                                             request->kind, request->message);
     if (allowed != STATUS_OK) {
         tell(machine, request, began, allowed, SLICE_EMPTY, NULL, NULL);
         return;
@@ -102,7 +114,7 @@ static void apply_request(struct machine *machine, const struct machine_request 
         type->apply != NULL
             ? type->apply(machine, request->message, request->arena, &reply)
             : txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
-                            request->message, request->arena, request->owner != NULL);
+                            request->message, request->arena, gets_reply(machine, request));
     bool has_steps = type->apply == NULL || machine->entry.deleted_role != NULL;
     if (status != STATUS_OK || !has_steps) {
         tell(machine, request, began, status, reply, NULL, NULL);
@@ -136,11 +148,14 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
                 .kind = (enum request_kind)kind,
                 .message = *message,
                 .arena = &machine->scratch,
+                .dialect = machine->dialects.unstated,
             };
             if (request->header != NULL) {
                 machine->entry.request_id = request->header->id;
                 own.who.user = slice_str(request->header->username);
                 own.who.auth_revision = request->header->auth_revision;
+                own.dialect =
+                    request->header->dialect == 0 ? own.dialect : request->header->dialect - 1;
             }
             apply_request(machine, &own, budget);
             return;
@@ -356,6 +371,10 @@ bool machine_step(struct machine *machine, uint64_t *budget)
         }
         summary = machine->summarizes ? txn_exec_summarize(&entry->exec) : NULL;
         status = txn_exec_end(&entry->exec, &reply, &stream);
+        if (status == STATUS_OK && entry->request.owner != NULL && reply.len == 0 &&
+            stream == NULL) {
+            status = STATUS_APPLIED_WITHOUT_READS;
+        }
     }
     entry->is_on = false;
     tell(machine, &entry->request, entry->began, status, reply, stream, summary);

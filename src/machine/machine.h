@@ -41,7 +41,8 @@ struct machine_request {
     const void *message;
     struct arena *arena; /* the reply lives in it */
     struct identity who; /* who asked for it, as the entry says */
-    void *owner;         /* the proposer's */
+    dialect_flags dialect;
+    void *owner; /* the proposer's */
 };
 
 /* What came of a request. */
@@ -103,7 +104,8 @@ struct machine {
     struct machine_options options;
     uint64_t member_id;
     uint64_t cluster_id;
-    bool summarizes; /* machine_done.summary is wanted */
+    bool summarizes;          /* machine_done.summary is wanted */
+    struct dialects dialects; /* set by the member */
 
     struct backend *backend;
     struct member_set *members;
@@ -121,9 +123,10 @@ struct machine {
     raft_term applied_term;
     raft_index v2_changed; /* the last entry that changed the v2 store, at most */
     uint64_t v2_index;     /* the store's behind it */
-    /* The last entry that added a learner which upstream etcd may reject, because it counts read
-     * replicas against --max-learners; 0 if there is none. Upstream must never replay that entry, after
-     * a rollback or as a new member, so a snapshot is forced (server/background/snapshots.c). */
+    /* The last entry that another member might replay differently, after a rollback or as a new member; 0 if there
+     * is none. A snapshot is forced to prevent that (server/background/snapshots.c). Such an entry depends on its
+     * dialect, or adds a learner which upstream etcd may reject, because it counts read replicas against
+     * --max-learners. */
     raft_index exempt_index;
     struct list rejected; /* struct rejected_addition, oldest first */
     size_t rejected_count;
@@ -141,6 +144,7 @@ struct machine {
         raft_term term;
         int64_t revision;    /* the store's before it */
         uint64_t request_id; /* of one that is decoded here and is new to the database; else 0 */
+        dialect_flags dialect;
         struct machine_request request;
         mono_ns began;
         struct txn_exec exec;
@@ -241,8 +245,8 @@ void machine_snapshot_fini(struct machine_snapshot *snapshot);
 FALLIBLE machine_snapshot_read(uint64_t cluster_id, uint64_t hash_seed, struct slice document,
                                struct machine_snapshot *snapshot, struct errbuf *why);
 
-/* The token that an Authenticate at this index gives out; `letters` are in its entry. */
-char *machine_token(struct arena *arena, const char *letters, raft_index index);
+/* The token that the Authenticate being applied gives out; `letters` are in its entry. */
+char *machine_token(const struct machine *machine, struct arena *arena, const char *letters);
 
 /* Opens the database of another member, a synced file in the folder of this one's. Looks at all of
  * it, hence on any thread but the loop's. Errors are backend_open()'s. */

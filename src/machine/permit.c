@@ -12,13 +12,36 @@ struct asker {
     const struct identity *who;
     const Authpb__User *user; /* NULL until a check has needed it */
     enum status status;       /* the first refusal */
+    dialect_flags dialect;
+    bool refuses_costly; /* for permit_is_evident() */
     bool is_in_txn;
+    bool is_nested;
     struct buf leases; /* of its puts, to be checked once each */
 };
 
 static struct slice bytes_of(ProtobufCBinaryData data)
 {
     return slice_of(data.data, data.len);
+}
+
+static struct asker asker_of(struct machine *machine, const struct identity *who)
+{
+    return (struct asker){.machine = machine,
+                          .who = who,
+                          .dialect = machine->dialects.own & ~(dialect_flags)DIALECT_UNCHECKED};
+}
+
+static bool has_flag(const struct asker *asker, dialect_flags flag)
+{
+    return (asker->dialect & flag) != 0;
+}
+
+static enum auth_odd_ranges odd_ranges(const struct asker *asker)
+{
+    if (!has_flag(asker, DIALECT_UPSTREAM)) {
+        return AUTH_ODD_FIRST_KEY;
+    }
+    return has_flag(asker, DIALECT_TREE_BY_KEY) ? AUTH_ODD_AS_3_4 : AUTH_ODD_AS_3_7;
 }
 
 static enum status identify(struct asker *asker)
@@ -43,7 +66,8 @@ static void need(struct asker *asker, enum auth_right right, ProtobufCBinaryData
         asker->status = identify(asker);
     }
     if (asker->status == STATUS_OK &&
-        !auth_may(asker->machine->auth, asker->user, right, bytes_of(key), bytes_of(range_end))) {
+        !auth_may(asker->machine->auth, asker->user, odd_ranges(asker), right, bytes_of(key),
+                  bytes_of(range_end))) {
         asker->status = STATUS_PERMISSION_DENIED;
     }
 }
@@ -70,7 +94,7 @@ static bool try_lease_keys(struct asker *asker, enum auth_right right, lease_id 
             asker->status = identify(asker);
         }
         if (asker->status == STATUS_OK &&
-            !auth_may_until(machine->auth, asker->user, right, key, &from)) {
+            !auth_may_until(machine->auth, asker->user, odd_ranges(asker), right, key, &from)) {
             asker->status = STATUS_PERMISSION_DENIED;
         }
         if (from.len == 0) {
@@ -82,7 +106,9 @@ static bool try_lease_keys(struct asker *asker, enum auth_right right, lease_id 
 
 static void need_lease_keys(struct asker *asker, enum auth_right right, lease_id id)
 {
-    (void)try_lease_keys(asker, right, id, SIZE_MAX);
+    if (!try_lease_keys(asker, right, id, asker->refuses_costly ? CHEAP_SPANS_MAX : SIZE_MAX)) {
+        asker->status = STATUS_PERMISSION_DENIED;
+    }
 }
 
 /* As in etcd since 3.5 an administrator needs no token of the newest revision for this. */
@@ -131,6 +157,9 @@ void machine__need_put(struct asker *asker, const void *message)
 {
     const Etcdserverpb__PutRequest *put = message;
     need(asker, AUTH_WRITE, put->key, (ProtobufCBinaryData){0});
+    if (asker->is_in_txn && has_flag(asker, DIALECT_UNCHECKED_PUT_OPTIONS)) {
+        return;
+    }
     if (!asker->is_in_txn) {
         need_lease(asker, put->lease);
     } else if (put->lease != 0) {
@@ -157,7 +186,9 @@ static void need_ops(struct asker *asker, Etcdserverpb__RequestOp *const *ops, s
     for (size_t i = 0; i < count && asker->status == STATUS_OK; i++) {
         const Etcdserverpb__RequestOp *op = ops[i];
         if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE) {
-            machine__need_range(asker, op->request_range);
+            if (asker->is_nested || !has_flag(asker, DIALECT_UNCHECKED_READS)) {
+                machine__need_range(asker, op->request_range);
+            }
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
             machine__need_put(asker, op->request_put);
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
@@ -183,9 +214,10 @@ void machine__need_txn(struct asker *asker, const void *message)
         }
         need_ops(asker, txn->success, txn->n_success, &nested);
         need_ops(asker, txn->failure, txn->n_failure, &nested);
-        if (nested.len == 0) {
+        if (nested.len == 0 || has_flag(asker, DIALECT_UNCHECKED_NESTING)) {
             break;
         }
+        asker->is_nested = true;
         nested.len -= sizeof(txn);
         memcpy(&txn, nested.data + nested.len, sizeof(txn));
     }
@@ -199,7 +231,12 @@ void machine__need_txn(struct asker *asker, const void *message)
 
 void machine__need_lease_revoke(struct asker *asker, const void *message)
 {
-    need_lease(asker, ((const Etcdserverpb__LeaseRevokeRequest *)message)->id);
+    lease_id id = ((const Etcdserverpb__LeaseRevokeRequest *)message)->id;
+    if (has_flag(asker, DIALECT_STALE_ROOT)) {
+        need_lease_keys(asker, AUTH_WRITE, id);
+    } else {
+        need_lease(asker, id);
+    }
 }
 
 void machine__need_lease_renew(struct asker *asker, const void *message)
@@ -257,26 +294,41 @@ bool permit_entry_is_enough(enum request_kind kind)
     return type->right == RIGHT_ADMIN_TWICE || type->needs != NULL;
 }
 
-enum status permit_entry(struct machine *machine, const struct identity *who,
-                         enum request_kind kind, const void *message)
+static enum status check_entry(struct asker *asker, enum request_kind kind, const void *message)
 {
     const struct request_type *type = request_type(kind);
-    struct asker asker = {.machine = machine, .who = who};
-    if (!auth_is_enabled(machine->auth)) {
+    if (!auth_is_enabled(asker->machine->auth)) {
         return STATUS_OK;
     }
     if (type->right == RIGHT_ADMIN_TWICE) {
-        return permit_admin(machine, who);
+        return permit_admin(asker->machine, asker->who);
     }
     if (type->needs != NULL) {
-        type->needs(&asker, message);
+        type->needs(asker, message);
     }
-    return asker.status;
+    return asker->status;
+}
+
+enum status permit_entry(struct machine *machine, dialect_flags dialect, const struct identity *who,
+                         enum request_kind kind, const void *message)
+{
+    struct asker asker = {.machine = machine, .who = who, .dialect = dialect};
+    return check_entry(&asker, kind, message);
+}
+
+bool permit_is_evident(struct machine *machine, const struct identity *who, enum request_kind kind,
+                       const void *message)
+{
+    struct asker asker = asker_of(machine, who);
+    asker.refuses_costly = true;
+    return who->is_member || (who->auth_revision <= auth_revision(machine->auth) &&
+                              check_entry(&asker, kind, message) == STATUS_OK);
 }
 
 enum status permit_request(struct machine *machine, const struct identity *who,
                            enum request_kind kind, const void *message)
 {
+    struct asker asker = asker_of(machine, who);
     if (!auth_is_enabled(machine->auth) || who->is_member) {
         return STATUS_OK;
     }
@@ -289,14 +341,14 @@ enum status permit_request(struct machine *machine, const struct identity *who,
     case RIGHT_USER:
         /* A certificate's name will do, user or not. The end of a lease without keys takes a name here,
          * but none when its entry is applied. */
-        return who->user.len == 0 ? STATUS_USER_EMPTY : permit_entry(machine, who, kind, message);
+        return who->user.len == 0 ? STATUS_USER_EMPTY : check_entry(&asker, kind, message);
     case RIGHT_KEYS:
         /* Upstream rejects every read with a stale JWT, even a Txn that names no key. */
         if (kind == REQUEST_TXN_READ && who->auth_revision != 0 &&
             who->auth_revision < auth_revision(machine->auth)) {
             return STATUS_AUTH_OLD_REVISION;
         }
-        return permit_entry(machine, who, kind, message);
+        return check_entry(&asker, kind, message);
     }
     UNREACHABLE();
 }
@@ -304,12 +356,13 @@ enum status permit_request(struct machine *machine, const struct identity *who,
 enum status permit_keys(struct machine *machine, const struct identity *who, enum auth_right right,
                         struct slice key, struct slice range_end)
 {
-    struct asker asker = {.machine = machine, .who = who};
+    struct asker asker = asker_of(machine, who);
     if (!auth_is_enabled(machine->auth)) {
         return STATUS_OK;
     }
     enum status status = who->is_deleted ? STATUS_PERMISSION_DENIED : identify(&asker);
-    if (status == STATUS_OK && !auth_may(machine->auth, asker.user, right, key, range_end)) {
+    if (status == STATUS_OK &&
+        !auth_may(machine->auth, asker.user, odd_ranges(&asker), right, key, range_end)) {
         status = STATUS_PERMISSION_DENIED;
     }
     return status;
@@ -317,14 +370,14 @@ enum status permit_keys(struct machine *machine, const struct identity *who, enu
 
 enum status permit_lease_keys(struct machine *machine, const struct identity *who, int64_t id)
 {
-    struct asker asker = {.machine = machine, .who = who};
+    struct asker asker = asker_of(machine, who);
     need_lease_keys(&asker, AUTH_READ, id);
     return asker.status;
 }
 
 bool permit_lease_is_costly(struct machine *machine, const struct identity *who, int64_t id)
 {
-    struct asker asker = {.machine = machine, .who = who};
+    struct asker asker = asker_of(machine, who);
     struct lease_info info;
     return auth_is_enabled(machine->auth) && lessor_get(machine->lessor, id, &info) &&
            info.key_count > CHEAP_SPANS_MAX && permit_admin(machine, who) != STATUS_OK &&

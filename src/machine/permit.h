@@ -2,7 +2,7 @@
  *
  * It is asked twice: by the member that a client talks to, before anything is done, and by every
  * member when the entry is applied, because rights may have changed in between. There only what
- * etcd's members check then is checked, so that all come to the same state.
+ * the entry's dialect checks is checked, so that all come to the same state.
  *
  * Source: etcd's server/auth (isOpPermitted, IsAdminPermitted), server/etcdserver/apply_auth.go and
  * api/v3rpc/maintenance.go. */
@@ -11,6 +11,7 @@
 
 #include "machine/request_kind.h"
 #include "state/auth/auth.h"
+#include "state/dialect.h"
 
 struct machine;
 
@@ -27,7 +28,11 @@ struct identity {
  * STATUS_PERMISSION_DENIED. */
 enum status permit_request(struct machine *machine, const struct identity *who,
                            enum request_kind kind, const void *message);
-enum status permit_entry(struct machine *machine, const struct identity *who,
+/* Returns true if a write's entry would be permitted, and this member is not known to lack changes of users and roles.
+ * False may also mean that the check is costly: the cost of this call is linear in the size of the request. */
+bool permit_is_evident(struct machine *machine, const struct identity *who, enum request_kind kind,
+                       const void *message);
+enum status permit_entry(struct machine *machine, dialect_flags dialect, const struct identity *who,
                          enum request_kind kind, const void *message);
 /* Whether permit_entry() refuses a write of this kind whenever permit_request() does, given the same
  * users and roles. */

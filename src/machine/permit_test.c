@@ -177,7 +177,7 @@ static bool model_permits(const struct tree *tree, struct auth *auth, const Auth
 {
     for (size_t i = 0; i < tree->need_count; i++) {
         const struct need *need = &tree->needs[i];
-        if (!auth_may(auth, user, need->right, need->key, need->end)) {
+        if (!auth_may(auth, user, AUTH_ODD_FIRST_KEY, need->right, need->key, need->end)) {
             return false;
         }
     }
@@ -231,11 +231,11 @@ TEST(permit, a_transaction_takes_the_rights_of_all_of_its_branches)
                                      .auth_revision = auth_revision(machine.auth)};
         bool is_permitted = model_permits(tree, machine.auth, auth_user(machine.auth, SLICE("u")));
         enum status want = is_permitted ? STATUS_OK : STATUS_PERMISSION_DENIED;
-        assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, txn), want);
+        assert_int_equal(permit_entry(&machine, DIALECT_NATIVE, &who, REQUEST_TXN, txn), want);
         assert_int_equal(permit_request(&machine, &who, REQUEST_TXN_READ, txn), want);
         if (tree->need_count > 0) {
             const struct identity old = {.user = who.user, .auth_revision = who.auth_revision - 1};
-            assert_int_equal(permit_entry(&machine, &old, REQUEST_TXN, txn),
+            assert_int_equal(permit_entry(&machine, DIALECT_NATIVE, &old, REQUEST_TXN, txn),
                              STATUS_AUTH_OLD_REVISION);
         }
         permitted += is_permitted && tree->need_count > 0;
@@ -277,12 +277,13 @@ TEST(permit, checks_an_entry_of_any_depth)
         txn = txn->success[0]->request_txn;
     }
     const struct identity who = {.user = SLICE("u"), .auth_revision = auth_revision(machine.auth)};
-    assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, outermost), STATUS_OK);
+    assert_int_equal(permit_entry(&machine, DIALECT_NATIVE, &who, REQUEST_TXN, outermost),
+                     STATUS_OK);
     Etcdserverpb__Compare *compare = make(tree, &etcdserverpb__compare__descriptor);
     compare->key = pb_binary(SLICE("z"));
     txn->compare = &compare;
     txn->n_compare = 1;
-    assert_int_equal(permit_entry(&machine, &who, REQUEST_TXN, outermost),
+    assert_int_equal(permit_entry(&machine, DIALECT_NATIVE, &who, REQUEST_TXN, outermost),
                      STATUS_PERMISSION_DENIED);
     backend_end(machine.backend, 1, 1);
     arena_fini(&tree->arena);

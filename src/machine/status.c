@@ -127,6 +127,9 @@ static const struct status_row rows[STATUS_COUNT] = {
                               "etcdserver: the range includes limits or quotas; delete the keys "
                               "before and after the prefix " RULE_PREFIX " separately, or that "
                               "prefix first"},
+    [STATUS_APPLIED_WITHOUT_READS] =
+        {GRPC_UNKNOWN, "etcdserver: the transaction was applied, but has no response: it "
+                       "reads an unavailable revision, or a permission has changed"},
     [STATUS_TOLD] = {GRPC_UNKNOWN, "etcdserver: failed"},
 };
 

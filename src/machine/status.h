@@ -83,6 +83,7 @@ enum status {
     STATUS_MEMORY_SHORT,   /* with the request's own text */
     STATUS_LIMIT_EXCEEDED, /* a limit or a quota, which the request's own text names */
     STATUS_DELETES_RULES,
+    STATUS_APPLIED_WITHOUT_READS,
     STATUS_TOLD, /* the request's own text: what the system said about a file */
     STATUS_COUNT,
 };

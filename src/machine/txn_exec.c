@@ -176,7 +176,8 @@ static enum status check_put_in(struct txn_exec *exec, const PutRequest *put)
         slice_cmp(pb_bytes(put->key), exec->deleted_from) >= 0) {
         return STATUS_KEY_NOT_FOUND;
     }
-    return apply__put_check(exec->apply, put);
+    /* After a pause, a trial would check a newer state than it has compared. */
+    return exec->is_anchored ? STATUS_OK : apply__put_check(exec->apply, put);
 }
 
 static bool check_puts(struct txn_exec *exec, uint64_t *budget)
@@ -228,6 +229,11 @@ static bool check_ranges(struct txn_exec *exec, uint64_t *budget)
         budget_spend(budget, CHECK_UNITS);
         if (op->kind == TXN_EXEC_OP_RANGE) {
             exec->status = check_range(exec, op->request);
+            if (exec->status != STATUS_OK && exec->kind == TXN_EXEC_TXN && op->parent == 0 &&
+                (exec->apply->dialect & DIALECT_UNCHECKED_READS) != 0) {
+                exec->status = STATUS_OK;
+                exec->wants_reply = false;
+            }
             if (exec->status != STATUS_OK) {
                 return true;
             }
@@ -457,11 +463,12 @@ static void stage_end(struct txn_exec *exec)
 {
     exec->stage++;
     exec->at = 0;
-    if (exec->status != STATUS_OK || (exec->stage == TXN_EXEC_MEASURE && !exec->wants_reply)) {
+    if (exec->status != STATUS_OK || (exec->stage == TXN_EXEC_MEASURE && !exec->wants_reply) ||
+        (exec->stage == TXN_EXEC_BEGIN && exec->is_trial)) {
         exec->stage = TXN_EXEC_END;
         return;
     }
-    if (exec->stage == TXN_EXEC_CHECK_PUTS && exec->kind == TXN_EXEC_TXN_READ) {
+    if (exec->stage == TXN_EXEC_CHECK_PUTS && exec->kind == TXN_EXEC_TXN_READ && !exec->is_trial) {
         exec->stage = TXN_EXEC_CHECK_RANGES;
     }
     if (exec->stage == TXN_EXEC_MEASURE) {
@@ -585,7 +592,7 @@ static enum status refuses(struct txn_exec *exec)
     struct apply *apply = exec->apply;
     switch (exec->kind) {
     case TXN_EXEC_TXN:
-        exec->cost = apply_cost_txn(exec->request);
+        exec->cost = apply__cost_entry(apply, exec->request);
         return apply__alarm_refuses(apply, exec->cost);
     case TXN_EXEC_TXN_READ:
         return STATUS_OK;
@@ -648,6 +655,17 @@ enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_e
     borrow(exec);
     op_add(exec, first_kind(kind), request)->depth = 1;
     return STATUS_OK;
+}
+
+enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
+                                const TxnRequest *request, struct arena *arena)
+{
+    enum status status = apply__alarm_refuses(apply, apply_cost_txn(request));
+    if (status == STATUS_OK) {
+        status = txn_exec_open(exec, apply, TXN_EXEC_TXN_READ, request, arena, false);
+        exec->is_trial = true;
+    }
+    return status;
 }
 
 /* A reply larger than this does not leave its memory behind. */

@@ -93,6 +93,7 @@ struct txn_exec {
     enum txn_exec_stage stage;
     enum status status;
     bool wants_reply;
+    bool is_trial;
     bool is_begun;     /* its transaction of the store is */
     bool is_suspended; /* between two steps */
     bool is_decided;   /* the compares of the transaction under way are */
@@ -134,13 +135,17 @@ struct txn_exec {
  * it. */
 enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_exec_kind kind,
                           const void *request, struct arena *arena, bool wants_reply);
+/* Opens a read that only finds the status with which a writing Txn would be refused now. */
+enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
+                                const Etcdserverpb__TxnRequest *request, struct arena *arena);
 /* True when all is done but the end. */
 bool txn_exec_step(struct txn_exec *exec, uint64_t *budget);
 /* Between the last step and txn_exec_end(). The result is in the request's arena; NULL if the
  * request failed. */
 const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec);
 /* Makes what was written readable. STATUS_OK: the reply is *pieces_out, to be closed, or, with
- * that NULL, *reply_out. Any other status has changed nothing. */
+ * that NULL, *reply_out. Any other status has changed nothing. The reply is empty if a Range has failed
+ * under DIALECT_UNCHECKED_READS. */
 enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,
                          struct reply_stream **pieces_out);
 /* Gives up what only reads, between two steps. */

@@ -107,6 +107,10 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         }
         return;
     }
+    struct slice version;
+    if (http_call_field(call, "X-Server-Version", &version)) {
+        peer__identify(peer, PEER_UNIDENTIFIED, version);
+    }
     peer__activate(peer);
     LOG_INFO(&peer->peers->log, "established TCP streaming connection with remote peer",
              log_str("stream-reader-type", peers__stream_name(in->kind)),
@@ -163,6 +167,7 @@ static void dial(struct peer_in *in)
     size_t count = peers__fields(peers, fields);
     fields[count++] = (struct http_field){SLICE("X-Raft-To"), slice_str(peer->id_text)};
     fields[count++] = (struct http_field){SLICE(PEER_PROGRAM_FIELD), SLICE(PEER_PROGRAM)};
+    fields[count++] = (struct http_field){SLICE(PEER_DIALECTS_FIELD), SLICE("1")};
     snprintf(priority, sizeof(priority), "%llu",
              (unsigned long long)peers->options.leader_priority);
     fields[count++] = (struct http_field){SLICE(PEER_PRIORITY_FIELD), slice_str(priority)};

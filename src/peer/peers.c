@@ -392,6 +392,31 @@ struct peer_streams peers_streams(const struct peers *peers, raft_id id)
                                  .is_accepted = peer->out[PEER_STREAM_MESSAGE].request != NULL};
 }
 
+void peer__identify(struct peer *peer, enum peer_family family, struct slice version)
+{
+    const struct peers_hooks *hooks = &peer->peers->options.hooks;
+    struct peer_release release = {.family = family == PEER_UNIDENTIFIED ? PEER_UPSTREAM : family};
+    if (version_read_patch(version, &release.version, &release.patch) != ERR_OK) {
+        return;
+    }
+    /* Every release of etcd.c reports the first release of a minor version, from 3.6 on. */
+    bool may_be_etcdc =
+        release.patch == 0 && version_cmp(release.version, (struct version){3, 6}) >= 0;
+    if (family == PEER_UNIDENTIFIED && may_be_etcdc) {
+        return;
+    }
+    peer->release = release;
+    if (hooks->identified != NULL) {
+        hooks->identified(hooks->ctx);
+    }
+}
+
+struct peer_release peers_release(const struct peers *peers, raft_id id)
+{
+    const struct peer *peer = peers__find(peers, id);
+    return peer == NULL ? (struct peer_release){0} : peer->release;
+}
+
 bool peers_program(const struct peers *peers, raft_id id, struct peer_program *out)
 {
     const struct peer *peer = peers__find(peers, id);

@@ -50,6 +50,8 @@ struct peers_hooks {
     /* A queue has drained, so peers_has_room() may have become true. Called in the output phase,
      * too. May be NULL. */
     void (*room)(void *ctx);
+    /* peers_release() may have changed. Called before the messages of that connection. May be NULL. */
+    void (*identified)(void *ctx);
     /* A peer says that this member has been removed from the cluster. Once. */
     void (*removed)(void *ctx);
     /* Was this member removed? Its streams are answered with 410. */
@@ -152,6 +154,20 @@ struct peer_program {
 };
 /* False: it has not connected since this member's start. */
 bool peers_program(const struct peers *peers, raft_id id, struct peer_program *out);
+
+/* The release that a peer ran when it was last heard of. Upstream etcd is recognized in every exchange that can carry
+ * entries, and so earlier than by peers_program(). */
+struct peer_release {
+    enum peer_family {
+        PEER_UNIDENTIFIED,
+        PEER_UPSTREAM,
+        PEER_ETCDC_0_2, /* or older: its entries state no dialect (state/dialect.h) */
+        PEER_ETCDC,
+    } family;
+    struct version version;
+    uint32_t patch;
+};
+struct peer_release peers_release(const struct peers *peers, raft_id id);
 
 /* ---- short questions to a peer ------------------------------------------------------------------
  * GET /version, /members; POST /leases, /leases/internal. */

@@ -117,6 +117,7 @@ struct peer {
     mono_ns active_since;
     bool is_unreachable;         /* to be told */
     struct peer_program program; /* version 0: not known */
+    struct peer_release release;
     struct peer_metrics *metrics;
     struct peer_out out[PEER_STREAM_COUNT];
     struct peer_in in[PEER_STREAM_COUNT];
@@ -160,6 +161,10 @@ size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELD
 #define PEER_PROGRAM "etcd.c"
 /* This field carries --leader-priority in decimal. Its presence announces peer_program.has_placement. */
 #define PEER_PRIORITY_FIELD "X-Leader-Priority"
+/* The presence of this field announces PEER_ETCDC. */
+#define PEER_DIALECTS_FIELD "X-Dialects"
+/* `version` is the value of X-Server-Version. `family` is PEER_UNIDENTIFIED if the exchange does not name it. */
+void peer__identify(struct peer *peer, enum peer_family family, struct slice version);
 uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */

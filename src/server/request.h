@@ -62,6 +62,7 @@ enum request_state {
     REQUEST_WAITING,   /* for the lessor */
     REQUEST_MOVING,    /* for another member to lead */
     REQUEST_PROMOTING, /* for the leader to promote or replace a member, or to be one who stays */
+    REQUEST_HELD,      /* a write waits until earlier ones of its connection are checked */
     REQUEST_PROPOSED,  /* in the log, not applied */
     REQUEST_REMOVING,  /* a physical compaction, applied: for its rows to go */
     REQUEST_WORKING,   /* a job, or the machine, reads it: cannot be given up */
@@ -93,9 +94,11 @@ struct server_request {
     /* The server's. */
     struct list link;
     enum request_state state;
-    void *attachment;  /* the log entry's payload while proposed: a reference */
-    uint64_t id;       /* in the entry of a write */
-    uint64_t position; /* of its proposal, for node_settled() */
+    void *attachment;      /* the log entry's payload while proposed: a reference */
+    uint64_t id;           /* in the entry of a write */
+    dialect_flags dialect; /* of that entry */
+    struct list held_link; /* while a write is held before its proposal */
+    uint64_t position;     /* of its proposal, for node_settled() */
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */

@@ -1,5 +1,8 @@
 state_lib = static_library('state', files(
   'auth/auth.c',
+  'auth/gosort.c',
+  'auth/permission_tree.c',
+  'dialect.c',
   'mvcc/keyindex.c',
   'mvcc/keyindex_changed.c',
   'mvcc/keyindex_compact.c',
@@ -49,6 +52,8 @@ units += [
   ['keyindex_select', files('mvcc/keyindex_select_test.c'), state_dep],
   ['lease', files('lease/lease_test.c', 'lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['member', files('membership/member_test.c'), state_dep],
+  ['gosort', files('auth/gosort_test.c'), state_dep],
+  ['permission_tree', files('auth/permission_tree_test.c'), state_dep],
   ['rule', files('rule_test.c'), state_dep],
   ['timeline', files('timeline_test.c'), state_dep],
   ['v2store', files('v2store/v2store_test.c'), state_dep],

@@ -73,6 +73,14 @@ static enum status check_alarm(const struct api *api, struct server_request *req
     if (alarm->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET) {
         request->kind = REQUEST_ALARM_LIST;
     }
+    /* Activating no alarm has no effect, but etcd 3.4 would store it or exit. Deactivating it has the same response. */
+    if (alarm->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE &&
+        alarm->alarm == ETCDSERVERPB__ALARM_TYPE__NONE) {
+        Etcdserverpb__AlarmRequest *harmless = arena_dup(request->arena, alarm, sizeof(*alarm));
+        harmless->action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+        request->message = harmless;
+        request->encoded = pb_encode_arena(harmless, request->arena);
+    }
     return STATUS_OK;
 }
 

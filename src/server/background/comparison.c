@@ -17,7 +17,7 @@
  * cannot see that if the terms repeat. Such a follower therefore holds its linearizable reads until the check
  * ends, and is fenced in a dispute. A restored database has no known digest, and serves in a dispute like upstream.
  *
- * Members of upstream etcd and of earlier releases take no part, and count as silent voters. */
+ * Members of upstream etcd and of earlier releases take no part, and count as silent voters; see upstream_check.c. */
 #include "server/background/comparison_priv.h"
 
 #include "base/planted.h"
@@ -88,6 +88,13 @@ void comparison_on_copy(struct server *server)
     store_standing(server->duties->comparison);
 }
 
+static void export_disputed(const struct comparison *comparison)
+{
+    metric_set(comparison->disputed_metric,
+               comparison->is_disputed ||
+                   upstream_check_differing(comparison->server) != RAFT_NONE);
+}
+
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
 {
     if (is_disputed && !comparison->is_disputed) {
@@ -97,7 +104,7 @@ void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
                   "a member");
     }
     comparison->is_disputed = is_disputed && !PLANTED(dispute_hidden);
-    metric_set(comparison->disputed_metric, comparison->is_disputed);
+    export_disputed(comparison);
 }
 
 const char *comparison_error(const struct server *server)
@@ -427,6 +434,7 @@ void comparison_read(struct server *server, struct raft_message *message)
 static void comparison_tick(struct server *server)
 {
     const struct raft_conf_state *configuration = &server->machine->conf_state;
+    export_disputed(server->duties->comparison);
     if (server->is_leader && configuration->voters.count == 1 &&
         raft_id_set_has(&configuration->voters, server->machine->member_id)) {
         comparison__set_disputed(server->duties->comparison, false);

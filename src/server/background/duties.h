@@ -14,6 +14,7 @@ struct duties {
     uint64_t compaction_hash_bytes_max; /* tests lower it */
     struct compactor *compactor;        /* NULL: compaction is left to clients */
     struct comparison *comparison;
+    struct state_file *dialect_file;
     struct digests *digests;
     struct divergence *divergence;
     struct elections *elections;
@@ -36,6 +37,7 @@ struct duties {
     struct server_stats *stats; /* NULL: the v2 API is not served */
     struct timekeeper *timekeeper;
     struct transfers *transfers;
+    struct upstream_check *upstream_check;
     struct v2_expiry *v2_expiry;
     struct versions *versions;
     bool has_new_members; /* the membership has changed in this turn */
@@ -51,6 +53,7 @@ extern const struct duty checker_duty;        /* corruption.c */
 extern const struct duty compact_hash_duty;   /* compact_hash.c */
 extern const struct duty compactor_duty;      /* compactor.c */
 extern const struct duty comparison_duty;     /* comparison.c */
+extern const struct duty dialects_duty;       /* dialects.c */
 extern const struct duty digests_duty;        /* digests.c */
 extern const struct duty divergence_duty;     /* divergence.c */
 extern const struct duty election_duty;       /* election.c */
@@ -73,6 +76,7 @@ extern const struct duty space_duty;          /* space.c */
 extern const struct duty takeover_duty;       /* takeover.c */
 extern const struct duty timekeeper_duty;     /* timekeeper.c */
 extern const struct duty transfer_duty;       /* transfer.c */
+extern const struct duty upstream_check_duty; /* upstream_check.c */
 extern const struct duty v2_duty;             /* v2.c */
 extern const struct duty v2_stats_duty;       /* v2_stats.c */
 extern const struct duty versions_duty;       /* versions.c */

@@ -191,7 +191,19 @@ void peer_hashes_free(struct peer_hashes **hashes);
 /* done() comes when all have answered, or at once when there are no others. Read replicas are not asked. */
 void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
                      void *ctx);
+/* The same for the newest revision of one member. */
+void peer_hashes_ask_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
+                         void *ctx);
 void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
+
+/* ---- members of upstream etcd: dialects.c, upstream_check.c ----------------------------------- */
+
+/* The hook peers_hooks.identified; `ctx` is the server. */
+void dialects_on_peer_identified(void *ctx);
+/* An entry has been refused when it was applied. */
+void upstream_check_on_refusal(struct server *server, enum request_kind kind, enum status status);
+/* Returns an upstream member whose keys are known to differ from this member's, or RAFT_NONE. */
+raft_id upstream_check_differing(const struct server *server);
 
 /* ---- slowing down for the database: backpressure.c ------------------------------------------- */
 

@@ -76,8 +76,9 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     }
 }
 
-void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
-                     void *ctx)
+/* `only` is RAFT_NONE for all members. */
+static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revision,
+                        void (*done)(void *ctx), void *ctx)
 {
     struct server *server = hashes->server;
     const struct member_set *members = server->machine->members;
@@ -98,7 +99,7 @@ void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(
     for (size_t i = 0; i < member_set_count(members); i++) {
         raft_id id = member_set_at(members, i)->id;
         if (id != server->machine->member_id && !member_is_replica(member_set_at(members, i)) &&
-            hashes->count < ARRAY_LEN(hashes->of)) {
+            (only == RAFT_NONE || id == only) && hashes->count < ARRAY_LEN(hashes->of)) {
             struct peer_hash *hash = &hashes->of[hashes->count++];
             *hash = (struct peer_hash){.hashes = hashes, .member = id};
             hashes->waiting++;
@@ -108,4 +109,17 @@ void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(
     if (hashes->waiting == 0) {
         done(ctx);
     }
+}
+
+void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
+                     void *ctx)
+{
+    ask_members(hashes, RAFT_NONE, revision, done, ctx);
+}
+
+void peer_hashes_ask_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
+                         void *ctx)
+{
+    ASSERT(member != RAFT_NONE);
+    ask_members(hashes, member, 0, done, ctx);
 }

@@ -93,8 +93,7 @@ enum status server__answer_login(struct server *server, struct server_request *r
     struct buf reply = {0};
     enum status status = STATUS_OK;
     if (server->requests->signed_tokens == NULL) {
-        buf_append_str(
-            &token, machine_token(request->arena, request->letters, server->machine->entry.index));
+        buf_append_str(&token, machine_token(server->machine, request->arena, request->letters));
     } else if (signed_tokens_give(server->requests->signed_tokens, slice_str(login->name),
                                   server_auth_revision(server),
                                   (int64_t)env_now_wall(server->options.env), &token) != ERR_OK) {
@@ -139,8 +138,7 @@ void server__auth_applied(struct server *server, enum request_kind kind, const v
         const Etcdserverpb__InternalAuthenticateRequest *login = message;
         struct arena arena;
         arena_init(&arena);
-        const char *token =
-            machine_token(&arena, login->simple_token, server->machine->entry.index);
+        const char *token = machine_token(server->machine, &arena, login->simple_token);
         tokens_add(server->requests->tokens, slice_str(token), slice_str(login->name),
                    loop_now(server->loop));
         arena_fini(&arena);

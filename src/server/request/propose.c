@@ -8,6 +8,7 @@
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"
+#include "server/request/precheck.h"
 
 #include "etcdserver.pb-c.h"
 #include "membership.pb-c.h"
@@ -15,13 +16,23 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { HEADER = 100, HEADER_ID = 1, HEADER_USER = 2, HEADER_REVISION = 3, V2_ID = 1 };
+enum {
+    HEADER = 100,
+    HEADER_ID = 1,
+    HEADER_USER = 2,
+    HEADER_REVISION = 3,
+    HEADER_DIALECT = 2000,
+    V2_ID = 1
+};
 
 /* The client's bytes behind a tag, then the header with the request's id and who asks: nothing is
  * encoded that was not encoded already. */
-static struct raft_payload *envelope(uint64_t id, const struct identity *who, uint32_t field,
+static struct raft_payload *envelope(uint64_t id, const struct identity *who, dialect_flags dialect,
+                                     enum request_kind kind, const void *message,
                                      struct slice encoded)
 {
+    uint32_t field = request_type(kind)->field;
+    bool has_dialect = precheck_needs_dialect(dialect, who, kind, message);
     ASSERT(id != 0);
     ASSERT(field != 0); /* requests of this kind go through the log */
     bool has_user = who->user.len > 0;
@@ -30,6 +41,7 @@ static struct raft_payload *envelope(uint64_t id, const struct identity *who, ui
         head_len += pbwire_bytes_size(HEADER_USER, who->user.len) +
                     pbwire_uint_size(HEADER_REVISION, who->auth_revision);
     }
+    head_len += has_dialect ? pbwire_uint_size(HEADER_DIALECT, dialect + 1) : 0;
     size_t len = pbwire_bytes_size(field, encoded.len) + pbwire_bytes_size(HEADER, head_len);
     struct raft_payload *payload = raft_payload_new(len);
     uint8_t *at = pbwire_put_bytes(payload->bytes, field, encoded);
@@ -38,6 +50,9 @@ static struct raft_payload *envelope(uint64_t id, const struct identity *who, ui
     if (has_user) {
         at = pbwire_put_bytes(at, HEADER_USER, who->user);
         at = pbwire_put_uint(at, HEADER_REVISION, who->auth_revision);
+    }
+    if (has_dialect) {
+        at = pbwire_put_uint(at, HEADER_DIALECT, dialect + 1);
     }
     ASSERT(at == payload->bytes + len);
     return payload;
@@ -58,11 +73,24 @@ static struct raft_payload *bare(uint64_t id, struct slice encoded)
 struct raft_payload *server__encode(struct server *server, struct server_request *request)
 {
     request->id = id_generator_next(&server->ids);
+    request->dialect = server->machine->dialects.own;
     if (request->kind == REQUEST_V2) {
         return bare(request->id, request->encoded);
     }
-    return envelope(request->id, &request->who, request_type(request->kind)->field,
+    return envelope(request->id, &request->who, request->dialect, request->kind, request->message,
                     request->encoded);
+}
+
+/* Compatibility: the limit applies to the entry as upstream would write it, without a dialect. */
+bool server__is_too_large(const struct server *server, const struct server_request *request,
+                          const struct raft_payload *payload)
+{
+    uint64_t limit = server->config->max_request_bytes;
+    if (payload->len > limit &&
+        precheck_needs_dialect(request->dialect, &request->who, request->kind, request->message)) {
+        limit += pbwire_uint_size(HEADER_DIALECT, request->dialect + 1);
+    }
+    return payload->len > limit;
 }
 
 uint64_t server__request_id(struct slice entry)
@@ -94,8 +122,9 @@ struct raft_payload *server__encode_own(struct server *server, enum request_kind
     struct buf encoded = {0};
     struct identity self = server_own_identity(server);
     pb_encode(message, &encoded);
-    struct raft_payload *payload = envelope(id_generator_next(&server->ids), &self,
-                                            request_type(kind)->field, buf_slice(&encoded));
+    struct raft_payload *payload =
+        envelope(id_generator_next(&server->ids), &self, server->machine->dialects.own, kind,
+                 message, buf_slice(&encoded));
     buf_fini(&encoded);
     return payload;
 }

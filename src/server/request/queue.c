@@ -4,6 +4,7 @@
  *   LOCAL ---------------------> RANGING, WORKING, WAITING, MOVING -> DONE   this member's state
  *   ASKING -> READING -> CONFIRMED -> the same ------------> DONE   linearizable reads
  *   PROPOSED ------------------> WORKING, REMOVING --------> DONE   writes
+ *   ASKING -> ... -> RANGING -> HELD -> PROPOSED                    writes that held.c checks first
  *
  * A request that waits for cold rows is WORKING. If they were only prefetched, it is LOCAL afterwards.
  *
@@ -20,15 +21,17 @@ _Static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
 /* Who may follow whom. */
 static const unsigned next[REQUEST_STATE_COUNT] = {
     [REQUEST_NEW] = BIT(REQUEST_LOCAL) | BIT(REQUEST_ASKING) | BIT(REQUEST_CONFIRMED) |
-                    BIT(REQUEST_PROPOSED) | BIT(REQUEST_PROMOTING) | BIT(REQUEST_DONE),
+                    BIT(REQUEST_HELD) | BIT(REQUEST_PROPOSED) | BIT(REQUEST_PROMOTING) |
+                    BIT(REQUEST_DONE),
     [REQUEST_LOCAL] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
                       BIT(REQUEST_MOVING) | BIT(REQUEST_DONE),
     [REQUEST_ASKING] = BIT(REQUEST_READING) | BIT(REQUEST_DONE),
     [REQUEST_READING] = BIT(REQUEST_CONFIRMED) | BIT(REQUEST_DONE),
     [REQUEST_CONFIRMED] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
                           BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
-    [REQUEST_RANGING] =
-        BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) | BIT(REQUEST_DONE),
+    [REQUEST_RANGING] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
+                        BIT(REQUEST_HELD) | BIT(REQUEST_DONE),
+    [REQUEST_HELD] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
     [REQUEST_WAITING] = BIT(REQUEST_RANGING) | BIT(REQUEST_DONE),
     [REQUEST_PROMOTING] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_ASKING) | BIT(REQUEST_DONE),
     [REQUEST_MOVING] = BIT(REQUEST_DONE),
@@ -137,6 +140,7 @@ void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, boo
 void server__finish(struct server *server, struct server_request *request, enum status status)
 {
     server__detach(server, request);
+    server__end_hold(server, request);
     if (request->read != NULL) {
         request->read->drop(request->read);
         request->read = NULL;
@@ -164,8 +168,8 @@ void server__finish_all(struct server *server, enum request_state state, enum st
 void server__refuse_waiting(struct server *server, enum status status)
 {
     static const enum request_state states[] = {
-        REQUEST_PROPOSED, REQUEST_ASKING,    REQUEST_MOVING, REQUEST_PROMOTING,
-        REQUEST_READING,  REQUEST_CONFIRMED, REQUEST_LOCAL,  REQUEST_RANGING,
+        REQUEST_PROPOSED,  REQUEST_ASKING, REQUEST_MOVING,  REQUEST_PROMOTING, REQUEST_READING,
+        REQUEST_CONFIRMED, REQUEST_LOCAL,  REQUEST_RANGING, REQUEST_HELD,
     };
     for (size_t i = 0; i < ARRAY_LEN(states); i++) {
         server__finish_all(server, states[i], status);

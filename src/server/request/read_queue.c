@@ -76,7 +76,9 @@ static void run_metered(struct server *server, struct server_request *request)
 {
     struct server_meter meter = server__meter_begin(&server->left.reads);
     server__charge(server, request);
-    if (request->read == NULL) {
+    if (request->read == NULL && request_is_write(request->kind)) {
+        server__check_held(server, request);
+    } else if (request->read == NULL) {
         server->requests->hooks.run_read(server, request);
     } else {
         take_step(server, request);
@@ -111,7 +113,8 @@ static bool has_unknown_cost(struct server *server, const struct server_request 
         return ((const Etcdserverpb__RangeRequest *)request->message)->range_end.len > 0;
     }
     return request->kind == REQUEST_TXN_READ || request->kind == REQUEST_USER_LIST ||
-           request->kind == REQUEST_ROLE_LIST || request->kind == REQUEST_PREFIXES;
+           request->kind == REQUEST_ROLE_LIST || request->kind == REQUEST_PREFIXES ||
+           request_is_write(request->kind);
 }
 
 /* Runs the requests that are CONFIRMED or LOCAL, until only `reserve` units are left. Returns false if
@@ -149,6 +152,7 @@ void server__run_reads(struct server *server)
     bool has_run_confirmed = run_ready(server, REQUEST_CONFIRMED, 2 * share);
     bool has_run_local = run_ready(server, REQUEST_LOCAL, share);
     run_lanes(server);
+    server__release_held(server);
     has_run_confirmed = has_run_confirmed || run_ready(server, REQUEST_CONFIRMED, 0);
     has_run_local = has_run_local || run_ready(server, REQUEST_LOCAL, 0);
     if (!has_run_confirmed || !has_run_local ||

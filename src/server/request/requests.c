@@ -16,6 +16,7 @@ void requests_open(struct server *server, const struct request_hooks *hooks)
     }
     for (size_t i = 0; i < READ_LANES; i++) {
         list_init(&requests->lanes[i]);
+        list_init(&requests->held[i]);
     }
     list_init(&requests->lease_questions);
     list_init(&requests->sources);

@@ -33,6 +33,20 @@ void server__begin_read(struct server *server, struct server_request *request,
 /* Appends a request that has become RANGING to its lane. */
 void server__enter_lane(struct server *server, struct server_request *request);
 
+/* held.c */
+/* Takes a write whose entry is attached. */
+void server__propose_or_hold(struct server *server, struct server_request *request);
+/* Checks a write that is RANGING, and so has reached its read index. */
+void server__check_held(struct server *server, struct server_request *request);
+/* Proposes the writes that no longer wait for a check. */
+void server__release_held(struct server *server);
+/* The request ends. It need not be held. */
+void server__end_hold(struct server *server, struct server_request *request);
+
+/* propose.c: `payload` is the result of server__encode(). */
+bool server__is_too_large(const struct server *server, const struct server_request *request,
+                          const struct raft_payload *payload);
+
 struct requests {
     struct request_hooks hooks;
     struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of their coming */
@@ -43,6 +57,8 @@ struct requests {
     struct list lanes[READ_LANES]; /* the requests that are RANGING, by their connection */
     uint64_t busy_lanes;           /* bit i is set if lane i may have requests */
     unsigned next_lane;
+    struct list held[READ_LANES]; /* the held writes, by their connection and in their order */
+    uint64_t held_lanes;          /* bit i is set if held[i] may have requests */
 
     struct list lease_questions; /* for the leader, not asked yet */
     struct lease_window lease_window;

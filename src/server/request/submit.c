@@ -9,7 +9,7 @@ static void propose(struct server *server, struct server_request *request)
 {
     enum status status = server->requests->hooks.admit_write(server, request);
     struct raft_payload *payload = status == STATUS_OK ? server__encode(server, request) : NULL;
-    if (status == STATUS_OK && payload->len > server->config->max_request_bytes) {
+    if (status == STATUS_OK && server__is_too_large(server, request, payload)) {
         status = STATUS_REQUEST_TOO_LARGE;
     }
     if (status != STATUS_OK) {
@@ -18,8 +18,7 @@ static void propose(struct server *server, struct server_request *request)
         return;
     }
     server__attach(server, request, payload);
-    server__move(server, request, REQUEST_PROPOSED);
-    node_propose_request(server->node, payload, request->flow);
+    server__propose_or_hold(server, request);
 }
 
 /* Before it was done. Compatibility: only a write whose outcome stays unknown is a failed proposal;
@@ -32,9 +31,8 @@ void server__give_up(struct server *server, struct server_request *request, enum
     server__finish(server, request, status);
 }
 
-/* This member may not have heard yet of a right that another one has given. So a user's refusal is left to
- * the moment when the entry is applied, or the read index reached: permission is asked for again there.
- * Who shows no user is refused here: strangers write nothing into the log. */
+/* This member may not have applied a grant that another one has acknowledged. So a user is refused only after a
+ * read index, where permissions are checked again; for writes, see held.c. A client without a user is refused here. */
 static bool is_refused_later(const struct server_request *request, enum status status)
 {
     if (status == STATUS_USER_EMPTY || request_changes_members(request->kind) ||
@@ -103,6 +101,7 @@ static void reset(struct server_request *request)
     ASSERT(request->done != NULL);
     ASSERT(request->arena != NULL);
     list_init(&request->link);
+    list_init(&request->held_link);
     request->attachment = NULL;
     request->by_id.hash = 0;
     request->read = NULL;

@@ -33,6 +33,21 @@ static void time_out(struct server *server, enum request_state state)
     }
 }
 
+/* A held write times out in every state, also in those in which a read would continue to wait. */
+static void time_out_held(struct server *server)
+{
+    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    for (uint64_t lanes = server->requests->held_lanes; lanes != 0; lanes &= lanes - 1) {
+        LIST_FOR_EACH (&server->requests->held[__builtin_ctzll(lanes)], link) {
+            struct server_request *request = CONTAINER_OF(link, struct server_request, held_link);
+            if (loop_now(server->loop) - request->started < patience) {
+                break;
+            }
+            server__finish(server, request, timeout_of(server, request));
+        }
+    }
+}
+
 /* What a former leader had, and what has not come when an entry of the new one's is applied, was
  * lost with it, unless it is still on its way from member to member. etcd lets the client wait for
  * the whole timeout. */
@@ -83,12 +98,14 @@ void server__time_out(struct server *server)
     give_up_lost(server);
     if (server_lacks_leader(server)) {
         refuse_without_leader(server, REQUEST_PROPOSED);
+        refuse_without_leader(server, REQUEST_HELD);
         refuse_without_leader(server, REQUEST_ASKING);
         refuse_without_leader(server, REQUEST_READING);
         time_out(server, REQUEST_CONFIRMED); /* its entries may never arrive */
     }
     time_out(server, REQUEST_PROPOSED);
     time_out_read_index(server);
+    time_out_held(server);
     time_out(server, REQUEST_ASKING);
     time_out(server, REQUEST_MOVING);
     time_out(server, REQUEST_PROMOTING);

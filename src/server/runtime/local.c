@@ -157,6 +157,10 @@ static void run_status(struct server *server, struct server_request *request)
     }
     if (comparison_error(server) != NULL) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", comparison_error(server));
+    } else if (upstream_check_differing(server) != RAFT_NONE) {
+        out->errors[out->n_errors++] = arena_printf(
+            arena, "data inconsistency detected: this member differs from the upstream member %llx",
+            (unsigned long long)upstream_check_differing(server));
     }
     for (size_t i = 0; i < alarms; i++) {
         out->errors[out->n_errors++] = alarm_text(arena, alarms_at(server->machine->alarms, i));

@@ -19,6 +19,8 @@ static void follow_up(struct server *server, enum request_kind kind, const void 
     }
     if (status == STATUS_OK) {
         server__auth_applied(server, kind, message);
+    } else {
+        upstream_check_on_refusal(server, kind, status);
     }
     if (kind == REQUEST_ALARM) {
         const Etcdserverpb__AlarmRequest *alarm = message;

@@ -78,6 +78,7 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
             .message = request->message,
             .arena = request->arena,
             .who = request->who,
+            .dialect = request->dialect,
             .owner = request,
         };
     }

@@ -247,6 +247,7 @@ void server__peers_open(struct server *server)
                   .message = on_message,
                   .snapshot = on_snapshot,
                   .unreachable = on_unreachable,
+                  .identified = dialects_on_peer_identified,
                   .room = on_peer_room,
                   .removed = on_removed,
                   .is_removed = is_removed},

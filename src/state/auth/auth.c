@@ -5,6 +5,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "codec/proto/pb.h"
+#include "state/auth/permission_tree.h"
 #include "storage/backend/backend.h"
 
 #include <stdlib.h>
@@ -26,6 +27,8 @@ struct entry {
     struct arena span_arena;
     struct span *spans[AUTH_RIGHT_COUNT];
     size_t span_count[AUTH_RIGHT_COUNT];
+    enum auth_odd_ranges odd;
+    struct permission_tree trees[AUTH_RIGHT_COUNT]; /* empty with AUTH_ODD_FIRST_KEY */
     bool is_root;
     uint64_t spans_as_of; /* auth->role_changes; 0: never */
 };
@@ -308,6 +311,22 @@ void auth_count_change(struct auth *auth)
 
 /* ---- rights ----------------------------------------------------------------------------------- */
 
+static bool is_open_end(struct slice range_end)
+{
+    return slice_eq(range_end, slice_of("", 1));
+}
+
+static bool is_odd(struct slice key, struct slice range_end)
+{
+    return range_end.len > 0 && !is_open_end(range_end) && slice_cmp(range_end, key) <= 0;
+}
+
+bool auth_permission_is_valid(const Authpb__Permission *permission)
+{
+    return permission->key.len > 0 &&
+           !is_odd(pb_bytes(permission->key), pb_bytes(permission->range_end));
+}
+
 bool auth_has_role(const Authpb__User *user, const char *role)
 {
     for (size_t i = 0; i < user->n_roles; i++) {
@@ -342,7 +361,7 @@ const Authpb__User *auth_next_holder(const struct auth *auth, const char *role, 
 /* etcd's forms of a range. One that ends before it begins is taken for its first key. */
 static struct span span_of(struct arena *arena, struct slice key, struct slice range_end)
 {
-    if (slice_eq(range_end, slice_of("", 1))) {
+    if (is_open_end(range_end)) {
         return (struct span){.from = key, .is_open = true};
     }
     if (slice_cmp(key, range_end) < 0) {
@@ -391,6 +410,21 @@ static bool allows(const Authpb__Permission *permission, enum auth_right right)
                                                        : AUTHPB__PERMISSION__TYPE__WRITE);
 }
 
+static void add_permission(struct entry *entry, enum auth_right right,
+                           const Authpb__Permission *permission)
+{
+    struct slice key = pb_bytes(permission->key);
+    struct slice end = pb_bytes(permission->range_end);
+    struct span span = span_of(&entry->span_arena, key, end);
+    if (entry->odd != AUTH_ODD_FIRST_KEY) {
+        permission_tree_add(&entry->trees[right], &entry->span_arena, key,
+                            is_odd(key, end) ? end : span.to);
+    }
+    if (entry->odd == AUTH_ODD_FIRST_KEY || auth_permission_is_valid(permission)) {
+        entry->spans[right][entry->span_count[right]++] = span;
+    }
+}
+
 static void find_spans(const struct auth *auth, struct entry *entry)
 {
     const Authpb__User *user = entry->row;
@@ -401,36 +435,43 @@ static void find_spans(const struct auth *auth, struct entry *entry)
         cap += role == NULL ? 0 : role->n_keypermission;
     }
     for (unsigned right = 0; right < AUTH_RIGHT_COUNT; right++) {
-        struct span *spans = arena_alloc(&entry->span_arena, (cap + 1) * sizeof(*spans));
-        size_t count = 0;
+        entry->spans[right] = arena_alloc(&entry->span_arena, (cap + 1) * sizeof(struct span));
+        entry->span_count[right] = 0;
+        entry->trees[right] =
+            (struct permission_tree){.orders_by_end = entry->odd == AUTH_ODD_AS_3_7};
         for (size_t i = 0; i < user->n_roles; i++) {
             const Authpb__Role *role = auth_role(auth, slice_str(user->roles[i]));
             for (size_t k = 0; role != NULL && k < role->n_keypermission; k++) {
                 const Authpb__Permission *one = role->keypermission[k];
                 if (allows(one, (enum auth_right)right)) {
-                    spans[count++] =
-                        span_of(&entry->span_arena, slice_of(one->key.data, one->key.len),
-                                slice_of(one->range_end.data, one->range_end.len));
+                    add_permission(entry, (enum auth_right)right, one);
                 }
             }
         }
-        entry->spans[right] = spans;
-        entry->span_count[right] = join(spans, count);
+        entry->span_count[right] = join(entry->spans[right], entry->span_count[right]);
     }
     entry->is_root = auth_has_role(user, AUTH_ROOT);
     entry->spans_as_of = auth->role_changes;
 }
 
-/* Returns the user's last span that begins at or before `key`, or NULL. */
-static const struct span *span_at(struct auth *auth, const Authpb__User *user,
-                                  enum auth_right right, struct slice key)
+/* Returns the user's entry with current spans. */
+static const struct entry *rights_of(struct auth *auth, const Authpb__User *user,
+                                     enum auth_odd_ranges odd)
 {
-    static const struct span everything = {.is_open = true};
     struct entry *entry = find(auth, USERS, slice_of(user->name.data, user->name.len));
     ASSERT(entry != NULL);
-    if (entry->spans_as_of != auth->role_changes) {
+    if (entry->spans_as_of != auth->role_changes || entry->odd != odd) {
+        entry->odd = odd;
         find_spans(auth, entry);
     }
+    return entry;
+}
+
+/* Returns the user's last span that begins at or before `key`, or NULL. */
+static const struct span *span_at(const struct entry *entry, enum auth_right right,
+                                  struct slice key)
+{
+    static const struct span everything = {.is_open = true};
     if (entry->is_root) {
         return &everything;
     }
@@ -447,24 +488,28 @@ static const struct span *span_at(struct auth *auth, const Authpb__User *user,
     return low == 0 ? NULL : &entry->spans[right][low - 1];
 }
 
-bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_right right, struct slice key,
-              struct slice range_end)
+bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
+              enum auth_right right, struct slice key, struct slice range_end)
 {
-    const struct span *span = span_at(auth, user, right, key);
+    const struct entry *entry = rights_of(auth, user, odd);
+    if (odd != AUTH_ODD_FIRST_KEY && !entry->is_root && is_odd(key, range_end)) {
+        return permission_tree_allows(&entry->trees[right], key, range_end);
+    }
+    const struct span *span = span_at(entry, right, key);
     if (span == NULL || span->is_open) {
         return span != NULL;
     }
-    if (slice_eq(range_end, slice_of("", 1))) {
+    if (is_open_end(range_end)) {
         return false;
     }
     /* As in span_of(), a range that ends before it begins is taken for its first key. */
     return slice_cmp(key, span->to) < 0 && slice_cmp(range_end, span->to) <= 0;
 }
 
-bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_right right,
-                    struct slice key, struct slice *end_out)
+bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
+                    enum auth_right right, struct slice key, struct slice *end_out)
 {
-    const struct span *span = span_at(auth, user, right, key);
+    const struct span *span = span_at(rights_of(auth, user, odd), right, key);
     if (span == NULL || (!span->is_open && slice_cmp(key, span->to) >= 0)) {
         return false;
     }

@@ -27,6 +27,15 @@ enum auth_right {
     AUTH_RIGHT_COUNT,
 };
 
+/* The meaning of a range that ends at or before its first key, in a permission or in a request. */
+enum auth_odd_ranges {
+    AUTH_ODD_FIRST_KEY, /* It stands for its first key. */
+    /* As in upstream etcd, such a permission allows nothing, nor does one without a key. Such a request is decided by
+     * permission_tree.h. */
+    AUTH_ODD_AS_3_4,
+    AUTH_ODD_AS_3_7,
+};
+
 /* Reads all rows. ERR_CORRUPT. */
 FALLIBLE auth_open(struct backend *backend, struct auth **out, struct errbuf *why);
 /* The same in steps: call auth_load() until it does not return ERR_AGAIN. Until then, and after an
@@ -62,6 +71,8 @@ void auth_count_change(struct auth *auth);
 
 /* ---- rights --------------------------------------------------------------------------------- */
 
+/* Returns false for a permission without a key, or with an odd range. */
+bool auth_permission_is_valid(const Authpb__Permission *permission);
 bool auth_has_role(const Authpb__User *user, const char *role);
 /* Returns the next user who has the role, in no visible order. *cursor is 0 at first, and SIZE_MAX at
  * the end; NULL before that: *budget, in users, is used up. Between two calls the role must be taken
@@ -70,11 +81,11 @@ const Authpb__User *auth_next_holder(const struct auth *auth, const char *role, 
                                      uint64_t *budget);
 /* Do the user's roles cover all keys from `key` up to `range_end` (etcd's forms: empty: the one key;
  * "\0": to the last)? The role root covers everything. */
-bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_right right, struct slice key,
-              struct slice range_end);
+bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
+              enum auth_right right, struct slice key, struct slice range_end);
 /* The same for one key. If the user may, so it is for all keys from `key` to before *end_out; empty: to
  * the last key. *end_out is borrowed until the next change. */
-bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_right right,
-                    struct slice key, struct slice *end_out);
+bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
+                    enum auth_right right, struct slice key, struct slice *end_out);
 
 #endif

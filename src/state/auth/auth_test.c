@@ -153,11 +153,11 @@ TEST(auth, rights_are_those_of_a_simple_model)
             struct model_range wanted = any_range(&seed);
             bool want = model_may(allowed, count, &wanted);
             counts[want]++;
-            assert_int_equal(auth_may(w.auth, auth_user(w.auth, SLICE("ann")), AUTH_READ,
-                                      wanted.key, wanted.end),
+            assert_int_equal(auth_may(w.auth, auth_user(w.auth, SLICE("ann")), AUTH_ODD_FIRST_KEY,
+                                      AUTH_READ, wanted.key, wanted.end),
                              want);
-            assert_false(auth_may(w.auth, auth_user(w.auth, SLICE("ann")), AUTH_WRITE, wanted.key,
-                                  wanted.end));
+            assert_false(auth_may(w.auth, auth_user(w.auth, SLICE("ann")), AUTH_ODD_FIRST_KEY,
+                                  AUTH_WRITE, wanted.key, wanted.end));
         }
     }
     assert_true(counts[0] > 1000 && counts[1] > 1000);
@@ -183,8 +183,8 @@ TEST(auth, a_restart_finds_users_roles_and_revision)
     world_open(&w);
     assert_int_equal(auth_revision(w.auth), 2);
     assert_true(auth_is_enabled(w.auth));
-    assert_true(auth_may(w.auth, auth_user(w.auth, SLICE("root")), AUTH_WRITE, SLICE("any"),
-                         slice_of("", 1)));
+    assert_true(auth_may(w.auth, auth_user(w.auth, SLICE("root")), AUTH_ODD_FIRST_KEY, AUTH_WRITE,
+                         SLICE("any"), slice_of("", 1)));
     backend_begin(w.backend);
     auth_delete_user(w.auth, SLICE("root"));
     backend_end(w.backend, 2, 1);

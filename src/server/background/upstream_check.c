@@ -1,0 +1,213 @@
+/* Compares this member's keys with those of upstream members, which take no part in comparison.c. It runs whoever
+ * leads, and only reports: two members cannot tell which of them is right.
+ *
+ * A round fetches one member's HashKV at its newest revision, and then computes its own at that revision after a read
+ * index. This member has then applied all that the other one had, so a missing revision is a difference too. Upstream
+ * reads its compact revision and its rows at different moments, so a difference is reported when a second round
+ * confirms it. Rounds stay with a member that differs, until it agrees or no longer runs upstream etcd. */
+#include "server/background/duties.h"
+
+#include "codec/proto/pb.h"
+
+#include "rpc.pb-c.h"
+
+/* Upstream applies no write while it hashes, and reads its whole database. So the pause between two rounds grows with
+ * the database, unless --corrupt-check-time sets it. Without that flag, a database above ROUTINE_BYTES_MAX is compared
+ * only after this member has refused an entry that an upstream member may have applied. */
+#define PAUSE_ELECTIONS 5
+#define PAUSE_PER_MIB_NS (500 * NS_PER_MS)
+#define ROUTINE_BYTES_MAX ((uint64_t)256 << 20)
+#define ROUNDS_TO_REPORT 2
+
+struct upstream_check {
+    struct server *server;
+    struct peer_hashes *hashes;
+    struct arena arena;
+    struct server_request request;
+    bool is_running;
+    size_t rounds_owed; /* after such a refusal: enough to reach every member */
+    mono_ns paused_at;
+    size_t cursor;       /* in server->connected */
+    raft_id member;      /* of the current or last round */
+    unsigned mismatches; /* with that member since it last agreed */
+};
+
+raft_id upstream_check_differing(const struct server *server)
+{
+    const struct upstream_check *check = server->duties->upstream_check;
+    return check->mismatches >= ROUNDS_TO_REPORT ? check->member : RAFT_NONE;
+}
+
+static void clear_mismatches(struct upstream_check *check)
+{
+    if (check->mismatches >= ROUNDS_TO_REPORT) {
+        LOG_INFO(&check->server->log, "the upstream member that differed agrees or has left",
+                 log_hex("remote-peer-id", check->member));
+    }
+    check->mismatches = 0;
+}
+
+static void count_mismatch(struct upstream_check *check)
+{
+    if (++check->mismatches == ROUNDS_TO_REPORT) {
+        LOG_ERROR(
+            &check->server->log,
+            "data inconsistency detected: this member differs from an upstream member; compare "
+            "all with \"etcdctl endpoint hashkv --cluster\" and replace the minority",
+            log_hex("local-member-id", check->server->machine->member_id),
+            log_hex("remote-peer-id", check->member),
+            log_i64("revision", check->hashes->of[0].revision));
+    }
+}
+
+static void pause_rounds(struct upstream_check *check)
+{
+    check->paused_at = loop_now(check->server->loop);
+    check->is_running = false;
+}
+
+static bool is_due(const struct upstream_check *check)
+{
+    const struct server *server = check->server;
+    mono_ns paused = loop_now(server->loop) - check->paused_at;
+    struct backend_stats stats;
+    if (paused < PAUSE_ELECTIONS * server__election_ns(server) || server->leader == RAFT_NONE) {
+        return false;
+    }
+    if (server->config->corrupt_check_time_ns > 0) {
+        return paused >= (mono_ns)server->config->corrupt_check_time_ns;
+    }
+    backend_stats(server->machine->backend, &stats);
+    return paused >= (stats.size_in_use >> 20) * PAUSE_PER_MIB_NS &&
+           (stats.size_in_use <= ROUTINE_BYTES_MAX || check->rounds_owed > 0 ||
+            check->mismatches > 0);
+}
+
+void upstream_check_on_refusal(struct server *server, enum request_kind kind, enum status status)
+{
+    if (request_type(kind)->needs != NULL && status != STATUS_LEASE_NOT_FOUND &&
+        status != STATUS_KEY_NOT_FOUND && server->machine->dialects.own != DIALECT_NATIVE) {
+        server->duties->upstream_check->rounds_owed = server->connected.count;
+    }
+}
+
+static void on_own_hash(struct server_request *request)
+{
+    struct upstream_check *check = CONTAINER_OF(request, struct upstream_check, request);
+    const struct peer_hash *theirs = &check->hashes->of[0];
+    Etcdserverpb__HashKVResponse *own = NULL;
+    bool is_comparable = request->status == STATUS_OK &&
+                         pb_decode(&check->arena, &etcdserverpb__hash_kvresponse__descriptor,
+                                   request->reply, &own, NULL) == ERR_OK &&
+                         own->compact_revision == theirs->compact_revision;
+    bool differs =
+        is_comparable ? own->hash != theirs->hash : request->status == STATUS_FUTURE_REVISION;
+    bool lacks_compaction =
+        request->status == STATUS_OK && theirs->compact_revision > 0 &&
+        theirs->compact_revision > mvcc_compact_revision(check->server->machine->mvcc);
+    if (differs || lacks_compaction) {
+        count_mismatch(check);
+    } else if (is_comparable) {
+        check->rounds_owed -= check->rounds_owed > 0;
+        clear_mismatches(check);
+    } else {
+        LOG_DEBUG(&check->server->log, "skipped a comparison with an upstream member",
+                  log_error(request->status == STATUS_OK ? "the compact revisions differ"
+                                                         : status_row(request->status)->text));
+    }
+    arena_reset(&check->arena);
+    pause_rounds(check);
+}
+
+static void on_upstream_hash(void *ctx)
+{
+    struct upstream_check *check = ctx;
+    struct server *server = check->server;
+    const struct peer_hash *theirs = &check->hashes->of[0];
+    if (check->hashes->count == 0 || !theirs->is_there || theirs->revision <= 0) {
+        pause_rounds(check);
+        return;
+    }
+    Etcdserverpb__HashKVRequest *message =
+        pb_new(&check->arena, &etcdserverpb__hash_kvrequest__descriptor);
+    message->revision = theirs->revision;
+    check->request = (struct server_request){
+        .who = server_own_identity(server),
+        .kind = REQUEST_HASH_KV,
+        .message = message,
+        .arena = &check->arena,
+        .started = loop_now(server->loop),
+        .done = on_own_hash,
+    };
+    server_submit(server, &check->request);
+}
+
+static bool runs_upstream(const struct server *server, raft_id id)
+{
+    return peers_release(server->peers, id).family == PEER_UPSTREAM;
+}
+
+static raft_id next_member(struct upstream_check *check)
+{
+    const struct server *server = check->server;
+    for (size_t i = 0; i < server->connected.count; i++) {
+        raft_id id = server->connected.ids[check->cursor++ % server->connected.count];
+        if (runs_upstream(server, id) && peers_streams(server->peers, id).is_dialed) {
+            return id;
+        }
+    }
+    return RAFT_NONE;
+}
+
+static void upstream_check_tick(struct server *server)
+{
+    struct upstream_check *check = server->duties->upstream_check;
+    if (check->is_running || server->is_stopping) {
+        return;
+    }
+    if (check->mismatches > 0 && !runs_upstream(server, check->member)) {
+        clear_mismatches(check);
+    }
+    if (server->machine->dialects.own == DIALECT_NATIVE || !server->has_published) {
+        pause_rounds(check);
+    }
+    if (!is_due(check)) {
+        return;
+    }
+    check->member = check->mismatches > 0 ? check->member : next_member(check);
+    if (check->member != RAFT_NONE) {
+        check->is_running = true;
+        peer_hashes_ask_one(check->hashes, check->member, on_upstream_hash, check);
+    }
+}
+
+static void upstream_check_load(struct server *server)
+{
+    struct upstream_check *check = NEW(struct upstream_check);
+    check->server = server;
+    check->hashes = peer_hashes_new(server);
+    arena_init(&check->arena);
+    pause_rounds(check);
+    server->duties->upstream_check = check;
+}
+
+static void upstream_check_stop(struct server *server)
+{
+    peer_hashes_cancel(server->duties->upstream_check->hashes);
+}
+
+static void upstream_check_free(struct server *server)
+{
+    struct upstream_check *check = server->duties->upstream_check;
+    if (check != NULL) {
+        peer_hashes_free(&check->hashes);
+        arena_fini(&check->arena);
+        mem_free(check);
+        server->duties->upstream_check = NULL;
+    }
+}
+
+const struct duty upstream_check_duty = {.load = upstream_check_load,
+                                         .tick = upstream_check_tick,
+                                         .stop = upstream_check_stop,
+                                         .free = upstream_check_free};

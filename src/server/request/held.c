@@ -1,0 +1,111 @@
+/* Holds back a write that this member may have to refuse (server/request/precheck.h).
+ *
+ * The write waits for a read index, and is checked like a linearizable read. So a refusal is never based on stale
+ * state, and leaves no entry. Later writes of its lane wait for that check, which keeps the order of each
+ * connection's writes. --max-request-bytes-in-flight and the request timeout bound what is held. */
+#include "server/request/requests_priv.h"
+
+#include "server/request/precheck.h"
+
+struct txn_trial {
+    struct server_read read;
+    struct txn_exec exec;
+};
+
+static void propose_attached(struct server *server, struct server_request *request)
+{
+    server__move(server, request, REQUEST_PROPOSED);
+    node_propose_request(server->node, request->attachment, request->flow);
+}
+
+void server__propose_or_hold(struct server *server, struct server_request *request)
+{
+    struct requests *requests = server->requests;
+    unsigned lane = (unsigned)(request->flow.connection % READ_LANES);
+    bool passes = precheck_passes(server->machine, &request->who, request->kind, request->message);
+    ASSERT(request->attachment != NULL);
+    if (passes && list_empty(&requests->held[lane])) {
+        propose_attached(server, request);
+        return;
+    }
+    list_add_tail(&requests->held[lane], &request->held_link);
+    requests->held_lanes |= UINT64_C(1) << lane;
+    server__move(server, request, passes ? REQUEST_HELD : REQUEST_ASKING);
+}
+
+static void end_check(struct server *server, struct server_request *request, enum status status)
+{
+    if (status == STATUS_OK) {
+        request->handed_at = 0; /* Raft has had only its read index */
+        server__move(server, request, REQUEST_HELD);
+    } else {
+        server__finish(server, request, status);
+    }
+}
+
+static struct txn_exec *trial_exec(struct server_read *read)
+{
+    return &CONTAINER_OF(read, struct txn_trial, read)->exec;
+}
+
+static bool step_trial(struct server *server, struct server_request *request, uint64_t *budget)
+{
+    return txn_exec_step(trial_exec(request->read), budget);
+}
+
+static void end_trial(struct server *server, struct server_request *request,
+                      struct server_read *read)
+{
+    struct reply_stream *stream = NULL;
+    end_check(server, request, txn_exec_end(trial_exec(read), &request->reply, &stream));
+}
+
+static void drop_trial(struct server_read *read)
+{
+    txn_exec_close(trial_exec(read));
+}
+
+void server__check_held(struct server *server, struct server_request *request)
+{
+    struct machine *machine = server->machine;
+    ASSERT(request->state == REQUEST_RANGING);
+    enum status status = precheck_refusal(machine, &request->who, request->kind, request->message);
+    if (status == STATUS_OK && request->kind == REQUEST_TXN) {
+        struct txn_trial *trial = arena_alloc(request->arena, sizeof(*trial));
+        trial->read = (struct server_read){step_trial, end_trial, drop_trial};
+        status =
+            txn_exec_open_trial(&trial->exec, machine->apply, request->message, request->arena);
+        if (status == STATUS_OK) {
+            server__begin_read(server, request, &trial->read);
+            return;
+        }
+    }
+    end_check(server, request, status);
+}
+
+void server__release_held(struct server *server)
+{
+    struct requests *requests = server->requests;
+    for (uint64_t lanes = requests->held_lanes; lanes != 0; lanes &= lanes - 1) {
+        int lane = __builtin_ctzll(lanes);
+        LIST_FOR_EACH (&requests->held[lane], link) {
+            struct server_request *request = CONTAINER_OF(link, struct server_request, held_link);
+            if (request->state != REQUEST_HELD) {
+                break;
+            }
+            server__end_hold(server, request);
+            propose_attached(server, request);
+        }
+        if (list_empty(&requests->held[lane])) {
+            requests->held_lanes &= ~(UINT64_C(1) << lane);
+        }
+    }
+}
+
+void server__end_hold(struct server *server, struct server_request *request)
+{
+    if (!list_empty(&request->held_link)) {
+        list_del(&request->held_link);
+        server__kick(server);
+    }
+}

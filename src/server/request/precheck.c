@@ -1,0 +1,106 @@
+#include "server/request/precheck.h"
+
+#include "codec/proto/pb.h"
+#include "machine/machine.h"
+#include "storage/bolt/bolt.h"
+
+/* What occurs in any branch of a Txn. */
+struct txn_traits {
+    bool is_nested;
+    bool deletes_tail; /* from a key to the last one */
+    bool keeps_old;    /* a Put with ignore_value or ignore_lease */
+    /* The bounds of the revisions that Ranges name. */
+    int64_t revision_min;
+    int64_t revision_max;
+};
+
+static void add_traits(const Etcdserverpb__TxnRequest *txn, struct txn_traits *traits)
+{
+    for (size_t i = 0; i < txn->n_success + txn->n_failure; i++) {
+        const Etcdserverpb__RequestOp *op =
+            i < txn->n_success ? txn->success[i] : txn->failure[i - txn->n_success];
+        if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
+            traits->is_nested = true;
+            add_traits(op->request_txn, traits);
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            traits->keeps_old |= op->request_put->ignore_value || op->request_put->ignore_lease;
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
+            traits->deletes_tail |=
+                slice_eq(pb_bytes(op->request_delete_range->range_end), slice_of("", 1));
+        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE &&
+                   op->request_range->revision != 0) {
+            int64_t revision = op->request_range->revision;
+            traits->revision_min =
+                revision < traits->revision_min ? revision : traits->revision_min;
+            traits->revision_max =
+                revision > traits->revision_max ? revision : traits->revision_max;
+        }
+    }
+}
+
+static struct txn_traits traits_of(const Etcdserverpb__TxnRequest *txn)
+{
+    struct txn_traits traits = {.revision_min = INT64_MAX};
+    add_traits(txn, &traits);
+    return traits;
+}
+
+static bool txn_passes(const struct machine *machine, const Etcdserverpb__TxnRequest *txn)
+{
+    struct txn_traits traits = traits_of(txn);
+    /* Where the entry would be applied in any case, a member that lags must not miss a compaction or an alarm. */
+    dialect_flags dialect = machine->dialects.own;
+    if ((traits.revision_min != INT64_MAX && (dialect & DIALECT_UNCHECKED_READS) != 0) ||
+        (traits.is_nested && (dialect & DIALECT_FREE_NESTING) != 0)) {
+        return false;
+    }
+    return traits.revision_min >= mvcc_compact_revision(machine->mvcc) &&
+           traits.revision_max <= mvcc_revision(machine->mvcc) &&
+           !(traits.deletes_tail && traits.keeps_old) &&
+           !(traits.is_nested && alarms_count(machine->alarms) > 0);
+}
+
+static enum status validate_auth_change(enum request_kind kind, const void *message)
+{
+    const char *name = "";
+    if (kind == REQUEST_GRANT_PERMISSION) {
+        const Etcdserverpb__AuthRoleGrantPermissionRequest *grant = message;
+        if (grant->perm == NULL) {
+            return STATUS_PERMISSION_NOT_GIVEN;
+        }
+        return auth_permission_is_valid(grant->perm) ? STATUS_OK : STATUS_INVALID_AUTH_MANAGEMENT;
+    }
+    if (kind == REQUEST_USER_ADD) {
+        name = ((const Etcdserverpb__AuthUserAddRequest *)message)->name;
+    } else if (kind == REQUEST_ROLE_ADD) {
+        name = ((const Etcdserverpb__AuthRoleAddRequest *)message)->name;
+    }
+    return strlen(name) > BOLT_KEY_MAX ? STATUS_NAME_TOO_LONG : STATUS_OK;
+}
+
+bool precheck_passes(struct machine *machine, const struct identity *who, enum request_kind kind,
+                     const void *message)
+{
+    return permit_is_evident(machine, who, kind, message) &&
+           (kind == REQUEST_TXN ? txn_passes(machine, message)
+                                : validate_auth_change(kind, message) == STATUS_OK);
+}
+
+enum status precheck_refusal(struct machine *machine, const struct identity *who,
+                             enum request_kind kind, const void *message)
+{
+    enum status status = permit_request(machine, who, kind, message);
+    return status != STATUS_OK ? status : validate_auth_change(kind, message);
+}
+
+bool precheck_needs_dialect(dialect_flags dialect, const struct identity *who,
+                            enum request_kind kind, const void *message)
+{
+    const struct request_type *type = request_type(kind);
+    /* DIALECT_UNCHECKED_READS is never assumed, so a flat Txn without a user is native unless it says otherwise. */
+    if (kind == REQUEST_TXN && who->user.len == 0) {
+        return dialect != DIALECT_NATIVE || traits_of(message).is_nested;
+    }
+    return (type->needs != NULL && who->user.len > 0) || type->right == RIGHT_ADMIN_TWICE ||
+           kind == REQUEST_AUTHENTICATE;
+}
