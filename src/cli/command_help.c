@@ -40,6 +40,8 @@ static const char *type_name(enum pflag_type type)
         return " uint";
     case PFLAG_FLOAT64:
         return " float";
+    case PFLAG_SIZE:
+        return " size";
     case PFLAG_TIME:
         return " time";
     case PFLAG_DURATION:

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/text/duration.h"
 #include "base/text/gotext.h"
+#include "base/text/size.h"
 
 /* More names than any program here has. */
 #define PFLAG_MAX 192
@@ -138,6 +139,18 @@ static FALLIBLE interval_set(struct pflag *flag, struct slice text, struct buf *
     return ERR_OK;
 }
 
+static FALLIBLE size_set(struct pflag *flag, struct slice text, struct buf *why)
+{
+    struct errbuf cause;
+    uint64_t bytes = 0;
+    if (size_parse(text, INT64_MAX, &bytes, &cause) != ERR_OK) {
+        buf_append_str(why, cause.text);
+        return ERR_INVALID;
+    }
+    flag->number = (int64_t)bytes;
+    return ERR_OK;
+}
+
 /* The file names of a backup pad revisions to 12 digits. Pasted from there, they must not be read as octal. */
 static bool is_padded(struct slice text)
 {
@@ -177,6 +190,8 @@ static FALLIBLE value_set(struct pflag_set *set, struct pflag *flag, const char 
         return ERR_OK;
     case PFLAG_INTERVAL:
         return interval_set(flag, text, why);
+    case PFLAG_SIZE:
+        return size_set(flag, text, why);
     case PFLAG_STRINGS:
         return list_set(set, flag, value, why);
     case PFLAG_REPEATED:
@@ -290,7 +305,7 @@ int64_t pflag_i64(const struct pflag_set *set, const char *name)
 {
     const struct pflag *flag = defined(set, name);
     ASSERT(flag->spec->type == PFLAG_INT64 || flag->spec->type == PFLAG_DURATION ||
-           flag->spec->type == PFLAG_INTERVAL);
+           flag->spec->type == PFLAG_INTERVAL || flag->spec->type == PFLAG_SIZE);
     return flag->number;
 }
 
@@ -508,6 +523,7 @@ void pflag_format(const struct pflag *flag, struct buf *out)
         buf_append_str(out, flag->text);
         break;
     case PFLAG_INT64:
+    case PFLAG_SIZE:
         buf_printf(out, "%lld", (long long)flag->number);
         break;
     case PFLAG_UINT64:

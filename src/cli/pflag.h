@@ -23,6 +23,7 @@ enum pflag_type {
     PFLAG_FLOAT64,  /* Go's float64 */
     PFLAG_DURATION, /* nanoseconds; "1m30s" */
     PFLAG_INTERVAL, /* nanoseconds, above 0; "1d12h" (base/text/duration.h). Not for upstream's flags */
+    PFLAG_SIZE,     /* bytes; "100MB" (base/text/size.h). Not for upstream's flags */
     PFLAG_TIME,     /* text that the command parses as a time; "" only if the flag is not given */
     PFLAG_NONEMPTY, /* a string that is "" only if the flag is not given */
     PFLAG_STRINGS,  /* comma separated, CSV quoting; repeats add up */
@@ -44,7 +45,7 @@ struct pflag {
     bool changed; /* given on the command line or set by pflag_set_value() */
     union {
         bool boolean;
-        int64_t number; /* PFLAG_INT64, PFLAG_DURATION, PFLAG_INTERVAL */
+        int64_t number; /* PFLAG_INT64, PFLAG_DURATION, PFLAG_INTERVAL, PFLAG_SIZE */
         uint64_t unsigned_number;
         double real;
         const char *text;

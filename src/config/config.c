@@ -85,20 +85,20 @@ static enum err set_bound(const struct goflag *flag, const char *value, struct e
 }
 
 /* Kinds that goflag knows itself; the others go through set_bound(). */
-static enum goflag_kind flag_kind(enum config_kind kind)
+static enum goflag_kind flag_kind(const struct config_row *row)
 {
-    switch (kind) {
+    switch (row->kind) {
     case CONFIG_KIND_BOOL:
     case CONFIG_KIND_GATE:
         return GOFLAG_BOOL;
     case CONFIG_KIND_INT:
         return GOFLAG_INT;
     case CONFIG_KIND_UINT:
-        return GOFLAG_UINT;
+        return row->is_size ? GOFLAG_SIZE : GOFLAG_UINT;
     case CONFIG_KIND_UINT32:
         return GOFLAG_UINT32;
     case CONFIG_KIND_DURATION:
-        return GOFLAG_DURATION;
+        return row->is_own ? GOFLAG_OWN_DURATION : GOFLAG_DURATION;
     case CONFIG_KIND_STRING:
         return GOFLAG_STRING;
     case CONFIG_KIND_URLS:
@@ -123,7 +123,7 @@ static void bind_flags(struct config *config)
         struct goflag *flag = &priv->flags[i];
         priv->bindings[i] = (struct config_binding){.row = row, .config = config};
         flag->name = row->name;
-        flag->kind = row->is_own ? GOFLAG_OWN_DURATION : flag_kind(row->kind);
+        flag->kind = flag_kind(row);
         flag->target = config__place(config, row);
         if (flag->kind == GOFLAG_FUNC) {
             flag->fn = set_bound;

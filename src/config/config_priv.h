@@ -48,7 +48,8 @@ struct config_row {
     const char *successor; /* what the flag is called today; NULL: it is no older name */
     const char *warning;   /* logged when it is given; NULL: none */
     enum config_gate gate; /* CONFIG_KIND_GATE */
-    bool is_own; /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
+    bool is_own;  /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
+    bool is_size; /* CONFIG_KIND_UINT: not upstream's flag, so base/text/size.h parses it */
 };
 
 extern const struct config_row config__rows[];

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "base/text/duration.h"
 #include "base/text/gotext.h"
+#include "base/text/size.h"
 
 struct goflag_set {
     const struct goflag *flags;
@@ -91,6 +92,8 @@ FALLIBLE goflag_assign(const struct goflag *flag, const char *value, struct errb
         return duration_parse(text, flag->target, why);
     case GOFLAG_DURATION:
         return value_error(go_parse_duration(text, flag->target, NULL), why);
+    case GOFLAG_SIZE:
+        return size_parse(text, UINT64_MAX, flag->target, why);
     case GOFLAG_STRING:
         *(const char **)flag->target = value;
         return ERR_OK;

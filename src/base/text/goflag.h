@@ -24,6 +24,7 @@ enum goflag_kind {
     GOFLAG_FLOAT,  /* double */
     GOFLAG_DURATION,     /* int64_t, nanoseconds */
     GOFLAG_OWN_DURATION, /* the same in the grammar of base/text/duration.h */
+    GOFLAG_SIZE,         /* uint64_t, bytes, in the grammar of base/text/size.h */
     GOFLAG_STRING,       /* const char *, never NULL */
     GOFLAG_FUNC,         /* goflag_set_fn */
 };

@@ -4,9 +4,9 @@
 static const struct pflag_spec limit_flags[] = {
     {"requests-per-second", 0, PFLAG_INT64, "0",
      "maximum requests per second; each operation of a transaction counts", NULL},
-    {"write-bytes-per-second", 0, PFLAG_INT64, "0", "maximum bytes of write requests per second",
+    {"write-bytes-per-second", 0, PFLAG_SIZE, "0", "maximum bytes of write requests per second",
      NULL},
-    {"read-bytes-per-second", 0, PFLAG_INT64, "0",
+    {"read-bytes-per-second", 0, PFLAG_SIZE, "0",
      "maximum bytes of responses and watch events per second", NULL},
     {"watchers", 0, PFLAG_INT64, "0", "maximum number of watchers", NULL},
     {"connections", 0, PFLAG_INT64, "0", "maximum number of connections that are served", NULL},

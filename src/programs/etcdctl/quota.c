@@ -2,7 +2,7 @@
 #include "programs/etcdctl/rules.h"
 
 static const struct pflag_spec quota_flags[] = {
-    {"max-bytes", 0, PFLAG_INT64, "0", "maximum size of the live keys, with values and metadata",
+    {"max-bytes", 0, PFLAG_SIZE, "0", "maximum size of the live keys, with values and metadata",
      NULL},
     {"max-keys", 0, PFLAG_INT64, "0", "maximum number of live keys", NULL},
     {"report-only", 0, PFLAG_BOOL, "false", "count and log writes over the quota, and serve them",
@@ -48,7 +48,7 @@ static const struct command quota_commands[] = {
      .use = "set [options] <prefix>",
      .summary = "Sets the quota of a key prefix",
      .long_text = quota_set_long,
-     .example = "etcdctl quota set tenants/a/ --max-bytes=100000000 --max-keys=10000\n"
+     .example = "etcdctl quota set tenants/a/ --max-bytes=100MB --max-keys=10000\n"
                 "etcdctl quota set logs/ --max-keys=1000 --report-only",
      FLAGS(quota_flags),
      .run = quota_set_run},

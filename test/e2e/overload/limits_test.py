@@ -372,4 +372,14 @@ def a_read_replica_enforces_rules():
     contains(fails(replica, "get", "k", "--consistency=s"), "limit exceeded")
 
 
+@test
+def sizes_take_units():
+    server = Server().start()
+    contains(ctl(server, "quota", "set", "a/", "--max-bytes=100MB")[1], "--max-bytes=100000000\n")
+    contains(ctl(server, "limit", "set", "default", "--write-bytes-per-second=1GiB", "--read-bytes-per-second=2Gi")[1],
+             "--write-bytes-per-second=1073741824 --read-bytes-per-second=2147483648")
+    contains(ctl(server, "quota", "set", "a/", "--max-bytes=1XB", check=False)[2], "such as 4096, 100MB or 1GiB")
+    server.stop()
+
+
 run()

@@ -2,6 +2,7 @@
 lone member does about each."""
 import json
 import os
+import re
 import subprocess
 import time
 
@@ -427,6 +428,18 @@ def a_member_of_three_becomes_a_cluster_of_its_own():
     equal(ctl(first, "get", "after", "--print-value-only")[1], "alone\n")
     equal(len(json.loads(ctl(first, "member", "list", "-w=json")[1])["members"]), 1)
     first.stop()
+
+
+@test
+def sizes_take_units_in_flags_variables_and_files():
+    extensions = subprocess.check_output([Server().binary, "--help"], text=True, stderr=subprocess.DEVNULL)
+    names = re.findall(r"^  --(\S*bytes\S*)", extensions.split("\nExtensions")[1].split("\n\n")[0], re.M)
+    assert names
+    checked(*(f"--{name}=100MB" for name in names))
+    checked("--config-file", written("".join(f"{name}: 1Gi\n" for name in names)))
+    contains(refused("--max-memory-bytes=1MB"), "(set to 1000000)")
+    contains(refused(env={"ETCD_MAX_MEMORY_BYTES": "1MiB"}), "(set to 1048576)")
+    contains(refused("--config-file", written("max-memory-bytes: 1Mi")), "(set to 1048576)")
 
 
 run()
