@@ -8,6 +8,7 @@
 
 #define QUOTED_MAX 64 /* bytes of the argument that an error message repeats */
 #define HOUR_NS (60 * GO_NS_PER_MIN)
+#define MONTH_NS (HOUR_NS * 24 * 30)
 
 static bool is_digit(uint8_t byte)
 {
@@ -36,7 +37,7 @@ static struct slice take_while(struct slice *rest, bool (*matches)(uint8_t))
 }
 
 /* Returns the length of a unit in nanoseconds, or 0 if the name is unknown. */
-static int64_t unit_ns(struct slice name)
+static int64_t unit_ns(struct slice name, bool is_retention)
 {
     static const struct {
         const char *names[6];
@@ -50,12 +51,17 @@ static int64_t unit_ns(struct slice name)
         {{"h", "hr", "hrs", "hour", "hours"}, HOUR_NS},
         {{"d", "day", "days"}, 24 * HOUR_NS},
         {{"w", "week", "weeks"}, HOUR_NS * 24 * 7},
+        {{"mo", "month", "months"}, MONTH_NS},
+        {{"y", "year", "years"}, HOUR_NS * 24 * 365},
     };
+    if (is_retention && slice_eq_str(name, "M")) {
+        return MONTH_NS;
+    }
     for (size_t i = 0; i < ARRAY_LEN(units); i++) {
         for (const char *const *known = units[i].names; *known != NULL; known++) {
             if (strlen(*known) == name.len &&
                 strncasecmp(*known, (const char *)name.data, name.len) == 0) {
-                return units[i].ns;
+                return is_retention || units[i].ns < MONTH_NS ? units[i].ns : 0;
             }
         }
     }
@@ -63,7 +69,7 @@ static int64_t unit_ns(struct slice name)
 }
 
 /* Consumes one number and its unit, and adds them to *sum. */
-static FALLIBLE add_term(struct slice *rest, int64_t *sum)
+static FALLIBLE add_term(struct slice *rest, bool is_retention, int64_t *sum)
 {
     struct slice whole = take_while(rest, is_digit);
     struct slice fraction = SLICE_EMPTY;
@@ -72,7 +78,7 @@ static FALLIBLE add_term(struct slice *rest, int64_t *sum)
         fraction = take_while(rest, is_digit);
     }
     take_while(rest, is_blank);
-    int64_t unit = unit_ns(take_while(rest, is_unit_byte));
+    int64_t unit = unit_ns(take_while(rest, is_unit_byte), is_retention);
     take_while(rest, is_blank);
     if (unit == 0 || whole.len + fraction.len == 0) {
         return ERR_INVALID;
@@ -95,7 +101,8 @@ static FALLIBLE add_term(struct slice *rest, int64_t *sum)
     return ERR_OK;
 }
 
-FALLIBLE duration_parse(struct slice text, int64_t *ns_out, struct errbuf *why)
+static FALLIBLE parse_terms(struct slice text, bool is_retention, int64_t *ns_out,
+                            struct errbuf *why)
 {
     int len = (int)(text.len < QUOTED_MAX ? text.len : QUOTED_MAX);
     const char *quoted = text.len == 0 ? "" : (const char *)text.data;
@@ -105,7 +112,7 @@ FALLIBLE duration_parse(struct slice text, int64_t *ns_out, struct errbuf *why)
     int64_t sum = 0;
     if (!slice_eq_str(rest, "0")) {
         do {
-            err = add_term(&rest, &sum);
+            err = add_term(&rest, is_retention, &sum);
         } while (err == ERR_OK && rest.len > 0);
     }
     if (err == ERR_TOO_LARGE) {
@@ -113,14 +120,23 @@ FALLIBLE duration_parse(struct slice text, int64_t *ns_out, struct errbuf *why)
                     quoted);
     }
     if (err != ERR_OK) {
-        return errf(why, err,
-                    "invalid duration \"%.*s\": use a number and a unit, such as 500ms, 90s, 1.5h, "
-                    "1d12h or 2w",
-                    len, quoted);
+        return errf(why, err, "invalid duration \"%.*s\": use a number and a unit, such as %s", len,
+                    quoted,
+                    is_retention ? "12h, 7d, 2w, 6mo or 1y" : "500ms, 90s, 1.5h, 1d12h or 2w");
     }
     if (is_negative && sum > 0) {
         return errf(why, ERR_INVALID, "duration \"%.*s\" must not be negative", len, quoted);
     }
     *ns_out = sum;
     return ERR_OK;
+}
+
+FALLIBLE duration_parse(struct slice text, int64_t *ns_out, struct errbuf *why)
+{
+    return parse_terms(text, false, ns_out, why);
+}
+
+FALLIBLE duration_parse_retention(struct slice text, int64_t *ns_out, struct errbuf *why)
+{
+    return parse_terms(text, true, ns_out, why);
 }

@@ -17,4 +17,8 @@
  * ERR_TOO_LARGE  the duration exceeds 64 bits of nanoseconds, about 292 years */
 FALLIBLE duration_parse(struct slice text, int64_t *ns_out, struct errbuf *why);
 
+/* Parses a retention period, which may also have months of 30 days (M, mo) and years of 365 days (y).
+ * Only here does letter case matter: duration_parse() reads both m and M as minutes. */
+FALLIBLE duration_parse_retention(struct slice text, int64_t *ns_out, struct errbuf *why);
+
 #endif

@@ -39,6 +39,8 @@ static const char backup_run_long[] =
     "authentication enabled, it needs a user with the root role. Keys of the v2 API are not "
     "included.\n"
     "\n"
+    "Retention periods take the units m (minutes), h, d, w, M or mo (30 days) and y (365 days).\n"
+    "\n"
     "The --exec command gets one file at a time, in the order in which a restore needs them. It "
     "is\n"
     "retried until it succeeds, and no file is deleted before that. A larger --flush-interval\n"

@@ -1,9 +1,14 @@
 /* The command `etcdctl backup run`: joins the backup service to the flags, the terminal and the signals. */
 #include "programs/etcdctl/backup/backup_commands.h"
 
+#include "base/text/duration.h"
+#include "base/text/gotext.h"
 #include "programs/backup_service/backup_service.h"
 #include "programs/common/ctl_priv.h"
 #include "programs/common/input/time_text.h"
+
+#define FOREVER_MS (INT64_MAX / GO_NS_PER_MS)
+#define DAY_MS (24 * GO_NS_PER_HOUR / GO_NS_PER_MS)
 
 struct run {
     struct ctl *ctl;
@@ -50,7 +55,8 @@ static FALLIBLE read_durations(const struct pflag_set *flags, struct backup_serv
             ns[i] = i == 1 ? 0 : INT64_MAX;
             continue;
         }
-        enum err err = time_text_parse_duration(slice_str(text), &ns[i], why);
+        enum err err = i == 0 ? time_text_parse_duration(slice_str(text), &ns[i], why)
+                              : duration_parse_retention(slice_str(text), &ns[i], why);
         if (err != ERR_OK) {
             return err_wrap(why, err, "--%s", names[i]);
         }
@@ -65,14 +71,52 @@ static FALLIBLE read_durations(const struct pflag_set *flags, struct backup_serv
     return ERR_OK;
 }
 
-/* For --keep, 0 means the opposite. */
-static void warn_of_zero(const struct backup_service_options *options, const char *flag, int64_t ms)
+static const char *period_text(struct arena *arena, int64_t ms)
 {
-    if (ms == 0 && options->retention.all_ms != 0) {
-        LOG_WARN(options->log,
-                 "a retention period of 0 deletes these snapshots when they are older than --keep; "
-                 "specify 'forever' to keep them",
-                 log_str("flag", flag));
+    if (ms == FOREVER_MS) {
+        return "forever";
+    }
+    struct buf text = {0};
+    if (ms >= DAY_MS) {
+        buf_printf(&text, "%lldd", (long long)(ms / DAY_MS));
+    }
+    if (ms == 0 || ms % DAY_MS != 0) {
+        go_format_duration(ms % DAY_MS * GO_NS_PER_MS, &text);
+    }
+    const char *copy = arena_strndup(arena, buf_cstr(&text), text.len);
+    buf_fini(&text);
+    return copy;
+}
+
+/* Logs the periods as they were understood, and warns of those that are probably mistakes. */
+static void log_retention(struct ctl *ctl, const struct pflag_set *flags,
+                          const struct retention *retention)
+{
+    static const char *const names[] = {"keep", "keep-hourly", "keep-daily"};
+    bool expires = retention->all_ms != 0;
+    const int64_t ms[] = {expires ? retention->all_ms : FOREVER_MS, retention->hourly_ms,
+                          retention->daily_ms};
+    struct arena *arena = &ctl->arena;
+    size_t longest = 0;
+    LOG_INFO(&ctl->log, "retention periods", log_str(names[0], period_text(arena, ms[0])),
+             log_str(names[1], period_text(arena, ms[1])),
+             log_str(names[2], period_text(arena, ms[2])));
+    for (size_t i = 1; i < ARRAY_LEN(names); i++) {
+        struct log_field flag = log_str("flag", arena_printf(arena, "--%s", names[i]));
+        if (ms[i] >= ms[longest]) {
+            longest = i;
+        } else if (ms[i] == 0 && expires) {
+            LOG_WARN(
+                &ctl->log,
+                "a retention period of 0 deletes these snapshots when they are older than --keep; "
+                "specify 'forever' to keep them",
+                flag);
+        } else if (ms[i] != 0 && (expires || pflag_changed(flags, names[i]))) {
+            LOG_WARN(&ctl->log,
+                     "retention periods are out of order, so this one has no effect; note that m "
+                     "is minutes and mo is months",
+                     flag, log_str("shorter-than", arena_printf(arena, "--%s", names[longest])));
+        }
     }
 }
 
@@ -115,8 +159,7 @@ int ctl__backup_run_run(const struct command_call *call)
     if (read_flags(call->flags, &options, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
     }
-    warn_of_zero(&options, "--keep-hourly", options.retention.hourly_ms);
-    warn_of_zero(&options, "--keep-daily", options.retention.daily_ms);
+    log_retention(ctl, call->flags, &options.retention);
     if (backup_service_open(ctl->env, ctl->loop, &options, &run.service, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
