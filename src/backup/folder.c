@@ -92,6 +92,24 @@ static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
     return ERR_OK;
 }
 
+FALLIBLE backup_check_local(const char *path, struct errbuf *why)
+{
+    const char *colon = memrchr(path, ':', strcspn(path, "/"));
+    if (colon == NULL) {
+        return ERR_OK;
+    }
+    char next = colon[1];
+    bool has_user = memchr(path, '@', (size_t)(colon - path)) != NULL;
+    if (next == 0 || next == '/' || next == '~' || (has_user && (next < '0' || next > '9'))) {
+        /* The address is not repeated, because it may contain a password. */
+        return errf(why, ERR_INVALID,
+                    "the backup directory must be local, not a remote address: upload files with "
+                    "`etcdctl backup run --exec`, and download them before use; for a local "
+                    "directory of this name, prefix it with ./");
+    }
+    return ERR_OK;
+}
+
 static FALLIBLE open_folder(struct disk *disk, const char *path, bool with_sent,
                             struct backup_folder *out, struct errbuf *why)
 {
@@ -99,7 +117,7 @@ static FALLIBLE open_folder(struct disk *disk, const char *path, bool with_sent,
     *out = (struct backup_folder){.disk = disk};
     arena_init(&out->arena);
     out->path = arena_strndup(&out->arena, path, strlen(path));
-    enum err err = ERR_OK;
+    enum err err = backup_check_local(path, why);
     bool is_stable = false;
     /* A listing is not atomic: during a merge, it can miss both the merged file and its parts. The second count
      * differs then. */

@@ -65,7 +65,12 @@ struct backup_folder {
     struct arena arena;
 };
 
-/* Lists the directory and selects the newest timeline. Returns ERR_NOT_FOUND and other errors of the disk. */
+/* Returns ERR_INVALID for a remote address, which the disk would take as a relative path: s3://bucket, host:/path,
+ * host:~/path or user@host:path. Other names with a colon, such as etcd:prod and etcd@10:30, are local. */
+FALLIBLE backup_check_local(const char *path, struct errbuf *why);
+
+/* Lists the directory and selects the newest timeline. Returns the error of backup_check_local(), ERR_NOT_FOUND and
+ * other errors of the disk. */
 FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_folder *out,
                             struct errbuf *why);
 /* As backup_folder_open(), but also lists the files that --delete-sent keeps for the proof. */

@@ -28,7 +28,7 @@ static const struct pflag_spec backup_run_flags[] = {
     {"listen-metrics", 0, PFLAG_STRING, "",
      "listen address for Prometheus metrics, such as 127.0.0.1:2390", NULL},
     {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "interval between snapshots", NULL},
-    {"to", 0, PFLAG_STRING, "", "backup directory; it is created if necessary", NULL},
+    {"to", 0, PFLAG_STRING, "", "local backup directory; it is created if necessary", NULL},
 };
 static const char backup_run_long[] =
     "Takes periodic snapshots and records every change in between, until it is stopped. After a\n"

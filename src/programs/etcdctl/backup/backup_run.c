@@ -136,6 +136,7 @@ static FALLIBLE read_flags(const struct pflag_set *flags, struct backup_service_
     if (out->deletes_sent && out->hook[0] == '\0') {
         return errf(why, ERR_INVALID, "--delete-sent needs --exec");
     }
+    TRY(backup_check_local(out->path, why));
     return read_durations(flags, out, why);
 }
 
@@ -160,6 +161,10 @@ int ctl__backup_run_run(const struct command_call *call)
         return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
     }
     log_retention(ctl, call->flags, &options.retention);
+    if (options.path[strcspn(options.path, ":/")] == ':') {
+        LOG_WARN(&ctl->log, "--to is used as a local directory; use --exec to upload the backup",
+                 log_str("path", options.path));
+    }
     if (backup_service_open(ctl->env, ctl->loop, &options, &run.service, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }

@@ -1,4 +1,5 @@
 /* diagnose: samples a cluster for a few seconds, and prints the findings of programs/diagnosis. */
+#include "backup/folder.h"
 #include "programs/common/output/findings.h"
 #include "programs/etcdctl/backup/backup_commands.h"
 #include "programs/etcdctl/diagnose/bundle.h"
@@ -137,8 +138,12 @@ static int read_flags(struct diagnose *diagnose, const struct command_call *call
     bool has_timeout = pflag_changed(call->flags, "command-timeout") && ctl->command_timeout_ns > 0;
     diagnose->timeout_ns = has_timeout ? ctl->command_timeout_ns : TIMEOUT_NS;
     if (pflag_changed(call->flags, "backup-dir")) {
-        diagnose->backup =
-            ctl__backup_check(ctl, pflag_str(call->flags, "backup-dir"), BACKUP_AGE_MAX_NS);
+        const char *path = pflag_str(call->flags, "backup-dir");
+        struct errbuf why;
+        if (backup_check_local(path, &why) != ERR_OK) {
+            return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
+        }
+        diagnose->backup = ctl__backup_check(ctl, path, BACKUP_AGE_MAX_NS);
     }
     return pflag_changed(call->flags, "bundle")
                ? bundle_new(ctl, pflag_str(call->flags, "bundle"), &diagnose->bundle)
