@@ -294,7 +294,13 @@ static FALLIBLE open_client(struct discovery_v3 *d, struct env *env, struct errb
         .dial_timeout_ns = (uint64_t)config->discovery_dial_timeout_ns,
         .keepalive_ns = (uint64_t)config->discovery_keepalive_time_ns,
         .keepalive_timeout_ns = (uint64_t)config->discovery_keepalive_timeout_ns,
-        .wants_tls = !config->discovery_insecure_transport,
+        .request_max = (size_t)config->discovery_max_request_bytes,
+        .reply_max = (size_t)config->discovery_max_recv_bytes,
+        .token = config->discovery_auth_token,
+        /* As in clientv3, any TLS setting selects TLS for endpoints without a scheme. */
+        .wants_tls = !config->discovery_insecure_transport ||
+                     config->discovery_insecure_skip_tls_verify || config->discovery_cert[0] != 0 ||
+                     config->discovery_cacert[0] != 0,
         .tls = {.cert_file = config->discovery_cert,
                 .key_file = config->discovery_key,
                 .ca_file = config->discovery_cacert,

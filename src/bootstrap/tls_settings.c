@@ -39,7 +39,8 @@ static struct tls_options options_of(const struct config *config, const struct c
         .allowed_hosts = names_of(&tls->allowed_hostnames),
         .min_version = config->tls_min_version,
         .max_version = config->tls_max_version,
-        .ciphers = names_of(&config->cipher_suites),
+        .ciphers =
+            names_of(tls->cipher_suites.count > 0 ? &tls->cipher_suites : &config->cipher_suites),
         .log = log,
     };
 }
@@ -162,7 +163,8 @@ FALLIBLE tls_to_peers(struct env *env, struct loop *loop, const struct config *c
     struct tls_options options;
     struct arena arena;
     *out = NULL;
-    if (!tls->auto_tls && !has(tls->cert_file) && !has(tls->trusted_ca_file)) {
+    if (!tls->auto_tls && !has(tls->cert_file) && !has(tls->trusted_ca_file) &&
+        !tls->insecure_skip_verify) {
         return ERR_OK;
     }
     arena_init(&arena);
@@ -177,7 +179,8 @@ FALLIBLE tls_to_peers(struct env *env, struct loop *loop, const struct config *c
         if (secure_url(&config->listen_peer_urls) == NULL) {
             options.crl_file = NULL;
         }
-        options.trusts_any = tls->auto_tls && !has(tls->cert_file);
+        options.trusts_any = tls->insecure_skip_verify || (tls->auto_tls && !has(tls->cert_file));
+        options.is_nameless = tls->empty_cn;
         err = tls_new(env, loop, &options, out, why);
     }
     arena_fini(&arena);
@@ -197,5 +200,6 @@ FALLIBLE tls_to_clients(struct env *env, struct loop *loop, const struct config 
     options.crl_file = NULL;
     options.allowed_cns = options.allowed_hosts = (struct tls_names){0};
     options.trusts_any = config->client_tls.auto_tls;
+    options.is_nameless = tls->empty_cn;
     return tls_new(env, loop, &options, out, why);
 }

@@ -131,14 +131,16 @@ static void bind_flags(struct config *config)
             flag->is_bool_func = row->kind == CONFIG_KIND_IGNORED;
         }
     }
-    size_t count = config__row_count;
-    priv->flags[count++] = (struct goflag){
+    size_t count = config__flag_count();
+    struct goflag *flags = arena_alloc(&priv->arena, (count + 3) * sizeof(*flags));
+    memcpy(flags, priv->flags, count * sizeof(*flags));
+    flags[count++] = (struct goflag){
         .name = "config-file", .kind = GOFLAG_STRING, .target = &config->config_file};
-    priv->flags[count++] =
+    flags[count++] =
         (struct goflag){.name = "check-config", .kind = GOFLAG_BOOL, .target = &config->is_check};
-    priv->flags[count++] =
+    flags[count++] =
         (struct goflag){.name = "version", .kind = GOFLAG_BOOL, .target = &priv->wants_version};
-    priv->set = goflag_new(priv->flags, count);
+    priv->set = goflag_new(flags, count);
 }
 
 static struct config *config_new(const struct config_input *in)
@@ -313,7 +315,7 @@ static const char *const *settings_beside_file(const struct config *config, size
     struct arena *arena = &config->priv->arena;
     const char **names = arena_alloc(arena, 2 * config__row_count * sizeof(*names));
     size_t count = 0;
-    for (size_t i = 0; i < config__row_count; i++) {
+    for (size_t i = 0; i < config__flag_count(); i++) {
         const char *variable = config__env_name(config, config__rows[i].name);
         if (config->priv->origins[i] == CONFIG_ORIGIN_FLAG) {
             names[count++] = arena_printf(arena, "--%s", config__rows[i].name);
@@ -403,7 +405,7 @@ static enum err load(struct config *config, struct errbuf *why)
         return errf(why, ERR_INVALID, "%s is not a valid flag",
                     config__quote(config, goflag_arg(priv->set, 0)));
     }
-    for (size_t i = 0; i < config__row_count; i++) {
+    for (size_t i = 0; i < config__flag_count(); i++) {
         if (goflag_given(priv->set, config__rows[i].name)) {
             priv->origins[i] = CONFIG_ORIGIN_FLAG;
         }

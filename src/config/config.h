@@ -108,6 +108,9 @@ struct config_tls {
     bool skip_client_san_verify;
     struct config_strings allowed_cns;
     struct config_strings allowed_hostnames;
+    struct config_strings cipher_suites; /* replaces --cipher-suites, unless it is empty */
+    bool insecure_skip_verify;           /* outgoing connections accept any certificate */
+    bool empty_cn; /* the certificate of outgoing connections must have no common name */
 };
 
 /* These are the values of --on-inconsistency. */
@@ -177,6 +180,9 @@ struct config {
     const char *discovery_cacert;
     const char *discovery_user;
     const char *discovery_password;
+    const char *discovery_auth_token;
+    uint64_t discovery_max_request_bytes; /* 0 = the client's default */
+    uint64_t discovery_max_recv_bytes;    /* 0 = the client's default */
     bool strict_reconfig_check;
     bool pre_vote;
     const char *auto_compaction_retention; /* as given */

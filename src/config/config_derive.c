@@ -147,44 +147,64 @@ static void update_default_cluster(struct config *config)
     }
 }
 
-/* The suites that Go knows, by their names there. They have no effect before there is TLS, but a
+/* The cipher suites that Go knows, with their IANA numbers. */
+static const struct {
+    const char *name;
+    uint16_t id;
+} suites[] = {
+    {"TLS_AES_128_GCM_SHA256", 0x1301},
+    {"TLS_AES_256_GCM_SHA384", 0x1302},
+    {"TLS_CHACHA20_POLY1305_SHA256", 0x1303},
+    {"TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA", 0xc009},
+    {"TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256", 0xc023},
+    {"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", 0xc02b},
+    {"TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", 0xc00a},
+    {"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", 0xc02c},
+    {"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", 0xcca9},
+    {"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", 0xcca9},
+    {"TLS_ECDHE_ECDSA_WITH_RC4_128_SHA", 0xc007},
+    {"TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA", 0xc012},
+    {"TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA", 0xc013},
+    {"TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256", 0xc027},
+    {"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", 0xc02f},
+    {"TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA", 0xc014},
+    {"TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", 0xc030},
+    {"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", 0xcca8},
+    {"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", 0xcca8},
+    {"TLS_ECDHE_RSA_WITH_RC4_128_SHA", 0xc011},
+    {"TLS_RSA_WITH_3DES_EDE_CBC_SHA", 0x000a},
+    {"TLS_RSA_WITH_AES_128_CBC_SHA", 0x002f},
+    {"TLS_RSA_WITH_AES_128_CBC_SHA256", 0x003c},
+    {"TLS_RSA_WITH_AES_128_GCM_SHA256", 0x009c},
+    {"TLS_RSA_WITH_AES_256_CBC_SHA", 0x0035},
+    {"TLS_RSA_WITH_AES_256_GCM_SHA384", 0x009d},
+    {"TLS_RSA_WITH_RC4_128_SHA", 0x0005},
+};
+
+/* TLSInfo.CipherSuites has numbers. As in Go, an unknown one is no error, and is never negotiated. */
+static void name_ciphers(struct arena *arena, struct config_strings *list)
+{
+    const char **names = arena_alloc(arena, (list->count + 1) * sizeof(*names));
+    for (size_t i = 0; i < list->count; i++) {
+        uint64_t id = 0;
+        bool is_number = go_parse_uint(slice_str(list->items[i]), 0, 64, &id, NULL) == ERR_OK;
+        names[i] = list->items[i];
+        for (size_t k = 0; is_number && k < ARRAY_LEN(suites); k++) {
+            names[i] = suites[k].id == id ? suites[k].name : names[i];
+        }
+    }
+    list->items = names;
+}
+
+/* Cipher suites have no effect before there is TLS, but a
  * name that is wrong is found at once, as etcd does. */
 static enum err check_ciphers(const struct config *config, struct errbuf *why)
 {
-    static const char *const suites[] = {
-        "TLS_AES_128_GCM_SHA256",
-        "TLS_AES_256_GCM_SHA384",
-        "TLS_CHACHA20_POLY1305_SHA256",
-        "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
-        "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
-        "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
-        "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
-        "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
-        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
-        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
-        "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
-        "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
-        "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
-        "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
-        "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-        "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
-        "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
-        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
-        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
-        "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
-        "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
-        "TLS_RSA_WITH_AES_128_CBC_SHA",
-        "TLS_RSA_WITH_AES_128_CBC_SHA256",
-        "TLS_RSA_WITH_AES_128_GCM_SHA256",
-        "TLS_RSA_WITH_AES_256_CBC_SHA",
-        "TLS_RSA_WITH_AES_256_GCM_SHA384",
-        "TLS_RSA_WITH_RC4_128_SHA",
-    };
     for (size_t i = 0; i < config->cipher_suites.count; i++) {
         const char *name = config->cipher_suites.items[i];
         bool is_known = false;
         for (size_t k = 0; k < ARRAY_LEN(suites) && !is_known; k++) {
-            is_known = strcmp(suites[k], name) == 0;
+            is_known = strcmp(suites[k].name, name) == 0;
         }
         if (!is_known) {
             return errf(why, ERR_INVALID, "unexpected TLS cipher suite %s",
@@ -346,6 +366,8 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why)
     derive_counts(config);
     TRY(trim_auth_token(config, why));
     TRY(check_ciphers(config, why));
+    name_ciphers(&config->priv->arena, &config->client_tls.cipher_suites);
+    name_ciphers(&config->priv->arena, &config->peer_tls.cipher_suites);
     TRY(check_listeners(config, why));
     TRY(derive_inconsistency_action(config, why));
     TRY(sandbox_mode_parse(config->sandbox, &config->sandbox_mode, why));

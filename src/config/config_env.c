@@ -145,22 +145,23 @@ FALLIBLE config__from_env(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     const struct config_row *rows[CONFIG_ROWS_MAX];
-    struct variable *variables = arena_zalloc(&priv->arena, config__row_count * sizeof(*variables));
+    size_t count = config__flag_count();
+    struct variable *variables = arena_zalloc(&priv->arena, count * sizeof(*variables));
     const char *version = config__getenv(config, PREFIX "VERSION");
     enum err failed = ERR_OK;
     if (version != NULL) {
         LOG_WARN(&priv->early, "cannot set special environment variable",
                  log_str("key", PREFIX "VERSION"), log_str("value", version));
     }
-    for (size_t i = 0; i < config__row_count; i++) {
+    for (size_t i = 0; i < count; i++) {
         rows[i] = &config__rows[i];
     }
-    qsort(rows, config__row_count, sizeof(rows[0]), by_name);
-    for (size_t i = 0; i < config__row_count; i++) {
+    qsort(rows, count, sizeof(rows[0]), by_name);
+    for (size_t i = 0; i < count; i++) {
         if (set_from(config, rows[i], &variables[i], why) != ERR_OK) {
             failed = ERR_INVALID; /* etcd goes on; the last failure counts */
         }
     }
-    TRY(verify(config, variables, config__row_count));
+    TRY(verify(config, variables, count));
     return failed;
 }

@@ -2,6 +2,9 @@
  */
 #include "config/config_fixture.h"
 
+#include <ctype.h>
+#include <fnmatch.h>
+
 /* ---- every flag, every way
  * --------------------------------------------------------------------------- */
 
@@ -82,7 +85,7 @@ static void expect_arrived(struct run *run, const struct config_row *row, const 
 
 TEST(config_every, every_flag_arrives_from_the_command_line_or_is_refused)
 {
-    for (size_t i = 0; i < config__row_count; i++) {
+    for (size_t i = 0; i < config__flag_count(); i++) {
         const struct config_row *row = &config__rows[i];
         struct run run;
         char word[256];
@@ -101,7 +104,7 @@ TEST(config_every, every_flag_arrives_from_the_command_line_or_is_refused)
 
 TEST(config_every, every_flag_arrives_from_the_environment_or_is_refused)
 {
-    for (size_t i = 0; i < config__row_count; i++) {
+    for (size_t i = 0; i < config__flag_count(); i++) {
         const struct config_row *row = &config__rows[i];
         struct run run;
         char word[256];
@@ -168,6 +171,143 @@ TEST(config_every, every_flag_arrives_from_the_file_or_is_refused)
         run_fini(&run);
         buf_fini(&text);
     }
+}
+
+/* ---- the keys of upstream's types ------------------------------------------------------------ */
+
+static bool is_key_without_effect(const char *key)
+{
+    static const char *const patterns[] = {
+        /* Upstream overwrites these after it has decoded the file. */
+        "*AutoTLS",
+        "*TLSInfo.*CertFile",
+        "*TLSInfo.*KeyFile",
+        "*TLSInfo.TrustedCAFile",
+        "*TLSInfo.ClientCertAuth",
+        "*TLSInfo.Allowed*s",
+        "*TLSInfo.M??Version",
+        "*TLSInfo.LocalAddr",
+        "ClientTLSInfo.InsecureSkipVerify",
+        "Fallback",
+        "v2-deprecation",
+        /* Upstream adds these to the default "*", which allows everything. */
+        "CORS",
+        "HostWhitelist",
+        /* These are for Go programs that embed etcd. */
+        "*TLSInfo.HandshakeFailure",
+        "*TLSInfo.Logger",
+        "ZapLoggerBuilder",
+        "ServerFeatureGate",
+        "FlagsExplicitlySet",
+        "grpc-additional-server-options",
+        /* These disable a check that is never made here. */
+        "ClientTLSInfo.SkipClientSANVerify",
+        "client-transport-security.skip-client-san-verification",
+        /* docs/reference/configuration.md lists these as unsupported. */
+        "experimental-enable-v2v3",
+        "*TLSInfo.ServerName",
+        "*.secure.server-name",
+    };
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
+        if (fnmatch(patterns[i], key, 0) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *sample_of_go_type(const char *type)
+{
+    static const char *const samples[][2] = {
+        {"bool", "true"},
+        {"string", "sample"},
+        {"[]string", "[stdout]"},
+        {"[]uint16", "[49199]"},
+        {"[]url.URL", "[{Scheme: http, Host: '127.0.0.1:4321'}]"},
+        {"map[string]struct{}", "{sample: {}}"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(samples); i++) {
+        if (strcmp(samples[i][0], type) == 0) {
+            return samples[i][1];
+        }
+    }
+    return "77";
+}
+
+/* Returns true if the value changes a setting, or reaches a validation that rejects it. That the server reads
+ * every setting is checked by tools/check-flags. */
+static bool has_effect(const struct config *defaults, const char *key, const char *value)
+{
+    struct buf text = {0};
+    struct run run;
+    nest(&text, key, value);
+    run_file(&run, buf_cstr(&text));
+    expect_not_in(&run.err, "cannot unmarshal");
+    bool differs = run.config == NULL;
+    for (size_t i = 0; i < config__row_count && !differs; i++) {
+        const struct config_row *row = &config__rows[i];
+        differs = strcmp(config__show(run.config, row), config__show(defaults, row)) != 0;
+    }
+    if (differs) {
+        expect_not_in(&run.err, "unknown key");
+    }
+    run_fini(&run);
+    buf_fini(&text);
+    return differs;
+}
+
+TEST(config_every, every_key_of_upstream_has_an_effect_in_any_letter_case)
+{
+    FILE *list = fopen("test/upstream-config-keys.txt", "r");
+    char key[128];
+    char type[64];
+    size_t count = 0;
+    size_t wrong = 0;
+    struct run defaults;
+    assert_non_null(list);
+    run_file(&defaults, "{}");
+    while (fscanf(list, "%127s %63s%*[^\n]", key, type) == 2) {
+        bool is_expected = !is_key_without_effect(key);
+        for (int pass = 0; pass < 2 && key[0] != '#'; pass++) {
+            bool is_found =
+                has_effect(defaults.config, key, sample_of_go_type(type)) ||
+                (strcmp(type, "bool") == 0 && has_effect(defaults.config, key, "false"));
+            if (is_found != is_expected) {
+                print_message("# %s has %s effect\n", key, is_found ? "an unexpected" : "no");
+                wrong++;
+            }
+            for (char *at = key; *at != 0; at++) {
+                *at = (char)toupper(*at);
+            }
+        }
+        count++;
+    }
+    fclose(list);
+    run_fini(&defaults);
+    assert_true(count > 200);
+    assert_int_equal(wrong, 0);
+}
+
+TEST(config_every, an_alias_applies_unless_the_key_itself_has_a_value)
+{
+    struct run run;
+    run_file(&run, "PeerTLSInfo: {AllowedCN: 'Example, Inc.', AllowedHostname: ''}\n"
+                   "peer-transport-security: {allowed-cn: []}\n"
+                   "LCUrls: [{Scheme: http, Host: '[::1]:1'}, {scheme: unix, path: /s}]\n"
+                   "discovery-config:\n"
+                   "  auth: {username: old, password: old}\n"
+                   "  client: {auth: {username: new}}\n");
+    assert_int_equal(run.verdict, CONFIG_RUN);
+    assert_int_equal(run.config->peer_tls.allowed_cns.count, 1);
+    assert_string_equal(run.config->peer_tls.allowed_cns.items[0], "Example, Inc.");
+    assert_int_equal(run.config->peer_tls.allowed_hostnames.count, 0);
+    assert_string_equal(config__show(run.config, config__row("listen-client-urls")),
+                        "http://[::1]:1,unix:///s");
+    assert_string_equal(run.config->discovery_user, "new");
+    assert_string_equal(run.config->discovery_password, "old");
+    expect_in(&run.err, "discovery-config.client.auth.username is set too");
+    expect_not_in(&run.err, "unknown key");
+    run_fini(&run);
 }
 
 /* ---- settings that a lone member has no use for ---------------------------------------------- */

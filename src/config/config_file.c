@@ -2,16 +2,48 @@
 #include "config/config_priv.h"
 
 #include <stdlib.h>
+#include <strings.h>
+
+const struct config_alias config__aliases[] = {
+    /* Upstream decodes the fields without a JSON tag under their Go names. */
+    {"ClientTLSInfo.AllowedCN", "client-transport-security.allowed-cn", true},
+    {"ClientTLSInfo.AllowedHostname", "client-cert-allowed-hostname", true},
+    {"PeerTLSInfo.AllowedCN", "peer-cert-allowed-cn", true},
+    {"PeerTLSInfo.AllowedHostname", "peer-cert-allowed-hostname", true},
+    {"PeerTLSInfo.SkipClientSANVerify", "peer-skip-client-san-verification", false},
+    {"AdvertiseClientUrls", "advertise-client-urls", false},
+    {"AdvertisePeerUrls", "initial-advertise-peer-urls", false},
+    {"ListenClientUrls", "listen-client-urls", false},
+    {"ListenClientHttpUrls", "listen-client-http-urls", false},
+    {"ListenMetricsUrls", "listen-metrics-urls", false},
+    {"ListenPeerUrls", "listen-peer-urls", false},
+    /* These are keys of etcd 3.4. */
+    {"ACUrls", "advertise-client-urls", false},
+    {"APUrls", "initial-advertise-peer-urls", false},
+    {"LCUrls", "listen-client-urls", false},
+    {"LPUrls", "listen-peer-urls", false},
+    {"SnapshotCatchUpEntries", "snapshot-catchup-entries", false},
+    {"log-output", "log-outputs", false},
+    /* Upstream lacks these keys, but etcd.c 0.2 accepted them. */
+    {"discovery-config.endpoints", "discovery-endpoints", false},
+    {"discovery-config.dial-timeout", "discovery-dial-timeout", false},
+    {"discovery-config.request-timeout", "discovery-request-timeout", false},
+    {"discovery-config.keepalive-time", "discovery-keepalive-time", false},
+    {"discovery-config.keepalive-timeout", "discovery-keepalive-timeout", false},
+    {"discovery-config.secure.insecure-transport", "discovery-insecure-transport", false},
+    {"discovery-config.secure.insecure-skip-verify", "discovery-insecure-skip-tls-verify", false},
+    {"discovery-config.secure.cert", "discovery-cert", false},
+    {"discovery-config.secure.key", "discovery-key", false},
+    {"discovery-config.secure.cacert", "discovery-cacert", false},
+    {"discovery-config.auth.username", "discovery-user", false},
+    {"discovery-config.auth.password", "discovery-password", false},
+    {"experimental-snapshot-catchup-entries", "experimental-snapshot-catchup-entries", false},
+};
+const size_t config__alias_count = ARRAY_LEN(config__aliases);
 
 static bool is_folded(struct slice text, const char *key)
 {
-    for (size_t i = 0; i < text.len; i++) {
-        char c = (char)text.data[i];
-        if (key[i] == 0 || (c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c) != key[i]) {
-            return false;
-        }
-    }
-    return key[text.len] == 0;
+    return text.len == strlen(key) && strncasecmp((const char *)text.data, key, text.len) == 0;
 }
 
 static const struct yaml_node *find_key(const struct yaml_node *map, const char *key);
@@ -80,9 +112,14 @@ static enum err check_maps(const struct yaml_node *root, struct errbuf *why)
         {"peer-transport-security", "embed.securityConfig"},
         {"socket-options", "transport.SocketOpts"},
         {"discovery-config", "v3discovery.DiscoveryConfig"},
+        {"discovery-config.client", "clientv3.ConfigSpec"},
+        {"discovery-config.client.secure", "clientv3.SecureConfig"},
+        {"discovery-config.client.auth", "clientv3.AuthConfig"},
+        {"ClientTLSInfo", "transport.TLSInfo"},
+        {"PeerTLSInfo", "transport.TLSInfo"},
     };
     for (size_t i = 0; i < ARRAY_LEN(maps); i++) {
-        const struct yaml_node *node = find_key(root, maps[i].key);
+        const struct yaml_node *node = find_path(root, maps[i].key);
         if (node != NULL && node->kind != YAML_KIND_MAP && node->kind != YAML_KIND_NULL) {
             return errf(why, ERR_INVALID,
                         "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal %s "
@@ -96,8 +133,8 @@ static enum err check_maps(const struct yaml_node *root, struct errbuf *why)
 /* Settings that etcd 3.7 does not have any more, and whose keys it ignores whatever they hold. */
 static bool is_removed(const struct config_row *row)
 {
-    static const char *const names[] = {"debug", "discovery", "discovery-proxy",
-                                        "log-package-levels"};
+    static const char *const names[] = {"debug", "discovery", "discovery-fallback",
+                                        "discovery-proxy", "log-package-levels"};
     bool is_named = strncmp(row->name, "proxy", 5) == 0;
     for (size_t i = 0; i < ARRAY_LEN(names) && !is_named; i++) {
         is_named = strcmp(row->name, names[i]) == 0;
@@ -105,17 +142,91 @@ static bool is_removed(const struct config_row *row)
     return is_named || row->successor != NULL;
 }
 
+static bool is_empty(const struct yaml_node *node)
+{
+    return node == NULL || node->kind == YAML_KIND_NULL ||
+           (node->kind == YAML_KIND_STRING && node->text.len == 0) ||
+           (node->kind == YAML_KIND_LIST && node->count == 0);
+}
+
+static void warn_of_ignored(struct config_priv *priv, const char *key, const char *reason)
+{
+    priv->lost_settings++;
+    LOG_WARN(&priv->early, "ignoring a key of the configuration file", log_str("key", key),
+             log_str("reason", reason));
+}
+
+static const char *field_text(const struct yaml_node *map, const char *key)
+{
+    const struct yaml_node *node = find_key(map, key);
+    return node != NULL && node->kind == YAML_KIND_STRING ? (const char *)node->text.data : "";
+}
+
+/* Converts a list of Go's url.URL, [{Scheme: http, Host: "a:1"}], to comma-separated text. */
+static const struct yaml_node *urls_as_text(struct arena *arena, const struct yaml_node *list)
+{
+    struct yaml_node *node = ARENA_NEW(arena, struct yaml_node);
+    struct buf text = {0};
+    /* YAML aliases may repeat a large value. */
+    for (size_t i = 0; i < list->count && text.len <= YAML_LEN_MAX; i++) {
+        const struct yaml_node *url = list->items[i];
+        buf_printf(&text, "%s%s://%s%s", i == 0 ? "" : ",", field_text(url, "Scheme"),
+                   field_text(url, "Host"), field_text(url, "Path"));
+    }
+    *node = (struct yaml_node){.kind = YAML_KIND_STRING,
+                               .line = list->line,
+                               .text = slice_str(arena_strndup(arena, buf_cstr(&text), text.len))};
+    bool is_whole = text.len <= YAML_LEN_MAX;
+    buf_fini(&text);
+    return is_whole ? node : list;
+}
+
+static const struct yaml_node *list_of_one(struct arena *arena, const struct yaml_node *item)
+{
+    const struct yaml_node **items = arena_alloc(arena, sizeof(const struct yaml_node *));
+    struct yaml_node *list = ARENA_NEW(arena, struct yaml_node);
+    items[0] = item;
+    *list =
+        (struct yaml_node){.kind = YAML_KIND_LIST, .line = item->line, .items = items, .count = 1};
+    return list;
+}
+
+/* Returns the row's value under its own key or under an alias, or NULL. */
+static const struct yaml_node *find_value(struct config_priv *priv, const struct config_row *row,
+                                          const struct yaml_node *root)
+{
+    const char *key = config__key(row);
+    const struct yaml_node *node = key[0] == 0 ? NULL : find_path(root, key);
+    for (size_t i = 0; i < config__alias_count; i++) {
+        const struct config_alias *alias = &config__aliases[i];
+        const struct yaml_node *other =
+            strcmp(alias->row_name, row->name) == 0 ? find_path(root, alias->key) : NULL;
+        if (is_empty(other)) {
+            continue;
+        }
+        if (!is_empty(node)) {
+            warn_of_ignored(priv, alias->key, arena_printf(&priv->arena, "%s is set too", key));
+        } else if (row->kind == CONFIG_KIND_URLS && other->kind == YAML_KIND_LIST) {
+            node = urls_as_text(&priv->arena, other);
+        } else {
+            node = alias->is_one_item ? list_of_one(&priv->arena, other) : other;
+        }
+    }
+    return node;
+}
+
 static enum err set_row(struct config *config, const struct config_row *row,
                         const struct yaml_node *root, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     const char *key = config__key(row);
-    const struct yaml_node *node = key[0] == 0 ? NULL : find_path(root, key);
-    /* This flag has a second spelling in files. */
-    if (node == NULL && strcmp(row->name, "experimental-snapshot-catchup-entries") == 0) {
-        node = yaml_find(root, row->name);
+    const struct yaml_node *node = find_value(priv, row, root);
+    if (node == NULL || (row->kind == CONFIG_KIND_FALLBACK && is_empty(node))) {
+        return ERR_OK;
     }
-    if (node == NULL) {
+    /* Compatibility: upstream adds the map CORS to its default, which allows every origin. */
+    if (row->kind == CONFIG_KIND_CORS && node->kind == YAML_KIND_MAP) {
+        warn_of_ignored(priv, key, "give the origins as comma-separated text, not as a map");
         return ERR_OK;
     }
     enum err err = config__set_node(config, row, node, why);

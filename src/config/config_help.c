@@ -72,7 +72,7 @@ static const struct config_row *row_at(size_t index, const char **section_out)
 {
     for (int past = 0; past < 2; past++) {
         const char *section = past ? "Deprecated aliases, and flags without effect" : NULL;
-        for (size_t i = 0; i < config__row_count; i++) {
+        for (size_t i = 0; i < config__flag_count(); i++) {
             const struct config_row *row = &config__rows[i];
             section = row->section != NULL && !past ? row->section : section;
             if (is_past(row) != (past == 1)) {

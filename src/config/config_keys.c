@@ -16,7 +16,7 @@
 #define TOLD_MAX 32
 /* Bytes of a value that are looked at; aliases may repeat a large one. */
 #define LOOKED_MAX 4096u
-#define DEPTH_MAX 4 /* "discovery-config.secure.cert" has three parts */
+#define DEPTH_MAX 4 /* "discovery-config.client.secure.cert" has four parts */
 
 /* ---- neighbours ------------------------------------------------------------------------------ */
 
@@ -70,7 +70,7 @@ static bool is_current(const struct config_row *row)
 const char *config__nearest_flag(const char *name)
 {
     struct nearest nearest = nearest_to(name);
-    for (size_t i = 0; i < config__row_count; i++) {
+    for (size_t i = 0; i < config__flag_count(); i++) {
         if (is_current(&config__rows[i])) {
             look(&nearest, config__rows[i].name, config__rows[i].name);
         }
@@ -109,24 +109,37 @@ enum key_kind {
     KEY_SECTION,   /* a map of settings */
 };
 
+static bool is_in_section(const char *key, const char *section)
+{
+    size_t len = strlen(section);
+    return strncasecmp(key, section, len) == 0 && key[len] == '.';
+}
+
 /* `row_out` is the setting's row. */
 static enum key_kind kind_of(const char *path, const struct config_row **row_out)
 {
-    size_t len = strlen(path);
     enum key_kind kind = KEY_UNKNOWN;
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
         const char *key = config__key(row);
-        if (strcasecmp(key, path) == 0 ||
-            (row->successor != NULL && strcasecmp(row->name, path) == 0)) {
+        if (strcasecmp(key, path) == 0) {
             *row_out = row;
             return KEY_SETTING;
         }
-        if (strncasecmp(key, path, len) == 0 && key[len] == '.') {
+        if (is_in_section(key, path)) {
             return KEY_SECTION;
         }
         if (key[0] == 0 && strcasecmp(row->name, path) == 0) {
             kind = KEY_FLAG_ONLY;
+        }
+    }
+    for (size_t i = 0; i < config__alias_count; i++) {
+        if (strcasecmp(config__aliases[i].key, path) == 0) {
+            *row_out = config__row(config__aliases[i].row_name);
+            return KEY_SETTING;
+        }
+        if (is_in_section(config__aliases[i].key, path)) {
+            return KEY_SECTION;
         }
     }
     return kind;

@@ -50,10 +50,23 @@ struct config_row {
     enum config_gate gate; /* CONFIG_KIND_GATE */
     bool is_own;  /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
     bool is_size; /* CONFIG_KIND_UINT: not upstream's flag, so base/text/size.h parses it */
+    bool is_file_only; /* it has no flag or variable; these rows are the last in the table */
 };
 
 extern const struct config_row config__rows[];
 extern const size_t config__row_count;
+/* Returns the number of leading rows that have a flag. */
+size_t config__flag_count(void);
+
+/* Another key of the file for the setting of a row. The row's own key takes precedence. */
+struct config_alias {
+    const char *key;
+    const char *row_name;
+    bool is_one_item; /* the value is a single item of the row's list, and may contain commas */
+};
+
+extern const struct config_alias config__aliases[];
+extern const size_t config__alias_count;
 
 #define CONFIG_ROWS_MAX 256
 #define CONFIG_DEFAULT_NAME "default"
@@ -93,7 +106,7 @@ struct config_priv {
     struct config defaults; /* as config__set_defaults() left them */
     enum config_origin origins[CONFIG_ROWS_MAX];
     struct config_binding bindings[CONFIG_ROWS_MAX];
-    struct goflag flags[CONFIG_ROWS_MAX + 3]; /* and config-file, check-config, version */
+    struct goflag flags[CONFIG_ROWS_MAX];
     struct goflag_set *set;
     bool wants_version;
     const struct yaml_node *file;  /* what the configuration file has; NULL: it could not be read */

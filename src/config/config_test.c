@@ -100,7 +100,7 @@ TEST(config, help_lists_every_flag_on_standard_output)
         run_line(&run, lines[i]);
         assert_int_equal(run.verdict, CONFIG_EXIT);
         assert_int_equal(run.status, 0);
-        for (size_t row = 0; row < config__row_count; row++) {
+        for (size_t row = 0; row < config__flag_count(); row++) {
             char line[96];
             snprintf(line, sizeof(line), "\n  --%s '", config__rows[row].name);
             expect_in(&run.out, line);

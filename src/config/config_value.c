@@ -19,6 +19,15 @@ const struct config_row *config__row(const char *name)
     return NULL;
 }
 
+size_t config__flag_count(void)
+{
+    size_t count = config__row_count;
+    while (config__rows[count - 1].is_file_only) {
+        count--;
+    }
+    return count;
+}
+
 size_t config__row_index(const struct config_row *row)
 {
     size_t index = (size_t)(row - config__rows);
