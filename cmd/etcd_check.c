@@ -1,8 +1,18 @@
 #include "etcd_check.h"
 
+#include "api/audit.h"
+#include "bootstrap/discovery_v3.h"
+#include "bootstrap/founding.h"
+#include "bootstrap/join_contact.h"
+#include "bootstrap/join_survey.h"
+#include "bootstrap/joining.h"
 #include "bootstrap/tls_settings.h"
+#include "config/join.h"
+#include "embed/embed.h"
 #include "net/tls/tls_expiry.h"
+#include "proxy/v2_proxy.h"
 #include "server/request/signed_tokens.h"
+#include "storage/wal/wal.h"
 
 #include <stdio.h>
 
@@ -11,6 +21,7 @@ struct check {
     struct loop *loop;
     const struct config *config;
     struct log log;
+    bool is_proxy;
     bool is_faulty;
     bool has_expiry_warning;
 };
@@ -23,44 +34,116 @@ static void judge(struct check *check, const char *title, enum err err, const st
     }
 }
 
-/* --initial-cluster counts for a member without data, unless others tell it who the members are. */
-static void check_founding(struct check *check)
+static FALLIBLE check_join(const struct check *check, struct arena *arena, struct errbuf *why)
+{
+    const struct config *config = check->config;
+    struct client_options options;
+    struct file_info info;
+    const char *password = NULL;
+    join_client_options(config, &options);
+    options.log = &check->log;
+    TRY(client_check_options(check->env, check->loop, &options, why));
+    if (config->join_password_file[0] == 0) {
+        return ERR_OK;
+    }
+    enum err err = disk_stat(check->env->disk, config->join_password_file, &info, why);
+    if (err != ERR_OK) {
+        return err_wrap(why, err, "cannot use --join-password-file");
+    }
+    /* A pipe has the size 0, and reading would use it up. */
+    return info.size == 0 ? ERR_OK
+                          : join_read_password(config, check->env->disk, arena, &password, why);
+}
+
+/* Follows a member without data up to its first request to another host. */
+static FALLIBLE check_new_member(const struct check *check, struct arena *arena, struct errbuf *why)
+{
+    const struct config *config = check->config;
+    struct env *env = check->env;
+    struct url_map map;
+    struct founding founding;
+    bool is_joining = false;
+    if (config->join.count > 0) {
+        return check_join(check, arena, why);
+    }
+    TRY(joining_is_due(config, env->disk, &is_joining, why));
+    if (config->discovery_srv[0] != 0) {
+        return ERR_OK;
+    }
+    if (is_joining) {
+        return joining_read_members(config, env->resolver, &map, why);
+    }
+    if (config->discovery[0] != 0) {
+        return discovery_check(env, check->loop, config, why);
+    }
+    if (config->discovery_endpoints.count > 0) {
+        return discovery_v3_check(env, check->loop, config, why);
+    }
+    TRY(config_bootstrap(config, env->resolver, &map, why));
+    TRY(founding_init(&founding, &map, config->initial_cluster_token, config->name, why));
+    founding_fini(&founding);
+    return ERR_OK;
+}
+
+static FALLIBLE check_new_proxy(const struct check *check, struct arena *arena, struct errbuf *why)
+{
+    const struct config *config = check->config;
+    struct url_map map;
+    if (config->discovery[0] != 0) {
+        return discovery_check(check->env, check->loop, config, why);
+    }
+    return config->discovery_srv[0] != 0
+               ? ERR_OK
+               : url_map_parse(arena, slice_str(config->initial_cluster), &map, why);
+}
+
+/* A process that has its data ignores the settings for finding the cluster. */
+static void check_first_start(struct check *check)
 {
     const struct config *config = check->config;
     struct disk *disk = check->env->disk;
     struct errbuf why = {{0}};
-    struct url_map map;
-    if (config->initial_cluster[0] != 0 && config->join.count == 0 &&
-        !config_is_proxy(config, disk) && !disk_exists(disk, config_member_dir(config))) {
-        judge(check, "cannot bootstrap the cluster",
-              config_bootstrap(config, check->env->resolver, &map, &why), &why);
+    struct arena arena;
+    bool has_wal = false;
+    arena_init(&arena);
+    if (check->is_proxy) {
+        if (!v2_members_is_known(disk, arena_printf(&arena, "%s/proxy", config->data_dir))) {
+            judge(check, "cannot find the cluster", check_new_proxy(check, &arena, &why), &why);
+        }
+    } else {
+        enum err err = wal_exists(disk, config_wal_dir(config), &has_wal, &why);
+        /* The check may run as a user who cannot read the data. A member that was added then counts as started. */
+        judge(check, "cannot access the data directory", err == ERR_PERM ? ERR_OK : err, &why);
+        if (!has_wal && (err == ERR_OK || strcmp(config->initial_cluster_state, "new") == 0)) {
+            judge(check, "cannot bootstrap the cluster", check_new_member(check, &arena, &why),
+                  &why);
+        }
     }
+    arena_fini(&arena);
 }
 
 typedef FALLIBLE tls_reader(struct env *env, struct loop *loop, const struct config *config,
                             const struct log *log, struct tls **out, struct errbuf *why);
 
-/* Returns NULL if there is nothing to check. A certificate of --auto-tls is made at the start. */
-static struct tls *load_certificates(struct check *check, const struct config_tls *settings,
-                                     tls_reader *read)
+/* Returns NULL if there is nothing to check. */
+static struct tls *load_certificates(struct check *check, tls_reader *read)
 {
     struct errbuf why = {{0}};
     struct tls *tls = NULL;
-    if (!settings->auto_tls || settings->cert_file[0] != 0) {
-        enum err err = read(check->env, check->loop, check->config, &check->log, &tls, &why);
-        judge(check, "cannot load the TLS certificates", err, &why);
-    }
+    enum err err = read(check->env, check->loop, check->config, &check->log, &tls, &why);
+    judge(check, "cannot load the TLS certificates", err, &why);
     return tls;
 }
 
 static void check_certificates(struct check *check)
 {
-    static const char *const uses[] = {"peer", "peer", "client"};
+    static const char *const uses[] = {"peer", "peer", "client", "client"};
     struct tls *loaded[ARRAY_LEN(uses)];
     struct tls_expiry *expiry = tls_expiry_new(check->env, check->loop, &check->log, NULL);
-    loaded[0] = load_certificates(check, &check->config->peer_tls, tls_for_peers);
-    loaded[1] = load_certificates(check, &check->config->peer_tls, tls_to_peers);
-    loaded[2] = load_certificates(check, &check->config->client_tls, tls_for_clients);
+    loaded[0] = load_certificates(check, tls_for_peers);
+    loaded[1] = load_certificates(check, tls_to_peers);
+    loaded[2] = load_certificates(check, tls_for_clients);
+    loaded[3] = check->is_proxy ? load_certificates(check, tls_to_clients) : NULL;
     for (size_t i = 0; i < ARRAY_LEN(uses); i++) {
         enum tls_expiry_state state = tls_expiry_add(expiry, uses[i], loaded[i]);
         check->has_expiry_warning = check->has_expiry_warning || state != TLS_EXPIRY_FINE;
@@ -86,27 +169,50 @@ static void check_tokens(struct check *check)
     signed_tokens_free(&tokens);
 }
 
-/* The file is not read: that would use up a pipe. A member with data does not need it. */
-static void check_password_file(struct check *check)
+/* Returns true if a start creates the file's directory along with those for the data. */
+static bool is_parent_created(const struct config *config, const char *path)
 {
-    const struct config *config = check->config;
-    struct disk *disk = check->env->disk;
-    struct errbuf why = {{0}};
-    struct file_info info;
-    if (config->join_password_file[0] != 0 && config->join.count > 0 &&
-        !disk_exists(disk, config_member_dir(config))) {
-        judge(check, "cannot use --join-password-file",
-              disk_stat(disk, config->join_password_file, &info, &why), &why);
+    const char *const created[] = {config_snap_dir(config), config_wal_dir(config)};
+    const char *slash = strrchr(path, '/');
+    for (size_t i = 0; slash != NULL && i < ARRAY_LEN(created); i++) {
+        size_t len = (size_t)(slash - path);
+        if (strncmp(created[i], path, len) == 0 &&
+            (created[i][len] == '/' || created[i][len] == 0)) {
+            return true;
+        }
     }
+    return false;
 }
 
-int etcd_check(struct env *env, struct loop *loop, const struct config *config)
+/* With config->is_check, opening a log creates no file. */
+static void check_audit_log(struct check *check)
 {
-    struct check check = {.env = env, .loop = loop, .config = config, .log = config_log(config)};
-    check_founding(&check);
+    struct errbuf why = {{0}};
+    struct audit *audit = NULL;
+    enum err err = audit_open(check->env, check->loop, check->config, &audit, &why);
+    if (err != ERR_NOT_FOUND || !is_parent_created(check->config, check->config->audit_log)) {
+        judge(check, "cannot open the audit log", err, &why);
+    }
+    audit_close(&audit);
+}
+
+int etcd_check(struct env *env, struct loop *loop, struct config *config)
+{
+    struct check check = {.env = env,
+                          .loop = loop,
+                          .config = config,
+                          .log = config_log(config),
+                          .is_proxy = config_is_proxy(config, env->disk)};
+    struct errbuf why = {{0}};
+    enum err err = config->join.count > 0 ? config_assume_host(config, &why) : ERR_OK;
+    err = err == ERR_OK ? embed_check_addresses(config, check.is_proxy, &why) : err;
+    judge(&check, "cannot listen on the configured address", err, &why);
+    check_first_start(&check);
     check_certificates(&check);
-    check_tokens(&check);
-    check_password_file(&check);
+    if (!check.is_proxy) {
+        check_tokens(&check);
+        check_audit_log(&check);
+    }
     if (check.is_faulty) {
         return 1;
     }

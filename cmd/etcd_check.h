@@ -6,8 +6,9 @@
 #include "config/config.h"
 #include "env/loop.h"
 
-/* Judges what config_load() leaves to the start: the founding of the cluster, certificates and their expiry, the key of
- * signed tokens. The log names each fault. Returns the exit status. */
-int etcd_check(struct env *env, struct loop *loop, const struct config *config);
+/* Judges what config_load() leaves to the start: listen addresses, the way to the cluster, certificates and their expiry,
+ * the JWT key and the audit log. It calls the functions that a start calls, except that it predicts the result of binding.
+ * The log names each fault. Returns the exit status. */
+int etcd_check(struct env *env, struct loop *loop, struct config *config);
 
 #endif

@@ -408,22 +408,38 @@ static FALLIBLE open_client(struct discovery *d, struct errbuf *why)
     return client2_set_endpoints(d->client, &d->url, 1, why);
 }
 
-static struct discovery *start(struct env *env, struct loop *loop, const struct config *config,
-                               bool is_asking, discovery_done_fn *done, void *ctx)
+static struct discovery *discovery_new(struct env *env, struct loop *loop,
+                                       const struct config *config)
 {
     struct discovery *d = NEW(struct discovery);
-    struct errbuf why;
     d->env = env;
     d->loop = loop;
     d->config = config;
-    d->is_asking = is_asking;
     d->log = config_log(config);
-    d->done = done;
-    d->ctx = ctx;
     arena_init(&d->arena);
     arena_init(&d->round);
     timer_init(&d->timer, on_timer);
     d->http = http_client_new(env, loop);
+    return d;
+}
+
+FALLIBLE discovery_check(struct env *env, struct loop *loop, const struct config *config,
+                         struct errbuf *why)
+{
+    struct discovery *d = discovery_new(env, loop, config);
+    enum err err = open_client(d, why);
+    discovery_free(&d);
+    return err;
+}
+
+static struct discovery *start(struct env *env, struct loop *loop, const struct config *config,
+                               bool is_asking, discovery_done_fn *done, void *ctx)
+{
+    struct discovery *d = discovery_new(env, loop, config);
+    struct errbuf why;
+    d->is_asking = is_asking;
+    d->done = done;
+    d->ctx = ctx;
     if (open_client(d, &why) == ERR_OK && find_self(d, &why) == ERR_OK) {
         begin_round(d);
     } else {

@@ -20,6 +20,10 @@
 FALLIBLE discovery_is_due(const struct config *config, struct disk *disk, bool *out,
                           struct errbuf *why);
 
+/* Fails if discovery_start() would fail before its first request. It does not connect. */
+FALLIBLE discovery_check(struct env *env, struct loop *loop, const struct config *config,
+                         struct errbuf *why);
+
 struct discovery;
 /* `cluster` is what --initial-cluster would say. NULL: it has failed, and the log says why. */
 typedef void discovery_done_fn(void *ctx, const char *cluster);

@@ -285,10 +285,10 @@ static void set_user(struct discovery_v3 *d, struct client_options *options)
     }
 }
 
-static FALLIBLE open_client(struct discovery_v3 *d, struct env *env, struct errbuf *why)
+static struct client_options discovery_client_options(const struct config *config,
+                                                      const struct log *log)
 {
-    const struct config *config = d->config;
-    struct client_options options = {
+    return (struct client_options){
         .endpoints = config->discovery_endpoints.items,
         .endpoint_count = config->discovery_endpoints.count,
         .dial_timeout_ns = (uint64_t)config->discovery_dial_timeout_ns,
@@ -305,8 +305,21 @@ static FALLIBLE open_client(struct discovery_v3 *d, struct env *env, struct errb
                 .key_file = config->discovery_key,
                 .ca_file = config->discovery_cacert,
                 .trusts_any = config->discovery_insecure_skip_tls_verify},
-        .log = &d->log,
+        .log = log,
     };
+}
+
+FALLIBLE discovery_v3_check(struct env *env, struct loop *loop, const struct config *config,
+                            struct errbuf *why)
+{
+    struct log log = config_log(config);
+    struct client_options options = discovery_client_options(config, &log);
+    return client_check_options(env, loop, &options, why);
+}
+
+static FALLIBLE open_client(struct discovery_v3 *d, struct env *env, struct errbuf *why)
+{
+    struct client_options options = discovery_client_options(d->config, &d->log);
     set_user(d, &options);
     TRY(client_new(env, d->loop, &options, &d->client, why));
     d->watcher = client_watcher_new(d->client, false);

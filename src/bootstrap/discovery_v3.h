@@ -11,6 +11,10 @@
 
 #include "bootstrap/discovery.h"
 
+/* Fails if discovery_v3_start() would fail before its first request. It does not connect. */
+FALLIBLE discovery_v3_check(struct env *env, struct loop *loop, const struct config *config,
+                            struct errbuf *why);
+
 struct discovery_v3;
 struct discovery_v3 *discovery_v3_start(struct env *env, struct loop *loop,
                                         const struct config *config, discovery_done_fn *done,

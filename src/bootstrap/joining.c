@@ -17,6 +17,9 @@
 
 #define ANSWER_NS (10 * NS_PER_SEC)
 #define ANSWER_MAX ((size_t)1 << 20)
+#define NO_CLUSTER_INFO                                                                            \
+    "cannot fetch cluster info from peer urls: could not retrieve cluster information from the "   \
+    "given URLs"
 
 struct joining {
     struct loop *loop;
@@ -53,6 +56,19 @@ FALLIBLE joining_is_due(const struct config *config, struct disk *disk, bool *ou
                     "discovery URL should not be set when joining existing initial cluster");
     }
     *out = !has_log;
+    return ERR_OK;
+}
+
+FALLIBLE joining_read_members(const struct config *config, const struct resolver *resolver,
+                              struct url_map *out, struct errbuf *why)
+{
+    TRY(config_bootstrap(config, resolver, out, why));
+    if (out->count == 1) {
+        return errf(
+            why, ERR_INVALID,
+            NO_CLUSTER_INFO
+            "; --initial-cluster-state is existing, but --initial-cluster lists no other member");
+    }
     return ERR_OK;
 }
 
@@ -240,10 +256,7 @@ static void on_nobody(struct timer *timer)
 {
     struct joining *joining = CONTAINER_OF(timer, struct joining, timer);
     joining->done(joining->ctx, NULL,
-                  joining->refusal.text[0] != 0
-                      ? joining->refusal.text
-                      : "cannot fetch cluster info from peer urls: could not retrieve cluster "
-                        "information from the given URLs");
+                  joining->refusal.text[0] != 0 ? joining->refusal.text : NO_CLUSTER_INFO);
 }
 
 static void ask_next(struct joining *joining)
@@ -302,7 +315,7 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
                                        .resolver = env->resolver,
                                        .log = &joining->log,
                                        .patience_s = SAME_URLS_PATIENCE_S};
-    if (config_bootstrap(config, env->resolver, &joining->map, &joining->refusal) == ERR_OK) {
+    if (joining_read_members(config, env->resolver, &joining->map, &joining->refusal) == ERR_OK) {
         find_others(joining);
     }
     ask_next(joining);

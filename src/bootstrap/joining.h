@@ -26,6 +26,10 @@ struct joined {
 FALLIBLE joining_is_due(const struct config *config, struct disk *disk, bool *out,
                         struct errbuf *why);
 
+/* Works like config_bootstrap(), and also fails if there is no other member to contact. */
+FALLIBLE joining_read_members(const struct config *config, const struct resolver *resolver,
+                              struct url_map *out, struct errbuf *why);
+
 struct joining;
 /* `joined` is NULL when it cannot join, and `why` then says in etcd's words what is in the way. Else the
  * callee copies the struct, and owns its members. */

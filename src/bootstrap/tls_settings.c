@@ -5,6 +5,9 @@
 #include "base/mem.h"
 #include "env/posix/posix.h"
 
+#define X509_TIME_MAX_S INT64_C(253402300799) /* the end of the year 9999 */
+#define YEAR_S (INT64_C(365) * 24 * 3600)
+
 static bool has(const char *text)
 {
     return text[0] != 0;
@@ -51,6 +54,15 @@ static FALLIBLE make_certificate(struct env *env, const struct config *config, c
                                  struct tls_options *options, struct errbuf *why)
 {
     const char *dir = arena_printf(arena, "%s/fixtures/%s", config->data_dir, name);
+    int64_t years_max = (X509_TIME_MAX_S - env_now_wall(env) / (int64_t)NS_PER_SEC) / YEAR_S;
+    if (config->self_signed_cert_validity > (uint64_t)years_max && !disk_exists(env->disk, dir)) {
+        return errf(why, ERR_INVALID, "--self-signed-cert-validity must be at most %lld years",
+                    (long long)years_max);
+    }
+    if (config->is_check) {
+        options->key_file = "";
+        return ERR_OK;
+    }
     size_t count = 0;
     const char **hosts =
         arena_alloc(arena, (lists[0]->count + lists[1]->count + 1) * sizeof(*hosts));
@@ -66,15 +78,16 @@ static FALLIBLE make_certificate(struct env *env, const struct config *config, c
                            (unsigned)config->self_signed_cert_validity, env_now_wall(env), why);
 }
 
-static bool has_certificate(const struct tls_options *options)
+static bool has_certificate(const struct config_tls *tls)
 {
-    return has(options->cert_file) && has(options->key_file);
+    return has(tls->cert_file) ? has(tls->key_file) : tls->auto_tls;
 }
 
 static FALLIBLE new_server(struct env *env, struct loop *loop, struct tls_options *options,
                            const struct config_tls *tls, struct tls **out, struct errbuf *why)
 {
-    options->is_server = true;
+    /* A check generates no certificate. A client context needs none, and loads the other files. */
+    options->is_server = has(options->cert_file);
     options->wants_cert = tls->client_cert_auth || has(tls->trusted_ca_file);
     return tls_new(env, loop, options, out, why);
 }
@@ -101,12 +114,12 @@ FALLIBLE tls_for_clients(struct env *env, struct loop *loop, const struct config
     if (tls->auto_tls && !has(tls->cert_file)) {
         err = make_certificate(env, config, "client", lists, &arena, &options, why);
     }
-    if (err == ERR_OK && !has_certificate(&options) && is_metrics_only) {
+    if (err == ERR_OK && !has_certificate(tls) && is_metrics_only) {
         err = errf(why, ERR_INVALID,
                    "client TLS key/cert (--cert-file, --key-file) must be provided for metrics "
                    "secure url %s",
                    secure->text);
-    } else if (err == ERR_OK && !has_certificate(&options)) {
+    } else if (err == ERR_OK && !has_certificate(tls)) {
         err = errf(why, ERR_INVALID,
                    "TLS key/cert (--cert-file, --key-file) must be provided for client url %s with "
                    "HTTPS scheme",
@@ -142,7 +155,7 @@ FALLIBLE tls_for_peers(struct env *env, struct loop *loop, const struct config *
     }
     arena_init(&arena);
     enum err err = peer_options(env, config, log, &arena, &options, why);
-    if (err == ERR_OK && !has_certificate(&options)) {
+    if (err == ERR_OK && !has_certificate(tls)) {
         err = errf(why, ERR_INVALID,
                    "cannot listen on TLS for %s: KeyFile and CertFile are not presented",
                    secure->host);

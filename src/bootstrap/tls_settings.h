@@ -2,7 +2,7 @@
  * connections to others.
  *
  * *out is NULL where no address of that kind is https or unixs. Each certificate of --auto-tls and
- * --peer-auto-tls is made here, below <data-dir>/fixtures, when it is not there yet.
+ * --peer-auto-tls is made here, below <data-dir>/fixtures, when it is not there yet, except with --check-config.
  *
  * ERR_INVALID with etcd's sentence when a certificate is missing; else as tls_new(). */
 #ifndef FOUNDING_TLS_SETTINGS_H

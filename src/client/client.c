@@ -708,8 +708,9 @@ static size_t limit_or(size_t wanted, size_t initial)
     return wanted == 0 || wanted > CLIENT_REPLY_MAX ? initial : wanted;
 }
 
-enum err client_new(struct env *env, struct loop *loop, const struct client_options *options,
-                    struct client **out, struct errbuf *why)
+static FALLIBLE new_unconnected(struct env *env, struct loop *loop,
+                                const struct client_options *options, struct client **out,
+                                struct errbuf *why)
 {
     TRY(check_options(options, why));
     struct client *client = NEW(struct client);
@@ -755,10 +756,28 @@ enum err client_new(struct env *env, struct loop *loop, const struct client_opti
         client_free(&client);
         return err;
     }
+    *out = client;
+    return ERR_OK;
+}
+
+enum err client_new(struct env *env, struct loop *loop, const struct client_options *options,
+                    struct client **out, struct errbuf *why)
+{
+    struct client *client = NULL;
+    TRY(new_unconnected(env, loop, options, &client, why));
     for (size_t i = 0; i < client->count; i++) {
         remote_dial(&client->remotes[i]->redial);
     }
     *out = client;
+    return ERR_OK;
+}
+
+enum err client_check_options(struct env *env, struct loop *loop,
+                              const struct client_options *options, struct errbuf *why)
+{
+    struct client *client = NULL;
+    TRY(new_unconnected(env, loop, options, &client, why));
+    client_free(&client);
     return ERR_OK;
 }
 

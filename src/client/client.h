@@ -66,6 +66,9 @@ struct client_options {
  * else             what is wrong with the files for TLS */
 FALLIBLE client_new(struct env *env, struct loop *loop, const struct client_options *options,
                     struct client **out, struct errbuf *why);
+/* Fails as client_new() would, but does not connect. */
+FALLIBLE client_check_options(struct env *env, struct loop *loop,
+                              const struct client_options *options, struct errbuf *why);
 /* Sets the endpoints (see endpoint.h). All are spoken to with TLS if one of client_new() is, as in
  * clientv3. Calls under way at one that is left out go on there; watches and renewals of leases
  * move to another one. ERR_INVALID with a sentence: nothing has changed. */

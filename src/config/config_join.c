@@ -126,23 +126,41 @@ static bool is_secure(const struct config_tls *tls)
     return tls->cert_file[0] != 0 || tls->auto_tls;
 }
 
+static struct side peer_side(struct config *config)
+{
+    return (struct side){.listen_flag = "listen-peer-urls",
+                         .advertise_flag = "initial-advertise-peer-urls",
+                         .listen = &config->listen_peer_urls,
+                         .advertise = &config->initial_advertise_peer_urls,
+                         .port = "2380",
+                         .is_secure = is_secure(&config->peer_tls)};
+}
+
+static struct side client_side(struct config *config)
+{
+    return (struct side){.listen_flag = "listen-client-urls",
+                         .advertise_flag = "advertise-client-urls",
+                         .listen = &config->listen_client_urls,
+                         .advertise = &config->advertise_client_urls,
+                         .port = "2379",
+                         .is_secure = is_secure(&config->client_tls),
+                         .has_local = true};
+}
+
+FALLIBLE config_assume_host(struct config *config, struct errbuf *why)
+{
+    const struct side sides[] = {peer_side(config), client_side(config)};
+    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
+        if (!config__given(config, sides[i].listen_flag)) {
+            TRY(set_listen(config, &sides[i], "this-host", why));
+        }
+    }
+    return ERR_OK;
+}
+
 FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf *why)
 {
-    const struct side sides[] = {
-        {.listen_flag = "listen-peer-urls",
-         .advertise_flag = "initial-advertise-peer-urls",
-         .listen = &config->listen_peer_urls,
-         .advertise = &config->initial_advertise_peer_urls,
-         .port = "2380",
-         .is_secure = is_secure(&config->peer_tls)},
-        {.listen_flag = "listen-client-urls",
-         .advertise_flag = "advertise-client-urls",
-         .listen = &config->listen_client_urls,
-         .advertise = &config->advertise_client_urls,
-         .port = "2379",
-         .is_secure = is_secure(&config->client_tls),
-         .has_local = true},
-    };
+    const struct side sides[] = {peer_side(config), client_side(config)};
     struct log log = config_log(config);
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
         if (config->join.count == 0 && config__given(config, sides[i].listen_flag)) {

@@ -23,4 +23,7 @@ bool config_has_default_peer_urls(const struct config *config);
  * unless --listen-peer-urls was given. */
 const char *config_given_peer_host(const struct config *config, bool *is_default_listen_out);
 
+/* For --check-config: sets the default listen URLs as config_set_host() will, with a placeholder for the host. */
+FALLIBLE config_assume_host(struct config *config, struct errbuf *why);
+
 #endif

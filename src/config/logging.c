@@ -344,6 +344,10 @@ static bool creates_directory(const struct logging *logging)
 static enum err check_file(const struct logging *logging, const char *path, struct errbuf *why)
 {
     struct disk *disk = logging->options.disk;
+    struct file_info info;
+    if (disk_stat(disk, path, &info, NULL) == ERR_OK && info.is_dir) {
+        return errf(why, ERR_INVALID, "open sink \"%s\": open %s: is a directory", path, path);
+    }
     struct slice dir = split_name(path).dir;
     char *folder =
         dir.len == 0 ? mem_strdup(".") : mem_printf("%.*s", (int)dir.len, (const char *)dir.data);

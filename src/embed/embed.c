@@ -25,6 +25,7 @@
 /* How long calls in progress may go on after embed_stop(): etcd's client listeners get as long. */
 #define DRAIN_NS (5 * NS_PER_SEC)
 #define FULL_LOG_INTERVAL_NS (60 * NS_PER_SEC)
+#define SOCKET_PATH_MAX 107 /* sun_path, without its NUL */
 #define KIND_COUNT (API_PEER + 1)
 
 /* An address of the configuration. */
@@ -112,6 +113,98 @@ static const struct url *twin_of(const struct url_list *urls, const struct url *
         }
     }
     return NULL;
+}
+
+/* What a listen URL occupies. */
+struct claim {
+    const struct url *url;
+    const char *path; /* NULL for TCP */
+    uint64_t port;
+    uint8_t ip[16];
+    int ip_version; /* 0 for a name */
+};
+
+static FALLIBLE claim_of(struct arena *arena, const struct url *url, struct claim *out,
+                         struct errbuf *why)
+{
+    *out = (struct claim){.url = url};
+    if (strncmp(url->scheme, "unix", 4) == 0) {
+        out->path = config_socket_path(arena, url);
+        return strlen(out->path) <= SOCKET_PATH_MAX
+                   ? ERR_OK
+                   : errf(why, ERR_INVALID, "listen unix %s: bind: invalid argument", out->path);
+    }
+    if (slice_to_u64(slice_str(url->port), &out->port) != ERR_OK || out->port > UINT16_MAX) {
+        return errf(why, ERR_INVALID, "listen tcp: address %s: invalid port", url->port);
+    }
+    bool is_localhost = strcmp(url->hostname, "localhost") == 0;
+    out->ip_version = ip_parse(slice_str(is_localhost ? "127.0.0.1" : url->hostname), out->ip);
+    return ERR_OK;
+}
+
+static bool claims_every_address(const struct claim *claim)
+{
+    static const uint8_t zeros[sizeof(claim->ip)] = {0};
+    return claim->ip_version != 0 && memcmp(claim->ip, zeros, sizeof(zeros)) == 0;
+}
+
+static bool claims_overlap(const struct claim *a, const struct claim *b, bool reuses_port)
+{
+    if (a->path != NULL || b->path != NULL) {
+        return a->path != NULL && b->path != NULL && strcmp(a->path, b->path) == 0;
+    }
+    bool is_same_ip = a->ip_version != 0 && a->ip_version == b->ip_version &&
+                      memcmp(a->ip, b->ip, sizeof(a->ip)) == 0;
+    return !reuses_port && a->port != 0 && a->port == b->port &&
+           (is_same_ip || claims_every_address(a) || claims_every_address(b));
+}
+
+/* Appends to `claims`. With `mixes_tls`, a URL shares the listener of an earlier twin, as in bind_mixed(). */
+static FALLIBLE claim_urls(struct arena *arena, const struct config *config,
+                           const struct url_list *urls, bool mixes_tls, struct claim *claims,
+                           size_t *count, struct errbuf *why)
+{
+    for (size_t i = 0; i < urls->count; i++) {
+        const struct url *url = &urls->items[i];
+        const struct url *twin = mixes_tls ? twin_of(urls, url) : NULL;
+        if (twin != NULL && twin < url) {
+            continue;
+        }
+        TRY(claim_of(arena, url, &claims[*count], why));
+        for (size_t k = 0; k < *count; k++) {
+            if (claims_overlap(&claims[k], &claims[*count], config->socket_reuse_port)) {
+                return errf(why, ERR_INVALID, "listen %s: address already in use by %s", url->text,
+                            claims[k].url->text);
+            }
+        }
+        (*count)++;
+    }
+    return ERR_OK;
+}
+
+FALLIBLE embed_check_addresses(const struct config *config, bool is_proxy, struct errbuf *why)
+{
+    const struct {
+        const struct url_list *urls;
+        bool mixes_tls;
+    } lists[] = {{&config->listen_client_urls, !is_proxy},
+                 {&config->listen_client_http_urls, true},
+                 {&config->listen_peer_urls, false},
+                 {&config->listen_metrics_urls, false}};
+    struct arena arena;
+    size_t total = 0;
+    size_t count = 0;
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        total += lists[i].urls->count;
+    }
+    arena_init(&arena);
+    struct claim *claims = arena_alloc(&arena, total * sizeof(*claims));
+    for (size_t i = 0; i < (is_proxy ? 1 : ARRAY_LEN(lists)) && err == ERR_OK; i++) {
+        err = claim_urls(&arena, config, lists[i].urls, lists[i].mixes_tls, claims, &count, why);
+    }
+    arena_fini(&arena);
+    return err;
 }
 
 static void add_address(struct embed *member, const struct address *address)

@@ -74,6 +74,10 @@ struct embed_options {
 FALLIBLE embed_listen(struct net *net, const struct url *url, const struct listen_options *options,
                       struct tls *tls, struct listener **out, struct errbuf *why);
 
+/* Fails if no host could bind the listen URLs, because one is invalid or two overlap. It opens no socket. A v2 proxy
+ * uses only --listen-client-urls. */
+FALLIBLE embed_check_addresses(const struct config *config, bool is_proxy, struct errbuf *why);
+
 /* Binds, opens the data directory and starts. Reading a large directory takes its time, in which
  * the loop does not turn. Errors as net_listen() and server_open(), and ERR_CANCELED when the log
  * has said all; then nothing is left of the member but what was written. */
