@@ -300,10 +300,11 @@ static struct client_options discovery_client_options(const struct config *confi
         /* As in clientv3, any TLS setting selects TLS for endpoints without a scheme. */
         .wants_tls = !config->discovery_insecure_transport ||
                      config->discovery_insecure_skip_tls_verify || config->discovery_cert[0] != 0 ||
-                     config->discovery_cacert[0] != 0,
+                     config->discovery_cacert[0] != 0 || config->discovery_server_name[0] != 0,
         .tls = {.cert_file = config->discovery_cert,
                 .key_file = config->discovery_key,
                 .ca_file = config->discovery_cacert,
+                .server_name = config->discovery_server_name,
                 .trusts_any = config->discovery_insecure_skip_tls_verify},
         .log = log,
     };

@@ -40,6 +40,7 @@ static struct tls_options options_of(const struct config *config, const struct c
         .crl_file = tls->crl_file,
         .allowed_cns = names_of(&tls->allowed_cns),
         .allowed_hosts = names_of(&tls->allowed_hostnames),
+        .server_name = tls->server_name,
         .min_version = config->tls_min_version,
         .max_version = config->tls_max_version,
         .ciphers =

@@ -109,6 +109,7 @@ struct config_tls {
     struct config_strings allowed_cns;
     struct config_strings allowed_hostnames;
     struct config_strings cipher_suites; /* replaces --cipher-suites, unless it is empty */
+    const char *server_name;             /* outgoing connections verify this name; "" = the host */
     bool insecure_skip_verify;           /* outgoing connections accept any certificate */
     bool empty_cn; /* the certificate of outgoing connections must have no common name */
 };
@@ -181,6 +182,7 @@ struct config {
     const char *discovery_user;
     const char *discovery_password;
     const char *discovery_auth_token;
+    const char *discovery_server_name;
     uint64_t discovery_max_request_bytes; /* 0 = the client's default */
     uint64_t discovery_max_recv_bytes;    /* 0 = the client's default */
     bool strict_reconfig_check;

@@ -203,10 +203,8 @@ static bool is_key_without_effect(const char *key)
         /* These disable a check that is never made here. */
         "ClientTLSInfo.SkipClientSANVerify",
         "client-transport-security.skip-client-san-verification",
-        /* docs/reference/configuration.md lists these as unsupported. */
+        /* docs/reference/configuration.md lists this one as unsupported. */
         "experimental-enable-v2v3",
-        "*TLSInfo.ServerName",
-        "*.secure.server-name",
     };
     for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
         if (fnmatch(patterns[i], key, 0) == 0) {

@@ -40,7 +40,8 @@ struct tls_options {
     /* Its own certificate must have no common name: it is shown on behalf of others, and a server may take
      * the name for the user's. */
     bool is_nameless;
-    bool speaks_h2; /* client: says so, as gRPC servers ask for it */
+    bool speaks_h2;          /* client: says so, as gRPC servers ask for it */
+    const char *server_name; /* client: replaces the name that tls_connect() verifies */
     /* The peer's certificate must carry one of these; none: any. */
     struct tls_names allowed_cns;
     struct tls_names allowed_hosts;

@@ -837,6 +837,7 @@ struct dial *tls_connect(struct tls *tls, struct net *net, const char *host, con
     ASSERT(!tls->options.is_server);
     dial->dial.net = &tls_net;
     dial->tls = tls;
+    name = tls->options.server_name[0] != 0 ? tls->options.server_name : name;
     dial->name = mem_strdup(name == NULL ? host : name);
     dial->fn = fn;
     dial->ctx = ctx;

@@ -97,6 +97,7 @@ def form_cluster(info):
 @test
 def tls_keys_apply_to_peers():
     form_cluster({"SkipClientSANVerify": True, "InsecureSkipVerify": True})
+    form_cluster({"SkipClientSANVerify": True, "ServerName": "listed"})
 
 
 @test
