@@ -79,29 +79,6 @@ static void allow_data(struct sandbox *sandbox, struct arena *arena, const struc
     }
 }
 
-static bool has_unix_endpoint(const struct config_strings *endpoints)
-{
-    for (size_t i = 0; i < endpoints->count; i++) {
-        if (is_unix(endpoints->items[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* The peer URLs of the other members are not known yet; they are assumed to be like this member's. */
-static bool dials_unix_sockets(const struct config *config)
-{
-    for (size_t i = 0; i < config->listen_peer_urls.count; i++) {
-        if (is_unix(config->listen_peer_urls.items[i].text)) {
-            return true;
-        }
-    }
-    return strstr(config->initial_cluster, "=unix") != NULL || has_unix_endpoint(&config->join) ||
-           has_unix_endpoint(&config->discovery_endpoints) ||
-           is_unix(config->distributed_tracing_address);
-}
-
 const char *config_socket_path(struct arena *arena, const struct url *url)
 {
     ASSERT(strncmp(url->scheme, "unix", 4) == 0);
@@ -131,9 +108,6 @@ FALLIBLE config_enter_sandbox(const struct config *config, struct errbuf *why)
     }
     if (config->memory_mlock) {
         sandbox_need(sandbox, SANDBOX_LOCKS_MEMORY);
-    }
-    if (dials_unix_sockets(config)) {
-        sandbox_need(sandbox, SANDBOX_DIALS_UNIX_SOCKETS);
     }
     enum err err = sandbox_enter(sandbox, &log, why);
     sandbox_free(&sandbox);

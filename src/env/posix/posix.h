@@ -32,6 +32,9 @@ void posix_raise_fd_limit(void);
 
 /* Just the disk, for tools and tests that need no loop. Static storage. */
 struct disk *posix_disk(void);
+/* From now on, an error of that disk names the sandbox if owner and mode allow the denied access. Call it before
+ * threads start. */
+void posix_disk_note_sandbox(void);
 
 /* Calls fn(ctx) on the loop thread when the process gets `signum`. At most 8 signals. */
 typedef void signal_fn(int signum, void *ctx);

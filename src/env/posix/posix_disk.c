@@ -1,4 +1,4 @@
-/* Files of the real world. Stateless: one static disk serves every env and every thread.
+/* Files of the real world. One static disk serves every env and every thread.
  *
  * Every call is repeated after EINTR, which FUSE and network file systems return even for a signal
  * with SA_RESTART. The exception is close(), which has released the descriptor by then. */
@@ -8,6 +8,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -26,9 +27,48 @@ static struct posix_file *file_of(struct file *file)
     return CONTAINER_OF(file, struct posix_file, file);
 }
 
+static bool is_sandboxed;
+
+void posix_disk_note_sandbox(void)
+{
+    is_sandboxed = true;
+}
+
+/* Landlock does not restrict eaccess(), which therefore reports what owner and mode allow. */
+static bool may_change_parent(const char *path)
+{
+    char *copy = mem_strdup(path);
+    bool is_allowed = eaccess(dirname(copy), W_OK | X_OK) == 0;
+    mem_free(copy);
+    return is_allowed;
+}
+
+static bool may_open(const char *path, unsigned flags)
+{
+    int mode = ((flags & FILE_READ) != 0 ? R_OK : 0) | ((flags & FILE_WRITE) != 0 ? W_OK : 0);
+    return eaccess(path, mode) == 0 || (errno == ENOENT && may_change_parent(path));
+}
+
+static enum err fail_in_sandbox(struct errbuf *why, const char *what, const char *path)
+{
+    return errf(why, ERR_PERM,
+                "%s %s: permission denied by the sandbox, not by the disk (--sandbox allows the "
+                "directories as they were at startup; restart if one was replaced)",
+                what, path);
+}
+
 static enum err fail(struct errbuf *why, const char *what, const char *path)
 {
     return err_from_errno(why, errno, what, path);
+}
+
+/* For a call that adds `path` to its directory, or removes it. */
+static enum err fail_entry(struct errbuf *why, const char *what, const char *path)
+{
+    int reason = errno;
+    return is_sandboxed && reason == EACCES && may_change_parent(path)
+               ? fail_in_sandbox(why, what, path)
+               : err_from_errno(why, reason, what, path);
 }
 
 static enum err fail_file(struct errbuf *why, const char *what, const struct file *file)
@@ -82,7 +122,10 @@ static enum err disk_open_file(struct disk *disk, const char *path, unsigned fla
 {
     int fd = open_retrying(path, open_flags(flags));
     if (fd < 0) {
-        return fail(why, "open", path);
+        int reason = errno;
+        return is_sandboxed && reason == EACCES && may_open(path, flags)
+                   ? fail_in_sandbox(why, "open", path)
+                   : err_from_errno(why, reason, "open", path);
     }
     struct posix_file *file = NEW(struct posix_file);
     file->file.disk = disk;
@@ -99,7 +142,10 @@ static enum err rename_path(struct disk *disk, const char *from, const char *to,
     }
     int reason = errno;
     char *both = mem_printf("%s to %s", from, to);
-    enum err err = err_from_errno(why, reason, "rename", both);
+    enum err err =
+        is_sandboxed && reason == EACCES && may_change_parent(from) && may_change_parent(to)
+            ? fail_in_sandbox(why, "rename", both)
+            : err_from_errno(why, reason, "rename", both);
     mem_free(both);
     return err;
 }
@@ -108,22 +154,22 @@ static enum err link_path(struct disk *disk, const char *from, const char *to, s
 {
     return TEMP_FAILURE_RETRY(linkat(AT_FDCWD, from, AT_FDCWD, to, AT_SYMLINK_FOLLOW)) == 0
                ? ERR_OK
-               : err_from_errno(why, errno, "link", to);
+               : fail_entry(why, "link", to);
 }
 
 static enum err unlink_path(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? ERR_OK : fail(why, "unlink", path);
+    return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? ERR_OK : fail_entry(why, "unlink", path);
 }
 
 static enum err make_dir(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)
 {
-    return TEMP_FAILURE_RETRY(mkdir(path, mode)) == 0 ? ERR_OK : fail(why, "mkdir", path);
+    return TEMP_FAILURE_RETRY(mkdir(path, mode)) == 0 ? ERR_OK : fail_entry(why, "mkdir", path);
 }
 
 static enum err remove_dir(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return TEMP_FAILURE_RETRY(rmdir(path)) == 0 ? ERR_OK : fail(why, "rmdir", path);
+    return TEMP_FAILURE_RETRY(rmdir(path)) == 0 ? ERR_OK : fail_entry(why, "rmdir", path);
 }
 
 static int sync_retrying(int fd, int (*sync_fn)(int))

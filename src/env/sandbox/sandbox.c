@@ -2,6 +2,7 @@
 #include "env/sandbox/sandbox_priv.h"
 
 #include "base/metrics.h"
+#include "env/posix/posix.h"
 #include "env/posix/posix_thread.h"
 
 #include <errno.h>
@@ -170,6 +171,9 @@ FALLIBLE sandbox_enter(struct sandbox *sandbox, const struct log *log, struct er
         }
     }
     entered_mode = sandbox->mode;
+    if (is_active[LANDLOCK]) {
+        posix_disk_note_sandbox();
+    }
     log_result(sandbox, log);
     return ERR_OK;
 }

@@ -39,7 +39,7 @@ enum sandbox_access {
 
 enum sandbox_need {
     SANDBOX_LOCKS_MEMORY = 1 << 0,
-    SANDBOX_DIALS_UNIX_SOCKETS = 1 << 1, /* which may belong to another user */
+    SANDBOX_DIALS_UNIX_SOCKETS = 1 << 1, /* of any user; implied by a writable path */
     SANDBOX_MOVES_FILES = 1 << 2,        /* from one directory to another */
 };
 

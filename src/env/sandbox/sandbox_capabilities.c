@@ -2,11 +2,9 @@
 #include "env/sandbox/sandbox_priv.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <linux/capability.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -68,57 +66,12 @@ static unsigned long first_unprivileged_port(void)
     return strtoul(text, NULL, 10);
 }
 
-/* Opens only files and directories, because opening a pipe or a device has effects. A missing path is not denied. */
-static bool is_denied(const char *path)
-{
-    struct stat info;
-    if (stat(path, &info) != 0) {
-        return errno == EACCES;
-    }
-    if (!S_ISREG(info.st_mode) && !S_ISDIR(info.st_mode)) {
-        return false;
-    }
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return errno == EACCES;
-    }
-    close(fd);
-    return false;
-}
-
-/* A new WAL syncs the parent of its directory. */
-static bool is_parent_denied(const char *directory)
-{
-    char *parent = mem_printf("%s/..", directory);
-    bool result = is_denied(parent);
-    mem_free(parent);
-    return result;
-}
-
-/* A path may lead through another user's private directory. The caller has no effective capabilities. */
-static bool reaches_all_paths(const struct sandbox *sandbox)
-{
-    struct stat info;
-    LIST_FOR_EACH (&sandbox->requests, node) {
-        const struct sandbox_request *request = CONTAINER_OF(node, struct sandbox_request, link);
-        if (is_denied(request->path) ||
-            (request->access == SANDBOX_DIRECTORY && is_parent_denied(request->path))) {
-            return false;
-        }
-    }
-    LIST_FOR_EACH (&sandbox->grants, node) {
-        if (stat(CONTAINER_OF(node, struct grant, link)->path, &info) != 0 && errno == EACCES) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Keys and logs count as another user's files whatever their owner is now, because other programs replace them. */
+/* The current owners and modes do not matter, because they may change, and a dropped capability cannot be regained.
+ * Landlock confines writing whatever the capabilities are. */
 static uint64_t needed_capabilities(const struct sandbox *sandbox, uint64_t held)
 {
     uint64_t needed = 0;
-    if (sandbox->has_foreign_files || sandbox->has_logs) {
+    if (sandbox->writes_files) {
         needed |= CAP_BIT(CAP_DAC_OVERRIDE) | CAP_BIT(CAP_FOWNER);
     }
     if (sandbox->has_logs) {
@@ -127,7 +80,7 @@ static uint64_t needed_capabilities(const struct sandbox *sandbox, uint64_t held
     if ((sandbox->needs & SANDBOX_DIALS_UNIX_SOCKETS) != 0) {
         needed |= CAP_BIT(CAP_DAC_OVERRIDE);
     }
-    if (sandbox->has_keys || !reaches_all_paths(sandbox)) {
+    if (sandbox->reads_files) {
         /* Container runtimes grant only the wider of these two. */
         bool has_narrow = (held & CAP_BIT(CAP_DAC_READ_SEARCH)) != 0;
         needed |= CAP_BIT(has_narrow ? CAP_DAC_READ_SEARCH : CAP_DAC_OVERRIDE);
@@ -150,12 +103,8 @@ FALLIBLE sandbox__drop_capabilities(const struct sandbox *sandbox, struct errbuf
         return ERR_OK;
     }
     TRY(sandbox__check_traced_path(sandbox, why));
-    TRY(set_capabilities(0, held.permitted, why));
     uint64_t needed = needed_capabilities(sandbox, held.effective);
-    if (set_capabilities(needed, needed, why) != ERR_OK) {
-        fatal("cannot restore the needed capabilities: %s", why->text);
-    }
-    return ERR_OK;
+    return set_capabilities(needed, needed, why);
 }
 
 const char *sandbox__capability_names(struct arena *arena)

@@ -110,22 +110,12 @@ static bool is_special_file(const char *path)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void note_owner(struct sandbox *sandbox, const char *path)
-{
-    struct stat info;
-    if (stat(path, &info) == 0) {
-        mode_t needed = S_ISDIR(info.st_mode) ? S_IRWXU : S_IRUSR | S_IWUSR;
-        sandbox->has_foreign_files |= info.st_uid != geteuid() || (info.st_mode & needed) != needed;
-    }
-}
-
 /* Operators move parts of the data to other disks with symbolic links. The process may not create links there, so it
  * cannot widen the sandbox of its next run. */
 /* NOLINTNEXTLINE(misc-no-recursion): `depth` bounds it. */
 static void allow_contents(struct sandbox *sandbox, const char *path, unsigned depth)
 {
     grant(sandbox, GRANT_DATA, path);
-    note_owner(sandbox, path);
     DIR *dir = depth == 0 ? NULL : opendir(path);
     if (dir == NULL) {
         return;
@@ -162,7 +152,7 @@ static FALLIBLE allow_directory(struct sandbox *sandbox, const char *path, struc
     if (access(path, F_OK) != 0 && !can_be_created_later(sandbox, path)) {
         TRY(disk_mkdir_all(posix_disk(), path, 0700, why));
     }
-    allow_contents(sandbox, path, 0);
+    grant(sandbox, GRANT_DATA, path);
     return ERR_OK;
 }
 
@@ -184,13 +174,6 @@ static void allow_log(struct sandbox *sandbox, const char *path)
     grant(sandbox, GRANT_LOG, parent_of(sandbox, path));
 }
 
-static void allow_socket(struct sandbox *sandbox, const char *path)
-{
-    grant(sandbox, GRANT_SOCKET, parent_of(sandbox, path));
-    note_owner(sandbox, parent_of(sandbox, path));
-    note_owner(sandbox, path); /* An earlier run may have left it. */
-}
-
 /* The kernel creates a core dump with the rights of the process, unless it passes the dump to a program or socket. */
 static void allow_core_dumps(struct sandbox *sandbox)
 {
@@ -204,7 +187,7 @@ static void allow_core_dumps(struct sandbox *sandbox)
         const char *fixed = copy(sandbox, pattern, strcspn(pattern, "%\n"));
         const char *directory = parent_of(sandbox, arena_printf(&sandbox->arena, "%sx", fixed));
         grant(sandbox, GRANT_LOG, directory);
-        note_owner(sandbox, directory);
+        sandbox->writes_files = true;
     }
 }
 
@@ -261,7 +244,6 @@ static const char *allow_link_directories(struct sandbox *sandbox, const char *p
 
 static void allow_key(struct sandbox *sandbox, const char *path)
 {
-    sandbox->has_keys = true;
     grant(sandbox, GRANT_READ,
           is_special_file(path) ? path : parent_of(sandbox, allow_link_directories(sandbox, path)));
 }
@@ -288,7 +270,7 @@ static void note_variables(struct sandbox *sandbox)
     const char *manager = getenv("NOTIFY_SOCKET");
     if (manager != NULL && manager[0] == '/') {
         sandbox_allow(sandbox, SANDBOX_READ, manager); /* Its directories must be searchable. */
-        note_owner(sandbox, manager);
+        sandbox_need(sandbox, SANDBOX_DIALS_UNIX_SOCKETS);
     }
     for (size_t i = 0; i < ARRAY_LEN(path_variables); i++) {
         for (const char *at = getenv(path_variables[i]); at != NULL && *at != 0;) {
@@ -318,11 +300,13 @@ static bool leads_through_other_process(struct sandbox *sandbox, const char *pat
 FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
 {
     note_variables(sandbox);
+    sandbox->reads_files = !list_empty(&sandbox->requests);
     LIST_FOR_EACH (&sandbox->requests, node) {
         const struct sandbox_request *request = CONTAINER_OF(node, struct sandbox_request, link);
         if (leads_through_other_process(sandbox, request->path)) {
             sandbox->traced_path = request->path;
         }
+        sandbox->writes_files |= request->access != SANDBOX_KEY && request->access != SANDBOX_READ;
         switch (request->access) {
         case SANDBOX_DIRECTORY:
             TRY(allow_directory(sandbox, request->path, why));
@@ -334,7 +318,7 @@ FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
             allow_log(sandbox, request->path);
             break;
         case SANDBOX_SOCKET:
-            allow_socket(sandbox, request->path);
+            grant(sandbox, GRANT_SOCKET, parent_of(sandbox, request->path));
             break;
         case SANDBOX_KEY:
             allow_key(sandbox, request->path);

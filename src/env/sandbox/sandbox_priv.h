@@ -36,8 +36,8 @@ struct sandbox {
 
     /* sandbox__resolve() derives the rest from the requests. */
     struct list grants;
-    bool has_foreign_files; /* The process writes where owner and mode alone would not let it. */
-    bool has_keys;
+    bool writes_files;
+    bool reads_files; /* other than those of the system */
     bool has_logs;
     /* A path through another process, which Landlock or fewer capabilities would close; or NULL. */
     const char *traced_path;

@@ -51,6 +51,14 @@ def capabilities_of(server):
     return int(held, 16)
 
 
+def held(capabilities):
+    return capabilities & int(status_of_threads(os.getpid(), "CapEff").pop(), 16)
+
+
+READING = held(CAP_DAC_READ_SEARCH) or held(CAP_DAC_OVERRIDE)
+WRITING = READING | held(CAP_DAC_OVERRIDE | CAP_FOWNER)
+
+
 def active_mechanisms(server, mode="auto"):
     return {name for name in MECHANISMS if server.metric(f'etcdc_sandbox_active{{mechanism="{name}",mode="{mode}"}}') == 1}
 
@@ -290,22 +298,19 @@ def an_inherited_filter_costs_only_the_mechanisms_that_it_forbids():
 @test
 def root_keeps_only_the_capabilities_that_it_needs():
     need_root()
-    with open("/proc/self/status", encoding="ascii") as status:
-        held = next(int(line.split()[1], 16) for line in status if line.startswith("CapEff:"))
-    reading = CAP_DAC_READ_SEARCH if held & CAP_DAC_READ_SEARCH else CAP_DAC_OVERRIDE
     server = Server().start()
-    equal(capabilities_of(server), 0)
+    equal(capabilities_of(server), WRITING)
     server.stop()
 
     os.chown(server.dir, NOBODY, NOBODY)  # The way to the data leads through another user's directory.
     server.flags = ["--memory-mlock"]
-    equal(capabilities_of(server.start()), (reading | CAP_IPC_LOCK) & held)
+    equal(capabilities_of(server.start()), WRITING | held(CAP_IPC_LOCK))
     server.stop()
     os.chown(server.dir, 0, 0)
 
     os.chown(f"{server.data_dir}/member/snap/db", NOBODY, NOBODY)
     server.flags = []
-    equal(capabilities_of(server.start()), (CAP_DAC_OVERRIDE | CAP_FOWNER) & held)
+    equal(capabilities_of(server.start()), WRITING)
     ctl(server, "put", "key", "value")
     server.stop()
 
@@ -313,7 +318,7 @@ def root_keeps_only_the_capabilities_that_it_needs():
     os.chown(parent, NOBODY, NOBODY)
     os.chmod(parent, 0o711)
     server = Server(flags=[f"--wal-dir={parent}/wal"]).start()
-    equal(capabilities_of(server), reading)
+    equal(capabilities_of(server), WRITING)
     server.stop()
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
@@ -328,7 +333,36 @@ def root_keeps_only_the_capabilities_that_it_needs():
     shown = authority.sign("server", "IP:127.0.0.1")
     os.chown(shown[1], NOBODY, NOBODY)
     server = SecureServer(authority, shown).start()
-    equal(capabilities_of(server), reading)
+    equal(capabilities_of(server), WRITING)
+    server.stop()
+
+
+@test
+def root_survives_new_owners_and_modes_of_its_paths():
+    need_root()
+    for change in (["chown", "-R", f"{NOBODY}:{NOBODY}"], ["chmod", "-R", "1000"]):
+        server = Server(flags=["--snapshot-count=2", "--wal-dir=wal", "--listen-metrics-urls=unix://metrics:0"]).start()
+        server.pause()  # Temporary files must not vanish during the change.
+        subprocess.run([*change, server.dir], check=True)
+        server.process.send_signal(signal.SIGCONT)
+        saved = server.logged().count("saved snapshot")
+        wait_until(lambda: ctl(server, "put", "key", "value") and server.logged().count("saved snapshot") > saved + 1, server.logged)
+        ctl(server, "defrag")
+        server.stop()
+        assert "permission denied" not in server.logged(), change
+        equal(os.path.exists(f"{server.dir}/metrics:0"), False, "the socket is left")
+
+
+@test
+def a_denial_names_the_sandbox():
+    need_landlock()
+    server = Server().start()
+    snap, moved = f"{server.data_dir}/member/snap", f"{scratch('disk')}/snap"
+    os.rename(snap, moved)
+    os.symlink(moved, snap)
+    contains(ctl(server, "--command-timeout=50s", "defrag", check=False)[2], "permission denied by the sandbox")
+    server.restart(signal.SIGKILL)
+    ctl(server, "defrag")
     server.stop()
 
 
@@ -345,8 +379,9 @@ def the_proxies_are_confined():
     wait_until(lambda: "v2 proxy started" in v2_proxy.logged(), v2_proxy.logged)
     for process in (server, proxy, gateway, v2_proxy):
         contains(process.logged(), '"mechanisms":["no_new_privs","landlock","capabilities","seccomp"]')
-        for field, value in (("NoNewPrivs", "1"), ("Seccomp", "2"), ("CapPrm", "0" * 16)):
+        for field, value in (("NoNewPrivs", "1"), ("Seccomp", "2")):
             equal(status_of_threads(process.process.pid, field), {value}, field)
+        equal(capabilities_of(process) & ~(WRITING if process in (server, v2_proxy) else READING), 0)
     for process in (v2_proxy, gateway, proxy, server):
         process.stop()
 
@@ -370,7 +405,7 @@ def root_can_listen_on_a_privileged_port():
         raise Unsupported(f"unshare: {os.strerror(ctypes.get_errno())}")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     server = Server(flags=["--listen-metrics-urls=http://127.0.0.1:81"]).start()
-    equal(capabilities_of(server), CAP_NET_BIND_SERVICE)
+    equal(capabilities_of(server), WRITING | CAP_NET_BIND_SERVICE)
     socket.create_connection(("127.0.0.1", 81), 30).close()
     server.stop()
 

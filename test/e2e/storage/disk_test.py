@@ -103,6 +103,7 @@ def a_directory_of_another_owner_is_refused_and_left_as_it_is():
     some_data(server)
     own(server.data_dir, 0)
     refused(server, server.data_dir, "permission denied")
+    assert "denied by the sandbox" not in server.logged()
     own(server.data_dir, NOBODY)
     has_data(server)
 
