@@ -435,6 +435,15 @@ void backend_close(struct backend **out)
     *out = NULL;
 }
 
+void backend_close_unchanged(struct backend **backend)
+{
+    if (*backend != NULL) {
+        ASSERT(!(*backend)->is_index_dirty);
+        backend__stop(*backend);
+        backend_close(backend);
+    }
+}
+
 /* ---- entries -------------------------------------------------------------------------------- */
 
 void backend_begin(struct backend *backend)
@@ -500,6 +509,11 @@ uint64_t backend_committed_index(struct backend *backend)
 uint64_t backend_term(const struct backend *backend)
 {
     return backend->term;
+}
+
+bool backend_has_revisions(const struct backend *backend)
+{
+    return backend->last_row.main > 0;
 }
 
 void backend_set_conf_state(struct backend *backend, struct slice json)

@@ -100,6 +100,8 @@ FALLIBLE backend_open_file(const struct backend_options *options, const char *pa
  * not fit on a full disk is dropped: its entries are in the log and are applied again at the next
  * start. */
 void backend_close(struct backend **backend);
+/* Closes a database that was only read, without allocating its reserve: the file stays as it was. Safe on NULL. */
+void backend_close_unchanged(struct backend **backend);
 
 /* The first half of backend_close(): commits what is pending and waits for that; the file then lists
  * its free pages, so that the next start need not look for them. What is left is reading and
@@ -123,6 +125,8 @@ uint64_t backend_consistent_index(const struct backend *backend);
 /* The consistent index in the file: everything up to it is there. */
 uint64_t backend_committed_index(struct backend *backend);
 uint64_t backend_term(const struct backend *backend);
+/* Returns true if bucket "key" had a row when it was opened, or has got one since. */
+bool backend_has_revisions(const struct backend *backend);
 /* The JSON of row meta/confState, written with the batch from now on. Copied. */
 void backend_set_conf_state(struct backend *backend, struct slice json);
 /* Without an entry: a data directory is made by a tool. The digest is not known then. */

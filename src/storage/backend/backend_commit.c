@@ -391,7 +391,7 @@ void backend_forget_waiters(struct backend *backend)
     }
 }
 
-void backend__commit_rest(struct backend *backend)
+void backend__stop(struct backend *backend)
 {
     ASSERT(!backend->is_applying);
     ASSERT(backend->view_count == 0);
@@ -404,6 +404,11 @@ void backend__commit_rest(struct backend *backend)
     backend__shrink_stop(backend);
     executor_close(&backend->executor);
     ASSERT(!backend->is_committing);
+}
+
+void backend__commit_rest(struct backend *backend)
+{
+    backend__stop(backend);
     backend->space = BACKEND_SPACE_OK; /* one last try, with everything */
     do {
         commit_prepare(backend);

@@ -213,6 +213,8 @@ void backend__commit_init(struct backend *backend);
 /* Commits all that is pending, on this thread, and ends the backend's jobs. Nothing is written
  * afterwards. */
 void backend__commit_rest(struct backend *backend);
+/* Stops all timers and threads. Nothing is committed in the background afterwards. */
+void backend__stop(struct backend *backend);
 /* A transaction of the file without any rows. */
 FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why);
 /* Something is pending: it is committed when the interval has passed. */

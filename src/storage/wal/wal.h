@@ -90,12 +90,24 @@ FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index 
 FALLIBLE wal_verify(struct disk *disk, const char *dir, struct wal_position start,
                     struct raft_hard_state *out, struct errbuf *why);
 
+enum wal_record_type {
+    WAL_RECORD_METADATA = 1,
+    WAL_RECORD_ENTRY = 2,
+    WAL_RECORD_STATE = 3,
+    WAL_RECORD_CRC = 4,
+    WAL_RECORD_SNAPSHOT = 5,
+};
+
 /* One record as it stands in the files, in order, all of them (behind a hole in the numbers of the
  * files, if a crash has left one). For dump tools. `data` dies with the call. False: it makes no
  * sense, and ends the dump with ERR_CORRUPT and its place. */
 typedef bool wal_record_fn(int64_t type, uint32_t crc, struct slice data, void *ctx);
 FALLIBLE wal_dump(struct disk *disk, const char *dir, wal_record_fn *each, void *ctx,
                   struct errbuf *why);
+
+/* wal_snapshots(), which also passes every record to `each` (may be NULL) as wal_dump() does. */
+FALLIBLE wal_scan(struct disk *disk, const char *dir, wal_record_fn *each, void *ctx,
+                  struct wal_position **out, size_t *count_out, struct errbuf *why);
 
 /* Removes the oldest segments that nobody holds a lock on, as long as more than `keep` are there.
  * Blocks: call it from a job. */

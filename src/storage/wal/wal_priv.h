@@ -16,14 +16,6 @@
 #include "codec/proto/raftpb.h"
 #include "storage/wal/wal.h"
 
-enum wal_record_type {
-    WAL_RECORD_METADATA = 1,
-    WAL_RECORD_ENTRY = 2,
-    WAL_RECORD_STATE = 3,
-    WAL_RECORD_CRC = 4,
-    WAL_RECORD_SNAPSHOT = 5,
-};
-
 #define WAL_FRAME_BYTES 8
 /* Disks write sectors whole or not at all; etcd reckons with the smallest. */
 #define WAL_SECTOR_BYTES 512

@@ -305,6 +305,8 @@ struct snapshot_list {
     size_t count;
     uint64_t commit;
     struct arena arena;
+    wal_record_fn *each;
+    void *ctx;
 };
 
 static bool collect_snapshot(struct snapshot_list *found, struct slice data)
@@ -327,6 +329,9 @@ static bool collect(int64_t type, uint32_t crc, struct slice data, void *ctx)
 {
     struct snapshot_list *found = ctx;
     struct raftpb_hard_state state;
+    if (found->each != NULL && !found->each(type, crc, data, found->ctx)) {
+        return false;
+    }
     if (type == WAL_RECORD_SNAPSHOT) {
         return collect_snapshot(found, data);
     }
@@ -343,7 +348,13 @@ static bool collect(int64_t type, uint32_t crc, struct slice data, void *ctx)
 FALLIBLE wal_snapshots(struct disk *disk, const char *dir, struct wal_position **out,
                        size_t *count_out, struct errbuf *why)
 {
-    struct snapshot_list found = {0};
+    return wal_scan(disk, dir, NULL, NULL, out, count_out, why);
+}
+
+FALLIBLE wal_scan(struct disk *disk, const char *dir, wal_record_fn *each, void *ctx,
+                  struct wal_position **out, size_t *count_out, struct errbuf *why)
+{
+    struct snapshot_list found = {.each = each, .ctx = ctx};
     enum err err = wal_dump(disk, dir, collect, &found, why);
     arena_fini(&found.arena);
     if (err != ERR_OK) {
