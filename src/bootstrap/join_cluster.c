@@ -118,7 +118,8 @@ static FALLIBLE check_database_is_empty(const struct config *config, struct disk
     }
     return errf(why, ERR_CORRUPT,
                 "the WAL in %s is missing, but the database %s holds entries up to %" PRIu64
-                "; put the WAL back (is it in another --wal-dir?), or empty the data directory to "
+                "; put the WAL back (is it in another --wal-dir, or in member/wal?), or empty the "
+                "data directory to "
                 "join as a new member",
                 config_wal_dir(config), path, index);
 }

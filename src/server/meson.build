@@ -83,11 +83,13 @@ server_lib = static_library('server', files(
   'runtime/server_boot.c',
   'runtime/server_entry.c',
   'runtime/server_origin.c',
+  'runtime/server_pairing.c',
   'runtime/server_peers.c',
   'runtime/server_restored.c',
   'runtime/server_prefetch.c',
   'runtime/server_recover.c',
   'runtime/timing.c',
+  'runtime/wal_summary.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 server_dep = declare_dependency(link_with: server_lib,

@@ -68,8 +68,7 @@ TEST(server_origin, a_database_of_a_newer_version_is_refused)
     config_free(&config);
 }
 
-/* Compatibility: etcdctl 3.4 restores such directories, and its etcd never mends their rows. */
-TEST(server_origin, a_database_that_does_not_know_the_member_is_served)
+TEST(server_origin, the_database_of_another_cluster_is_refused)
 {
     struct buf db = {0};
     config = world_config("1000");
@@ -80,10 +79,7 @@ TEST(server_origin, a_database_that_does_not_know_the_member_is_served)
     const char *path = config_backend_path(config);
     assert_int_equal(disk_read_file(elsewhere, path, (size_t)1 << 30, &db, NULL), ERR_OK);
     assert_int_equal(disk_write_file(disk, path, buf_slice(&db), NULL), ERR_OK);
-    struct world w;
-    world_open(&w, config, disk);
-    assert_string_equal(world_get(&w, "a", false), "1");
-    world_close(&w);
+    refused(disk, "does not belong", "of another cluster");
     buf_fini(&db);
     sim_disk_free(&disk);
     sim_disk_free(&elsewhere);

@@ -52,7 +52,7 @@ bool server__doubts_sender(struct server *server, const struct raft_message *mes
 /* server_boot.c */
 FALLIBLE server__boot(struct server *server, struct errbuf *why);
 
-/* server_origin.c: the database is not of a newer etcd, nor of another cluster than the log.
+/* server_origin.c: the database is not of a newer etcd, and its peers can reach this member.
  * ERR_UNSUPPORTED, ERR_INVALID. */
 FALLIBLE server__check_origin(struct server *server, struct errbuf *why);
 

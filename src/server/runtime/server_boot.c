@@ -7,6 +7,8 @@
  *   no log             new member: ids from the flags, a log with the metadata, and one
  *                      ConfChange entry a founding member
  *
+ * server_pairing.c compares the log with the database before either is written.
+ *
  * A crash in between leaves a log without entries, which is founded again. The database is opened
  * first: its lock is what tells a second server on the same directory.
  *
@@ -22,6 +24,7 @@
 #include "bootstrap/rollback.h"
 #include "codec/proto/raftpb.h"
 #include "server/received_index.h"
+#include "server/runtime/server_pairing.h"
 #include "server/runtime/server_recover.h"
 #include "storage/bolt/bolt_sync.h"
 
@@ -37,6 +40,8 @@ struct boot {
     bool lacks_snap_file; /* `snap` is rebuilt from a WAL record and the database. */
     struct snap snap;
     bool is_received; /* the database is as another member sent it, and may be ahead of the WAL */
+    struct wal_summary summary;
+    raft_index newest_snapshot; /* of the WAL's committed records, with or without a file */
     struct wal *wal;
     struct wal_contents contents;
     struct raft_snapshot *snapshot;
@@ -140,7 +145,13 @@ static FALLIBLE load_snapshot(struct boot *boot)
     if (!boot->config->unsafe_no_fsync) {
         TRY(wal_settle(boot->disk, config_wal_dir(boot->config), boot->why));
     }
-    TRY(wal_snapshots(boot->disk, config_wal_dir(boot->config), &positions, &count, boot->why));
+    TRY(wal_scan(boot->disk, config_wal_dir(boot->config), wal_summary_add, &boot->summary,
+                 &positions, &count, boot->why));
+    for (size_t i = 0; i < count; i++) {
+        if (positions[i].index > boot->newest_snapshot) {
+            boot->newest_snapshot = positions[i].index;
+        }
+    }
     enum err err =
         snap_load_matching(boot->disk, dir, positions, count, &boot->snap, &broken, boot->why);
     if (broken > 0) {
@@ -180,6 +191,19 @@ static bool wants_defrag(const struct server *server)
     return is_worth_it;
 }
 
+static FALLIBLE defragment(struct boot *boot)
+{
+    struct machine *machine = boot->server->machine;
+    const struct backend_options options = machine->database;
+    machine_close(machine);
+    enum err err = bolt_sync_defrag(boot->disk, options.path, NULL, NULL, NULL, boot->why);
+    if (err == ERR_CORRUPT) {
+        return say_remedy(boot->why, err, "restore this member from a snapshot or replace it");
+    }
+    TRY(err);
+    return machine_open(machine, &options, boot->why);
+}
+
 /* Page checksums are verified at least as often as --corrupt-check-time asks for checks of the
  * data. */
 static uint64_t scrub_interval(const struct config *config)
@@ -201,35 +225,39 @@ static void warn_of_unlocked(const struct server *server)
     }
 }
 
+static bool has_received(const struct boot *boot)
+{
+    struct arena arena;
+    arena_init(&arena);
+    bool exists =
+        disk_exists(boot->disk, server__received_database(boot->config, boot->snap.index, &arena));
+    arena_fini(&arena);
+    return exists;
+}
+
 /* The database of the snapshot came from another member, and a crash has kept it from its place.
  * Source: etcd's recoverSnapshotBackend. */
-static FALLIBLE place_received(struct boot *boot, const char *path, bool *is_placed_out)
+static FALLIBLE place_received(struct boot *boot, const char *path)
 {
     struct arena arena;
     arena_init(&arena);
     const char *received = server__received_database(boot->config, boot->snap.index, &arena);
-    enum err err = ERR_OK;
-    *is_placed_out = boot->has_snap && disk_exists(boot->disk, received);
-    if (*is_placed_out) {
-        LOG_INFO(&boot->server->log, "installing the database of a received snapshot",
-                 log_str("path", received), log_u64("snapshot-index", boot->snap.index));
-        err = disk_rename(boot->disk, received, path, boot->why);
-    }
-    if (err == ERR_OK && *is_placed_out) {
-        err = disk_sync_dir(boot->disk, config_snap_dir(boot->config), boot->why);
-    }
+    LOG_INFO(&boot->server->log, "installing the database of a received snapshot",
+             log_str("path", received), log_u64("snapshot-index", boot->snap.index));
+    enum err err = disk_rename(boot->disk, received, path, boot->why);
     arena_fini(&arena);
-    return err;
+    TRY(err);
+    return disk_sync_dir(boot->disk, config_snap_dir(boot->config), boot->why);
 }
 
 static FALLIBLE open_database(struct boot *boot, const struct backend_options *options)
 {
     struct machine *machine = boot->server->machine;
-    bool is_placed = false;
     TRY(machine_open(machine, options, boot->why));
-    if (boot->has_snap && backend_consistent_index(machine->backend) < boot->snap.index) {
+    if (boot->has_snap && backend_consistent_index(machine->backend) < boot->snap.index &&
+        has_received(boot)) {
         machine_close(machine); /* it had to be opened: its lock keeps others out */
-        TRY(place_received(boot, options->path, &is_placed));
+        TRY(place_received(boot, options->path));
         TRY(machine_open(machine, options, boot->why));
     }
     return ERR_OK;
@@ -240,15 +268,22 @@ static FALLIBLE open_backend(struct boot *boot)
     struct server *server = boot->server;
     const char *path = config_backend_path(boot->config);
     mono_ns began = env_now_mono(server->options.env);
-    bool is_placed = false;
-    if (boot->has_snap && !disk_exists(boot->disk, path)) {
-        TRY(place_received(boot, path, &is_placed));
+    if (boot->has_snap && !disk_exists(boot->disk, path) && has_received(boot)) {
+        TRY(place_received(boot, path));
     }
     if (boot->has_snap && !disk_exists(boot->disk, path)) {
         return errf(boot->why, ERR_NOT_FOUND,
                     "the database %s is missing, and the WAL lacks its first entries; put the file "
                     "back, restore this member from a snapshot, or replace the member",
                     path);
+    }
+    if (boot->summary.restored_at > 0 && !disk_exists(boot->disk, path)) {
+        return errf(
+            boot->why, ERR_NOT_FOUND,
+            "the database %s is missing, and the WAL in %s is from a restore, so it lacks "
+            "the restored data; check --data-dir, or move the WAL aside and then restore or "
+            "replace this member",
+            path, config_wal_dir(boot->config));
     }
     struct backend_options options = {
         .env = server->options.env,
@@ -268,13 +303,6 @@ static FALLIBLE open_backend(struct boot *boot)
         .ctx = server,
     };
     enum err err = open_database(boot, &options);
-    if (err == ERR_OK && wants_defrag(server)) {
-        machine_close(server->machine);
-        err = bolt_sync_defrag(boot->disk, path, NULL, NULL, NULL, boot->why);
-        if (err == ERR_OK) {
-            err = machine_open(server->machine, &options, boot->why);
-        }
-    }
     if (err == ERR_LOCKED) {
         return errf(boot->why, ERR_LOCKED,
                     "%s is in use by another process; stop the other server, or choose another "
@@ -294,7 +322,8 @@ static FALLIBLE open_backend(struct boot *boot)
                     "failed to find database snapshot file (snap: snapshot file doesn't exist): "
                     "the database %s is older than its WAL (it ends at entry %" PRIu64
                     ", and the last snapshot is at entry %" PRIu64
-                    "): put the current database file back, or replace the member",
+                    "): put the current database file back, or replace the member; after a "
+                    "restore, check that --wal-dir has the restored WAL",
                     path, consistent, boot->snap.index);
     }
     return ERR_OK;
@@ -316,6 +345,20 @@ static FALLIBLE find_received(struct boot *boot)
     return err;
 }
 
+static FALLIBLE check_pairing(const struct boot *boot)
+{
+    const struct pairing pairing = {
+        .config = boot->config,
+        .disk = boot->disk,
+        .wal = &boot->summary,
+        .newest_snapshot = boot->newest_snapshot,
+        .snap = boot->has_snap && !boot->lacks_snap_file ? &boot->snap : NULL,
+        .backend = boot->server->machine->backend,
+        .is_received = boot->is_received,
+    };
+    return server__check_pairing(&pairing, boot->why);
+}
+
 /* Returns the last entry that the database shows to have been in this member's WAL; 0: none. */
 static raft_index logged_index(const struct boot *boot)
 {
@@ -332,7 +375,8 @@ static FALLIBLE check_log_reaches_database(struct boot *boot, raft_index last)
     }
     return errf(boot->why, ERR_CORRUPT,
                 "the WAL in %s %s, but the database %s holds entries up to %" PRIu64
-                "; put the WAL back (is it in another --wal-dir?), restore this member from a "
+                "; put the WAL back (is it in another --wal-dir, or in member/wal?), restore this "
+                "member from a "
                 "snapshot, or replace it",
                 config_wal_dir(boot->config), boot->has_log ? "ends too early" : "is missing",
                 config_backend_path(boot->config), consistent);
@@ -617,10 +661,12 @@ static void note_unused_restore(struct boot *boot)
     }
 }
 
-static FALLIBLE boot_member(struct boot *boot)
+/* Opens the database and the WAL, which it creates for a new member. */
+static FALLIBLE open_storage(struct boot *boot)
 {
-    struct raft *raft = NULL;
-    TRY(rollback_check(boot->config, boot->disk, boot->why));
+    if (!boot->config->force_new_cluster) {
+        TRY(rollback_check(boot->config, boot->disk, boot->why));
+    }
     if (boot->has_log) {
         TRY(load_snapshot(boot));
     }
@@ -631,17 +677,32 @@ static FALLIBLE boot_member(struct boot *boot)
     if (boot->lacks_snap_file) {
         TRY(rebuild_snapshot(boot));
     }
-    if (!boot->has_log) {
+    if (boot->has_log) {
+        TRY(check_pairing(boot));
+    } else {
         TRY(check_log_reaches_database(boot, 0));
         TRY(identity_from_flags(boot));
         TRY(create_log(boot));
-    } else if (boot->config->force_new_cluster) {
+    }
+    if (boot->has_log && boot->config->force_new_cluster) {
         TRY(force_new_cluster(boot));
     }
-    TRY(open_log(boot));
+    if (boot->config->force_new_cluster) {
+        /* This removes the marks of a rollback, which a refused start must keep. */
+        TRY(rollback_check(boot->config, boot->disk, boot->why));
+    }
+    return open_log(boot);
+}
+
+static FALLIBLE boot_member(struct boot *boot)
+{
+    struct raft *raft = NULL;
     TRY(identity_from_log(boot));
     TRY(retire_join_record(boot));
     TRY(server__check_origin(boot->server, boot->why));
+    if (wants_defrag(boot->server)) {
+        TRY(defragment(boot));
+    }
     size_t removed = 0;
     TRY(snap_clean(boot->disk, config_snap_dir(boot->config), boot->snap.index, &removed,
                    boot->why));
@@ -726,10 +787,17 @@ FALLIBLE server__boot(struct server *server, struct errbuf *why)
     };
     enum err err = make_dirs(&boot);
     if (err == ERR_OK) {
+        err = open_storage(&boot);
+    }
+    if (err == ERR_CORRUPT || err == ERR_NOT_FOUND) {
+        backend_close_unchanged(&server->machine->backend);
+    }
+    if (err == ERR_OK) {
         err = boot_member(&boot);
     }
     add_remedy(err, why);
     wal_close(&boot.wal);
+    wal_summary_fini(&boot.summary);
     wal_contents_fini(&boot.contents);
     raft_snapshot_unref(&boot.snapshot);
     founding_fini(&boot.founding);

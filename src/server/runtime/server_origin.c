@@ -1,7 +1,5 @@
 /* Checks where a database comes from. One of a newer etcd may hold what we do not understand, and
- * is refused before anything is changed. One that does not know this member may be of another
- * cluster; but so does one that `etcdctl snapshot restore` of 3.4 has made, which leaves the old
- * members' rows and which its etcd never mends: that is said, and served. */
+ * is refused before anything is changed. server_pairing.c compares it with the WAL. */
 #include "server/runtime/runtime.h"
 
 #include "config/join.h"
@@ -37,41 +35,6 @@ static FALLIBLE check_version(struct server *server, enum backend_bucket bucket,
                 config_backend_path(server->config), key,
                 (int)(version.len < 32 ? version.len : 32), (const char *)version.data,
                 CONFIG_ETCD_VERSION);
-}
-
-struct search {
-    uint64_t wanted;
-    bool has_any;
-    bool is_found;
-};
-
-static bool look(void *ctx, struct slice key, struct slice value)
-{
-    struct search *search = ctx;
-    uint64_t id;
-    UNUSED(value);
-    search->has_any = true;
-    search->is_found = slice_hex_to_u64(key, &id) == ERR_OK && id == search->wanted;
-    return !search->is_found;
-}
-
-/* A member is in the database from the entry on that made it one, also when it was removed. */
-static void check_member(struct server *server)
-{
-    struct search search = {.wanted = server->machine->member_id};
-    backend_scan(server->machine->backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, look, &search);
-    if (!search.is_found) {
-        backend_scan(server->machine->backend, BUCKET_MEMBERS_REMOVED, SLICE_EMPTY, SLICE_EMPTY,
-                     look, &search);
-    }
-    if (search.has_any && !search.is_found) {
-        LOG_WARN(&server->log,
-                 "this member is not in the database's member list: the data was restored by an "
-                 "old etcdctl, or the database and the WAL belong to different members",
-                 log_str("path", config_backend_path(server->config)),
-                 log_str("wal-dir", config_wal_dir(server->config)),
-                 log_hex("member-id", server->machine->member_id));
-    }
 }
 
 struct recorded {
@@ -134,6 +97,5 @@ FALLIBLE server__check_origin(struct server *server, struct errbuf *why)
 {
     TRY(check_version(server, BUCKET_META, "storageVersion", why));
     TRY(check_version(server, BUCKET_CLUSTER, "clusterVersion", why));
-    check_member(server);
     return check_peer_address(server, why);
 }

@@ -8,9 +8,7 @@
 #include "server/runtime/runtime.h"
 
 #include "bootstrap/bootstrapped.h"
-
-/* The term of the entries that a restore writes. */
-#define RESTORE_TERM 1
+#include "server/runtime/wal_summary.h"
 
 void server__on_earlier_restore(void *ctx)
 {
@@ -67,7 +65,7 @@ static void ask(struct server *server, raft_id id)
 static bool is_from_unused_member(const struct raft_message *message)
 {
     if (message->type == RAFT_MSG_PRE_VOTE || message->type == RAFT_MSG_VOTE) {
-        return message->log_term <= RESTORE_TERM;
+        return message->log_term <= INITIAL_TERM;
     }
     return (message->type == RAFT_MSG_PRE_VOTE_RESP || message->type == RAFT_MSG_VOTE_RESP) &&
            !message->reject;
