@@ -129,6 +129,8 @@ class Machines:
             self.all["m1"].type("export ETCD_INITIAL_CLUSTER=m1=http://10.0.0.1:2380", [])
             for name in ("m2", "m3"):
                 self.all[name].type("unset ETCD_INITIAL_CLUSTER", [])
+        for name in ("m1", "m3", "m4"):  # Their WAL survives the loss of the data directory.
+            self.all[name].type(f"export ETCD_WAL_DIR={name}.wal", [])
         for machine in self.founders:
             machine.serve("etcd")
         for machine in self.founders:
@@ -252,6 +254,7 @@ def a_lost_majority(programs: str) -> None:
             machines.check(["m1", "m2", "m3"])
             equal(len(glob.glob(f"{kept_disk.folder}/m3.etcd.old-*/member/snap/db")), runs, "databases moved aside")
             equal(len(glob.glob(f"{left.folder}/m1.etcd.copy-*/member/snap/db")), runs, "copies")
+            equal(len(glob.glob(f"{left.folder}/m1.etcd.copy-*/member/wal/*.wal")), runs, "copies of the WAL")
 
 
 @test
