@@ -301,8 +301,8 @@ static void save_done(struct job *job)
         return;
     }
     if (s->save_err != ERR_OK) {
-        fatal("cannot save a snapshot: %s; free disk space or repair the disk, then restart",
-              s->why.text);
+        fatal("cannot save a snapshot: %s; %s, then restart", s->why.text,
+              s->save_err == ERR_PERM ? "check the path" : "free disk space or repair the disk");
     }
     server_metrics_snap_saved(s->server->metrics, env_now_mono(s->server->options.env) - s->began);
     FAILPOINT(raftBeforeWALSaveSnaphot);

@@ -192,9 +192,10 @@ static void save_done(struct job *job)
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
     takeover_end_read(&installer->takeover, installer->server);
     if (installer->save_err != ERR_OK) {
-        fatal("cannot save the snapshot of another member: %s; free disk space or repair the disk, "
-              "then restart",
-              installer->takeover.why.text);
+        fatal("cannot save the snapshot of another member: %s; %s, then restart",
+              installer->takeover.why.text,
+              installer->save_err == ERR_PERM ? "check the path"
+                                              : "free disk space or repair the disk");
     }
     if (installer->takeover.err != ERR_OK) {
         cannot_take_over(installer);

@@ -131,7 +131,8 @@ static FALLIBLE check_restored_database(const struct pairing *pairing,
      * commit. Only the new WAL, which a restore without --wal-dir leaves in the data directory, tells them apart. */
     if (wal->hard_state.term > INITIAL_TERM && bypassed_restore_term(pairing) == INITIAL_TERM) {
         return errf(why, ERR_CORRUPT,
-                    "the database is newly restored, but the WAL has been in use");
+                    "the database is newly restored, but the WAL has been in use (if you copied it "
+                    "from member/wal after this restore, just delete member/wal)");
     }
     return ERR_OK;
 }

@@ -14,9 +14,9 @@
 
 __attribute__((noreturn)) static void die(const struct wal *wal, const struct errbuf *why)
 {
-    fatal("write-ahead log %s: %s: writes are no longer durable; free disk space or repair the "
-          "disk, and restart the member",
-          wal->dir, why->text);
+    bool is_denied = strstr(why->text, "permission denied") != NULL;
+    fatal("write-ahead log %s: %s: writes are no longer durable; %s, and restart the member",
+          wal->dir, why->text, is_denied ? "check the path" : "free disk space or repair the disk");
 }
 
 void wal__flush(struct wal *wal)
