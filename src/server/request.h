@@ -79,6 +79,7 @@ struct server_request {
     bool is_forwarded;    /* by another member, because this one leads: STATUS_NOT_LEADER if not */
     bool is_automatic;    /* No operator has requested this change, so stricter rules apply. */
     bool has_old_leader;  /* The leader cannot judge an automatic removal, so this member does. */
+    bool is_prefetched;   /* The server sets it when it has looked for a read's rows. */
     struct identity who;  /* on whose behalf */
     struct flow flow;     /* of a write */
     struct usage *usage;  /* pays for the work; the server takes this reference; may be NULL */
@@ -94,19 +95,20 @@ struct server_request {
     /* The server's. */
     struct list link;
     enum request_state state;
+    dialect_flags dialect; /* of a write's entry */
     void *attachment;      /* the log entry's payload while proposed: a reference */
     uint64_t id;           /* in the entry of a write */
-    dialect_flags dialect; /* of that entry */
     struct list held_link; /* while a write is held before its proposal */
-    uint64_t position;     /* of its proposal, for node_settled() */
+    union {
+        uint64_t position;  /* of its proposal, for node_settled() */
+        uint64_t committed; /* the commit index when a lease request first ran here, or 0 */
+    };
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */
-    uint64_t committed;        /* the commit index when a lease request first ran here, or 0 */
-    struct backend_read *rows; /* that a read waits for while it is WORKING, or NULL */
-    bool is_prefetched;        /* a read's rows have been looked for */
-    struct server_read *read;  /* while it is RANGING, once it has begun */
-    struct list lane_link;     /* while it is RANGING */
+    struct backend_read *rows;       /* that a read waits for while it is WORKING, or NULL */
+    struct server_read *read;        /* while it is RANGING, once it has begun */
+    struct list lane_link;           /* while it is RANGING */
     struct lease_question *question; /* to the leader, while it is WAITING */
     struct peer_call *call;          /* the same while it is PROMOTING */
     mono_ns handed_at;               /* raft has it; 0: not yet, or it needs none */

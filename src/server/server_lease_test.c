@@ -641,7 +641,7 @@ TEST(server_lease, d4_a_lease_with_very_many_keys_goes_in_slices_and_in_one_revi
     assert_int_equal(time->header->revision, revision + 1);
     assert_int_equal(call_wait(&w, times[1]), STATUS_OK);
     time = call_reply(times[1], &etcdserverpb__lease_time_to_live_response__descriptor);
-    assert_int_equal(time->grantedttl, 1000);
+    assert_int_equal(time->ttl, -1); /* another member may have acknowledged the revocation */
     call_free(times[0]);
     call_free(times[1]);
     assert_non_null(renewal);

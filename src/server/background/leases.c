@@ -430,7 +430,10 @@ static bool try_answer(struct lease_desk *desk, struct server_request *request)
     if (request->kind == REQUEST_LEASE_RENEW) {
         return try_renew(desk, request);
     }
-    if (is_behind(desk->server, request)) {
+    const Etcdserverpb__LeaseTimeToLiveRequest *ttl = request->message;
+    if (is_behind(desk->server, request) &&
+        (ttl->keys || !lessor_has(desk->server->machine->lessor, ttl->id) ||
+         may_be_revoked(desk, request->committed, ttl->id))) {
         return false;
     }
     answer_time(desk, request);
