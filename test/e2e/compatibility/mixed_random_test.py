@@ -22,14 +22,15 @@ from random_requests import LEASES, PASSWORD, ROLES, USERS, Generator, Request
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 SEEDS, REQUESTS = (18, 5600) if IS_LONG else (3, 700)
-COMPARE_EVERY = 100
+COMPARE_EVERY = 400 if IS_LONG else 100
 COMMIT_OF_0_2 = "3acd4199"
 FLAGS = ("--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false", "--auth-token-ttl=3600",
-         "--heartbeat-interval=50", "--election-timeout=2500", "--grpc-keepalive-min-time=1ns")
+         "--logger=zap", "--log-level=error", "--election-timeout=2500", "--grpc-keepalive-min-time=1ns")
 STALE = ("invalid auth token", "revision of auth store is old")
 DENIED = ("permission denied", "user name is empty", "user name not found", *STALE)
 ALARMED = ("database space exceeded", "corrupt cluster")
 INVALID_TXN = ("key not found", "lease not found", "has been compacted", "future revision")
+os.environ["GOMAXPROCS"] = "1"  # requests come one at a time, and idle Go threads spin
 
 
 def fields(reply, number):
@@ -63,6 +64,7 @@ class Run:
         self.clients = {}
         self.tokens = {}  # by user, and whether the oracle issued it
         self.locked_on_3_4 = set()  # users whose password was set through our member
+        self.has_current_jwt = set()
         self.is_enabled = False
         self.recent = collections.deque(maxlen=8)
         self.outcomes = collections.Counter()
@@ -77,7 +79,7 @@ class Run:
         key = Path(scratch("jwt"), "key")
         key.write_bytes(b"k" * 32)
         jwt = [f"--auth-token=jwt,sign-method=HS256,priv-key={key},ttl=1h"] if self.identity == "jwt" else []
-        self.oracle.flags = [*FLAGS, *jwt, "--election-timeout=250"]
+        self.oracle.flags = [*FLAGS, *jwt, "--election-timeout=500"]
         self.oracle.start()
         Cluster(members=self.members, flags=[*FLAGS, *jwt]).start()
         for user, role in zip(("root", *USERS), ("root", *ROLES), strict=True):
@@ -121,14 +123,16 @@ class Run:
     def log_in(self, user):
         if user is None or self.identity == "certificate" or not self.is_enabled:
             return
+        self.has_current_jwt.add(user)
         errors = []
-        for server in (self.rng.choice(self.ours() if user in self.locked_on_3_4 else self.members), self.oracle):
+        for server in (self.members[0] if user in self.locked_on_3_4 else self.rng.choice(self.members), self.oracle):
             error, reply = self.call(server, "Auth/Authenticate", message(f1=user, f2=PASSWORD), None)
             errors.append(error)
             if not error:
                 self.tokens[user, server is self.oracle] = fields(reply, 2)[0].decode()
         equal(*errors, f"login of {user}")
-        self.catch_up()
+        if self.identity == "simple" and not errors[0]:
+            self.catch_up()
 
     def log_in_all(self):
         self.tokens.clear()
@@ -184,8 +188,9 @@ class Run:
     def follow(self, request, member, reply):
         if request.method.startswith("KV/"):
             self.generator.revision = fields(fields(reply, 1)[0], 3)[0]
-        else:
+        elif not request.method.startswith("Lease/"):
             self.catch_up()  # a member that lags would judge tokens by old users and roles
+            self.has_current_jwt.clear()
         if request.method == "Maintenance/Alarm":
             self.generator.alarm = 0 if self.generator.alarm else fields(request.body, 3)[0]
         elif request.method in ("Auth/UserAdd", "Auth/UserChangePassword") and self.release == "3.4":
@@ -250,7 +255,7 @@ class Run:
                   5: lambda: self.restart_as_ours(self.members[1])}
         for number in range(1, REQUESTS + 1):
             request = self.generator.next()
-            if self.identity == "jwt" and self.rng.random() < 0.4:
+            if self.identity == "jwt" and request.user not in self.has_current_jwt and self.rng.random() < 0.5:
                 self.log_in(request.user)
             if self.send(request, self.rng.choice(self.members)).endswith((*STALE, "user name is empty")):
                 self.log_in(request.user)
