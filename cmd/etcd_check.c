@@ -169,13 +169,16 @@ static void check_tokens(struct check *check)
     signed_tokens_free(&tokens);
 }
 
-/* Returns true if a start creates the file's directory along with those for the data. */
+/* Returns true if a start may create the file's directory along with those for the data. */
 static bool is_parent_created(const struct config *config, const char *path)
 {
     const char *const created[] = {config_snap_dir(config), config_wal_dir(config)};
     const char *slash = strrchr(path, '/');
     for (size_t i = 0; slash != NULL && i < ARRAY_LEN(created); i++) {
         size_t len = (size_t)(slash - path);
+        if (path[0] != '/' && created[i][0] == '/') {
+            return true; /* it depends on the working directory of the start */
+        }
         if (strncmp(created[i], path, len) == 0 &&
             (created[i][len] == '/' || created[i][len] == 0)) {
             return true;

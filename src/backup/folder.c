@@ -100,7 +100,10 @@ FALLIBLE backup_check_local(const char *path, struct errbuf *why)
     }
     char next = colon[1];
     bool has_user = memchr(path, '@', (size_t)(colon - path)) != NULL;
-    if (next == 0 || next == '/' || next == '~' || (has_user && (next < '0' || next > '9'))) {
+    /* restic and rclone write s3:bucket/path. */
+    bool is_s3 = strncmp(path, "s3:", 3) == 0;
+    if (is_s3 || next == 0 || next == '/' || next == '~' ||
+        (has_user && (next < '0' || next > '9'))) {
         /* The address is not repeated, because it may contain a password. */
         return errf(why, ERR_INVALID,
                     "the backup directory must be local, not a remote address: upload files with "

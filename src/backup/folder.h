@@ -65,7 +65,7 @@ struct backup_folder {
     struct arena arena;
 };
 
-/* Returns ERR_INVALID for a remote address, which the disk would take as a relative path: s3://bucket, host:/path,
+/* Returns ERR_INVALID for a remote address, which the disk would take as a relative path: s3://bucket, s3:bucket, host:/path,
  * host:~/path or user@host:path. Other names with a colon, such as etcd:prod and etcd@10:30, are local. */
 FALLIBLE backup_check_local(const char *path, struct errbuf *why);
 

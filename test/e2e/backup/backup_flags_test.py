@@ -38,7 +38,7 @@ def a_remote_address_is_not_taken_as_a_local_directory():
         before = sorted(os.listdir())
         readers = ("backup status", "backup list", "backup verify", "get k --backup", "history k --backup", "export k --backup",
                    "diagnose --duration=1s --backup-dir")
-        remotes = ("s3://bucket", "s3:https://host/bucket", "host:/path", "host:~/path", "user@host:path", "[::1]:/path", "remote:")
+        remotes = ("s3://bucket", "s3:bucket/x", "s3:https://host/bucket", "host:/path", "host:~/path", "user@host:path", "[::1]:/path", "remote:")
         for line in [f"{reader} s3://bucket" for reader in readers] + [f"backup run --to {remote}" for remote in remotes]:
             status, _, error = ctl(server, *line.split(), check=False)
             assert status != 0, line
