@@ -136,6 +136,14 @@ static bool changes_nothing(const Etcdserverpb__InternalRaftRequest *request)
            request->downgrade_version_test != NULL;
 }
 
+static void note_unstated_auth(struct machine *machine,
+                               const Etcdserverpb__InternalRaftRequest *request)
+{
+    machine->has_unstated_auth |=
+        (request->auth_enable != NULL || request->auth_role_grant_permission != NULL) &&
+        (request->header == NULL || request->header->dialect == 0);
+}
+
 static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalRaftRequest *request,
                           uint64_t *budget)
 {
@@ -148,7 +156,9 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
                 .kind = (enum request_kind)kind,
                 .message = *message,
                 .arena = &machine->scratch,
-                .dialect = machine->dialects.unstated,
+                .dialect = machine->entry.index <= machine->dialects.unstated_until
+                               ? machine->dialects.unstated
+                               : DIALECT_NATIVE,
             };
             if (request->header != NULL) {
                 machine->entry.request_id = request->header->id;
@@ -218,14 +228,16 @@ static void apply_v2(struct machine *machine, const Etcdserverpb__Request *reque
 }
 
 /* The database has this entry already. What lives in memory is repeated: what concerns the v2
- * store, and the version and the names of members in the form of etcd 3.5 and later. Others need not be
- * decoded for that. */
-static bool has_membership(struct slice bytes)
+ * store, the version and the names of members in the form of etcd 3.5 and later, and has_unstated_auth.
+ * Others need not be decoded for that. */
+static bool affects_memory(struct slice bytes)
 {
     struct pbwire_iter it = pbwire_iter_init(bytes);
     struct pbwire_field field;
     while (pbwire_next(&it, &field)) {
         if (field.number == request_type(REQUEST_V2)->field ||
+            field.number == request_type(REQUEST_AUTH_ENABLE)->field ||
+            field.number == request_type(REQUEST_GRANT_PERMISSION)->field ||
             field.number == request_type(REQUEST_VERSION_SET)->field ||
             field.number == request_type(REQUEST_ATTRIBUTES_SET)->field) {
             return true;
@@ -234,11 +246,12 @@ static bool has_membership(struct slice bytes)
     return false;
 }
 
-static FALLIBLE repeat_membership(struct machine *machine, struct slice bytes, struct errbuf *why)
+static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, struct errbuf *why)
 {
     Etcdserverpb__InternalRaftRequest *request = NULL;
     TRY(pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor, bytes,
                          PB_LIMITS_NONE, &request, why));
+    note_unstated_auth(machine, request);
     if (request->v2 != NULL) {
         (void)machine__apply_v2_request(machine, request->v2, NULL, NULL);
     }
@@ -266,12 +279,13 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
             apply_v2(machine, v2, writes, budget);
         }
     } else if (!writes) {
-        err = has_membership(bytes) ? repeat_membership(machine, bytes, &why) : ERR_OK;
+        err = affects_memory(bytes) ? repeat_in_memory(machine, bytes, &why) : ERR_OK;
     } else {
         Etcdserverpb__InternalRaftRequest *request = NULL;
         err = pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor,
                                bytes, PB_LIMITS_NONE, &request, &why);
         if (err == ERR_OK) {
+            note_unstated_auth(machine, request);
             apply_decoded(machine, request, budget);
         }
     }

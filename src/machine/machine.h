@@ -106,6 +106,7 @@ struct machine {
     uint64_t cluster_id;
     bool summarizes;          /* machine_done.summary is wanted */
     struct dialects dialects; /* set by the member */
+    bool has_unstated_auth;   /* The log has a grant or an AuthEnable of another release. */
 
     struct backend *backend;
     struct member_set *members;

@@ -43,6 +43,8 @@ enum {
 struct dialects {
     dialect_flags own;      /* for this member's next proposal */
     dialect_flags unstated; /* for entries that state none */
+    uint64_t
+        unstated_until; /* Later entries are native. It is UINT64_MAX while upstream members may remain. */
 };
 
 /* Returns the dialect in which that release of upstream etcd applies the entries of other members. */

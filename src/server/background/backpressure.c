@@ -29,12 +29,13 @@ bool backpressure_pauses_apply(const struct server *server)
            server__compaction_lags(server) || server->is_prefetching;
 }
 
-/* While the member waits for a database, or copies the document of a snapshot, only the entry under way goes
- * on to its end. */
+/* While the member waits for a database, or for the leader's release, or copies the document of a snapshot,
+ * only the entry in progress continues. */
 static bool may_apply(const struct server *server)
 {
     return server->machine->entry.is_on ||
-           (!resync_pauses_apply(server) && !machine_is_copying(server->machine));
+           (!resync_pauses_apply(server) && !machine_is_copying(server->machine) &&
+            !dialects_await_leader(server));
 }
 
 bool backpressure_allows_entry(const struct server *server)

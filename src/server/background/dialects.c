@@ -1,15 +1,13 @@
 /* Chooses the dialects (state/dialect.h) from the releases that the other members run.
  *
- *   other members              own entries              entries that state no dialect
- *   some run upstream etcd     the oldest of those      the same
- *   else, some run 0.1 or 0.2  native                   native
- *   else                       native                   unchanged: they are older, and this member may lag
- *
- * A member that has not connected may still run upstream etcd, so it prevents a return to the native dialect.
+ * While some run upstream etcd, all entries get the dialect of the oldest of them. That ends when every member has
+ * connected as etcd.c, and a read index has shown that this member has upstream's last entries. Later entries that
+ * state no dialect come from 0.1 or 0.2, and are native. Those releases apply every entry so, and prevail as soon as
+ * no upstream member is known.
  *
  * The log does not name the release that proposed an entry, and an upstream snapshot would drop any record of it. The
- * choice is therefore local. member/dialect keeps it for the replay of the WAL, in two little-endian words of 4 bytes:
- * `own` and `unstated`. A member that has never met upstream etcd has no such file. */
+ * choice is therefore local. member/dialect keeps it for the replay of the WAL, and a new member gets a snapshot
+ * instead of such entries. A member that has never met upstream etcd has no such file. */
 #include "server/background/duties.h"
 
 #include "server/state_file.h"
@@ -20,27 +18,46 @@
  * refuses the fewest entries, as most releases of 3.4 do. */
 #define PATCH_LATEST (UINT32_MAX - 1)
 #define PATCH_3_4 23
+#define STORED_BYTES 16
+
+struct dialect_choice {
+    struct server *server;
+    struct state_file *file;
+    struct arena arena;
+    struct server_request read; /* before the return to the native dialect */
+    bool is_reading;
+    mono_ns started;
+};
+
+struct peer_survey {
+    struct peer_release oldest_upstream; /* PEER_UNIDENTIFIED if there is none */
+    bool may_have_upstream;
+    bool has_0_2;
+};
 
 /* The upstream member that proposes an entry checks its reads, and its client gets that result. */
 static struct dialects beside_upstream(struct version version, uint32_t patch)
 {
     dialect_flags dialect = dialect_of_upstream(version, patch);
     return (struct dialects){.own = dialect,
-                             .unstated = dialect & ~(dialect_flags)DIALECT_UNCHECKED_READS};
+                             .unstated = dialect & ~(dialect_flags)DIALECT_UNCHECKED_READS,
+                             .unstated_until = UINT64_MAX};
 }
 
 /* Returns true if they have changed. */
 static bool set_dialects(struct server *server, struct dialects dialects)
 {
     struct dialects *current = &server->machine->dialects;
-    uint8_t bytes[8];
-    if (dialects.own == current->own && dialects.unstated == current->unstated) {
+    uint8_t bytes[STORED_BYTES];
+    if (dialects.own == current->own && dialects.unstated == current->unstated &&
+        dialects.unstated_until == current->unstated_until) {
         return false;
     }
     *current = dialects;
     put_le32(bytes, dialects.own);
     put_le32(bytes + 4, dialects.unstated);
-    state_file_store(server->duties->dialect_file, slice_of(bytes, sizeof(bytes)));
+    put_le64(bytes + 8, dialects.unstated_until);
+    state_file_store(server->duties->dialect_choice->file, slice_of(bytes, sizeof(bytes)));
     return true;
 }
 
@@ -61,48 +78,118 @@ static void follow_upstream(struct server *server, struct peer_release release)
     }
 }
 
-static void choose_dialects(struct server *server)
+static struct peer_survey survey_peers(const struct server *server)
 {
-    struct machine *machine = server->machine;
-    struct dialects chosen = machine->dialects;
-    struct peer_release oldest = {.family = PEER_UNIDENTIFIED};
-    bool has_unidentified = false;
-    bool has_0_2 = false;
-    if (server->is_stopping) {
-        return;
-    }
+    struct peer_survey survey = {0};
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
         struct peer_release release = peers_release(server->peers, id);
-        has_unidentified |= release.family == PEER_UNIDENTIFIED && !replica_id_matches(id);
-        has_0_2 |= release.family == PEER_ETCDC_0_2;
-        if (release.family == PEER_UPSTREAM &&
-            (oldest.family != PEER_UPSTREAM || is_older(release, oldest))) {
-            oldest = release;
+        survey.may_have_upstream |=
+            release.family == PEER_UPSTREAM ||
+            (release.family == PEER_UNIDENTIFIED && !replica_id_matches(id));
+        survey.has_0_2 |= release.family == PEER_ETCDC_0_2;
+        if (release.family == PEER_UPSTREAM && (survey.oldest_upstream.family != PEER_UPSTREAM ||
+                                                is_older(release, survey.oldest_upstream))) {
+            survey.oldest_upstream = release;
         }
     }
-    if (oldest.family == PEER_UPSTREAM) {
-        follow_upstream(server, oldest);
-        return;
+    return survey;
+}
+
+static void follow_peers(struct server *server, const struct peer_survey *survey)
+{
+    struct dialects dialects = server->machine->dialects;
+    if (survey->oldest_upstream.family == PEER_UPSTREAM) {
+        follow_upstream(server, survey->oldest_upstream);
+    } else if (survey->has_0_2 && dialects.unstated_until == UINT64_MAX) {
+        (void)set_dialects(server, (struct dialects){.unstated = dialects.unstated,
+                                                     .unstated_until = server->machine->applied});
     }
-    /* Until its publication is applied, a member replays old entries under an old membership. */
-    if (chosen.own != DIALECT_NATIVE && !has_unidentified && server->has_published) {
-        LOG_INFO(&server->log,
-                 "no member runs upstream etcd; proposing entries by the rules of etcd.c");
-        chosen.own = DIALECT_NATIVE;
-        /* A member that joins from now on cannot learn the dialect of the earlier entries. */
-        machine->exempt_index = machine->applied;
-        snapshotter_applied(server);
-    }
-    if (has_0_2 && chosen.own == DIALECT_NATIVE) {
-        chosen.unstated = DIALECT_NATIVE;
-    }
-    (void)set_dialects(server, chosen);
 }
 
 void dialects_on_peer_identified(void *ctx)
 {
-    choose_dialects(ctx);
+    struct server *server = ctx;
+    struct peer_survey survey = survey_peers(server);
+    if (!server->is_stopping) {
+        follow_peers(server, &survey);
+    }
+}
+
+/* A member of etcd.c identifies itself when it dials, which may be later than its first entries. The wait is
+ * bounded, because it may be unable to dial. */
+bool dialects_await_leader(const struct server *server)
+{
+    const struct machine *machine = server->machine;
+    if (machine->dialects.own == DIALECT_NATIVE || machine->applied < machine->replay_end ||
+        loop_now(server->loop) - server->duties->dialect_choice->started >=
+            2 * server__election_ns(server)) {
+        return false;
+    }
+    raft_id leader = raft_leader(node_raft(server->node));
+    return leader != RAFT_NONE && leader != machine->member_id &&
+           peers_release(server->peers, leader).family == PEER_UNIDENTIFIED;
+}
+
+/* Drops the beginning of the log, so that this member sends a snapshot to every new one. */
+static void prevent_replay(struct server *server)
+{
+    raft_term term;
+    if (server->machine->exempt_index == 0 &&
+        raft_entry_term(node_raft(server->node), 1, &term) == ERR_OK) {
+        server->machine->exempt_index = server->machine->applied;
+        snapshotter_applied(server);
+    }
+}
+
+/* After a failure, the next tick reads again. */
+static void on_caught_up_with_upstream(struct server_request *request)
+{
+    struct dialect_choice *choice = CONTAINER_OF(request, struct dialect_choice, read);
+    struct server *server = choice->server;
+    choice->is_reading = false;
+    arena_reset(&choice->arena);
+    if (request->status != STATUS_OK || server->is_stopping ||
+        survey_peers(server).may_have_upstream || server->machine->dialects.own == DIALECT_NATIVE) {
+        return;
+    }
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    (void)set_dialects(server, (struct dialects){.unstated = server->machine->dialects.unstated,
+                                                 .unstated_until = raft.last_index});
+    LOG_INFO(&server->log,
+             "no member runs upstream etcd; proposing entries by the rules of etcd.c");
+    prevent_replay(server);
+}
+
+static void dialects_tick(struct server *server)
+{
+    struct dialect_choice *choice = server->duties->dialect_choice;
+    const struct machine *machine = server->machine;
+    struct peer_survey survey = survey_peers(server);
+    if (server->is_stopping) {
+        return;
+    }
+    follow_peers(server, &survey);
+    if (!server->has_published) {
+        return; /* it still replays old entries, under an old membership */
+    }
+    bool is_mixed = machine->dialects.own != DIALECT_NATIVE || survey.has_0_2;
+    if (machine->has_unstated_auth || (is_mixed && auth_is_enabled(machine->auth))) {
+        prevent_replay(server);
+    }
+    if (machine->dialects.own != DIALECT_NATIVE && !survey.may_have_upstream &&
+        !choice->is_reading) {
+        choice->is_reading = true;
+        choice->read = (struct server_request){
+            .kind = REQUEST_AUTH_STATUS,
+            .who = {.is_member = true},
+            .arena = &choice->arena,
+            .started = loop_now(server->loop),
+            .done = on_caught_up_with_upstream,
+        };
+        server_submit(server, &choice->read);
+    }
 }
 
 /* Recognizes a database from a cluster with upstream members. Only those record a cluster version above 3.4, and only
@@ -130,10 +217,15 @@ static bool infer_upstream(struct backend *backend, struct dialects *out)
 static void dialects_load(struct server *server)
 {
     struct buf stored = {0};
-    server->duties->dialect_file = server__open_state_file(server, "dialect", &stored);
-    if (stored.len >= 8) {
-        server->machine->dialects =
-            (struct dialects){.own = get_le32(stored.data), .unstated = get_le32(stored.data + 4)};
+    struct dialect_choice *choice = NEW(struct dialect_choice);
+    server->duties->dialect_choice = choice;
+    choice->server = server;
+    arena_init(&choice->arena);
+    choice->file = server__open_state_file(server, "dialect", &stored);
+    if (stored.len >= STORED_BYTES) {
+        server->machine->dialects = (struct dialects){.own = get_le32(stored.data),
+                                                      .unstated = get_le32(stored.data + 4),
+                                                      .unstated_until = get_le64(stored.data + 8)};
     }
     buf_fini(&stored);
 }
@@ -141,6 +233,7 @@ static void dialects_load(struct server *server)
 static void dialects_start(struct server *server)
 {
     struct dialects inferred;
+    server->duties->dialect_choice->started = loop_now(server->loop);
     if (server->machine->dialects.own == DIALECT_NATIVE &&
         infer_upstream(server->machine->backend, &inferred)) {
         (void)set_dialects(server, inferred);
@@ -149,22 +242,28 @@ static void dialects_start(struct server *server)
 
 static void dialects_stop(struct server *server)
 {
-    state_file_stop(server->duties->dialect_file);
+    state_file_stop(server->duties->dialect_choice->file);
 }
 
 static bool dialects_are_stopped(struct server *server)
 {
-    return state_file_is_idle(server->duties->dialect_file);
+    return state_file_is_idle(server->duties->dialect_choice->file);
 }
 
 static void dialects_free(struct server *server)
 {
-    state_file_close(&server->duties->dialect_file);
+    struct dialect_choice *choice = server->duties->dialect_choice;
+    if (choice != NULL) {
+        state_file_close(&choice->file);
+        arena_fini(&choice->arena);
+        mem_free(choice);
+        server->duties->dialect_choice = NULL;
+    }
 }
 
 const struct duty dialects_duty = {.load = dialects_load,
                                    .start = dialects_start,
-                                   .tick = choose_dialects,
+                                   .tick = dialects_tick,
                                    .stop = dialects_stop,
                                    .is_stopped = dialects_are_stopped,
                                    .free = dialects_free};

@@ -14,7 +14,7 @@ struct duties {
     uint64_t compaction_hash_bytes_max; /* tests lower it */
     struct compactor *compactor;        /* NULL: compaction is left to clients */
     struct comparison *comparison;
-    struct state_file *dialect_file;
+    struct dialect_choice *dialect_choice;
     struct digests *digests;
     struct divergence *divergence;
     struct elections *elections;

@@ -200,6 +200,8 @@ void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
 /* The hook peers_hooks.identified; `ctx` is the server. */
 void dialects_on_peer_identified(void *ctx);
+/* Returns true while new entries must wait, because the leader may turn out to run 0.2. */
+bool dialects_await_leader(const struct server *server);
 /* An entry has been refused when it was applied. */
 void upstream_check_on_refusal(struct server *server, enum request_kind kind, enum status status);
 /* Returns an upstream member whose keys are known to differ from this member's, or RAFT_NONE. */

@@ -63,6 +63,24 @@ def a_write_that_waits_for_its_check_keeps_its_place():
 
 
 @test
+def a_write_is_judged_by_the_permissions_that_a_follower_has_acknowledged():
+    cluster, points = led_by_ours()
+    leader, follower, _ = cluster.members
+    for command in ("user add root:r", "user add app:a", "role add app", "user grant-role app app", "auth enable"):
+        ctl(leader, *command.split())
+    client = Client(leader)
+    token = [("token", dict(parse(client.call("/etcdserverpb.Auth/Authenticate", message(f1="app", f2="a"))[2]))[2].decode())]
+    points.arm("raftBeforeSave", SLOW)
+    for change, verdict in (("grant-permission app write k", ""), ("revoke-permission app k", "etcdserver: permission denied")):
+        ctl(follower, "--user=root:r", "role", *change.split())
+        first, second = (client.call("/etcdserverpb.KV/Put", put_request(b"k"), token)[1] for _ in range(2))
+        contains((verdict, "etcdserver: revision of auth store is old"), first)  # on which clients retry
+        equal(second, verdict)
+    for member in cluster.members:
+        member.kill()
+
+
+@test
 def a_txn_that_a_compaction_overtakes_is_applied_as_upstream_does():
     cluster, points = led_by_ours(which("etcd"))
     leader = cluster.members[0]

@@ -3,6 +3,7 @@ mixed_random_test.py covers clusters whose members are all up."""
 from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, test, wait_until, which
 from cluster import Cluster, added, status, wait_for_log
 from pbtiny import Client, message, op, parse, put_request, range_request, txn_request
+from previous_release import release_0_2
 
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false"]
 UNCOMMITTED = "--backend-batch-interval=1h"  # a killed member replays its entries
@@ -42,9 +43,9 @@ def narrow_grant(server):
     ctl(server, ROOT, "role", "grant-permission", "app", "read", "app", "--prefix")
 
 
-def migrate(server):
+def migrate(server, binary=ETCD):
     server.stop()
-    server.binary = ETCD
+    server.binary = binary
     return server.start()
 
 
@@ -104,6 +105,51 @@ def an_upstream_member_that_joins_later_gets_the_same_roles():
     equal(txn_as_app(theirs, op(put=put_request(b"app/a"))), DENIED)
     theirs.kill()
     ours.kill()
+
+
+def role_at(server):
+    return ctl(server, ROOT, "role", "get", "app")[1]
+
+
+@test
+def a_new_member_that_meets_no_upstream_member_gets_the_same_roles():
+    cluster = Cluster(binaries=[ETCD, ETCD, which("etcd")], flags=FLAGS).start()
+    *ours, theirs = cluster.members
+    enable_auth(theirs)
+    narrow_grant(theirs)
+    theirs.stop()
+    for member in ours:
+        wait_for_log(member, "compacted Raft logs")
+        member.wait_healthy()
+    cluster.members.append(added(ours[0], Server(name="new"), ROOT).start())
+    equal(role_at(cluster.members[-1]), role_at(ours[0]))
+    cluster.stop()
+
+
+@test
+def the_wal_of_0_2_is_replayed_by_its_rules_after_a_migration_and_a_rollback():
+    old = release_0_2()
+    server = Server(which("etcd"), flags=[*FLAGS, UNCOMMITTED]).start()
+    enable_auth(server)
+    wait_for_log(migrate(server), "no member runs upstream etcd")
+    narrow_grant(migrate(server, old))
+    equal(txn_as_app(server, nested_put(b"b")), DENIED)
+    role = role_at(server)
+    server.kill()
+    equal((keys_of(migrate(server)), role_at(server)), ([], role))
+    server.stop()
+
+
+@test
+def the_last_member_to_migrate_agrees_with_those_of_0_2():
+    cluster = Cluster(binaries=[release_0_2(), release_0_2(), which("etcd")], flags=FLAGS).start()
+    old, _, last = cluster.members
+    enable_auth(last)
+    last.stop()
+    old.wait_healthy()
+    narrow_grant(old)
+    equal(role_at(migrate(last)), role_at(old))
+    cluster.stop()
 
 
 @test

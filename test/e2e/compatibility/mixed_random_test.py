@@ -4,26 +4,25 @@ A single server of the other release is the oracle. It gets the same requests, a
 must have its keys, users, roles, leases and alarms. Meanwhile the leader moves, learners come and go, our members are killed,
 and a member migrates. The exceptions are those of docs/deployment/mixed-clusters.md.
 
-The long form sends 100,000 requests beside each release. $ETCDC_PREVIOUS can name a directory with the etcd of 0.2."""
+The long form sends 100,000 requests beside each release."""
 import collections
 import functools
 import os
 import random
-import subprocess
+import traceback
 from pathlib import Path
 
 import grpc
-from harness import (ETCD, LONG_ONLY, ROOT, Server, Skip, equal, free_port, official, pick_seed, run, scratch, test,
-                     wait_until, which)
+from harness import ETCD, Server, equal, free_port, official, pick_seed, run, scratch, test, wait_until, which
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from pbtiny import Client, message, parse, put_request, range_request, without_identity
+from previous_release import release_0_2
 from random_requests import LEASES, PASSWORD, ROLES, USERS, Generator, Request
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 SEEDS, REQUESTS = (18, 5600) if IS_LONG else (3, 700)
 COMPARE_EVERY = 400 if IS_LONG else 100
-COMMIT_OF_0_2 = "3acd4199"
 FLAGS = ("--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false", "--auth-token-ttl=3600",
          "--logger=zap", "--log-level=error", "--election-timeout=2500", "--grpc-keepalive-min-time=1ns")
 STALE = ("invalid auth token", "revision of auth store is old")
@@ -178,6 +177,10 @@ class Run:
         if error and member.binary == ETCD and self.is_stricter(request, error):
             return error
         expected = expected or self.call(self.oracle, *arguments)
+        # Upstream proposes a nested Txn even if it only reads. We serve it under CORRUPT, and always check its JWT.
+        if (member.binary == ETCD and request.traits & {"txn", "put", "delete"} == {"txn"} and
+                (expected[0].endswith("corrupt cluster") or error.endswith(STALE))):
+            return error
         assert self.are_alike(request, (error, expected[0])), f"got {error!r}, but the oracle gives {expected[0]!r}"
         if not error:
             essence = (lambda one: fields(one, 2)) if request.method == "Maintenance/Alarm" else without_identity
@@ -268,19 +271,21 @@ class Run:
 
 
 def agrees_with(release, binary):
-    outcomes = collections.Counter()
+    outcomes, failed = collections.Counter(), []
     for seed in range(pick_seed(1), pick_seed(1) + SEEDS):
         one = Run(release, binary, seed)
         try:
             one.start()
             one.run()
-        except AssertionError as failure:
-            raise AssertionError(f"ETCDC_SEED={seed}, {one.identity}, after {one.outcomes.total()} requests; the last were:\n" +
-                                 "\n".join(one.recent)) from failure
+        except AssertionError:
+            failed.append(seed)
+            print(f"# ETCDC_SEED={seed}, {one.identity}, after {one.outcomes.total()} requests; the last were:",
+                  *one.recent, *traceback.format_exc().splitlines(), sep="\n# ", flush=True)
         finally:
             one.stop()
         outcomes += one.outcomes
     print(f"# {release}: {outcomes.total()} requests, {sum(n for (_, is_ok), n in outcomes.items() if is_ok)} succeeded")
+    equal(failed, [], "failed seeds")
     for method in ("KV/Put", "KV/DeleteRange", "KV/Txn", "Lease/LeaseRevoke", "Auth/RoleGrantPermission"):
         assert outcomes[method, True] and outcomes[method, False], f"{method} has only one outcome"
 
@@ -307,15 +312,7 @@ def members_agree_with_3_7():
 
 @test
 def members_agree_with_0_2():
-    directory = os.environ.get("ETCDC_PREVIOUS")
-    if directory is None and not IS_LONG:
-        raise Skip(LONG_ONLY)
-    if directory is None:
-        source = scratch("previous")
-        subprocess.run(["sh", "-ec", f'git clone -q "$0" .; git checkout -q {COMMIT_OF_0_2}; make main-programs', ROOT],
-                       cwd=source, stdout=subprocess.DEVNULL, check=True)
-        directory = source + "/build/release"
-    agrees_with("0.2", directory + "/etcd")
+    agrees_with("0.2", release_0_2())
 
 
 run()

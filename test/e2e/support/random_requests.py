@@ -26,6 +26,8 @@ class Generator:
     fatal      it can terminate an upstream member
     reads      a Txn with a Range in its outermost branches
     unchecked  a Txn with parts that etcd 3.4 does not check
+
+    A Txn also has the kinds of its operations as traits: range, put, delete and txn.
     """
 
     def __init__(self, rng):
@@ -80,6 +82,7 @@ class Generator:
 
     def operation(self, depth):
         kind = self.rng.choices(("range", "put", "delete", "txn"), (3, 6, 2, 2 if depth < 2 else 0))[0]
+        self.traits.add(kind)
         if kind == "txn":
             self.traits.add("unchecked")
             return op(txn=self.txn(depth + 1))
