@@ -414,7 +414,8 @@ void peer__identify(struct peer *peer, enum peer_family family, struct slice ver
 struct peer_release peers_release(const struct peers *peers, raft_id id)
 {
     const struct peer *peer = peers__find(peers, id);
-    return peer == NULL ? (struct peer_release){0} : peer->release;
+    const struct peer_release unknown = {.family = PEER_UNIDENTIFIED};
+    return peer == NULL ? unknown : peer->release;
 }
 
 bool peers_program(const struct peers *peers, raft_id id, struct peer_program *out)
