@@ -193,14 +193,14 @@ static bool is_key_without_effect(const char *key)
         /* Upstream adds these to the default "*", which allows everything. */
         "CORS",
         "HostWhitelist",
-        /* These are for Go programs that embed etcd. */
+        /* The next keys are for Go programs that embed etcd. */
         "*TLSInfo.HandshakeFailure",
         "*TLSInfo.Logger",
         "ZapLoggerBuilder",
         "ServerFeatureGate",
         "FlagsExplicitlySet",
         "grpc-additional-server-options",
-        /* These disable a check that is never made here. */
+        /* The next keys disable a check that is never made here. */
         "ClientTLSInfo.SkipClientSANVerify",
         "client-transport-security.skip-client-san-verification",
         /* docs/reference/configuration.md lists this one as unsupported. */

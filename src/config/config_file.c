@@ -17,7 +17,7 @@ const struct config_alias config__aliases[] = {
     {"ListenClientHttpUrls", "listen-client-http-urls", false},
     {"ListenMetricsUrls", "listen-metrics-urls", false},
     {"ListenPeerUrls", "listen-peer-urls", false},
-    /* These are keys of etcd 3.4. */
+    /* The next keys are from etcd 3.4. */
     {"ACUrls", "advertise-client-urls", false},
     {"APUrls", "initial-advertise-peer-urls", false},
     {"LCUrls", "listen-client-urls", false},

@@ -35,7 +35,7 @@ enum {
      * entries that other members have proposed. */
     DIALECT_UNCHECKED_READS = 1 << 8,
 
-    /* These omit permission checks. They never apply to the checks before a proposal. */
+    /* The flags that omit permission checks. They never apply to the checks before a proposal. */
     DIALECT_UNCHECKED =
         DIALECT_UNCHECKED_NESTING | DIALECT_UNCHECKED_PUT_OPTIONS | DIALECT_UNCHECKED_READS,
 };
