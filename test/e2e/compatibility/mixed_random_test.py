@@ -196,6 +196,9 @@ class Run:
             self.has_current_jwt.clear()
         if request.method == "Maintenance/Alarm":
             self.generator.alarm = 0 if self.generator.alarm else fields(request.body, 3)[0]
+        elif request.method == "Auth/UserDelete":
+            for server in self.servers:  # 3.5 may still see the user until its next database commit, which this forces
+                self.must(server, "Maintenance/Hash")
         elif request.method in ("Auth/UserAdd", "Auth/UserChangePassword") and self.release == "3.4":
             update = self.locked_on_3_4.add if member.binary == ETCD else self.locked_on_3_4.discard
             update(fields(request.body, 1)[0].decode())
