@@ -18,7 +18,7 @@ def the_server_and_the_library_have_the_version():
 
 @test
 def both_changelogs_begin_with_the_version():
-    equal(re.search(r"^## (.*)", Path(ROOT, "CHANGELOG.md").read_text(), re.M)[1], VERSION)
+    equal(re.search(r"^## (?!Unreleased$)(.*)", Path(ROOT, "CHANGELOG.md").read_text(), re.M)[1], VERSION)
     equal(re.match(r"etcd\.c \((.*?)\)", Path(ROOT, "debian/changelog").read_text())[1], VERSION)
 
 
