@@ -1,7 +1,7 @@
 /* A slow disk for any program, static ones included: a FUSE file system that passes calls through
  * to a directory and charges what a block device behind the page cache would.
  *
- *     slowfs DIRECTORY MOUNTPOINT FSYNC_US BYTES_PER_SECOND READ_US
+ *     slowfs DIRECTORY MOUNTPOINT FSYNC_US BYTES_PER_SECOND READ_US [STALL_FILE]
  *
  * Writes go to the kernel's page cache and take their transfer time when they are written back;
  * fsync waits for that and then takes FSYNC_US. A read that misses the page cache takes READ_US
@@ -18,10 +18,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
+#define NS_PER_MS 1000000LL
 #define NS_PER_SECOND 1000000000LL
 /* Keeps the writeback of a large file from occupying the queue for long. */
 #define WRITE_BYTES_MAX (256 * 1024)
@@ -33,6 +35,13 @@
 #define THREAD_OPTIONS "-omax_idle_threads=64"
 #endif
 
+/* The contents of STALL_FILE, which a test maps too and changes at any time. */
+struct stall {
+    _Atomic int64_t delay_ms; /* added to each fsync, also to those that are waiting */
+    _Atomic int64_t delayed;  /* the number of such calls */
+};
+
+static struct stall *stall; /* NULL without that file */
 static int root;
 static int64_t fsync_ns;
 static int64_t read_ns;
@@ -144,6 +153,12 @@ static int slowfs_write(const char *path, const char *data, size_t len, off_t at
 
 static int slowfs_fsync(const char *path, int is_data_only, struct fuse_file_info *file)
 {
+    if (stall != NULL && stall->delay_ms > 0) {
+        stall->delayed++;
+        for (int64_t began = now_ns(); now_ns() - began < stall->delay_ms * NS_PER_MS;) {
+            charge(0, 5 * NS_PER_MS);
+        }
+    }
     charge(0, fsync_ns);
     return 0;
 }
@@ -251,8 +266,9 @@ static const struct fuse_operations operations = {
 
 int main(int argc, char **argv)
 {
-    if (argc != 6 || (bytes_per_second = strtoll(argv[4], NULL, 10)) <= 0) {
-        fputs("usage: slowfs DIRECTORY MOUNTPOINT FSYNC_US BYTES_PER_SECOND READ_US\n", stderr);
+    if (argc < 6 || argc > 7 || (bytes_per_second = strtoll(argv[4], NULL, 10)) <= 0) {
+        fputs("usage: slowfs DIRECTORY MOUNTPOINT FSYNC_US BYTES_PER_SECOND READ_US [STALL_FILE]\n",
+              stderr);
         return 2;
     }
     fsync_ns = strtoll(argv[3], NULL, 10) * 1000;
@@ -261,6 +277,14 @@ int main(int argc, char **argv)
     if (root < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0) {
         perror(argv[1]);
         return 1;
+    }
+    if (argc == 7) {
+        stall = mmap(NULL, sizeof(*stall), PROT_READ | PROT_WRITE, MAP_SHARED,
+                     open(argv[6], O_RDWR), 0);
+        if (stall == MAP_FAILED) {
+            perror(argv[6]);
+            return 1;
+        }
     }
     char *arguments[] = {argv[0], "-f", THREAD_OPTIONS, argv[2]};
     return fuse_main(4, arguments, &operations, NULL);

@@ -5,13 +5,14 @@ on a bridge between them. All of it ends with the process, and the machine's own
 
     10.99.0.254  this process       10.99.0.1, .2, ...  the hosts
 
-What is done to a link concerns hosts alone: clients reach every host at all times. Kernels without netem
+Faults between hosts do not affect clients, which still reach every host. Kernels without netem
 cannot hold packets back, so a slow link leads through this process (class Detour)."""
 import ctypes
 import fcntl
 import heapq
 import os
 import random
+import re
 import select
 import shutil
 import struct
@@ -25,6 +26,7 @@ from harness import Server, Skip, Unsupported
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
+CLIENTS = 253  # this process, as a source of Network.lose()
 NEEDED = ("ip", "nft", "nsenter", "mount")
 
 
@@ -134,7 +136,12 @@ class Network:
         """So many of the packets from `source` to `target` do not arrive; the way back stays as it is."""
         some = "" if percent == 100 else f"numgen random mod 100 < {percent} "
         _run(*self.inside(target), "nft", "-f", "-",
-             stdin=f"add rule ip links input ip saddr {self.address(source)} {some}drop")
+             stdin=f"add rule ip links input ip saddr {self.address(source)} {some}counter drop")
+
+    def dropped(self, target: int) -> int:
+        """The number of packets that `target` has lost since the last heal()."""
+        rules = subprocess.check_output([*self.inside(target), "nft", "list", "chain", "ip", "links", "input"], text=True)
+        return sum(map(int, re.findall(r"packets (\d+)", rules)))
 
     def delay(self, one: int, other: int) -> None:
         """Packets between the two take the detour: by default they are late and out of order."""

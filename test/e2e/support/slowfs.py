@@ -1,6 +1,7 @@
 """Builds and mounts test/slowfs.c, a FUSE file system with the latency and throughput of a given disk."""
 import contextlib
 import functools
+import mmap
 import os
 import shutil
 import subprocess
@@ -19,6 +20,22 @@ class Disk(NamedTuple):
 
     def slower(self, factor: float) -> "Disk":
         return Disk(self.fsync_ms * factor, self.bytes_per_second / factor, self.read_ms * factor)
+
+
+class Stall:
+    """Slows down the fsyncs of a mounted disk: `struct stall` of test/slowfs.c."""
+
+    def __init__(self) -> None:
+        self.path = os.path.join(scratch("stall"), "stall")
+        with open(self.path, "w+b") as file:
+            file.truncate(16)
+            self._fields = memoryview(mmap.mmap(file.fileno(), 16)).cast("q")
+
+    def set(self, delay_ms: int) -> None:
+        self._fields[0] = delay_ms
+
+    def delayed(self) -> int:
+        return self._fields[1]
 
 
 @functools.cache
@@ -44,13 +61,13 @@ def _program() -> str:
 
 
 @contextlib.contextmanager
-def slow_disk(disk: Disk) -> Iterator[str]:
+def slow_disk(disk: Disk, stall: Stall | None = None) -> Iterator[str]:
     """An empty directory on such a disk, in this process's own mount namespace. Close its files before leaving."""
     program = _program()
     own_mounts()
     backing, point = scratch("backing"), scratch("slow")
     daemon = subprocess.Popen([program, backing, point, f"{disk.fsync_ms * 1000:.0f}", f"{disk.bytes_per_second:.0f}",
-                               f"{disk.read_ms * 1000:.0f}"])
+                               f"{disk.read_ms * 1000:.0f}", *([stall.path] if stall else [])])
     try:
         end = time.monotonic() + START_SECONDS
         while not os.path.ismount(point):

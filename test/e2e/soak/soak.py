@@ -1,0 +1,144 @@
+"""Runs seeds of the soak test, and lists the pairs of features that have not met yet. See docs/internals/soak.md."""
+import argparse
+import collections
+import concurrent.futures
+import itertools
+import json
+import os
+import random
+import re
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from harness import ROOT, Skip, Unsupported, scratch
+from soak_clients import build_client
+from soak_expected import known_fault
+from soak_member import program
+from soak_plan import NAMES, STEPS_PER_SEED, Plan, meets, pairs, plan_of, possible_pairs
+
+OUTPUT = Path(os.environ.get("ETCDC_SOAK_OUTPUT", f"{ROOT}/build/soak"))
+# No process of a seed outlives its PID namespace.
+ISOLATED = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
+SECONDS_PER_STEP = 150
+
+
+class Outcome(NamedTuple):
+    plan: Plan
+    steps_done: list
+    failures: list
+    known: set
+    seconds: float
+
+    def __str__(self):
+        lines = [f"{'FAILED' if self.failures else 'passed'} in {self.seconds:.0f} s, {self.plan}"]
+        lines += [f"  known fault: {name}" for name in sorted(self.known)]
+        if self.failures:
+            directory = OUTPUT / str(self.plan.seed)
+            alike = collections.defaultdict(list)
+            for text in self.failures:
+                alike[re.sub(r"[\da-f]*\d[\da-f]*", "", text)].append(text)
+            lines += [f"  finding: {texts[0]}" + (f" (and {len(texts) - 1} like it)" if texts[1:] else "") for texts in alike.values()]
+            lines += [f"  {line}" for line in (directory / "timeline").read_text().splitlines()]
+            lines.append(f"  logs: {directory}; to repeat: make soak SEED={self.plan.seed} STEPS={len(self.plan.steps)}")
+        return "\n".join(lines)
+
+
+def prepare(features):
+    """Builds what the seeds need, because they have no network. Returns the client program."""
+    if (probe := subprocess.run([*ISOLATED, "true"], capture_output=True, text=True, check=False)).returncode != 0:
+        raise Unsupported(probe.stderr)
+    if "upstream" in features:
+        program("upstream")
+    if "previous" in features:
+        os.environ["ETCDC_PREVIOUS"] = os.path.dirname(program("previous"))
+    return build_client(scratch("client"))
+
+
+def run_seed(plan, client, keeps_logs=False):
+    directory, temporary, began = OUTPUT / str(plan.seed), scratch("seed"), time.monotonic()
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    command = [*ISOLATED, sys.executable, Path(__file__).with_name("soak_run.py"), str(plan.seed), str(len(plan.steps)), client, directory]
+    with open(directory / "timeline", "wb") as timeline:
+        try:
+            status = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=timeline, stderr=timeline, check=False,
+                                    env=dict(os.environ, TMPDIR=temporary), timeout=SECONDS_PER_STEP * (len(plan.steps) + 1)).returncode
+        except subprocess.TimeoutExpired:
+            status = "a timeout"
+    shutil.rmtree(temporary, ignore_errors=True)
+    path = directory / "result.json"
+    result = json.loads(path.read_text()) if path.exists() else {"findings": [], "facts": [], "steps": []}
+    if "skip" in result:
+        raise Skip(result["skip"])
+    verdicts = [(known_fault(finding, result["facts"]), ": ".join(finding)) for finding in result["findings"]]
+    failures = [text for name, text in verdicts if not name] + [f"the run ended with {status}; see its timeline"] * (status != 0)
+    if not failures and not keeps_logs:
+        shutil.rmtree(directory)
+    return Outcome(plan, result["steps"], failures, {name for name, _ in verdicts if name}, time.monotonic() - began)
+
+
+def describe_unmet(met):
+    possible = possible_pairs() | met
+    unmet = sorted(possible - met)
+    lines = [f"{len(met)} of {len(possible)} pairs have met" + ("; these have not:" if unmet else "")]
+    lines += [f"  {one}: {' '.join(other for _, other in group)}" for one, group in itertools.groupby(unmet, lambda pair: pair[0])]
+    return "\n".join(lines)
+
+
+def duration(text):
+    number, unit = re.fullmatch(r"(.*?)([smh]?)", text).groups()
+    return float("inf" if text == "forever" else number) * {"m": 60, "h": 3600}.get(unit, 1)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("seeds", nargs="*", type=int, help="run these and keep their logs, instead of new ones")
+    parser.add_argument("--time", type=duration, default="5m", help="start new seeds for so long: 90, 20m, 8h or forever")
+    parser.add_argument("--steps", type=int, default=STEPS_PER_SEED, help="faults and operations per seed")
+    parser.add_argument("--jobs", type=int, default=2, help="concurrent seeds")
+    parser.add_argument("--with", dest="conditions", default="", help="choose new seeds by features and steps: 'jwt restore -upstream'")
+    options = parser.parse_args()
+    conditions = options.conditions.split()
+    if unknown := {word.removeprefix("-") for word in conditions} - NAMES:
+        parser.error(f"no feature or step is named {min(unknown)}; there are: {' '.join(sorted(NAMES))}")
+    os.environ["ETCDC_LONG"] = "1"  # allows building the previous release
+    client = prepare(set().union(*(plan_of(seed).features for seed in options.seeds)) or
+                     {name for name in NAMES if f"-{name}" not in conditions})
+    seeds = iter(options.seeds or itertools.count(random.SystemRandom().randrange(10**8)))
+    end = time.monotonic() + (float("inf") if options.seeds else options.time)
+    ledger, outcomes = OUTPUT / "runs.jsonl", []
+
+    def work(_):
+        while time.monotonic() < end and (seed := next(seeds, None)) is not None:
+            plan = plan_of(seed, options.steps)
+            if meets(conditions, plan.features.union(*plan.steps)):
+                outcomes.append(outcome := run_seed(plan, client, keeps_logs=bool(options.seeds)))
+                print(outcome, flush=True)
+                with open(ledger, "a", encoding="ascii") as file:
+                    file.write(json.dumps([sorted(plan.features), outcome.steps_done]) + "\n")
+    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
+        try:
+            list(pool.map(work, range(options.jobs)))
+        finally:
+            end = 0
+    if not outcomes:
+        sys.exit("no seed has run")
+    if not options.seeds:
+        runs = map(json.loads, ledger.read_text().splitlines())
+        print(describe_unmet(set().union(*(pairs(features, steps) for features, steps in runs if steps))))
+    for name, count in collections.Counter(name for outcome in outcomes for name in outcome.known).most_common():
+        print(f"known fault in {count} seeds: {name}")
+    failed = sum(bool(outcome.failures) for outcome in outcomes)
+    print(f"{len(outcomes) - failed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except Skip as why:
+        sys.exit(f"cannot run the soak: {why}")

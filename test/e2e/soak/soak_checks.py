@@ -1,0 +1,142 @@
+"""Checks of the running deployment, for times without faults."""
+import json
+import os
+import re
+import subprocess
+import time
+from pathlib import Path
+
+from backups import backup_ctl, read_status, seconds_of, spans
+from harness import BUILD, IS_SANITIZED, Server, scratch
+from soak_journal import Abort, eventually
+from soak_site import static_data
+
+DEFENCES = ("etcdc_server_data_inconsistent", "etcdc_server_data_disputed")
+# What a process may keep beyond the use of a new one, and may add per second under a steady load.
+SPARE_DESCRIPTORS, SPARE_KIB, GROWTH_KIB = 24, 96 << 10, 128
+
+
+def check_members(site):
+    """Every member runs, serves the operator's latest write, and has the data of the others."""
+    site.wait_healthy()
+    for member in site.members:
+        served = int(site.ctl("get", "marker", "--print-value-only", at=member.url) or 0)
+        if served != site.marker:
+            raise Abort("data", f"{member.name} ({member.release}) serves the marker {served} instead of {site.marker}")
+        metrics = member.metrics()
+        for name in filter(metrics.get, DEFENCES):
+            raise Abort("defence", f"{member.name} ({member.release}) has set {name}")
+    site.marker += 1
+    # The comparison makes a delayed first attempt harmless.
+    condition = f'value("marker") = "{site.marker - 1}"' if site.marker > 1 else 'version("marker") = "0"'
+    site.ctl("txn", stdin=f"{condition}\n\nput marker {site.marker}\n\n\n")
+
+    def hashes_differ():
+        """They may while a compaction is in progress."""
+        revision = site.json("get", "marker")["header"]["revision"]
+        output, error = site.try_ctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json",
+                                     at=",".join(member.url for member in site.members))
+        return error or len({entry["HashKV"]["hash"] for entry in json.loads(output)}) > 1 and f"the hashes differ: {output}"
+    eventually("data", hashes_differ)
+
+
+def contents(site, *flags, at=None):
+    """The revision of the store, and its keys with all their fields."""
+    response = site.json("get", "", "--from-key", *flags, at=at)
+    return response["header"]["revision"], {pair["key"]: pair for pair in response.get("kvs", [])}
+
+
+def compare_contents(got, wanted, what):
+    if different := [key for key in sorted(got.keys() | wanted.keys()) if got.get(key) != wanted.get(key)]:
+        raise Abort("data", f"{what} differs in {len(different)} keys, such as {got.get(different[0])!s:.150} instead of "
+                            f"{wanted.get(different[0])!s:.150}")
+
+
+def run_restore(*arguments):
+    """Returns the output of `etcdutl snapshot restore`."""
+    done = subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", *arguments], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise Abort("tool", f"the restore fails: {done.stderr[-500:]}")
+    return done.stdout
+
+
+def wait_for_backup(site, revision):
+    since = time.time()
+
+    def obstacle():
+        site.check_running()
+        status = read_status(site.backup_dir) or {}
+        if "covered" in status and status["covered"]["revision"] >= revision and seconds_of(status["covered"]) > since:
+            return None
+        return f"the backup lacks revision {revision}: {status!s:.600}"
+    eventually("backup", obstacle)
+
+
+def check_backup(site):
+    """The backup restores the present state, and has started a timeline only for a recovery."""
+    revision, wanted = contents(site)
+    wait_for_backup(site, revision)
+    if len(timelines := {span[0] for span in spans(site.backup_dir)}) > 1 + site.recoveries:
+        site.journal.report("backup", f"it has {len(timelines)} timelines after {site.recoveries} recoveries")
+    status, output, errors = backup_ctl("verify", site.backup_dir, check=False)
+    may_have_gap = site.journal.facts & {"compaction", "compact_and_defragment", "exceed_space"}
+    if status != 0 and not (may_have_gap and re.search("gap|missing", output + errors)):
+        site.journal.report("backup", f"verify fails: {(output + errors)[-500:]}")
+    copy = Server()
+    run_restore("--from", site.backup_dir, f"--to-revision={revision}", f"--data-dir={copy.data_dir}",
+                f"--initial-cluster=default={copy.peer_url}", f"--initial-advertise-peer-urls={copy.peer_url}")
+    copy.start()
+    compare_contents(contents(site, f"--rev={revision}", at=copy.url)[1], wanted, f"the backup of revision {revision}")
+    copy.kill()
+
+
+def check_tools(site):
+    """Each tool finishes with the right result. Only the errors of an election or a timeout get another attempt."""
+    def tool(*arguments, is_right=lambda output: True, repeats_on="has been compacted", **options):
+        try:
+            if not is_right(output := site.ctl(*arguments, repeats_on=repeats_on, **options)):
+                site.journal.report("tool", f"etcdctl {arguments[0]} has a wrong result: {output[:300]}")
+        except Abort as failure:
+            site.journal.report(*failure.args)
+
+    def exported(output):
+        return {entry["key"]: entry["value"] for entry in json.loads(output)}
+
+    entry = site.single_endpoint()
+    tool("lock", "tool-lock", "echo", "held", at=entry, is_right=lambda output: "held" in output)
+    tool("history", "marker", at=entry, is_right=lambda output: str(site.marker) in output)
+    site.ctl("del", "data/01", "--prefix")
+    tool("undelete", "data/01", "--prefix", repeats_on="limit exceeded")
+    tool("export", "data/", at=entry, is_right=lambda output: exported(output) == static_data())
+    tool("grep", "-l", "value 123", "data/", is_right=lambda output: output == "data/123\n")
+    tool("du", is_right=lambda output: re.search(r"^(?=.*data/).*\b400\b", output, re.M))
+    tool("snapshot", "save", scratch("snapshot") + "/db", at=site.members[-1].url)
+
+
+def usage(site, clients):
+    """{(role, name): (descriptors, KiB of heap)} for the processes of this build."""
+    processes = [("member", member) for member in site.members if member.release == "current"]
+    processes += list(site.services.items()) + [("library", client) for client in clients.running if "library" in client.name]
+    site.check_running()
+    return {(role, each.name): (len(os.listdir(f"/proc/{each.process.pid}/fd")),
+                                int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{each.process.pid}/status").read_text())[1]))
+            for role, each in processes}
+
+
+def check_resources(site, clients, baseline):
+    """Memory and descriptors return to near the usage() before the faults, and stop growing."""
+    growing = {}
+
+    def obstacle():
+        before = usage(site, clients)
+        time.sleep(2)
+        excess = []
+        for (role, name), (descriptors, kib) in usage(site, clients).items():
+            new = [used for (other, _), used in baseline.items() if other == role]
+            if new and descriptors > max(used[0] for used in new) + SPARE_DESCRIPTORS:
+                excess.append(f"{name} has {descriptors} descriptors, and began with at most {max(used[0] for used in new)}")
+            if new and not IS_SANITIZED and kib > max(used[1] for used in new) + SPARE_KIB:
+                excess.append(f"{name} keeps {kib} KiB")
+            growing[name] = growing.get(name, not IS_SANITIZED) and kib - before[role, name][1] > 2 * GROWTH_KIB
+        return "; ".join(excess + [f"the memory of {name} keeps growing" for name in growing if growing[name]])
+    eventually("resources", obstacle)

@@ -1,0 +1,126 @@
+"""The faults of the soak. Each is a context manager for one member, and yields a function that tells whether it took effect."""
+import contextlib
+import signal
+import threading
+import time
+from pathlib import Path
+
+from netns import CLIENTS
+from soak_journal import eventually
+
+# The time that a cluster and its clients get to leave a failed member.
+FAILOVER_SECONDS = 3
+# The member can notice these faults itself, so clients that know other members need not.
+MASKABLE = {"partition", "one_way_partition", "hang_disk"}
+
+
+def _is_stopped(process):
+    return Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
+
+
+def _peers(site, member):
+    return [other.number for other in site.members if other is not member]
+
+
+@contextlib.contextmanager
+def kill(site, member, choose):
+    process = member.process
+    member.kill()
+    yield lambda: process.returncode == -signal.SIGKILL
+    member.start()
+
+
+@contextlib.contextmanager
+def pause(site, member, choose):
+    member.process.send_signal(signal.SIGSTOP)
+    yield lambda: _is_stopped(member.process)
+    member.process.send_signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def starve(site, member, choose):
+    """Lets the process run in short slices, as a CPU quota does."""
+    process, period = member.process, choose.choice((0.1, 0.3))
+    is_over, was_stopped = threading.Event(), threading.Event()
+
+    def throttle():
+        while not is_over.wait(0.002) and process.poll() is None:
+            process.send_signal(signal.SIGSTOP)
+            time.sleep(period)
+            if _is_stopped(process):
+                was_stopped.set()
+            process.send_signal(signal.SIGCONT)
+    thread = threading.Thread(target=throttle, daemon=True)
+    thread.start()
+    yield was_stopped.is_set
+    is_over.set()
+    thread.join()
+
+
+@contextlib.contextmanager
+def _losing(site, links, percent=100):
+    for source, target in links:
+        site.network.lose(source, target, percent)
+    yield lambda: any(site.network.dropped(target) for _, target in links)
+    site.network.heal()
+
+
+def _both_ways(member, others):
+    return [link for other in others for link in ((member.number, other), (other, member.number))]
+
+
+def partition(site, member, choose):
+    """Clients still reach the member."""
+    return _losing(site, _both_ways(member, _peers(site, member)))
+
+
+def vanish(site, member, choose):
+    return _losing(site, [(CLIENTS, member.number), *_both_ways(member, _peers(site, member))])
+
+
+def one_way_partition(site, member, choose):
+    return _losing(site, _both_ways(member, _peers(site, member))[choose.randrange(2)::2])
+
+
+def bad_link(site, member, choose):
+    return _losing(site, _both_ways(member, [choose.choice(_peers(site, member))]), choose.choice((30, 100)))
+
+
+@contextlib.contextmanager
+def _stalling(member, delay_ms):
+    before = member.stall.delayed()
+    member.stall.set(delay_ms)
+    yield lambda: member.stall.delayed() > before
+    member.stall.set(0)
+
+
+def slow_disk(site, member, choose):
+    return _stalling(member, choose.choice((50, 200, 600)))
+
+
+def hang_disk(site, member, choose):
+    return _stalling(member, 3600_000)
+
+
+def inject(site, names, choose):
+    """Applies each fault to a different member, and ends them together. Returns the period in which clients with all
+    endpoints should not have noticed them, or None."""
+    leader, seconds = site.leader(), choose.choice((1, 3, 6, 10))
+    victims = choose.sample(site.members, len(site.members))
+    if choose.random() < 0.5:
+        victims.sort(key=lambda member: member is not leader)
+    if names == ("kill",) and choose.random() < 0.3:
+        names *= len(victims)
+    # A disk fault comes first: it has no effect once another fault has stopped all writes.
+    names = sorted(names, key=lambda name: not name.endswith("disk"))
+    with contextlib.ExitStack() as faults:
+        for name, member in zip(names, victims):
+            site.note(f"{name} at {member.name}{', the leader,' if member is leader else ''} for {seconds} s")
+            has_effect = faults.enter_context(globals()[name](site, member, choose))
+            eventually("fault", lambda: None if has_effect() else f"{name} has no effect on {member.name}")
+        began = time.monotonic()
+        time.sleep(seconds)
+        ended = time.monotonic()
+    site.note("the faults end")
+    is_masked = set(names) <= MASKABLE and 2 * len(names) < len(site.voters()) and len(site.releases) == 1
+    return (began + FAILOVER_SECONDS, ended) if is_masked else None
