@@ -148,6 +148,12 @@ static struct http_call *idle_take(struct http_client *client, const char *url)
 /* The time at which the call has been silent for too long, if nothing moves; UINT64_MAX: never. */
 static mono_ns silent_at(const struct http_call *call)
 {
+    /* A handshake needs CPU time at both ends. If the short limit of a dial ended it, busy peers
+     * would only redo each other's handshakes. It has a timeout of its own, as in upstream etcd. */
+    if (tls_is_handshaking(call->dial)) {
+        return call->silence_ns == 0 ? UINT64_MAX
+                                     : call->heard_at + call->connect_ns + call->silence_ns;
+    }
     uint64_t limit = call->state == CALL_DIALING         ? call->connect_ns
                      : call->stream.is_paused            ? 0
                      : call->stream.out.len == 0         ? call->silence_ns

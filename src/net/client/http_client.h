@@ -60,7 +60,7 @@ struct http_call_options {
     /* Leaves its connection to a later call that keeps, too, or takes one. It may break just then:
      * for requests that may be done twice, and whose failure is tried again. */
     bool keeps;
-    uint64_t connect_ns; /* until the connection stands; 0: no limit but the system's */
+    uint64_t connect_ns; /* for TCP, without the TLS handshake; 0: no limit but the system's */
     uint64_t silence_ns; /* from then on: without one byte that came or left; 0: none */
     uint64_t write_ns;   /* while the request is under way: without one byte that left; 0: none */
     uint64_t total_ns;   /* for everything; 0: none */

@@ -73,6 +73,8 @@ struct listener *tls_mixed_listener(struct tls *tls, struct loop *loop, struct l
 struct dial *tls_connect(struct tls *tls, struct net *net, const char *host, const char *port,
                          const char *name, connect_fn *fn, void *ctx);
 #define TLS_HANDSHAKE_FAILED "authentication handshake failed: "
+/* True if this is a dial of tls_connect() that has its connection. Safe on any dial, and on NULL. */
+bool tls_is_handshaking(const struct dial *dial);
 
 bool tls_is_sock(const struct sock *sock);
 /* Both ends have agreed on HTTP/2 in the handshake (ALPN). */

@@ -260,22 +260,27 @@ static bool push_rest(struct tls_sock *sock, enum err *err_out)
 
 /* ---- handshakes ------------------------------------------------------------------------------ */
 
-static void tell_dial(struct tls_sock *sock, const char *failure)
+/* Returns a copy, of which only the callback and its context remain valid. */
+static struct tls_dial dial_free(struct tls_dial *dial)
 {
-    struct tls_dial *dial = sock->dial;
-    connect_fn *fn = dial->fn;
-    void *ctx = dial->ctx;
-    struct errbuf why = {{0}};
-    sock->dial = NULL;
+    struct tls_dial ended = *dial;
     tls__unref(dial->tls);
     mem_free(dial->name);
     mem_free(dial);
+    return ended;
+}
+
+static void tell_dial(struct tls_sock *sock, const char *failure)
+{
+    struct tls_dial ended = dial_free(sock->dial);
+    struct errbuf why = {{0}};
+    sock->dial = NULL;
     if (failure != NULL) {
         errf(&why, ERR_INVALID, TLS_HANDSHAKE_FAILED "%s", failure);
         sock_kill(sock);
-        fn(NULL, &why, ctx);
+        ended.fn(NULL, &why, ended.ctx);
     } else {
-        fn(&sock->sock, NULL, ctx);
+        ended.fn(&sock->sock, NULL, ended.ctx);
     }
 }
 
@@ -793,12 +798,8 @@ static void on_connected(struct sock *inner, const struct errbuf *why, void *ctx
     struct tls_dial *dial = ctx;
     dial->inner = NULL;
     if (inner == NULL) {
-        connect_fn *fn = dial->fn;
-        void *fn_ctx = dial->ctx;
-        tls__unref(dial->tls);
-        mem_free(dial->name);
-        mem_free(dial);
-        fn(NULL, why, fn_ctx);
+        struct tls_dial ended = dial_free(dial);
+        ended.fn(NULL, why, ended.ctx);
         return;
     }
     dial->sock = sock_new(dial->tls, inner, dial->name);
@@ -810,14 +811,11 @@ static void on_connected(struct sock *inner, const struct errbuf *why, void *ctx
 static void net_connect_canceled(struct dial *base)
 {
     struct tls_dial *dial = CONTAINER_OF(base, struct tls_dial, dial);
-    struct tls *tls = dial->tls;
     net_connect_cancel(&dial->inner);
     if (dial->sock != NULL) {
         sock_kill(dial->sock);
     }
-    mem_free(dial->name);
-    mem_free(dial);
-    tls__unref(tls);
+    dial_free(dial);
 }
 
 static void tls_dial_bind(struct dial *base, const char *address)
@@ -835,15 +833,18 @@ struct dial *tls_connect(struct tls *tls, struct net *net, const char *host, con
 {
     struct tls_dial *dial = NEW(struct tls_dial);
     ASSERT(!tls->options.is_server);
-    dial->dial.net = &tls_net;
-    dial->tls = tls;
+    *dial = (struct tls_dial){.dial.net = &tls_net, .tls = tls, .fn = fn, .ctx = ctx};
     name = tls->options.server_name[0] != 0 ? tls->options.server_name : name;
     dial->name = mem_strdup(name == NULL ? host : name);
-    dial->fn = fn;
-    dial->ctx = ctx;
     tls->refs++;
     dial->inner = net_connect(net, host, port, on_connected, dial);
     return &dial->dial;
+}
+
+bool tls_is_handshaking(const struct dial *dial)
+{
+    return dial != NULL && dial->net == &tls_net &&
+           CONTAINER_OF_CONST(dial, struct tls_dial, dial)->sock != NULL;
 }
 
 static const struct net_ops tls_net_ops = {
@@ -884,8 +885,7 @@ bool tls_speaks_h2(const struct sock *base)
 
 const SSL *tls__ssl_of(const struct sock *base)
 {
-    struct sock *sock = (struct sock *)(uintptr_t)base;
-    return tls_is_sock(base) ? CONTAINER_OF(sock, struct tls_sock, sock)->ssl : NULL;
+    return tls_is_sock(base) ? CONTAINER_OF_CONST(base, struct tls_sock, sock)->ssl : NULL;
 }
 
 const char *tls_read_error(const struct sock *base)
@@ -893,7 +893,6 @@ const char *tls_read_error(const struct sock *base)
     if (!tls_is_sock(base)) {
         return NULL;
     }
-    const struct tls_sock *sock =
-        CONTAINER_OF((struct sock *)(uintptr_t)base, struct tls_sock, sock);
+    const struct tls_sock *sock = CONTAINER_OF_CONST(base, struct tls_sock, sock);
     return sock->why.text[0] == 0 ? NULL : sock->why.text;
 }

@@ -1,10 +1,12 @@
 """TLS to clients and between members, as openssl, gnutls, curl, etcdctl, client libraries and Go's members see it."""
+import contextlib
 import os
 import shutil
 import signal
 import socket
 import ssl
 import subprocess
+import threading
 import time
 
 from harness import (RECENT, Server, Skip, contains, ctl, equal, free_port, if_official, in_this_tier, official, run, test,
@@ -384,6 +386,29 @@ def upstream_members_speak_tls_with_ours():
     go = official(RECENT) + "/etcd"
     replicate(secure_members([None, go, None], *PEERS, "--peer-cert-allowed-cn", "server"))
     replicate(secure_members([go, None, go], "--peer-auto-tls"))
+
+
+@test
+def a_busy_peer_has_more_time_for_its_handshake_than_for_the_dial():
+    member, peer = secure_members([None] * 2, *PEERS, "--election-timeout=500").members
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*shown)
+    requests = []
+
+    def serve(connection):
+        time.sleep(2.5)  # a dial has the election timeout and one second
+        with contextlib.suppress(OSError), context.wrap_socket(connection, server_side=True) as secure:
+            requests.append(secure.recv(100))
+
+    def opens_a_stream():
+        with contextlib.suppress(BlockingIOError):
+            threading.Thread(target=serve, args=listener.accept()[:1], daemon=True).start()
+        return any(request.startswith(b"GET /raft/stream/") for request in requests)
+    with socket.create_server(("127.0.0.1", peer.peer_port)) as listener:
+        listener.setblocking(False)
+        member.start(wait=False)
+        wait_until(opens_a_stream, "the member requests a Raft stream")
+    member.kill()
 
 
 @test
