@@ -141,6 +141,8 @@ const char *client_connection_error(const struct client *client);
 bool client_error_is_etcd(const char *message);
 /* "rpc error: code = Unavailable desc = …". Appends. */
 void client_error_format(uint32_t status, const char *message, struct buf *out);
+/* The status of an error text in either of those forms, or GRPC_UNKNOWN. Never GRPC_OK. */
+uint32_t client_error_status(const char *text);
 /* May a call that ended so be sent again? `unseen`: no server can have seen it. */
 bool client_error_is_retryable(uint32_t status, const char *message, bool is_repeatable,
                                size_t endpoint_count);

@@ -715,6 +715,21 @@ TEST(client, knows_the_errors_of_etcd)
                                       "long"));
 }
 
+TEST(client, the_text_of_an_error_keeps_its_status)
+{
+    for (uint32_t status = GRPC_CANCELED; status <= GRPC_UNAUTHENTICATED; status++) {
+        struct buf text = {0};
+        client_error_format(status, "rpc error: code = Aborted desc = nested", &text);
+        assert_int_equal(client_error_status(buf_cstr(&text)), status);
+        buf_fini(&text);
+    }
+    assert_int_equal(client_error_status("etcdserver: request timed out"), GRPC_UNAVAILABLE);
+    assert_int_equal(client_error_status("etcdserver: invalid auth token"), GRPC_UNAUTHENTICATED);
+    assert_int_equal(client_error_status("rpc error: code = OK desc = x"), GRPC_UNKNOWN);
+    assert_int_equal(client_error_status("rpc error: code = "), GRPC_UNKNOWN);
+    assert_int_equal(client_error_status("other"), GRPC_UNKNOWN);
+}
+
 TEST(client, what_may_be_sent_again)
 {
     static const char learner[] = "etcdserver: rpc not supported for learner";

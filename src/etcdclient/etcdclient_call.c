@@ -20,16 +20,13 @@ int etcd__code_of(const char *text)
         {"election: not leader", ETCD_NOT_LEADER},
         {"election: no leader", ETCD_NO_LEADER},
         {"context deadline exceeded", ETCD_DEADLINE_EXCEEDED},
-        {"etcdserver: permission denied", ETCD_PERMISSION_DENIED},
-        {"etcdserver: mvcc: required revision has been compacted", ETCD_OUT_OF_RANGE},
-        {"etcdserver: no leader", ETCD_UNAVAILABLE},
     };
     for (size_t i = 0; i < ARRAY_LEN(known); i++) {
         if (strcmp(known[i].text, text) == 0) {
             return known[i].code;
         }
     }
-    return strstr(text, "code = Unavailable") != NULL ? ETCD_UNAVAILABLE : ETCD_UNKNOWN;
+    return (int)client_error_status(text);
 }
 
 int etcd__error(struct etcd_error *error, int code, const char *text)
