@@ -1,4 +1,5 @@
 """The processes of test/go/soak: clientv3 and libetcdclient, each with all endpoints and with one."""
+import itertools
 import json
 import os
 import signal
@@ -53,12 +54,13 @@ class Client:
         """Describes a worker that has completed no round since that time, or has seen no event after that revision."""
         if self.process.poll() is not None:
             raise Abort("stopped", self.exit_reason())
-        waiting = {record.worker for record in self.read() if record.op == "start"} or {"main"}
-        waiting -= {record.worker for record in self.records if record.op == "round" and record.call > since or
+        waiting = {record.worker for record in self.read()[:1000] if record.op == "start"} or {"main"}
+        recent = list(itertools.takewhile(lambda record: record.done > since, reversed(self.records)))
+        waiting -= {record.worker for record in recent if record.op == "round" and record.call > since or
                     record.op == "events" and record.pairs and record.pairs[-1]["revision"] > revision}
         for worker in sorted(waiting):
-            errors = [record.error for record in self.records if record.worker == worker and record.error and record.done > since]
-            return f"{self.name} {worker} makes no progress: {errors[-1] if errors else 'no error'}"
+            errors = [record.error for record in recent if record.worker == worker and record.error]
+            return f"{self.name} {worker} makes no progress: {errors[0] if errors else 'no error'}"
         return None
 
 

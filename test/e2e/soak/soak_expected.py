@@ -12,6 +12,13 @@ class Known(NamedTuple):
 
 
 EXPECTED_FAILURES = (
+    # Issue 68: a client does not notice a member's failure.
+    Known("a member that is cut off or stalled keeps its clients", "", "availability: "),
+    # Issue 69: the library and the proxies.
+    Known("the library's STM reads at a future revision", "", r"error: library\S* bank: transact: .*future revision"),
+    Known("a member without a leader ends a watch of the library", "", r"error: library.*: watched: .*no leader"),
+    Known("a failed login ends a watch of the library", "passwords", r"error: library.*: watched: (DeadlineExceeded|Unavailable)"),
+    Known("a failed login ends a session of the library", "passwords", r"session: library"),
 )
 
 

@@ -21,15 +21,15 @@ const (
 	longSessionTTL = 90
 )
 
-// The pauses keep a process near 60 requests per second, so that several clusters fit on one core.
+// The pauses keep a process near 35 requests per second, so that several clusters fit on one core.
 var workloads = []struct {
 	name string
 	run  func(*worker)
 }{
 	{"registers", func(w *worker) { w.useRegisters(usualTimeout) }},
 	{"impatient", func(w *worker) { w.useRegisters(500 * time.Millisecond) }},
-	{"bank", func(w *worker) { w.repeat(400, w.transfer) }},
-	{"leases", func(w *worker) { w.repeat(300, w.useLease) }},
+	{"bank", func(w *worker) { w.repeat(600, w.transfer) }},
+	{"leases", func(w *worker) { w.repeat(600, w.useLease) }},
 	{"long-session", func(w *worker) { w.useLocks(longSessionTTL) }},
 	{"short-session", func(w *worker) { w.useLocks(5) }},
 	{"long-watch", func(w *worker) { w.useWatches(24 * time.Hour) }},
@@ -87,7 +87,7 @@ func (w *worker) attempt(op, key string, call func() error) bool {
 }
 
 func (w *worker) useRegisters(timeout time.Duration) {
-	w.repeat(150, func() bool {
+	w.repeat(250, func() bool {
 		write := request{op: opPut, key: fmt.Sprint("app/register/", w.random.IntN(registers)), value: w.unique()}
 		if w.random.IntN(100) == 0 {
 			write.value += strings.Repeat(" ", w.random.IntN(100_000))
@@ -162,7 +162,7 @@ func (w *worker) useLease() bool {
 		validUntil = began + leaseTTL
 	}
 	isRevoked := false
-	if w.random.IntN(10) > 0 {
+	if w.random.IntN(15) > 0 {
 		if _, err = do(opRevoke); err != nil {
 			return false
 		}
@@ -191,7 +191,7 @@ func (w *worker) useLease() bool {
 func (w *worker) useLocks(ttl int64) {
 	var current session
 	isReleased := map[string]bool{} // by the key of a claim; false for good once an outcome is unknown
-	w.repeat(800, func() bool {
+	w.repeat(1000, func() bool {
 		if current != nil && current.isLost() {
 			if ttl == longSessionTTL {
 				w.report("session", "a session of %d s was lost", ttl)
