@@ -1,14 +1,17 @@
-# There are 250 unit tests and corpus programs, which gold links in a fraction of the time.
+# Most of the sanitizer build is spent on 300 unit tests and corpus programs. Their own sources compile twice as fast without
+# optimization. At a fixed address they link twice as fast, because the sanitizers' tables need no dynamic relocations.
+fast_compile = []
 fast_link = []
 if get_option('b_sanitize').contains('address') and cc.get_id() == 'gcc'
-  fast_link = cc.get_supported_link_arguments('-fuse-ld=gold')
+  fast_compile = ['optimization=0']
+  fast_link = ['-no-pie', cc.first_supported_link_argument('-fuse-ld=mold', '-fuse-ld=gold')]
 endif
 
 if cmocka_dep.found()
   unit_main = static_library('unit_main', files('unit_main.c'), include_directories: inc,
     dependencies: cmocka_dep)
   foreach unit : units
-    test(unit[0], executable(unit[0] + '_test', unit[1],
+    test(unit[0], executable(unit[0] + '_test', unit[1], override_options: fast_compile,
         include_directories: [inc, include_directories('.')],
         dependencies: [unit[2], cmocka_dep], link_whole: unit_main, link_args: fast_link),
       protocol: 'tap', suite: 'unit', timeout: 300,
@@ -27,7 +30,7 @@ elif not get_option('tests').disabled()
   # Without libFuzzer each target becomes a program that replays its corpus.
   replay_main = static_library('replay_main', files('replay_main.c'), include_directories: inc)
   foreach fuzzer : fuzzers
-    test('corpus_' + fuzzer[0], executable(fuzzer[0] + '_replay', fuzzer[1],
+    test('corpus_' + fuzzer[0], executable(fuzzer[0] + '_replay', fuzzer[1], override_options: fast_compile,
         include_directories: inc, dependencies: fuzzer[2], link_whole: replay_main, link_args: fast_link),
       args: [meson.project_source_root() / 'corpus' / fuzzer[0] + '.tar'],
       protocol: 'tap', suite: 'corpus', timeout: 300)

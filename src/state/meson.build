@@ -74,7 +74,9 @@ benches += [
   ['mvcc', files('mvcc/mvcc_bench.c'), state_dep],
 ]
 
-mvcc_hash = executable('mvcc_hash', files('../../test/mvcc_hash.c', '../storage/backend/manual_env.c'),
-  dependencies: state_dep)
-test('mvcc_oracle', find_program('python3'), args: [files('../../test/mvcc_oracle.py'), mvcc_hash],
-  protocol: 'tap', suite: 'exchange', timeout: 300)
+if not get_option('tests').disabled()
+  mvcc_hash = executable('mvcc_hash', files('../../test/mvcc_hash.c', '../storage/backend/manual_env.c'),
+    dependencies: state_dep)
+  test('mvcc_oracle', find_program('python3'), args: [files('../../test/mvcc_oracle.py'), mvcc_hash],
+    protocol: 'tap', suite: 'exchange', timeout: 300)
+endif

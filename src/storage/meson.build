@@ -88,7 +88,7 @@ test('bolt_oracle', find_program('python3'),
   protocol: 'tap', suite: 'exchange', timeout: 600)
 # Shows and writes logs as text, to be compared with Go etcd's.
 executable('wal_dump', files('../../test/wal_dump.c'), include_directories: inc,
-  dependencies: storage_dep)
+  dependencies: storage_dep, build_by_default: cmocka_dep.found())
 # Changes a value in a member's database, which the members' checks have to find.
 executable('row_damage', files('../../test/row_damage.c'), include_directories: inc,
-  dependencies: storage_dep)
+  dependencies: storage_dep, build_by_default: cmocka_dep.found())
