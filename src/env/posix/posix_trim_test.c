@@ -20,7 +20,10 @@ TEST(posix_trim, memory_of_a_burst_is_returned_in_slices_and_the_rest_is_kept)
     for (size_t i = 0; i < COUNT; i++) {
         blocks[i] = memset(mem_alloc(LEN), 7, LEN);
     }
-    bool is_on_main_heap = (uintptr_t)blocks[COUNT - 1] < (uintptr_t)sbrk(0); /* no sanitizer */
+    /* A sanitizer has a heap of its own, which may lie above or below the program. */
+    static char in_program_data;
+    uintptr_t last = (uintptr_t)blocks[COUNT - 1];
+    bool is_on_main_heap = last > (uintptr_t)&in_program_data && last < (uintptr_t)sbrk(0);
     for (size_t i = 0; i < COUNT; i++) {
         if (i % KEPT_EVERY != KEPT_EVERY - 1) {
             mem_free(blocks[i]);

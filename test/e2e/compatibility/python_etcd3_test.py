@@ -1,6 +1,7 @@
 """python3-etcd3, the stock Python client: KV, ranges, replace, transactions, compaction, status,
 locks, leases, watches."""
 import os
+from unittest import mock
 
 # The client's generated messages are older than the protobuf runtime that Debian ships with them.
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
@@ -9,6 +10,7 @@ from harness import Server, equal, run, test  # noqa: E402
 
 try:
     import etcd3
+    import tenacity
 except ImportError as why:
     print(f"1..0 # SKIP python3-etcd3 is not installed: {why}")
     raise SystemExit(0)
@@ -118,15 +120,23 @@ def alarms_are_raised_listed_and_taken_back():
     client.put("/full", "x")
 
 
+def try_once(lock: etcd3.Lock) -> bool:
+    """etcd3 0.12 gives tenacity a wait function with an obsolete signature. Debian 13's tenacity calls it even after the
+    last attempt, so a contended lock raises TypeError with any server. A single attempt needs no wait function."""
+    retry = tenacity.retry
+    with mock.patch.object(tenacity, "retry", lambda wait, **options: retry(**options)):
+        return lock.acquire(timeout=0)
+
+
 @test
 def a_lock_is_held_by_one_at_a_time_and_falls_with_its_lease():
     one, two = (etcd3.client(host="127.0.0.1", port=server.port) for _ in range(2))
     first, second = one.lock("py-lock", ttl=60), two.lock("py-lock", ttl=60)
     equal(first.acquire(), True)
-    equal(second.acquire(timeout=0), False)
+    equal(try_once(second), False)
     equal(first.is_acquired(), True)
     first.lease.revoke()
-    equal(second.acquire(timeout=0), True)
+    equal(try_once(second), True)
     equal(first.is_acquired(), False)
     equal(second.release(), True)
 
