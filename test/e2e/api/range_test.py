@@ -9,8 +9,9 @@ import struct
 import time
 
 import grpc
+import hpack
 
-from harness import Server, contains, equal, memory_within, run, test, which
+from harness import Server, equal, memory_within, run, test, which
 from h2raw import reset
 from pbtiny import (Client, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
@@ -208,16 +209,16 @@ def a_reply_is_as_of_its_request_whatever_is_written_while_it_is_read():
     equal(client.call("/etcdserverpb.KV/Compact", b"\x08" + bytes([revision & 127 | 128, revision >> 7]))[0], "OK")
     wait_for("compacted", lambda: gauge("etcd_debugging_mvcc_db_compaction_keys_total") >= 1000)
     sock.sendall(WIDE)
-    got, ended = b"", False
+    got, fields, decoder = b"", {}, hpack.Decoder()
     for kind, flags, stream, payload in frames_of(sock):
+        if kind == 1:
+            fields = dict(decoder.decode(payload))
         if kind == 0 and stream == 1:
             got += payload
         if stream == 1 and flags & 1:
-            ended = True
-            contains(payload.decode("latin-1"), "0", "trailers")
             break
     sock.close()
-    equal(ended, True)
+    equal(fields.get("grpc-status"), "0", f"the trailers {fields}")
     equal(len(got) - 5, len(want))
     equal(got[5:] == want, True, "the reply is that of before")
     client.close()

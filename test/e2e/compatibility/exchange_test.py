@@ -17,7 +17,6 @@ from pbtiny import Client, compare, delete_request, message, op, parse, put_requ
 
 ROUNDS = 24 if long_form() else 2
 LEASE = 0x1234ABCD
-exchanges = [0]
 
 
 def work(server, seed, count=60):
@@ -70,7 +69,6 @@ def turn(directory, who, seen, stop, seed, writes=60):
     server = directory.start(who)
     if seen is not None:
         same(observe(server), seen, f"{who} after {'kill' if stop == signal.SIGKILL else 'stop'}, seed {seed}")
-        exchanges[0] += 1
     work(server, seed, writes)
     ctl(server, "put", f"by-{who}-{seed}", f"written by {who}")
     seen = observe(server)
@@ -126,7 +124,6 @@ def kills_with_entries_that_are_only_in_the_log():
                 raise AssertionError("the database has the last write: this tests nothing")
         server = directory.start(other)
         same(observe(server), seen, f"{other} after a killed {who}")
-        exchanges[0] += 1
         equal(ctl(server, "get", f"tail-{who}-39", "--print-value-only")[1], f"only in the log {who} 39\n")
         server.stop()
 
@@ -152,7 +149,6 @@ def segments_are_cut_by_either_side():
         server = directory.start(who)
         if seen is not None:
             same(observe(server, every=20), seen, f"{who} at step {step}")
-            exchanges[0] += 1
         client = Client(server)
         for i in range(36):
             must(client.kv("Put", put_request(b"big/%d" % (i % 3), bytes([i]) * 2000000)))
@@ -212,7 +208,6 @@ def leases_users_and_roles_are_carried():
     for step in range(2):
         server = directory.start("ours")
         same(observe(server), seen, "ours, with leases and users")
-        exchanges[0] += 1
         client = Client(server)
         must(client.kv("Put", put_request(b"leased-%d" % step, b"here", lease=LEASE)), "a lease that has a row")
         code, details, _ = client.kv("Put", put_request(b"x", b"y", lease=LEASE + 1))
@@ -224,7 +219,6 @@ def leases_users_and_roles_are_carried():
         equal({bucket: rows(directory.db(), bucket) for bucket in BUCKETS}, there, "their rows after our turn")
         server = directory.start("go")
         same(observe(server), seen, "Go, with leases and users")
-        exchanges[0] += 1
         now = leases_and_users(server)
         before["keys"] = now["keys"]
         equal(now, before, "what Go says of them after our turn")
@@ -295,7 +289,6 @@ def lease_entries_that_are_only_in_the_log_are_applied():
     same(observe(directory.start("go")), seen, "Go after its kill")
     directory.server.stop()
     same(observe(ours.start("ours")), seen, "ours after Go's kill")
-    exchanges[0] += 1
     ours.server.stop()
     theirs = rows(directory.db(), "lease")
     equal(len(theirs), 4, "leases that are left")
@@ -377,7 +370,6 @@ def users_that_are_only_in_the_log_are_applied():
     same(observe(directory.start("go")), seen, "Go after its kill")
     directory.server.stop()
     same(observe(ours.start("ours")), seen, "ours after Go's kill")
-    exchanges[0] += 1
     ours.server.stop()
     check_db(ours.db())
     for bucket in ("auth", "authRoles"):
@@ -432,7 +424,6 @@ def alarms_and_quota_are_carried():
         server.stop()
         server = directory.start(other)
         same(observe(server), seen, f"{other} after {who} ran out of space")
-        exchanges[0] += 1
         contains(ctl(server, "alarm", "list")[1], "alarm:NOSPACE")
         equal(ctl(server, "put", "more", "x", check=False)[0], 1)
         equal(ctl(server, "del", "fill")[1].strip() in ("0", "1"), True)
@@ -519,7 +510,6 @@ def our_database_restored_by_the_stock_etcdctl_starts_go_etcd_and_ours():
             same_keys(server, seen, f"{os.path.basename(path)} under {os.path.basename(os.path.dirname(binary))}")
             equal(ctl(server, "put", "after", "restore")[1], "OK\n")
             server.stop()
-            exchanges[0] += 1
 
 
 @test
@@ -545,13 +535,7 @@ def a_snapshot_of_go_etcd_restored_by_the_stock_etcdctl_starts_ours():
     server.binary = which("etcd")
     server.start()
     same(observe(server), seen, "Go on the restored directory after ours")
-    exchanges[0] += 1
     server.stop()
-
-
-@test
-def counts():
-    note(f"{exchanges[0]} exchanges between Go etcd and ours")
 
 
 run()
