@@ -254,7 +254,7 @@ static void in_slices(struct run *run, const RangeRequest *request, uint32_t *se
 TEST(range, slices_give_the_bytes_of_the_whole)
 {
     uint32_t seed = 20;
-    for (unsigned round = 0; round < 4; round++) {
+    for (unsigned round = 0; round < (test_is_long() ? 4u : 1u); round++) {
         struct run run;
         run_open(&run);
         for (unsigned i = 0; i < 600; i++) {

@@ -652,7 +652,7 @@ static void disturb(struct rig *rig, enum hazard hazard)
 /* Meanwhile, the assertions of control.c check each transition. */
 TEST(backup_service, under_random_faults_the_newest_timeline_is_the_history_of_the_cluster)
 {
-    for (uint64_t seed = 100; seed < (test_is_long() ? 400u : 112u); seed++) {
+    for (uint64_t seed = 100; seed < (test_is_long() ? 400u : 104u); seed++) {
         struct rig rig;
         enum hazard hazard = (enum hazard)(seed % HAZARD_COUNT);
         rig_init(&rig, seed);

@@ -60,7 +60,7 @@ static size_t model_edits(const unsigned *old, size_t old_count, const unsigned 
 TEST(line_diff, random_texts_get_a_correct_and_shortest_script)
 {
     uint64_t seed = 1;
-    for (int round = 0; round < 20000; round++) {
+    for (int round = 0; round < (test_is_long() ? 20000 : 2000); round++) {
         unsigned lines[2][MODEL_LINES_MAX];
         size_t counts[2];
         struct buf texts[2] = {{0}};

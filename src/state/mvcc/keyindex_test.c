@@ -372,7 +372,7 @@ TEST(keyindex, random_operations_equal_the_model)
 {
     uint64_t state = 1;
     uint8_t *data = mem_alloc(20000);
-    for (int round = 0; round < 12; round++) {
+    for (int round = 0; round < (test_is_long() ? 12 : 5); round++) {
         for (size_t i = 0; i < 20000; i++) {
             state = state * 6364136223846793005u + 1442695040888963407u;
             data[i] = (uint8_t)(state >> 56);

@@ -177,7 +177,7 @@ static void run(uint64_t seed)
 
 TEST(mvcc_crash, power_cuts_at_any_operation_keep_rows_and_index_together)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 20 : 4); seed++) {
         run(seed);
     }
 }

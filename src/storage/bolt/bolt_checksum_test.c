@@ -50,7 +50,7 @@ static enum err scrub(struct bolt *db, struct bolt_scrub_stats *stats, unsigned 
 TEST(bolt_checksum, every_page_of_ours_has_one_and_scrub_sees_them_all)
 {
     static const char *const mixes[] = {"even", "growing", "nested", "tiny"};
-    for (uint64_t seed = 1; seed <= 8; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 8 : 4); seed++) {
         struct disk *disk = sim_disk_new();
         struct bolt *db = open_db(disk, "db", (struct bolt_options){.page_size = 1024});
         struct model *model = model_new();
@@ -223,7 +223,7 @@ TEST(bolt_checksum, a_scrub_between_commits_sees_every_page_that_was_not_rewritt
 {
     static const char *const mixes[] = {"even", "growing", "nested", "shrinking"};
     uint64_t unchanged = 0;
-    for (uint64_t seed = 1; seed <= 12; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 12 : 4); seed++) {
         char *path = mem_printf("%s/db", test_dir());
         struct bolt *db =
             open_db(posix_disk(), path, (struct bolt_options){.page_size = 1024, .no_sync = true});

@@ -387,7 +387,7 @@ static void random_run(uint64_t seed, const char *kind, struct bolt_options opti
 TEST(bolt_shrink, agrees_with_the_model_whatever_is_changed_and_read_beside_it)
 {
     static const char *const kinds[] = {"even", "growing", "nested", "tiny"};
-    for (uint64_t seed = 1; seed <= 6; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 6 : 2); seed++) {
         struct bolt_options options = {
             .no_sync = true,
             .no_freelist_sync = seed % 3 != 1,

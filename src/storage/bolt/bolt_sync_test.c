@@ -116,7 +116,7 @@ TEST(bolt_sync, a_copy_holds_the_same_and_no_holes)
 TEST(bolt_sync, catching_up_makes_every_change_of_any_kind)
 {
     static const char *const mixes[] = {"even", "growing", "shrinking", "nested", "tiny"};
-    for (uint64_t seed = 1; seed <= 12; seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 12 : 5); seed++) {
         struct fixture f;
         set_up(&f, seed);
         for (int n = 0; n < 5; n++) {

@@ -123,7 +123,7 @@ static void run(uint64_t seed, const char *kind, struct bolt_options options, un
 
 TEST(bolt_txn, random_changes_agree_with_the_model)
 {
-    for (uint64_t seed = 1; seed <= (test_is_long() ? 6 : 2); seed++) {
+    for (uint64_t seed = 1; seed <= (test_is_long() ? 6 : 1); seed++) {
         run(seed, "even", (struct bolt_options){.no_sync = true}, 40, 200);
     }
 }
@@ -138,7 +138,7 @@ TEST(bolt_txn, random_changes_on_small_pages)
 
 TEST(bolt_txn, random_nested_buckets)
 {
-    for (uint64_t seed = 21; seed <= (test_is_long() ? 28 : 23); seed++) {
+    for (uint64_t seed = 21; seed <= (test_is_long() ? 28 : 21); seed++) {
         run(seed, "nested", (struct bolt_options){.no_sync = true}, 60, 60);
     }
 }

@@ -415,7 +415,7 @@ static void crash_everywhere(uint64_t seed, enum sim_crash policy)
     sim_disk_free(&w.disk);
 }
 
-#define SEEDS 6
+#define SEEDS (test_is_long() ? 6 : 2)
 
 TEST(wal_crash, nothing_acknowledged_is_lost_when_all_that_is_unsynced_is)
 {
