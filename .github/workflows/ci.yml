@@ -1,5 +1,5 @@
-# Every push and pull request runs the first two test tiers, and a weekly run has the third. A tag that passes becomes a
-# draft release. Only the last job has a token that can write, and it runs no code of the repository.
+# Every push and pull request runs the README's commands and the second test tier, and a weekly run has the third. A tag that
+# passes becomes a draft release. Only the last job has a token that can write, and it runs no code of the repository.
 name: CI
 
 on:
@@ -18,19 +18,55 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  readme:
+    name: make run and make test on ${{ matrix.image }}
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ["debian:12", "debian:13"]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: ${{ matrix.image }}
+      options: --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Give the checkout to the user that runs the tests
+        run: chown -R root:root .
+      - name: make run
+        run: |
+          make run &
+          server=$!
+          until build/release/etcdctl endpoint health 2>/dev/null; do
+            kill -0 "$server"
+            sleep 1
+          done
+          build/release/etcdctl put greeting hello
+          test "$(build/release/etcdctl get greeting --print-value-only)" = hello
+          kill "$server"
+      - run: make test STRICT=true
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-readme-${{ strategy.job-index }}
+          path: build/test-logs
+
   test:
     name: make ${{ matrix.tier }}
     strategy:
       fail-fast: false
       matrix:
-        tier: ${{ fromJSON(github.event_name == 'schedule' && '["test-long"]' || '["test", "test-full"]') }}
+        tier: ${{ fromJSON(github.event_name == 'schedule' && '["test-long"]' || '["test-full"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.tier == 'test-long' && 360 || 90 }}
     container:
       # Debian 12, with the Go that builds upstream etcd.
       image: golang:1.26-bookworm
-      # The later tiers create namespaces, mounts and loop devices.
-      options: --init ${{ matrix.tier != 'test' && '--privileged' || '' }}
+      # These tiers create namespaces, mounts and loop devices.
+      options: --init --privileged
     steps:
       - uses: actions/checkout@v4
         with:
@@ -38,12 +74,10 @@ jobs:
           persist-credentials: false
       - name: Give the checkout to the user that runs the tests
         run: chown -R root:root .
-      - if: matrix.tier != 'test'
-        uses: actions/setup-node@v4
+      - uses: actions/setup-node@v4
         with:
           node-version: 20
-      - if: matrix.tier != 'test'
-        uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: make ${{ matrix.tier }} STRICT=true WERROR=true
@@ -56,7 +90,7 @@ jobs:
   build:
     name: make artifacts
     if: github.ref_type == 'tag'
-    needs: test
+    needs: [readme, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container: debian:12

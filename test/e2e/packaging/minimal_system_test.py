@@ -1,4 +1,4 @@
-"""The README's two commands on a minimal Debian 12, in either order. Only with ETCDC_LONG=1."""
+"""The README's two commands on a minimal Debian 12, in either order, and on Debian 13. Only with ETCDC_LONG=1."""
 import os
 import re
 import signal
@@ -41,6 +41,13 @@ def make_run_then_make_test() -> None:
 @test
 def make_test_then_make_run() -> None:
     system = FreshSystem("bookworm")
+    make_test_passes(system)
+    make_run_serves(system)
+
+
+@test
+def both_commands_work_on_debian_13() -> None:
+    system = FreshSystem("trixie")
     make_test_passes(system)
     make_run_serves(system)
 

@@ -29,9 +29,9 @@ def actionlint_accepts_the_workflow_and_rejects_a_broken_one():
         return done.returncode, done.stdout + done.stderr
 
     equal(lint(WORKFLOW.read_text()), (0, ""))
-    status, output = lint(WORKFLOW.read_text().replace("needs: test", "needs: tests"))
+    status, output = lint(WORKFLOW.read_text().replace("needs: build", "needs: builds"))
     equal(status, 1)
-    contains(output, '"tests"')
+    contains(output, '"builds"')
 
 
 @test
@@ -40,10 +40,19 @@ def only_a_job_without_a_checkout_can_write_and_only_after_the_tests():
     jobs = workflow["jobs"]
     equal(workflow["permissions"], {"contents": "read"})
     equal({name: job["permissions"] for name, job in jobs.items() if "permissions" in job}, {"publish": {"contents": "write"}})
-    equal((jobs["publish"]["needs"], jobs["build"]["needs"]), ("build", "test"))
+    equal((jobs["publish"]["needs"], jobs["build"]["needs"]), ("build", ["readme", "test"]))
     checkouts = {name: step["with"]["persist-credentials"] for name, job in jobs.items() for step in job["steps"]
                  if step.get("uses", "").startswith("actions/checkout@")}
-    equal(checkouts, {"test": False, "build": False})
+    equal(checkouts, {"readme": False, "test": False, "build": False})
+
+
+@test
+def both_commands_of_the_readme_run_on_debian_12_and_13() -> None:
+    job = yaml.safe_load(WORKFLOW.read_text())["jobs"]["readme"]
+    equal((job["container"]["image"], job["strategy"]["matrix"]), ("${{ matrix.image }}", {"image": ["debian:12", "debian:13"]}))
+    commands = re.findall(r"^make \S+", "\n".join(step.get("run", "") for step in job["steps"] if "if" not in step), re.M)
+    equal(commands, re.findall(r"^    (make \S+)", Path(ROOT, "README.md").read_text(), re.M)[:2])
+    equal(commands, ["make run", "make test"])
 
 
 @test
