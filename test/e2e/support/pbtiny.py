@@ -105,12 +105,12 @@ class Client:
 
 def without_identity(reply):
     """A reply whose header keeps only its revision: what two different clusters must agree on."""
-    out = b""
+    out = bytearray()  # appending to bytes would copy them for every row
     for number, value in parse(reply):
         if number == 1:
             value = b"".join(field(n, v) for n, v in parse(value) if n == 3)
         out += field(number, value)
-    return out
+    return bytes(out)
 
 
 # Requests, by their field numbers in rpc.proto.
