@@ -2,6 +2,7 @@
  * Twin of libFuzzer's main for builds without it. A crash or a failed property aborts the program,
  * naming the file. */
 #include <dirent.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +18,15 @@ static void replay(const char *path, const char *name, const uint8_t *input, siz
     fprintf(stderr, "# %s %s (%zu bytes)\n", path, name, len);
     LLVMFuzzerTestOneInput(data, len);
     free(data);
+}
+
+/* Inputs that the fuzzer has generated are named by their SHA-1. CORPUS_STRIDE=N keeps one in N. */
+static bool is_left_out(const char *name)
+{
+    const char *text = getenv("CORPUS_STRIDE");
+    unsigned long stride = text == NULL ? 1 : strtoul(text, NULL, 10);
+    return stride > 1 && strspn(name, "0123456789abcdef") == 40 &&
+           strtoul(name + 32, NULL, 16) % stride != 0;
 }
 
 /* The members of a tar file (POSIX.1-1988 ustar, regular files): a header of 512 bytes with the
@@ -37,9 +47,11 @@ static size_t replay_tar(const char *path, const uint8_t *tar, size_t len)
             fprintf(stderr, "%s: %s is cut off\n", path, name);
             exit(1);
         }
-        replay(path, name, tar + at, size);
+        if (!is_left_out(name)) {
+            replay(path, name, tar + at, size);
+            count++;
+        }
         at += (size + 511) / 512 * 512;
-        count++;
     }
     return count;
 }

@@ -57,6 +57,22 @@ bool test_is_long(void)
     return value != NULL && value[0] != '\0' && strcmp(value, "0") != 0;
 }
 
+/* Returns true if no argument excludes the test, and one selects it or none selects any. */
+static bool is_selected(const char *name, char **parts, int count)
+{
+    bool has_selection = false;
+    bool is_named = false;
+    for (int i = 0; i < count; i++) {
+        if (parts[i][0] != '-') {
+            has_selection = true;
+            is_named |= strstr(name, parts[i]) != NULL;
+        } else if (strstr(name, parts[i] + 1) != NULL) {
+            return false;
+        }
+    }
+    return is_named || !has_selection;
+}
+
 static int remove_entry(const char *path, const struct stat *info, int kind, struct FTW *walk)
 {
     (void)info;
@@ -68,11 +84,9 @@ static int remove_entry(const char *path, const struct stat *info, int kind, str
 int main(int argc, char **argv)
 {
     /* An argument selects the tests whose names contain it; with a leading '-', all others. */
-    const char *part = argc < 2 ? "" : argv[1];
-    bool is_excluded = part[0] == '-';
     size_t kept = 0;
     for (size_t i = 0; i < test_count; i++) {
-        if ((strstr(tests[i].name, part + is_excluded) != NULL) != is_excluded) {
+        if (is_selected(tests[i].name, argv + 1, argc - 1)) {
             tests[kept++] = tests[i];
         }
     }

@@ -1,6 +1,7 @@
 """Clients that attack a cluster with frames, headers, connections and time. See exhaustion.py for what must hold."""
 import json
 import os
+import random
 import socket
 import ssl
 import struct
@@ -188,7 +189,7 @@ def strangers_at_the_peer_port(member: Server):
             ("no snapshot", "/raft/snapshot", {}, b"\0" * 1000)):
         code = ask_peer_port(member, path, {**true, **fields}, data)
         equal(code >= 400, True, f"{what}: {code}")
-    for data in (os.urandom(100000), START + flood(PING, b"")[:100000], b"\0" * 100000, struct.pack(">Q", 1 << 62) * 1000):
+    for data in (random.randbytes(100000), START + flood(PING, b"")[:100000], b"\0" * 100000, struct.pack(">Q", 1 << 62) * 1000):
         with socket.create_connection(("127.0.0.1", member.peer_port), timeout=5) as sock:
             try:
                 sock.sendall(data)

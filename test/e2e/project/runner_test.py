@@ -1,7 +1,10 @@
 """A green run can be trusted: tools/run-tests and the harness are given made-up test programs, and must report each
 lost write, crash and unexpected exit, retry nothing, and account for every skip."""
+import contextlib
+import io
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -9,6 +12,7 @@ import textwrap
 
 from harness import BUILD, ROOT, contains, equal, run, scratch, test, which
 
+RUNNER = runpy.run_path(f"{ROOT}/tools/run-tests")
 HEAD = """import os, signal, subprocess, threading, time
 from harness import *
 
@@ -18,11 +22,15 @@ def until_dead(server):
         time.sleep(0.01)
 
 
+def siblings():
+    return len(subprocess.check_output(["pgrep", "-P", str(os.getppid())]).split()) - 1
+
+
 """
 
 
-def outcome(body, is_test=True, seed="", flags=()):
-    """(exit status, output) of the runner in a tree whose only program has this body."""
+def outcome(body, is_test=True, seed="", flags=(), names=("made_up",), **env):
+    """(exit status, output) of the runner in a tree whose programs all have this body."""
     tree = scratch("tree")
     for path in "tools/run-tests", "test/e2e/support/harness.py":
         os.makedirs(os.path.dirname(f"{tree}/{path}"))
@@ -30,10 +38,12 @@ def outcome(body, is_test=True, seed="", flags=()):
     body = textwrap.dedent(body)
     if is_test:
         body = f"@test\ndef it():\n{textwrap.indent(body, '    ')}\nrun()\n"
-    with open(f"{tree}/test/e2e/support/made_up_test.py", "w", encoding="utf-8") as program:
-        program.write(HEAD + body)
+    for name in names:
+        with open(f"{tree}/test/e2e/support/{name}_test.py", "w", encoding="utf-8") as program:
+            program.write(HEAD + body)
     done = subprocess.run([sys.executable, f"{tree}/tools/run-tests", "e2e", *flags], capture_output=True, text=True, check=False,
-                          env=dict(os.environ, ETCDC_BUILD=BUILD, ETCDC_SEED=seed, ETCDC_LONG="", ETCDC_UPSTREAM="3.7", TMPDIR=tree))
+                          env=dict(os.environ, ETCDC_BUILD=BUILD, ETCDC_SEED=seed, ETCDC_LONG="", ETCDC_SHORT="",
+                                   ETCDC_UPSTREAM="3.7", TMPDIR=tree) | env)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -169,6 +179,71 @@ def the_total_adds_both_tiers_and_a_tier_that_did_not_finish_is_red():
 def a_seed_is_printed_and_accepted():
     assert re.search(r"ETCDC_SEED=\d+", is_green("pick_seed()"))
     contains(is_green("equal((pick_seed(), pick_seed(3)), (77, 77))", seed="77"), "ETCDC_SEED=77")
+
+
+@test
+def seeds_are_constant_except_in_the_long_tier() -> None:
+    def drawn(**options: str) -> tuple[str, ...]:
+        output = outcome("raise AssertionError(f'drew {pick_seed()} {pick_seed(3)} {random.getrandbits(64)}')", **options)[1]
+        return re.findall(r"drew (\d+) (\d+) (\d+)", output)[0]
+    equal(drawn(), ("1", "3", drawn()[2]))
+    first, second = drawn(ETCDC_LONG="1"), drawn(ETCDC_LONG="1")
+    equal(set(first) & set(second), set())
+    equal(drawn(seed=first[0]), first)
+
+
+@test
+def every_repetition_counts_and_runs_under_load() -> None:
+    status, output = outcome("""
+        assert siblings() >= len(os.sched_getaffinity(0)), "no load"
+        with open("runs", "ab") as runs:
+            runs.write(b"x")
+            assert runs.tell() != 2, "a write was lost"
+    """, flags=["--repeat", "3", "made_up"])
+    equal((status, output.splitlines()[-2:]), (1, ["failed: made_up #2: it", "2 passed, 1 failed, 0 skipped"]), output)
+    equal(outcome("pass", flags=["--repeat", "0"]), (1, "tools/run-tests: --repeat must be at least 1\n"))
+
+
+@test
+def an_exclusive_program_runs_last_and_alone() -> None:
+    for flags in [], ["--repeat", "1"]:
+        output = is_green("""
+            if "shared" in sys.argv[0]:
+                open(f"{os.getpid()}.began", "w").close()
+                wait_until(lambda: len(glob.glob("*.began")) == 2, "the other shared program")
+            else:
+                equal((len(glob.glob("*.began")), siblings()), (2, 0))
+        """, names=(RUNNER["EXCLUSIVE"][0], "shared_1", "shared_2"), flags=flags)
+        equal(output.splitlines()[-1], "3 passed, 0 failed, 0 skipped")
+
+
+@test
+def a_test_of_the_long_tier_runs_unless_it_is_reported_as_skipped_or_another_is_selected() -> None:
+    body = "test(lambda: None)\n@test\n@long_tier\ndef it():\n    equal(1, 2, 'it ran')\nrun()"
+    is_red(body, "it ran", is_test=False)
+    equal(is_green(body, is_test=False, flags=["--strict"], ETCDC_SHORT="1").splitlines()[-1], "1 passed, 0 failed, 1 skipped")
+    equal(is_green(body, is_test=False, flags=["made_up:lambda"]).splitlines()[-1], "1 passed, 0 failed, 0 skipped")
+
+
+@test
+def ci_runs_or_reports_every_program_and_the_long_tier_runs_all_of_each() -> None:
+    def programs(jobs: list) -> set[tuple[str, str]]:
+        return {(job.name, job.command[0]) for job in jobs}
+    every = RUNNER["meson_jobs"]() + [RUNNER["e2e_job"](name) for name in RUNNER["PATHS"]]
+    long = RUNNER["long_jobs"]()
+    equal([job.title for job in every if job not in long], [])
+    left_out = {name for name, _ in programs(every) - programs(RUNNER["quick_jobs"]() + RUNNER["full_jobs"]())}
+    equal(left_out, {result.name for result in RUNNER["left_to_long"]() if not result.name.startswith("unit ")})
+    subjects = {name: os.path.dirname(path) for name, path in RUNNER["PATHS"].items()}
+    equal({subject for name, subject in subjects.items() if name not in left_out}, set(subjects.values()))
+
+
+@test
+def the_summary_lists_the_twenty_slowest_programs() -> None:
+    results = [RUNNER["Result"](f"p{seconds}", "1..1\nok 1", 0, seconds) for seconds in range(25)]
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        RUNNER["print_times"](results)
+    equal(re.findall(r"^slow program: .* p(\d+)$", output.getvalue(), re.M), [str(seconds) for seconds in range(24, 4, -1)])
 
 
 run()

@@ -25,6 +25,7 @@ import traceback
 import urllib.error
 import urllib.request
 import weakref
+from collections.abc import Callable
 
 E2E = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 ROOT = os.path.dirname(os.path.dirname(E2E))
@@ -39,6 +40,9 @@ STOP_SECONDS = 60
 WAIT_SECONDS = 60
 # Set by tools/run-tests for a build with sanitizers, whose memory use means nothing.
 IS_SANITIZED = os.environ.get("ETCDC_SANITIZER", "") != ""
+IS_LONG = os.environ.get("ETCDC_LONG", "") not in ("", "0")
+# Set by `make test-full`, which leaves out the tests marked @long_tier, and some repetitions of others.
+IS_SHORT = os.environ.get("ETCDC_SHORT") == "1"
 LONG_ONLY = "long test: make test-long runs it"
 # tools/run-tests limits the official upstream etcd to one version, or in `make test` to "none". Unset: all versions.
 _ONLY_UPSTREAM = os.environ.get("ETCDC_UPSTREAM", "")
@@ -54,6 +58,7 @@ if sys.argv[0].endswith("_test.py"):
 _scratch = tempfile.mkdtemp(prefix="etcdc-e2e-", dir=os.environ.get("TMPDIR", "/var/tmp"))
 _servers = []
 _tests = []
+_long_tier_names = set()
 _skipped_parts = set()
 
 # A shell starts what it puts in the background with SIGINT ignored, and programs started here would inherit that.
@@ -88,18 +93,19 @@ def built(path):
 
 
 _seeds_printed = set()
+# 0: every test uses its constant seed.
+_SEED = int(os.environ.get("ETCDC_SEED") or 0) or (random.SystemRandom().randrange(1, 1 << 31) if IS_LONG else 0)
+random.seed(_SEED)
 
 
-def pick_seed(default=None):
-    """The seed of a random test, printed once: $ETCDC_SEED, or else the default, or else a new one."""
-    chosen = int(os.environ.get("ETCDC_SEED") or 0) or (_SEED if default is None else default)
+def pick_seed(default: int = 1) -> int:
+    """The seed of a random test, printed once: $ETCDC_SEED, or else a new one with ETCDC_LONG=1, or else the default."""
+    chosen = _SEED or default
     if chosen not in _seeds_printed:
         _seeds_printed.add(chosen)
         print(f"# ETCDC_SEED={chosen}", flush=True)
     return chosen
 
-
-_SEED = random.SystemRandom().randrange(1, 1 << 31)
 
 CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP, signal.SIGSYS)
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGKILL)
@@ -467,6 +473,13 @@ def test(function):
     return function
 
 
+def long_tier(function: Callable[..., object]) -> Callable[..., object]:
+    """Below @test, or a decorator that keeps the function's name: `make test-full` reports the test as skipped, and every
+    other run includes it. No test without this mark may depend on it."""
+    _long_tier_names.add(function.__name__)
+    return function
+
+
 def _comment(text):
     print("".join(f"# {line}\n" for line in text.splitlines()), end="", flush=True)
 
@@ -496,12 +509,16 @@ def run():
         sys.exit(f"no test has {unknown[0]} in its name")
     tests = [t for t in _tests if any(part in t.__name__ for part in sys.argv[1:] or [""])]
     print(f"1..{len(tests)}", flush=True)
+    if IS_LONG:
+        pick_seed()  # prints the seed of the module `random`
     failed = 0
     for number, function in enumerate(tests, 1):
         title = function.__name__.replace("_", " ")
         began = time.monotonic()
         errors, skip = [], None
         try:
+            if IS_SHORT and function.__name__ in _long_tier_names:
+                raise Skip(LONG_ONLY)
             function()
         except Skip as why:
             skip = " ".join(str(why).split())
