@@ -17,7 +17,7 @@ import sys
 import tempfile
 
 KINDS = ["even", "growing", "shrinking", "nested"]
-SEEDS = 3
+SEEDS = 1 if os.environ.get("ETCDC_LONG", "") in ("", "0") else 3
 GOPATH = "/usr/share/gocode"
 PACKAGE = "go.etcd.io/bbolt"
 

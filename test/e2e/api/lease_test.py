@@ -10,7 +10,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, run, test, which  # noqa: E402
+from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, run, test, which  # noqa: E402
 
 try:
     import grpc
@@ -385,6 +385,7 @@ def pipelined(client, path, requests, depth=200):
 
 
 @test
+@long_tier
 def d4_ten_thousand_leases_that_end_together_are_gone_soon_and_nobody_waits():
     one = Server().start()
     there = Leases(one)

@@ -12,8 +12,8 @@ import time
 
 import grpc
 
-from harness import (BUILD, ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, memory_within, official, run, scratch, test,
-                     wait_until, which)
+from harness import (BUILD, ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, long_tier, memory_within, official, run, scratch,
+                     test, wait_until, which)
 from datadir import check_db, hash_kv, must, note, observe, same, serving
 from pbtiny import Client, delete_request, parse, put_request, range_request, message
 
@@ -168,6 +168,7 @@ def a_defragmentation_does_not_wait_for_a_slow_compaction():
 
 
 @test
+@long_tier
 def clients_are_served_while_it_runs():
     server = Server().start()
     client = Client(server)

@@ -11,7 +11,7 @@ import time
 import grpc
 import hpack
 
-from harness import Server, equal, memory_within, run, test, which
+from harness import Server, equal, long_tier, memory_within, run, test, which
 from h2raw import reset
 from pbtiny import (Client, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
@@ -230,6 +230,7 @@ def peak_mib(server_, field="VmHWM"):
 
 
 @test
+@long_tier
 def a_reply_of_the_whole_store_makes_neither_it_nor_the_database_resident():
     """200 MiB in rows that lie in another order than their keys; the peak counts pages of the mapped file, too."""
     large = Server().start()

@@ -4,7 +4,7 @@ import re
 import subprocess
 import threading
 
-from harness import Server, equal, memory_within, run, test, which
+from harness import Server, equal, long_tier, memory_within, run, test, which
 from pbtiny import (Client, compare, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
 
@@ -98,6 +98,7 @@ def others_are_served_in_the_midst_of_a_txn_and_see_none_of_it():
 
 
 @test
+@long_tier
 def others_are_served_while_a_txn_only_reads():
     client = Client(server)
     fill(client, KEYS, 10)

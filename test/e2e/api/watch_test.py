@@ -7,7 +7,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, Server, Skip, contains, equal, memory_within, pick_seed, run, test, wait_until, which  # noqa: E402
+from harness import ETCD, Server, Skip, contains, equal, long_tier, memory_within, pick_seed, run, test, wait_until, which  # noqa: E402
 from pbtiny import Client, delete_request, put_request  # noqa: E402
 from watch_history import (FLAGS, LONG, SMALL_WINDOW, Log, Txn, Watcher, check_metrics, history,  # noqa: E402
                            metric)
@@ -29,6 +29,7 @@ def lone(events_wanted, kills, seed):
 
 
 @test
+@long_tier
 def histories_under_load_compaction_kills_and_slow_readers():
     if LONG:
         total = 0
@@ -224,6 +225,7 @@ def resident(server):
 
 
 @test
+@long_tier
 def one_that_never_reads_costs_little_and_slows_nobody():
     server = Server().start()
     stuck = [Stream(server, reading=False, options=SMALL_WINDOW) for _ in range(10)]
@@ -275,6 +277,7 @@ def a_client_that_asks_and_never_reads_is_not_asked_after():
 
 
 @test
+@long_tier
 def many_watchers_of_one_key_on_one_stream():
     server = Server().start()
     stream = Stream(server)

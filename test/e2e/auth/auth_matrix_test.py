@@ -8,7 +8,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import ROOT, Server, ctl, equal, official, run, test
+from harness import ROOT, Server, ctl, equal, long_tier, official, run, test
 from auth_clients import FAST_LOGINS, WAIT_SECONDS, add_user, jwt_flag, token_of
 from certificates import Authority, SecureServer
 import grpc
@@ -260,6 +260,7 @@ def through_the_gateway(server: SecureServer) -> str:
 
 
 @test
+@long_tier
 def so_they_are_for_certificates_and_old_tokens():
     authority = Authority()
     shown = authority.sign("server", "IP:127.0.0.1,DNS:localhost")

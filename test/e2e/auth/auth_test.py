@@ -5,7 +5,7 @@ from typing import Callable
 
 from grpc import RpcError
 
-from harness import RECENT, Server, contains, ctl, equal, in_this_tier, official, run, test
+from harness import RECENT, Server, contains, ctl, equal, in_this_tier, long_tier, official, run, test
 from cluster import Cluster
 from pbtiny import Client, field, parse, put_request
 
@@ -290,6 +290,7 @@ def a_login_is_judged_by_the_users_of_the_moment_when_its_turn_comes():
 
 
 @test
+@long_tier
 def logins_that_wait_have_a_limit_in_memory_and_go_with_their_clients():
     server, client, login = slow_logins()
     padding = field(9, b"x" * 1000000)  # of a field that the server does not know

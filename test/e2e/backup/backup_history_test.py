@@ -7,7 +7,7 @@ import signal
 import subprocess
 import urllib.request
 
-from harness import (BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, run, scratch, test,
+from harness import (BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, long_tier, run, scratch, test,
                      wait_until)
 import backup_files
 from backups import WAIT_SECONDS, Backup, Clock, backup_ctl, flip_byte, keep_ids, read_status, restore_into, spans
@@ -134,6 +134,7 @@ def a_backup_is_neither_taken_nor_restored_through_a_namespace():
 
 
 @test
+@long_tier
 def a_proxy_that_restarts_with_a_namespace_stops_the_backup():
     for binary in [ETCD] + if_official("3.7"):
         for later in (["cfg/new"], ["app/cfg/new", "cfg/new"]):
@@ -158,6 +159,7 @@ def a_proxy_that_restarts_with_a_namespace_stops_the_backup():
 
 
 @test
+@long_tier
 def a_namespace_proxy_among_the_endpoints_is_never_used():
     for binary in [ETCD] + if_official("3.7"):
         server = Server().start()

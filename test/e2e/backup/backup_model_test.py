@@ -37,16 +37,16 @@ import zlib
 from concurrent import futures
 from pathlib import Path
 
-from harness import BUILD, ETCD, Server, contains, ctl, equal, if_official, pick_seed, run, scratch, test
+from harness import BUILD, ETCD, IS_SHORT, Server, contains, ctl, equal, if_official, pick_seed, run, scratch, test
 from backups import (Backup, Clock, backup_ctl, clock_library, flip_byte, keep_ids, read_status, restore_into,
                      seconds_of, spans)
 import cluster as members
 from datadir import db_path, first, long_form, must, note, rows
 from pbtiny import Client, delete_request, message, op, parse, put_request, range_request, txn_request
 
-CI_SEEDS = (1, 2, 8, 9, 22)  # 8 and 9 use upstream servers
+CI_SEEDS = (1, 8) if IS_SHORT else (1, 2, 8, 9, 22)  # 8 and 9 use upstream servers
 STEPS = 8
-HOSTS_CI_SEEDS = (1, 2, 3)
+HOSTS_CI_SEEDS = (1,) if IS_SHORT else (1, 2, 3)
 CHOOSE = "choose the one to restore with --timeline"
 PARALLEL = 5
 KEYS = (b"a", b"b", b"c")

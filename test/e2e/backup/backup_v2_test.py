@@ -3,7 +3,7 @@ import os
 import shutil
 import subprocess
 
-from harness import BUILD, ETCDCTL, Server, contains, ctl, equal, run, scratch, test, which
+from harness import BUILD, ETCDCTL, Server, contains, ctl, equal, long_tier, run, scratch, test, which
 
 UTL = os.path.join(BUILD, "etcdutl")
 
@@ -55,6 +55,7 @@ def keys_of_both_apis_are_in_the_copy():
 
 
 @test
+@long_tier
 def a_copy_by_etcd_3_4_of_our_directory_has_every_key():
     """Its log has the entries behind the snapshot before the snapshot's record. Taken while the member serves.
 

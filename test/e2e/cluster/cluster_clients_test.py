@@ -6,7 +6,7 @@ import time
 # The client's generated messages are older than the protobuf runtime that Debian ships with them.
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ROOT, Skip, equal, run, scratch, test, which  # noqa: E402
+from harness import ROOT, Skip, equal, long_tier, run, scratch, test, which  # noqa: E402
 from cluster import Cluster, same_state  # noqa: E402
 
 GOPATH = "/usr/share/gocode"
@@ -45,6 +45,7 @@ def with_go(what):
 
 
 @test
+@long_tier
 def gos_clientv3_goes_on_when_the_leader_is_killed():
     with_go(lambda leader: leader.kill())
 

@@ -8,7 +8,8 @@ import subprocess
 import time
 from typing import Any
 
-from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, Skip, contains, ctl, equal, official, run, scratch, test, wait_until, which
+from harness import (BUILD, ETCD, ETCDCTL, ROOT, Server, Skip, contains, ctl, equal, long_tier, official, run, scratch, test,
+                     wait_until, which)
 from certificates import Authority
 from cluster import Writer, added, same_state
 from docs_session import Shell, sessions
@@ -276,11 +277,13 @@ def members_join_go_3_5() -> None:
 
 
 @test
+@long_tier
 def members_join_go_3_4() -> None:
     joins_go(which("etcd"))
 
 
 @test
+@long_tier
 def learners_are_promoted_and_a_dead_voter_is_replaced() -> None:
     flags = ("--auto-promote", "--dead-member-timeout=8s", "--cluster-size=3")
     first = Server(name="m1", flags=flags).start()

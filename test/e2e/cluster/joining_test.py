@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 
-from harness import ETCD, Server, contains, ctl, equal, if_official, official, run, scratch, test
+from harness import ETCD, Server, contains, ctl, equal, if_official, long_tier, official, run, scratch, test
 from certificates import Authority
 from cluster import Cluster, added, same_state
 from nameserver import DOMAIN, POINTERS, enter, name_hosts
@@ -62,11 +62,13 @@ def ours_joins_members_of_3_7_that_no_longer_say_where_they_are():
 
 
 @test
+@long_tier
 def a_member_of_3_7_joins_ours_that_no_longer_say_where_they_are():
     joins(grown(None), official("3.7") + "/etcd")
 
 
 @test
+@long_tier
 def a_member_killed_while_it_joins_goes_on():
     """It has a log by then, so that it does not ask for the list of members any more."""
     cluster = grown(official("3.7") + "/etcd")

@@ -8,7 +8,8 @@ import subprocess
 import threading
 import time
 
-from harness import BUILD, RECENT, STOP_SECONDS, Server, contains, ctl, equal, free_port, official, run, test, wait_until
+from harness import (BUILD, RECENT, STOP_SECONDS, Server, contains, ctl, equal, free_port, long_tier, official, run, test,
+                     wait_until)
 from cluster import Cluster, Load, added, same_state, status, wait_for_log
 from pbtiny import Client, put_request
 from peer_gate import PeerGate
@@ -233,6 +234,7 @@ def a_member_that_was_away_for_long_gets_the_database():
 
 
 @test
+@long_tier
 def a_member_killed_while_it_takes_the_database_over_has_it_in_the_end():
     cluster = Cluster(flags=[*SHORT_LOG, "--snapshot-catchup-bytes=0"]).start()
     leader = cluster.leader()
@@ -301,11 +303,13 @@ def breaks_off(binary):
 
 
 @test
+@long_tier
 def a_database_that_breaks_off_on_its_way_goes_on_where_it_was():
     contains(breaks_off(None), '"msg":"resuming a database snapshot transfer"')
 
 
 @test
+@long_tier
 def a_database_that_breaks_off_on_its_way_to_an_upstream_member_is_sent_anew():
     contains(breaks_off(official(RECENT) + "/etcd"), '"msg":"failed to send database snapshot"')
 

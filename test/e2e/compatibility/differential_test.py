@@ -2,14 +2,14 @@
 who answers (cluster, member, term). Random sequences from seeds, and tables of edge cases."""
 import random
 
-from harness import Server, Skip, equal, pick_seed, run, test, which
+from harness import IS_SHORT, Server, Skip, equal, pick_seed, run, test, which
 from pbtiny import (Client, compare, delete_request, message, op, put_request, range_request, txn_request,
                     without_identity)
 
 KEYS = [b"a", b"aa", b"ab", b"b", b"ba", b"bb", b"c", b"\x00", b"\xff", b"\xff\xff", b"k" * 200]
 ENDS = [b"", b"\x00", b"b", b"c", b"zz", b"a", b"\xff\xff\xff", b"ab"]
 STEPS = 700
-SEEDS = range(pick_seed(1), pick_seed(1) + 3)
+SEEDS = range(pick_seed(1), pick_seed(1) + (1 if IS_SHORT else 3))
 
 
 class Pair:

@@ -7,7 +7,7 @@ import os
 import re
 import subprocess
 
-from harness import BUILD, ROOT, Skip, ctl, equal, official, run, test
+from harness import BUILD, ROOT, Skip, ctl, equal, long_tier, official, run, test
 from cluster import Cluster
 
 GO_ETCD = "3.7"
@@ -64,6 +64,7 @@ def compare(load: list[str], members: int = 1, has_users: bool = False, may_time
 
 
 @test
+@long_tier
 def gets_in_a_row_on_one_connection():
     compare([program(), "get"])
 
@@ -74,6 +75,7 @@ def puts_beside_gets_on_one_connection():
 
 
 @test
+@long_tier
 def renewals_one_by_one_from_eight_goroutines():
     compare([program(), "keepalive"])
 
@@ -84,11 +86,13 @@ def short_watches_from_eight_goroutines():
 
 
 @test
+@long_tier
 def large_reads_from_a_hundred_connections():
     compare([program(), "-timeout", "60s", "read"])
 
 
 @test
+@long_tier
 def large_streams_and_snapshots():
     compare([program(), "-timeout", "60s", "stream", "snapshot"])
 
@@ -99,22 +103,26 @@ def large_reads_that_meet_their_deadline():
 
 
 @test
+@long_tier
 def large_reads_that_meet_their_deadline_with_an_older_client():
     compare([program("grpc-1.64"), "-timeout", "300ms", "read"], may_time_out=True)
 
 
 @test
+@long_tier
 def a_hundred_and_fifty_logins_at_once():
     compare([program(), *USER, "-timeout", "120s", "login"], has_users=True)
 
 
 @test
+@long_tier
 def streams_right_after_a_login_at_another_member():
     failed = compare([program(), *USER, "-seconds", "6", "-workers", "8", "session"], members=3, has_users=True)
     equal(failed, 0, "Go's etcd may fail, too")
 
 
 @test
+@long_tier
 def our_client_at_full_speed_against_gos_server():
     """Go's server measures the line with a PING for nearly each request."""
     cluster = Cluster(1, binaries=[os.path.join(official(GO_ETCD), "etcd")]).start()

@@ -2,7 +2,7 @@
 import json
 import signal
 
-from harness import ETCD, RECENT, ctl, equal, official, run, test, which
+from harness import ETCD, RECENT, ctl, equal, long_tier, official, run, test, which
 from cluster import Cluster, Load, same_state, status
 from history import check_watch
 from recorder import Watcher, read_log
@@ -82,6 +82,7 @@ def migrates_member_by_member(go, reports_progress=True):
 
 
 @test
+@long_tier
 def with_members_of_3_4():
     works_with(which("/usr/bin/etcd"))
 

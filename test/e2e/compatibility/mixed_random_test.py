@@ -13,7 +13,8 @@ import traceback
 from pathlib import Path
 
 import grpc
-from harness import ETCD, Server, equal, free_port, official, pick_seed, run, scratch, test, wait_until, which
+from harness import (ETCD, IS_SHORT, Server, equal, free_port, long_tier, official, pick_seed, run, scratch, test, wait_until,
+                     which)
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from pbtiny import Client, message, parse, put_request, range_request, without_identity
@@ -21,7 +22,7 @@ from previous_release import release_0_2
 from random_requests import LEASES, PASSWORD, ROLES, USERS, Generator, Request
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
-SEEDS, REQUESTS = (18, 5600) if IS_LONG else (3, 700)
+SEEDS, REQUESTS = (18, 5600) if IS_LONG else (1 if IS_SHORT else 3, 700)
 COMPARE_EVERY = 400 if IS_LONG else 100
 FLAGS = ("--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false", "--auth-token-ttl=3600",
          "--logger=zap", "--log-level=error", "--election-timeout=2500", "--grpc-keepalive-min-time=1ns")
@@ -294,6 +295,7 @@ def agrees_with(release, binary):
 
 
 @test
+@long_tier
 def members_agree_with_3_4():
     agrees_with("3.4", which("etcd"))
 

@@ -8,8 +8,8 @@ import subprocess
 import threading
 import time
 
-from harness import (ETCD, ETCDCTL, LONG_ONLY, RECENT, ROOT, Server, Skip, contains, ctl, equal, official, run, scratch, test,
-                     wait_until)
+from harness import (ETCD, ETCDCTL, LONG_ONLY, RECENT, ROOT, Server, Skip, contains, ctl, equal, long_tier, official, run,
+                     scratch, test, wait_until)
 from certificates import Authority, SecureServer
 from cluster import same_state, status
 from diagnosis import LASTING, concurrently, diagnose, first_finding, host_fault, on_sick_host, problems, sick_cluster
@@ -292,22 +292,30 @@ def operators(_):
 
 
 @test
-def the_first_finding_names_the_fault_in_etcd_c():
-    concurrently([ETCD], hosts, failed_members, broken_links, slow_link, clients, space, operators, certificates, inconsistency,
-                 limits)
+def the_first_finding_names_a_failed_member_an_expiring_certificate_and_inconsistent_data() -> None:
+    concurrently([ETCD], failed_members, certificates, inconsistency)
 
 
 @test
+@long_tier
+def the_first_finding_names_the_fault_in_etcd_c():
+    concurrently([ETCD], hosts, broken_links, slow_link, clients, space, operators, limits)
+
+
+@test
+@long_tier
 def the_first_finding_names_the_client_that_saturates_a_member():
     heavy_client(ETCD)
 
 
 @test
+@long_tier
 def the_first_finding_names_the_fault_in_upstream_etcd():
     concurrently([official(RECENT) + "/etcd"], failed_members, broken_links, clients, space, certificates, inconsistency)
 
 
 @test
+@long_tier
 def a_member_of_upstream_etcd_has_another_version():
     cluster = sick_cluster(members=[Server(name="m1"), Server(name="m2", binary=official(RECENT) + "/etcd"), Server(name="m3")])
     expect(cluster.start().members[0], "versions-differ", "m2", evidence="it runs etcd 3.")
@@ -315,6 +323,7 @@ def a_member_of_upstream_etcd_has_another_version():
 
 
 @test
+@long_tier
 def a_slow_disk_of_upstream_etcd_is_found():
     binary = official(RECENT) + "/etcd"
     with slow_disk(Disk(fsync_ms=300, bytes_per_second=1e9, read_ms=0)) as directory:
@@ -331,6 +340,7 @@ def a_slow_disk_of_upstream_etcd_is_found():
 
 
 @test
+@long_tier
 def a_full_disk_ranks_above_its_alarm():
     cluster = sick_cluster()
     first, victim, _ = cluster.members

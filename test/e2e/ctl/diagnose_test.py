@@ -9,7 +9,8 @@ import subprocess
 import tarfile
 import threading
 
-from harness import ETCD, RECENT, ROOT, Server, Skip, contains, ctl, equal, free_port, if_official, run, scratch, test, wait_until
+from harness import (ETCD, RECENT, ROOT, Server, Skip, contains, ctl, equal, free_port, if_official, long_tier, run, scratch,
+                     test, wait_until)
 from certificates import Authority, SecureServer
 from cluster import Load, same_state, status
 from diagnosis import (OF_THE_MACHINE, concurrently, diagnose, first_finding, host_fault, on_sick_host, problems, rules, sick_cluster,
@@ -76,6 +77,7 @@ def a_new_idle_cluster_has_no_finding_and_is_not_written_to():
 
 
 @test
+@long_tier
 def the_kubernetes_mix_causes_no_critical_finding():
     built = subprocess.run([f"{ROOT}/tools/go-load"], capture_output=True, text=True, check=False)
     if built.returncode == 1:  # Go or its modules are missing.
@@ -94,6 +96,7 @@ def the_kubernetes_mix_causes_no_critical_finding():
 
 
 @test
+@long_tier
 def a_rolling_restart_causes_no_critical_finding():
     cluster = sick_cluster().start()
     load = Load(cluster.members, writers=1)

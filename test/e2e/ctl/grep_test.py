@@ -8,8 +8,8 @@ import signal
 import subprocess
 import threading
 
-from harness import (ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, memory_within, pick_seed, run, scratch, test,
-                     wait_until, which)
+from harness import (ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, long_tier, memory_within, pick_seed, run, scratch,
+                     test, wait_until, which)
 from grpc_proxy import Proxy
 from pbtiny import Client, field
 from ui_session import Ui, b64
@@ -217,6 +217,7 @@ def a_backup_is_searched_and_a_closed_pipe_leaves_no_copy_of_it():
 
 
 @test
+@long_tier
 def large_values_take_bounded_memory():
     server = filled([(b"a%03d" % i, b"small") for i in range(150)] + [(b"b%03d" % i, "é".encode() * 749_990 + b"needle") for i in range(80)])
     report = os.path.join(scratch("time"), "peak")
@@ -231,6 +232,7 @@ def large_values_take_bounded_memory():
 
 
 @test
+@long_tier
 def a_slow_pattern_is_reported_and_blocks_nothing():
     server = filled([(b"a", b"a" * 60 + b"!"), (b"b", b"a")])
     code, out, error = grep(server, "--values-only", "-E", SLOW_PATTERN)

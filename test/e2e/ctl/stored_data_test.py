@@ -9,7 +9,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from harness import ETCD, ETCDCTL, IS_SANITIZED, Server, binaries, contains, ctl, equal, memory_within, run, scratch, test, wait_until
+from harness import (ETCD, ETCDCTL, IS_SANITIZED, IS_SHORT, Server, binaries, contains, ctl, equal, long_tier, memory_within, run,
+                     scratch, test, wait_until)
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from faster import Faster
@@ -17,9 +18,9 @@ from grpc_proxy import Proxy
 
 
 def on_all(function: Callable[[Server], None]) -> Callable[[], None]:
-    """The test runs with one server after the other, each empty. A sanitizer build runs it with ours only."""
+    """The test runs with one server after the other, each empty. A sanitizer build and CI run it with ours only."""
     def with_each() -> None:
-        for binary in [ETCD] if IS_SANITIZED else binaries():
+        for binary in [ETCD] if IS_SANITIZED or IS_SHORT else binaries():
             server = Server(binary=binary).start()
             try:
                 function(server)
@@ -441,6 +442,7 @@ def peak_memory(server: Server, path: str, *args: str, stdin: str = os.devnull) 
 
 
 @on_all
+@long_tier
 def a_large_store_takes_little_memory(server: Server) -> None:
     """Small keys make the next page a large one, which meets large values: it has to be asked for again."""
     put(server, *((f"a/{i:04}", "x") for i in range(300)))

@@ -10,7 +10,8 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, memory_within, official, pick_seed, run, scratch, test
+from harness import (ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, long_tier, memory_within, official, pick_seed, run,
+                     scratch, test)
 import backup_files
 from faster import Faster
 from grpc_proxy import Proxy
@@ -190,6 +191,7 @@ def a_missing_permission_is_found_before_the_first_write():
 
 
 @test
+@long_tier
 def a_large_prefix_is_restored_in_bounded_memory():
     server = Server().start()
     count = 400 if IS_LONG else 80

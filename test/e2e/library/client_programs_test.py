@@ -4,11 +4,11 @@ import os
 import subprocess
 import time
 
-from harness import LONG_ONLY, ROOT, Skip, contains, run, scratch, test, which
+from harness import IS_SHORT, LONG_ONLY, ROOT, Skip, contains, run, scratch, test, which
 from client_common import beside, ctl, go_on, hang, installed, sanitized
 
 LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
-ROUNDS = 10 if LONG else 3
+ROUNDS = 10 if LONG else 1 if IS_SHORT else 3
 NAMES = ["registry", "jobs", "loop"]
 
 

@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 
-from harness import LONG_ONLY, ROOT, Skip, Unsupported, contains, equal, run, scratch, test, which
+from harness import LONG_ONLY, ROOT, Skip, Unsupported, contains, equal, long_tier, run, scratch, test, which
 from alone import ALONE, be_alone
 from machine import DEBS, Machine, make_packages, ours
 
@@ -55,6 +55,7 @@ def next_build(deb):
 
 
 @test
+@long_tier
 def lintian_has_nothing_to_say():
     which("lintian")
     done = subprocess.run(["lintian", "--allow-root", "--fail-on", "error,warning",

@@ -11,7 +11,7 @@ import signal
 import time
 import urllib.request
 
-from harness import BUILD, ROOT, Skip, alarm_comes, contains, ctl, equal, official, run, scratch, test
+from harness import BUILD, IS_SHORT, ROOT, Skip, alarm_comes, contains, ctl, equal, long_tier, official, run, scratch, test
 from alone import be_alone, need_to_be_alone
 from backup_files import cluster_of
 from cluster import Load, same_state, status
@@ -21,7 +21,7 @@ from mounts import fill, mounted
 PAGES = os.path.join(ROOT, "docs/operations/runbooks")
 ADDRESSES = {f"m{number}": f"10.0.0.{number}" for number in (1, 2, 3, 4)}
 HEALTHY_SECONDS = 60
-RUNS = 2
+RUNS = 1 if IS_SHORT else 2
 ROWS = 200
 
 
@@ -263,6 +263,7 @@ def a_lost_majority_of_ours() -> None:
 
 
 @test
+@long_tier
 def a_lost_majority_of_3_4() -> None:
     a_lost_majority(go_programs("3.4"))
 
@@ -278,6 +279,7 @@ def a_lost_majority_of_3_6() -> None:
 
 
 @test
+@long_tier
 def a_lost_majority_of_3_7() -> None:
     a_lost_majority(go_programs("3.7"))
 
@@ -317,6 +319,7 @@ def from_go_and_back(version: str, runs: int = 1) -> None:
 
 
 @test
+@long_tier
 def from_3_4_and_back() -> None:
     from_go_and_back("3.4")
 
@@ -354,6 +357,7 @@ def one_from_go(version: str, runs: int = 1) -> None:
 
 
 @test
+@long_tier
 def one_from_3_4() -> None:
     one_from_go("3.4")
 
@@ -384,6 +388,7 @@ def a_trial_as_a_learner(version: str) -> None:
 
 
 @test
+@long_tier
 def a_trial_in_3_4() -> None:
     a_trial_as_a_learner("3.4")
 

@@ -5,7 +5,7 @@ import re
 import subprocess
 import time
 
-from harness import ETCD, ETCDCTL, RECENT, Server, Skip, contains, ctl, equal, free_port, official, run, test
+from harness import ETCD, ETCDCTL, RECENT, Server, Skip, contains, ctl, equal, free_port, long_tier, official, run, test
 from certificates import Authority, SecureServer
 from cluster import Cluster, added, status
 from grpc_proxy import Proxy
@@ -200,6 +200,7 @@ def serializable_reads_are_answered_once_for_many() -> None:
 
 
 @test
+@long_tier
 def histories_are_right_while_members_and_proxies_die() -> None:
     cluster = Cluster(flags=["--snapshot-count=1000"]).start()
     proxies = [Proxy(cluster.members).start() for _ in range(2)]
@@ -228,6 +229,7 @@ def histories_are_right_while_members_and_proxies_die() -> None:
 
 
 @test
+@long_tier
 def watches_lose_nothing_under_load_while_proxy_server_and_leader_die() -> None:
     """With ETCDC_LONG=1 a million events."""
     cluster = Cluster(flags=FLAGS).start()
@@ -253,6 +255,7 @@ def watches_lose_nothing_under_load_while_proxy_server_and_leader_die() -> None:
 
 
 @test
+@long_tier
 def a_client_does_not_notice_that_members_die() -> None:
     cluster = Cluster().start()
     proxy = Proxy(cluster.members).start()

@@ -8,7 +8,8 @@ import time
 import urllib.parse
 import urllib.request
 
-from harness import ETCDCTL, RECENT, ROOT, Skip, equal, free_port, official, run, scratch, skipped_part, test, wait_until, which
+from harness import (ETCDCTL, RECENT, ROOT, Skip, equal, free_port, long_tier, official, run, scratch, skipped_part, test,
+                     wait_until, which)
 from cluster import Cluster, Load
 
 PLACE = os.path.join(ROOT, "monitoring")
@@ -109,6 +110,7 @@ def the_rules_pass_their_tests():
 
 
 @test
+@long_tier
 def prometheus_finds_all_that_rules_and_dashboards_ask_for():
     which("prometheus")
     clusters = {"etcd-c": Cluster(flags=["--metrics=extensive"])}

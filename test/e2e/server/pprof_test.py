@@ -6,7 +6,7 @@ import threading
 import urllib.error
 import urllib.request
 
-from harness import BUILD, Server, contains, ctl, equal, run, scratch, test, which
+from harness import BUILD, Server, contains, ctl, equal, long_tier, run, scratch, test, which
 
 
 def loaded(server, seconds, ask):
@@ -43,6 +43,7 @@ def top(url):
 
 
 @test
+@long_tier
 def the_processor_profile_names_our_functions():
     server = Server(flags=["--enable-pprof"]).start()
     missing = {"loop_turn", "server__apply_entries"}
@@ -56,6 +57,7 @@ def the_processor_profile_names_our_functions():
 
 
 @test
+@long_tier
 def threads_and_memory_have_profiles():
     server = Server(flags=["--enable-pprof"]).start()
     ctl(server, "defrag")  # a thread starts with its first job, and the first commit may be 100 ms away

@@ -10,7 +10,7 @@ import subprocess
 import threading
 import time
 
-from harness import ETCD, Server, Unsupported, alarm_comes, contains, ctl, equal, free_port, run, test, wait_until
+from harness import ETCD, Server, Unsupported, alarm_comes, contains, ctl, equal, free_port, long_tier, run, test, wait_until
 from datadir import check_db, files, first, hash_kv, must, note, serving
 from mounts import fill, mounted, unmount
 from pbtiny import Client, delete_request, put_request, range_request
@@ -417,6 +417,7 @@ def runs_full(leave, size, threads=3):
 
 
 @test
+@long_tier
 def a_file_system_that_becomes_full_under_load_loses_nothing_small_writes():
     runs_full(64 * 1024, 3000)
 

@@ -7,7 +7,7 @@ import os
 import re
 import time
 
-from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, run, test, which
+from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, long_tier, run, test, which
 from datadir import check_db, first, must, note, observe, same, serving
 from pbtiny import (Client, compare, delete_request, message, op, parse, put_request, range_request, txn_request)
 
@@ -123,11 +123,13 @@ def the_drill_with_our_etcdctl():
 
 
 @test
+@long_tier
 def the_drill_with_the_stock_etcdctl():
     way_back(*drill("stock", None))
 
 
 @test
+@long_tier
 def the_drill_on_go_etcd_says_the_same_to_our_etcdctl():
     """The same assertions hold there: they are etcd's behaviour, not only ours. Its database takes
     pages from any run of free ones that is long enough, by chance, and so cuts up long ones."""

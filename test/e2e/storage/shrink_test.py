@@ -5,7 +5,7 @@ import re
 import threading
 import time
 
-from harness import Server, alarm_comes, contains, ctl, equal, run, test
+from harness import Server, alarm_comes, contains, ctl, equal, long_tier, run, test
 from cluster import Cluster
 from datadir import check_db, db_path, first, hash_kv, must, note, revision, serving
 from pbtiny import Client, delete_request, message, put_request, range_request
@@ -95,6 +95,7 @@ def smaller(server, size, seconds=60):
 
 
 @test
+@long_tier
 def the_file_shrinks_under_load_without_a_defragmentation():
     server = Server(flags=["--backend-shrink-delay=1s"]).start()
     fill(server)

@@ -9,7 +9,7 @@ import os
 import subprocess
 import time
 
-from harness import ETCDCTL, Server, Skip, Unsupported, contains, ctl, equal, run, scratch, test, which
+from harness import ETCDCTL, Server, Skip, Unsupported, contains, ctl, equal, long_tier, run, scratch, test, which
 from badfs import shim
 from datadir import check_db, first, hash_kv, must, note, serving
 from mounts import fill, own_mounts
@@ -168,6 +168,7 @@ def full_and_back(kind, leave, size, env=None):
 
 
 @test
+@long_tier
 def a_full_ext4_is_waited_out():
     full_and_back("ext4", 0, 100000)
 
@@ -250,6 +251,7 @@ def pages_freed_in_the_database_are_used_again_while_others_fill_the_disk():
 
 
 @test
+@long_tier
 def old_versions_that_fill_the_disk_give_their_space_to_new_ones():
     """Again and again, though the database is written seldom, so that it lacks much of what the log has."""
     point = mounted("tmpfs", 260 * MIB)

@@ -13,7 +13,7 @@ import termios
 import threading
 import time
 
-from harness import Server, Unsupported, contains, ctl, equal, run, test, which
+from harness import Server, Unsupported, contains, ctl, equal, long_tier, run, test, which
 from cluster import wait_for_log
 
 
@@ -126,6 +126,7 @@ def a_unix_socket_is_left_to_the_server_that_listens_on_it():
 
 
 @test
+@long_tier
 def a_signal_ends_a_long_start_at_once():
     """Without its database a member applies its whole log, here 150 MB of it."""
     server = Server().start()

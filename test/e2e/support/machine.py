@@ -131,7 +131,8 @@ def make_packages():
         fcntl.flock(lock, fcntl.LOCK_EX)
         made = [os.path.getmtime(path) for path in glob.glob(f"{DEBS}/*.deb")]
         if not made or min(made) < max(map(os.path.getmtime, made_of)):
-            subprocess.run([f"{ROOT}/tools/make-deb"], check=True, stdout=subprocess.DEVNULL)
+            subprocess.run([f"{ROOT}/tools/make-deb"], check=True, stdout=subprocess.DEVNULL,
+                           env=dict(os.environ, DPKG_DEB_COMPRESSOR_LEVEL="1"))
 
 
 def ours(*names):

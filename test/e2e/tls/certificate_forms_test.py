@@ -10,7 +10,8 @@ import ssl
 import subprocess
 import textwrap
 
-from harness import ETCD, ETCDCTL, Server, contains, equal, free_port, if_official, official, pick_seed, run, scratch, test
+from harness import (ETCD, ETCDCTL, Server, contains, equal, free_port, if_official, long_tier, official, pick_seed, run, scratch,
+                     test)
 from certificates import openssl
 
 DIR = scratch("forms")
@@ -225,6 +226,7 @@ def servers_and_clients_judge_each_form_as_upstream():
 
 
 @test
+@long_tier
 def random_combinations_are_judged_as_upstream():
     upstream = f"{official('3.7')}/etcd"
     dice = random.Random(pick_seed(1))

@@ -2,7 +2,7 @@
 import os
 import urllib.parse
 
-from harness import contains, equal, run, scratch, test, wait_until
+from harness import contains, equal, long_tier, run, scratch, test, wait_until
 from ui_common import call, encoded, put, shared, value_of
 
 CONTROL = "\ue009"
@@ -69,6 +69,7 @@ def typed_text_is_compared_and_only_discarded_on_request():
 
 
 @test
+@long_tier
 def a_megabyte_is_edited_in_short_fields():
     """The time per keystroke depends on the machine, so the test checks its cause, the length of the field."""
     server, browser = shared()

@@ -1,7 +1,7 @@
 """The keys on the page of `etcdctl ui` in Chromium: browsed, changed, their history, changes as they happen."""
 import datetime
 
-from harness import Server, contains, equal, run, test, wait_until
+from harness import Server, contains, equal, long_tier, run, test, wait_until
 from browser import Page
 from ui_common import call, compact, encoded, put, shared, value_of
 
@@ -215,6 +215,7 @@ def keys_and_values_are_text_whatever_they_hold():
 
 
 @test
+@long_tier
 def a_value_of_a_megabyte_is_shown_in_part_and_edited():
     server, browser = shared()
     put(server, "large/text", "<b>line</b>\n" * 90_000)
@@ -249,6 +250,7 @@ def the_tree_follows_a_separator_of_ones_own():
 
 
 @test
+@long_tier
 def a_folder_of_100000_keys_scrolls():
     server, browser = shared()
     for start in range(0, 100_000, 100):

@@ -19,7 +19,7 @@ import time
 import harness
 from browser import DESK, PHONE, Browser, Page
 from cluster import Cluster
-from harness import Server, binaries, contains, ctl, equal, run, test
+from harness import Server, binaries, contains, ctl, equal, long_tier, run, test
 from peer_gate import PeerGate
 from ui_common import call, encoded, fill, message, put, shared, value_of
 
@@ -29,6 +29,7 @@ PLOTTED_SECONDS = 130  # for pictures: the plots' shortest span
 
 
 @test
+@long_tier
 def it_works_in_front_of_each_kind_of_server():
     _, browser = shared()
     for binary in binaries():
@@ -89,6 +90,7 @@ def locks_elections_and_leases_are_listed():
 
 
 @test
+@long_tier
 def a_member_that_is_down_is_a_finding_with_its_page():
     _, browser = shared()
     cluster = Cluster().start()
@@ -169,6 +171,7 @@ def an_alarm_is_a_critical_finding_with_its_page():
 
 
 @test
+@long_tier
 def a_database_near_its_quota_is_a_yellow_light_with_its_page():
     _, browser = shared()
     server = Server(flags=["--quota-backend-bytes=10000000"]).start()
@@ -188,6 +191,7 @@ def a_database_near_its_quota_is_a_yellow_light_with_its_page():
 
 
 @test
+@long_tier
 def a_member_that_is_cut_off_lags_and_has_no_leader():
     _, browser = shared()
     cluster = Cluster()
@@ -209,6 +213,7 @@ def a_member_that_is_cut_off_lags_and_has_no_leader():
 
 
 @test
+@long_tier
 def the_heaviest_client_and_the_prefix_with_most_history_come_first():
     _, browser = shared()
     server = Server().start()
@@ -281,6 +286,7 @@ def a_page_that_only_reads_has_no_buttons_for_changes():
 
 
 @test
+@long_tier
 def all_is_reached_by_keyboard():
     _, browser = shared()
     browser.find(".tree-row", "config/")
@@ -305,6 +311,7 @@ def all_is_reached_by_keyboard():
 
 
 @test
+@long_tier
 def it_fits_a_phone_and_is_readable_in_the_dark():
     _, browser = shared()
     for size, is_dark in ((PHONE, False), (PHONE, True), (DESK, False), (DESK, True)):
@@ -338,6 +345,7 @@ class EmptyPage(http.server.BaseHTTPRequestHandler):
 
 
 @test
+@long_tier
 def it_appears_at_once():
     """The time is printed, beside that of an empty page: it depends on what else the machine does. What is checked is the
     cause, that little has to be fetched."""

@@ -10,7 +10,7 @@ import shutil
 import signal
 import time
 
-from harness import ETCD, LONG_ONLY, Server, Skip, contains, equal, if_official, pick_seed, run, test, wait_until
+from harness import ETCD, IS_SHORT, LONG_ONLY, Server, Skip, contains, equal, if_official, pick_seed, run, test, wait_until
 from browser import Browser, Page
 from cluster import Cluster
 from grpc_proxy import Proxy
@@ -241,14 +241,14 @@ def random_rounds(scene, repeats):
 
 
 def servers():
-    return [ETCD, *if_official("3.7")]
+    return [ETCD] if IS_SHORT else [ETCD, *if_official("3.7")]
 
 
 @test
 def views_follow_random_changes_compactions_and_restarts():
     for binary in servers():
         with Scene(binary) as scene:
-            random_rounds(scene, 4 if IS_LONG else 1 if binary == ETCD else 0)
+            random_rounds(scene, 4 if IS_LONG else 1 if binary == ETCD and not IS_SHORT else 0)
 
 
 @test

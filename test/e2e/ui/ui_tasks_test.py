@@ -2,7 +2,7 @@
 import datetime
 import time
 
-from harness import Server, contains, equal, if_official, run, test
+from harness import Server, contains, equal, if_official, long_tier, run, test
 from browser import Page
 from grpc_proxy import Proxy
 from ui_common import call, compact, encoded, message, put, shared, value_of
@@ -44,6 +44,7 @@ def names_and_values_are_searched():
 
 
 @test
+@long_tier
 def a_search_is_canceled_and_continued():
     server, browser = shared()
     for start in range(0, 500, 100):
@@ -85,6 +86,7 @@ def secrets_are_masked_until_they_are_revealed():
 
 
 @test
+@long_tier
 def two_changed_lines_are_two_hunks_that_expand():
     server, browser = shared()
     lines = [f"line {number}" for number in range(2100)]
@@ -100,6 +102,7 @@ def two_changed_lines_are_two_hunks_that_expand():
 
 
 @test
+@long_tier
 def live_shows_when_a_replayed_change_happened_and_filters_whole_values():
     _, browser = shared()
     for binary in (None, *if_official("3.7")):
@@ -163,6 +166,7 @@ def a_prefix_is_undeleted_and_reverted_after_a_preview():
 
 
 @test
+@long_tier
 def a_kubernetes_namespace_is_undeleted():
     server, browser = shared()
     metadata = {"name": "lost", "uid": "1"}
@@ -200,6 +204,7 @@ def a_past_revision_has_a_banner():
 
 
 @test
+@long_tier
 def a_cluster_behind_a_proxy_is_healthy():
     server, browser = shared()
     proxy = Proxy([server]).start()

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import ETCD, ETCDCTL, Server, contains, equal, free_port, run, scratch, test, which
+from harness import ETCD, ETCDCTL, Server, contains, equal, free_port, long_tier, run, scratch, test, which
 from certificates import Authority, SecureServer
 from cluster import Cluster
 
@@ -103,6 +103,7 @@ def keys_are_written_read_and_deleted_in_the_same_words():
 
 
 @test
+@long_tier
 def command_lines_and_help_have_urfaves_rules():
     groups = ["member", "user", "role", "auth"]
     compare(["", "--help", "-h", "help", "h", "--version", "-v", "nosuch", "help nosuch", "--nosuch", "--nosuch get foo",

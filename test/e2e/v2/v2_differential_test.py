@@ -6,10 +6,10 @@ import re
 from base64 import b64encode
 from urllib.parse import quote, urlencode
 
-from harness import equal, pick_seed, run, test, wait_until
+from harness import IS_SHORT, equal, pick_seed, run, test, wait_until
 from v2lib import V2, ours, plain, stock
 
-SEEDS = range(pick_seed(1), pick_seed(1) + 3)
+SEEDS = range(pick_seed(1), pick_seed(1) + (1 if IS_SHORT else 3))
 STEPS = 1500
 PARTS = ["a", "b", "_h", "dir", "x y", "\u00e9", "q"]
 TRUE = ["true", "1", "t", "TRUE"]
