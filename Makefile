@@ -16,6 +16,8 @@ NINJA := ninja -j $(JOBS)
 # user has; CI sets WERROR=true for it as well. The choice lasts until the next WERROR=, because
 # changing it recompiles everything.
 WERROR ?= $(if $(findstring werror=true,$(file <build/release/make-options)),true,false)
+# LTO=false builds build/release as a first `make run` does. Link-time optimization takes minutes, and ccache cannot cache it.
+LTO := true
 # STRICT=true, as in CI, turns unexpected skips into failures.
 STRICT ?= false
 RUN_TESTS = tools/run-tests$(if $(filter true,$(STRICT)), --strict)
@@ -27,7 +29,7 @@ LIBDIR_OPTION = $(addprefix --libdir=lib/,$(shell cc -print-multiarch 2>/dev/nul
 # What Meson is told for build/<kind>. A build type would win over -Doptimization and -Ddebug beside
 # it, so there is one or the other; release is -O3 without -g.
 OPTIONS_debug := --buildtype=debug --werror
-RELEASE_OPTIMIZATION = -Doptimization=3 -Db_lto=true
+RELEASE_OPTIMIZATION = -Doptimization=$(if $(filter true,$(LTO)),3,2) -Db_lto=$(LTO)
 OPTIONS_release = -Ddebug=false $(RELEASE_OPTIMIZATION) -Dwerror=$(WERROR) --prefix=/usr/local $(LIBDIR_OPTION) \
     -Dtests=disabled -Dbenches=false
 # -g1 is enough for stack traces, and compiles and links faster than -g.
@@ -162,7 +164,7 @@ artifacts: ## everything that a release publishes, in build/artifacts: archives,
 # A first `make run` skips link-time optimization, which halves the build. It never downgrades a build of `make release`,
 # which also adds the benchmark program, the library and the manual pages.
 ifeq ($(findstring b_lto=true,$(file <build/release/make-options))$(filter-out run cluster,$(MAKECMDGOALS)),)
-RELEASE_OPTIMIZATION = -Doptimization=2 -Db_lto=false
+LTO := false
 endif
 main-programs: deps
 	$(call configure,release)
@@ -180,13 +182,12 @@ test: ## the tests for every commit, in ten minutes: unit tests, planted bugs, s
 	@$(MAKE) --no-print-directory layers docs-check $(if $(shell command -v clang-format),fmt-check) asan
 	@$(RUN_TESTS) quick
 
-test-full: deps-test ## the rest of CI, in thirty minutes: all end-to-end tests with upstream 3.7, format and linters
-	@$(MAKE) --no-print-directory fmt-check asan release sim-build
+test-full: deps-test ## the rest of CI: end-to-end tests with upstream 3.7, format and linters
+	@$(MAKE) --no-print-directory fmt-check asan release
 	@tools/go-etcd 3.7 >/dev/null || true # without it, the comparisons are skipped
 	@$(RUN_TESTS) full
 
-# Unit tests that have a long form, and the programs that put a cluster under load for TSan.
-LONG_UNITS := backup_service bolt_crash bolt_txn raft_sim server_crash
+# The programs that put a cluster under load for TSan.
 TSAN_E2E := io_threads cluster migration cluster_upkeep backup_storm bench_kubernetes
 
 test-long: ## both of these, then for hours: all upstream versions, long forms, sanitizers, fuzzing, upstream's suites
@@ -196,7 +197,7 @@ test-long: ## both of these, then for hours: all upstream versions, long forms, 
 	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-asan
 	@$(MAKE) --no-print-directory tsan
 	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-tsan
-	@for name in $(LONG_UNITS); do ETCDC_LONG=1 build/asan/test/$${name}_test || exit; done
+	@$(MAKE) --no-print-directory sim-build
 	@$(RUN_TESTS) long
 	@$(MAKE) --no-print-directory fuzz
 	@for suite in common e2e; do tools/upstream-suite $$suite build/release --mixed || exit; done
@@ -215,7 +216,7 @@ unit: deps-unit ## unit tests; T=wal builds and runs only one module's
 corpus: asan ## replay every fuzz corpus
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite corpus
 
-E2E_BUILDS := deps-test asan release $(if $(filter sim,$(or $(T),sim)),sim-build)
+E2E_BUILDS := deps-test asan release $(if $(ETCDC_LONG),$(if $(filter sim,$(or $(T),sim)),sim-build))
 
 e2e: $(E2E_BUILDS) ## only the tests that start the real binary; T=book for one
 	@$(RUN_TESTS) e2e $(T)
