@@ -316,6 +316,7 @@ static void bootstrap_under_faults(struct run *run)
     for (unsigned events = draw(run, 60); events > 0 && !has_failed(run); events--) {
         advance(run, 1 + draw(run, pace_ms * NS_PER_MS));
         inject_event(run);
+        sim_begin_event(run->cluster.sim);
     }
     mend_links(run);
 }
@@ -338,6 +339,7 @@ static void roll_back(struct run *run, unsigned at)
 
 static void lose_one_disk(struct run *run)
 {
+    sim_begin_event(run->cluster.sim);
     unsigned at = draw(run, run->cluster.count);
     if (run->hosts[at].image == NULL) {
         take_image(run, at);

@@ -61,6 +61,7 @@ static void start_worker(struct clients *clients, unsigned host, unsigned at)
     worker->record = &clients->world->workers[host][at];
     worker->number = host * WORKERS_MAX + at;
     snprintf(worker->name, sizeof(worker->name), "c%u.%u", host + 1, at + 1);
+    worker->rng = clients_derive_rng(clients, worker->name);
     timer_init(&worker->timer, on_timer);
     arena_init(&worker->arena);
     static void (*const kinds[CLIENT_HOSTS][WORKERS_MAX])(struct worker * worker) = {
@@ -161,6 +162,7 @@ static bool run_clients(struct sim_host *host, void *ctx)
 void clients_boot(struct world *world, unsigned host)
 {
     struct boot boot = {.world = world, .host = host};
+    world->client_boots[host]++;
     sim_boot(world->client_hosts[host], run_clients, &boot);
 }
 

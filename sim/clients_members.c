@@ -13,6 +13,7 @@
 struct changer {
     struct clients *clients;
     struct client *client;
+    struct sim_rng rng;
     struct timer timer;
     struct client_call call;
     struct buf request;
@@ -22,7 +23,7 @@ struct changer {
 static void change_later(struct changer *self)
 {
     struct loop *loop = self->clients->loop;
-    uint64_t pause = sim_rng_below(&self->clients->world->rng, 1500 * NS_PER_MS);
+    uint64_t pause = sim_rng_below(&self->rng, 1500 * NS_PER_MS);
     timer_start(loop, &self->timer, loop_now(loop) + 50 * NS_PER_MS + pause);
 }
 
@@ -103,16 +104,16 @@ static void change(struct timer *timer)
         voters += is_voter;
         is_joining = is_joining || (is_voter && !world->places[i].is_started);
     }
-    unsigned host = (unsigned)sim_rng_below(&world->rng, hosts);
+    unsigned host = (unsigned)sim_rng_below(&self->rng, hosts);
     const struct place *place = &world->places[host];
-    bool is_even = sim_rng_chance(&world->rng, 50);
+    bool is_even = sim_rng_chance(&self->rng, 50);
     if (world->options.has_replica && world->places[hosts - 1].id == 0) {
         add(self, hosts - 1, true);
     } else if (world->phase != PHASE_FAULTS) {
         change_later(self);
     } else if (place->id == 0) {
         add(self, host, is_even);
-    } else if (place->is_learner && sim_rng_chance(&world->rng, 80)) {
+    } else if (place->is_learner && sim_rng_chance(&self->rng, 80)) {
         promote(self, host);
     } else if (place->is_learner || (voters > VOTERS_MIN && (!is_joining || !place->is_started))) {
         /* Else the quorum could need one that never joins, as --strict-reconfig-check knows. */
@@ -127,6 +128,7 @@ void members_operator_start(struct clients *clients, struct client *client)
     struct changer *self = NEW(struct changer);
     self->clients = clients;
     self->client = client;
+    self->rng = clients_derive_rng(clients, "members");
     timer_init(&self->timer, change);
     change_later(self);
 }

@@ -18,6 +18,7 @@ struct worker {
     struct worker_record *record; /* the world's */
     unsigned number;              /* in the whole world */
     char name[16];
+    struct sim_rng rng;
     struct timer timer;
     void (*next)(struct worker *worker); /* what the timer does */
     bool is_done;                        /* in PHASE_REST */
@@ -49,14 +50,21 @@ static inline mono_ns worker_now(const struct worker *worker)
     return sim_now(worker->clients->world->sim);
 }
 
-static inline uint64_t worker_below(const struct worker *worker, uint64_t limit)
+static inline uint64_t worker_below(struct worker *worker, uint64_t limit)
 {
-    return sim_rng_below(&worker->clients->world->rng, limit);
+    return sim_rng_below(&worker->rng, limit);
 }
 
-static inline bool worker_chance(const struct worker *worker, unsigned percent)
+static inline bool worker_chance(struct worker *worker, unsigned percent)
 {
-    return sim_rng_chance(&worker->clients->world->rng, percent);
+    return sim_rng_chance(&worker->rng, percent);
+}
+
+/* Returns the generator of the client with this unique name. It differs after each restart of the host. */
+static inline struct sim_rng clients_derive_rng(const struct clients *clients, const char *name)
+{
+    const struct world *world = clients->world;
+    return sim_derive_rng(world->sim, name, world->client_boots[clients->number]);
 }
 
 /* `username` NULL: none. */

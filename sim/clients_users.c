@@ -17,6 +17,7 @@
 
 struct rights_operator {
     struct clients *clients;
+    struct sim_rng rng;
     struct timer timer;
     struct arena arena; /* of the request under way */
     size_t step;        /* of the setting up */
@@ -27,7 +28,7 @@ struct rights_operator {
 static void operate_later(struct rights_operator *self, uint64_t ns)
 {
     struct loop *loop = self->clients->loop;
-    timer_start(loop, &self->timer, loop_now(loop) + sim_rng_below(&self->clients->world->rng, ns));
+    timer_start(loop, &self->timer, loop_now(loop) + sim_rng_below(&self->rng, ns));
 }
 
 static void send(struct rights_operator *self, enum method_id method, const void *request,
@@ -68,7 +69,7 @@ static void change_right(struct rights_operator *self)
 {
     struct world *world = self->clients->world;
     char text[8];
-    size_t number = sim_rng_below(&world->rng, RIGHTS_MAX);
+    size_t number = sim_rng_below(&self->rng, RIGHTS_MAX);
     size_t len = (size_t)snprintf(text, sizeof(text), "u%zu", number);
     ProtobufCBinaryData key = pb_binary(slice_of(text, len));
     self->right = &world->rights[number];
@@ -179,6 +180,7 @@ void rights_operator_start(struct clients *clients)
             right->is_unclear = true;
         }
     }
+    self->rng = clients_derive_rng(clients, "rights");
     timer_init(&self->timer, operate);
     operate_later(self, 20 * NS_PER_MS);
 }
@@ -188,6 +190,7 @@ void rights_operator_start(struct clients *clients)
 struct user {
     struct clients *clients;
     struct client *client;
+    struct sim_rng rng;
     struct timer timer;
     char name[16];
     struct right *right; /* to the key of the request under way */
@@ -200,7 +203,7 @@ static void next_later(struct user *self)
 {
     struct loop *loop = self->clients->loop;
     const struct world *world = self->clients->world;
-    uint64_t pause = sim_rng_below(&self->clients->world->rng, world->options.think_ns + 1);
+    uint64_t pause = sim_rng_below(&self->rng, world->options.think_ns + 1);
     if (world->phase != PHASE_REST) {
         timer_start(loop, &self->timer, loop_now(loop) + pause);
     }
@@ -236,7 +239,7 @@ static void next_request(struct timer *timer)
 {
     struct user *self = CONTAINER_OF(timer, struct user, timer);
     struct world *world = self->clients->world;
-    size_t number = sim_rng_below(&world->rng, RIGHTS_MAX);
+    size_t number = sim_rng_below(&self->rng, RIGHTS_MAX);
     mono_ns deadline = loop_now(self->clients->loop) + 4 * NS_PER_SEC;
     char key[8];
     size_t key_len = (size_t)snprintf(key, sizeof(key), "u%zu", number);
@@ -244,7 +247,7 @@ static void next_request(struct timer *timer)
     self->changes = self->right->changes;
     self->value[0] = '\0';
     self->is_serializable = false;
-    if (sim_rng_chance(&world->rng, 60)) {
+    if (sim_rng_chance(&self->rng, 60)) {
         Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
         int len = snprintf(self->value, sizeof(self->value), "w%u-%u",
                            CLIENT_HOSTS * WORKERS_MAX + self->clients->number,
@@ -255,7 +258,7 @@ static void next_request(struct timer *timer)
     } else {
         Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
         range.key = pb_binary(slice_of(key, key_len));
-        range.serializable = self->is_serializable = sim_rng_chance(&world->rng, 20);
+        range.serializable = self->is_serializable = sim_rng_chance(&self->rng, 20);
         client_rpc_start(self->client, METHOD_RANGE, &range, deadline, on_answer, self);
     }
 }
@@ -266,6 +269,7 @@ void user_start(struct clients *clients)
     self->clients = clients;
     self->client = clients_connect(clients, USER);
     snprintf(self->name, sizeof(self->name), USER "%u", clients->number + 1);
+    self->rng = clients_derive_rng(clients, self->name);
     timer_init(&self->timer, next_request);
     next_later(self);
 }

@@ -554,6 +554,7 @@ static void run_episode(struct run *run)
 {
     struct cluster *cluster = &run->cluster;
     cluster_wait_leader(cluster);
+    sim_begin_event(cluster->sim);
     unsigned lagging = cluster->followers[1];
     run->victim = draw(run, 3) > 0 ? cluster->leader : cluster->followers[0];
     if (draw(run, 3) == 0) {
@@ -569,6 +570,7 @@ static void run_episode(struct run *run)
         }
     }
     flip_bit(run);
+    sim_begin_event(cluster->sim);
     run->transfers = 0;
     /* With all actions, the first list would find nearly every flipped bit. */
     unsigned actions = draw(run, 1u << ACTION_COUNT);
@@ -576,6 +578,7 @@ static void run_episode(struct run *run)
     actions |= draw(run, 2) << ACTION_PUT;
     unsigned return_step = draw(run, STEPS / 2);
     for (unsigned step = 0; step < STEPS && !has_failed(run); step++) {
+        sim_begin_event(cluster->sim);
         enum action action = (enum action)draw(run, ACTION_COUNT);
         if (step == return_step) {
             start_member(run, lagging);

@@ -150,12 +150,12 @@ static void blackout(struct world *world)
     }
 }
 
-static void pause_one(struct world *world, struct world_member *member)
+static void pause_one(struct world *world, struct world_member *member, struct sim_rng *rng)
 {
     /* Long enough for the others to elect another leader, half of the time. */
     uint64_t election = world->options.election_ms * NS_PER_MS;
-    uint64_t ns =
-        chance(world, 50) ? some_ns(world, election) : 2 * election + below(world, 6 * NS_PER_SEC);
+    uint64_t ns = sim_rng_chance(rng, 50) ? sim_rng_below(rng, 1 + sim_rng_below(rng, election))
+                                          : 2 * election + sim_rng_below(rng, 6 * NS_PER_SEC);
     sim_host_pause(member->member.host, sim_now(world->sim) + ns);
     SAY(world, "fault", "%s stands still for %llu ms", name_of(member),
         (unsigned long long)(ns / NS_PER_MS));
@@ -163,7 +163,7 @@ static void pause_one(struct world *world, struct world_member *member)
 
 static void pause_member(struct world *world)
 {
-    pause_one(world, faults__some_member(world));
+    pause_one(world, faults__some_member(world), sim_rng(world->sim));
 }
 
 /* 5 % are more than clocks do, and what checkers allow for (check_lease.c). */
@@ -435,6 +435,7 @@ static void inject(struct world *world, enum fault fault)
 
 void faults_next(struct world *world)
 {
+    sim_begin_event(world->sim);
     if (chance(world, 45)) {
         struct world_member *member = faults__any_member(world);
         SAY(world, "fault", "%s is well", name_of(member));
@@ -459,14 +460,16 @@ void faults_next(struct world *world)
 void faults_after_turn(struct world *world, struct world_member *member)
 {
     const struct server *server = world_server(member);
+    struct sim_rng *rng = &member->turn_rng;
     if (((world->options.faults >> FAULT_PAUSE) & 1) != 0 && node_pending(server->node) > 0 &&
-        server->is_leader && chance(world, lessor_ending(server->machine->lessor) > 0 ? 50 : 5)) {
-        pause_one(world, member);
+        server->is_leader &&
+        sim_rng_chance(rng, lessor_ending(server->machine->lessor) > 0 ? 50 : 5)) {
+        pause_one(world, member, rng);
     }
     /* Power may fail while another member's state takes the place of this one's. */
     if (((world->options.faults >> FAULT_KILL_AT) & 1) != 0 && server__is_replacing(server) &&
-        chance(world, 2)) {
-        sim_kill_at(member->member.host, 1 + below(world, 20), SIM_DEATH_POWER);
+        sim_rng_chance(rng, 2)) {
+        sim_kill_at(member->member.host, 1 + sim_rng_below(rng, 20), SIM_DEATH_POWER);
     }
 }
 

@@ -21,11 +21,11 @@ static const struct {
     {"experimental-enable-lease-checkpoint", {"false", "true", "true"}},
 };
 
-void faults_flags_draw(struct world *world, uint64_t seed, const char *names)
+void faults_flags_draw(struct world *world, const char *names)
 {
-    sim_rng_init(&world->flags_rng, seed ^ 0x666c616773u);
-    world->options.changes_flags = names != NULL ? strstr(names, "flags") != NULL
-                                                 : sim_rng_chance(&world->flags_rng, SEEDS_PERCENT);
+    world->options.changes_flags = names != NULL
+                                       ? strstr(names, "flags") != NULL
+                                       : sim_rng_chance(&world->options_rng, SEEDS_PERCENT);
 }
 
 void faults_flags_configure(const struct world *world, struct world_member *member)
@@ -41,14 +41,14 @@ void faults_flags_change(struct world *world, struct world_member *member)
 {
     bool has_data = member->raft.stable > 0;
     if (!world->options.changes_flags ||
-        (has_data && !sim_rng_chance(&world->flags_rng, RESTARTS_PERCENT))) {
+        (has_data && !sim_rng_chance(&member->flags_rng, RESTARTS_PERCENT))) {
         return;
     }
     for (size_t i = 0; i < ARRAY_LEN(changing_flags); i++) {
         char *flag = member->member.flags[member->first_changing_flag + i];
         size_t choices = has_data ? ARRAY_LEN(changing_flags[i].values) : 1;
         snprintf(flag, sizeof(member->member.flags[0]), "--%s=%s", changing_flags[i].name,
-                 changing_flags[i].values[sim_rng_below(&world->flags_rng, choices)]);
+                 changing_flags[i].values[sim_rng_below(&member->flags_rng, choices)]);
         SAY(world, "fault", "%s gets %s", name_of(member), flag);
     }
 }

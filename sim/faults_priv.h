@@ -6,12 +6,12 @@
 
 static inline uint64_t below(struct world *world, uint64_t limit)
 {
-    return sim_rng_below(&world->rng, limit);
+    return sim_rng_below(sim_rng(world->sim), limit);
 }
 
 static inline bool chance(struct world *world, unsigned percent)
 {
-    return sim_rng_chance(&world->rng, percent);
+    return sim_rng_chance(sim_rng(world->sim), percent);
 }
 
 /* Up to `max`, and often much less. */

@@ -21,6 +21,7 @@ struct writer {
     struct sim_host *host; /* all clients run on one */
     struct client *client;
     char endpoint[32];
+    struct sim_rng rng;
     struct timer next;
     uint64_t sent;  /* the last number written, with whatever outcome */
     uint64_t known; /* the last one acknowledged, or read */
@@ -29,11 +30,9 @@ struct writer {
     unsigned failures;
 };
 
-static struct sim *the_sim;
-
 static void go_on(struct writer *writer)
 {
-    uint64_t pause = sim_rng_below(sim_rng(the_sim), 4) * NS_PER_MS;
+    uint64_t pause = sim_rng_below(&writer->rng, 4) * NS_PER_MS;
     struct loop *loop = sim_host_loop(writer->host);
     timer_start(loop, &writer->next, loop_now(loop) + pause);
 }
@@ -76,7 +75,7 @@ static void on_next(struct timer *timer)
 {
     struct writer *writer = CONTAINER_OF(timer, struct writer, next);
     mono_ns deadline = loop_now(sim_host_loop(writer->host)) + CALL_NS;
-    struct sim_rng *rng = sim_rng(the_sim);
+    struct sim_rng *rng = &writer->rng;
     if (sim_rng_chance(rng, 30)) {
         Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
         range.key = pb_binary(SLICE("k"));
@@ -149,9 +148,10 @@ static void run_world(uint64_t seed, unsigned strikes)
 {
     struct sim_member members[MEMBERS];
     struct writer writers[MEMBERS] = {0};
-    struct sim *sim = the_sim = sim_new(seed);
+    struct sim *sim = sim_new(seed);
     struct sim_rng *rng = sim_rng(sim);
     for (unsigned i = 0; i < MEMBERS; i++) {
+        writers[i].rng = sim_derive_rng(sim, "writer", i);
         sim_member_init(&members[i], sim, i + 1, 0);
         sim_member_flag(&members[i], "--snapshot-count=40");
         sim_member_flag(&members[i], "--experimental-snapshot-catchup-entries=10");
@@ -162,6 +162,7 @@ static void run_world(uint64_t seed, unsigned strikes)
     struct sim_host *clients = sim_host_new(sim, "clients");
     sim_boot(clients, clients_main, writers);
     for (unsigned i = 0; i < strikes; i++) {
+        sim_begin_event(sim);
         sim_run_for(sim, sim_rng_below(rng, 400 * NS_PER_MS));
         struct sim_member *member = &members[sim_rng_below(rng, MEMBERS)];
         strike(member, rng);

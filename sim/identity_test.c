@@ -451,10 +451,12 @@ static void inject_event(struct run *run)
 /* A quiet time follows the faults, in which an intruder meets a cluster that accepts changes. */
 static void inject_faults(struct run *run)
 {
+    sim_begin_event(run->own.cluster.sim);
     uint64_t pace_ms = 500u << draw(run, 3);
     for (unsigned events = draw(run, 24); events > 0 && !has_failed(run); events--) {
         advance(run, 1 + draw(run, pace_ms * NS_PER_MS));
         inject_event(run);
+        sim_begin_event(run->own.cluster.sim);
     }
     mend_links(run);
     FOR_EACH_MACHINE (machine, run) {

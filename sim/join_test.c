@@ -308,8 +308,10 @@ static unsigned weather(uint64_t seed)
     go_on(&storm, 60 * NS_PER_SEC);
     assert_int_equal(storm.voters, (1u << MEMBERS) - 1);
     for (mono_ns until = sim_now(sim) + STORM_NS; sim_now(sim) < until;) {
+        sim_begin_event(sim);
+        uint64_t pause_ns = sim_rng_below(sim_rng(sim), 15) * NS_PER_SEC;
         begin_fault(&storm);
-        go_on(&storm, sim_rng_below(sim_rng(sim), 15) * NS_PER_SEC);
+        go_on(&storm, pause_ns);
     }
     go_on(&storm, 2 * PATIENCE_NS);
     assert_int_equal(storm.voters, (1u << MEMBERS) - 1); /* all are back */

@@ -851,12 +851,14 @@ static void run_with_faults(uint64_t seed)
 {
     struct world *w = world_open(seed, 3);
     struct cluster *cluster = &w->cluster;
+    struct sim_rng *faults = sim_rng(cluster->sim);
     for (unsigned round = 0; round < 4; round++) {
         load_for(w, NS_PER_SEC);
         cluster_wait_leader(cluster);
-        unsigned victim = round % 2 == 0 ? cluster->leader : cluster->followers[below(w, 2)];
+        unsigned follower = cluster->followers[sim_rng_below(faults, 2)];
+        unsigned victim = round % 2 == 0 ? cluster->leader : follower;
         struct sim_host *host = cluster->members[victim].host;
-        unsigned fault = below(w, 3);
+        uint64_t fault = sim_rng_below(faults, 3);
         if (fault == 0) {
             assert_int_equal(sim_member_stop(&cluster->members[victim], cluster->sim), 0);
         } else {
@@ -864,7 +866,7 @@ static void run_with_faults(uint64_t seed)
         }
         load_for(w, 4 * NS_PER_SEC);
         cluster_boot(cluster, victim);
-        load_for(w, below(w, 2) * NS_PER_SEC);
+        load_for(w, sim_rng_below(faults, 2) * NS_PER_SEC);
         check_members_agree(w);
     }
     assert_true(w->rejected > 50);

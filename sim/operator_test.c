@@ -732,6 +732,7 @@ static void run_seed(struct run *run, uint64_t seed)
 {
     run_open(run, seed);
     make_history(run);
+    sim_begin_event(run->cluster.sim);
     if (run->mistake == MISTAKE_RESTORE) {
         restore_members(run);
     } else if (run->mistake == MISTAKE_IMAGES) {
@@ -740,6 +741,7 @@ static void run_seed(struct run *run, uint64_t seed)
         shift_digests(run);
     }
     run->is_checking = true;
+    sim_begin_event(run->cluster.sim);
     for (unsigned at = 0, late = draw(run, run->voters + 1); at < run->voters; at++) {
         cluster_shape(&run->cluster, at, 1 + draw(run, 20 * NS_PER_MS), 0);
         if (at != late) {
@@ -751,9 +753,11 @@ static void run_seed(struct run *run, uint64_t seed)
     for (unsigned events = draw(run, 70); events > 0 && !has_failed(run); events--) {
         advance(run, 1 + draw(run, pace_ms * NS_PER_MS));
         inject_event(run);
+        sim_begin_event(run->cluster.sim);
     }
     settle(run);
     if (run->mistake == MISTAKE_RESTORE && run->voters == 3 && !run->has_short_log) {
+        sim_begin_event(run->cluster.sim);
         fail_over(run);
     }
     run_close(run);

@@ -267,6 +267,8 @@ void placement_check(struct world *world)
     if (world_server(&world->members[top])->config->dead_member_timeout_ns > 0) {
         return; /* the cluster would replace the member during its ordeal */
     }
+    /* The number of earlier faults depends on timing, and the ordeal must not. */
+    *sim_rng(world->sim) = sim_derive_rng(world->sim, "ordeal", 0);
     ordeals[below(world, ARRAY_LEN(ordeals))](world, top);
     if (!world->verdict->is_bad) {
         faults_end(world);

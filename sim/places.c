@@ -128,14 +128,14 @@ void places_tend(struct world *world)
         if (id == 0) {
             bool has_left =
                 !is_up && !member->is_absent && (member->member.is_removed || member->is_rotten);
-            if ((has_left || knows_nobody(member)) && sim_rng_chance(&world->rng, 20)) {
+            if ((has_left || knows_nobody(member)) && sim_rng_chance(&member->tend_rng, 20)) {
                 wipe(world, member);
             }
         } else if (member->id == id) {
             if (!is_up && member->member.is_refused) { /* the members have changed meanwhile */
                 start_added(world, member, id);
             }
-        } else if (!world_is_lost(world, i) && sim_rng_chance(&world->rng, 20)) {
+        } else if (!world_is_lost(world, i) && sim_rng_chance(&member->tend_rng, 20)) {
             /* Until then one that was removed may still run at the URL of the new one. */
             wipe(world, member);
             start_added(world, member, id);
@@ -203,10 +203,11 @@ void places_damage_database(struct world *world, struct world_member *member)
     if (sim_is_up(member->member.host)) {
         sim_kill(member->member.host, SIM_DEATH_KILL);
     }
-    uint64_t byte = sim_rng_below(&world->rng, info.size < USED_BYTES ? info.size : USED_BYTES);
+    uint64_t byte =
+        sim_rng_below(sim_rng(world->sim), info.size < USED_BYTES ? info.size : USED_BYTES);
     SAY(world, "fault", "byte %llu of %s's database changes", (unsigned long long)byte,
         sim_host_name(member->member.host));
-    sim_disk_flip(disk, DATABASE, byte, (unsigned)sim_rng_below(&world->rng, 8));
+    sim_disk_flip(disk, DATABASE, byte, (unsigned)sim_rng_below(sim_rng(world->sim), 8));
     member->lost = member->id;
     member->is_rotten = true;
     world_boot(world, member);

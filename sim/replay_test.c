@@ -28,7 +28,6 @@
 
 struct run {
     struct cluster cluster;
-    struct sim_rng rng;
     struct verdict verdict;
     struct check_state *state;
     size_t fixed_flags; /* how many flags of a member never change */
@@ -41,7 +40,7 @@ struct run {
 
 static unsigned draw(struct run *run, unsigned below)
 {
-    return (unsigned)sim_rng_below(&run->rng, below);
+    return (unsigned)sim_rng_below(sim_rng(run->cluster.sim), below);
 }
 
 static struct server *leader_of(struct run *run)
@@ -319,7 +318,6 @@ static void run_seed(struct run *run, uint64_t seed)
         await_lease_entry, await_lease_entry,
     };
     memset(run, 0, sizeof(*run));
-    sim_rng_init(&run->rng, seed);
     run->state = check_state_new(&run->verdict);
     cluster_create(&run->cluster, seed, MEMBERS);
     run->fixed_flags = run->cluster.members[0].flag_count;
@@ -331,6 +329,7 @@ static void run_seed(struct run *run, uint64_t seed)
     keep_leases(run);
     settle(run);
     for (unsigned i = 0; i < STEPS && !run->verdict.is_bad; i++) {
+        sim_begin_event(run->cluster.sim);
         steps[draw(run, ARRAY_LEN(steps))](run);
         settle(run);
     }

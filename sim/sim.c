@@ -30,10 +30,15 @@ struct sim_host {
     enum sim_death death; /* of sim_kill_at() */
     jmp_buf *exit;        /* NULL: not in a turn */
     char fatal[256];
+    struct sim_rng boot_rng;   /* seeds each program */
+    struct sim_rng crash_rng;  /* decides what a power failure leaves on the disk */
+    struct sim_rng signal_rng; /* decides where a kill or a pause interrupts the program */
 };
 
 struct sim {
     mono_ns now;
+    uint64_t seed;
+    uint64_t event_count;
     struct sim_rng rng;
     struct sim_net *net;
     struct list hosts; /* the one that has turned last stands at the end */
@@ -67,8 +72,10 @@ struct sim *sim_new(uint64_t seed)
     struct env *env = sim_env_new(0, NULL);
     sim->now = env_now_mono(env); /* where all clocks begin */
     sim_env_free(&env);
-    sim_rng_init(&sim->rng, seed);
+    sim->seed = seed;
+    sim_begin_event(sim);
     sim->net = sim_net_new();
+    sim_net_seed(sim->net, seed);
     list_init(&sim->hosts);
     fatal_hook_set(on_fatal);
     return sim;
@@ -92,9 +99,25 @@ void sim_free(struct sim **sim_ptr)
     fatal_hook_set(NULL);
 }
 
+struct sim_rng sim_derive_rng(const struct sim *sim, const char *purpose, uint64_t number)
+{
+    struct sim_rng rng;
+    sim_rng_init(&rng, sim->seed);
+    for (const char *letter = purpose; *letter != '\0'; letter++) {
+        sim_rng_init(&rng, sim_rng_u64(&rng) ^ (uint8_t)*letter);
+    }
+    sim_rng_init(&rng, sim_rng_u64(&rng) ^ number);
+    return rng;
+}
+
 struct sim_rng *sim_rng(struct sim *sim)
 {
     return &sim->rng;
+}
+
+void sim_begin_event(struct sim *sim)
+{
+    sim->rng = sim_derive_rng(sim, "event", sim->event_count++);
 }
 
 mono_ns sim_now(const struct sim *sim)
@@ -180,6 +203,9 @@ struct sim_host *sim_host_new(struct sim *sim, const char *name)
     snprintf(host->name, sizeof(host->name), "%s", name);
     insert_disk(host);
     host->number = sim->host_count++;
+    host->boot_rng = sim_derive_rng(sim, "boot", host->number);
+    host->crash_rng = sim_derive_rng(sim, "crash", host->number);
+    host->signal_rng = sim_derive_rng(sim, "signal", host->number);
     list_add_tail(&sim->hosts, &host->link);
     return host;
 }
@@ -225,7 +251,7 @@ void sim_boot(struct sim_host *host, sim_main_fn *main, void *ctx)
     host->fatal[0] = '\0';
     host->scope = mem_scope_new();
     sim_enter(host);
-    host->env = sim_env_new(sim_rng_u64(&host->sim->rng), &host->view.disk);
+    host->env = sim_env_new(sim_rng_u64(&host->boot_rng), &host->view.disk);
     sim_net_join(host->sim->net, host->env);
     sim_net_place(host->env, host->number);
     sim_env_delay_jobs(host->env, host->delay_ns);
@@ -253,12 +279,11 @@ bool sim_is_up(const struct sim_host *host)
 
 void sim_kill(struct sim_host *host, enum sim_death death)
 {
-    struct sim *sim = host->sim;
     ASSERT(sim_is_up(host));
     ASSERT(at_work == NULL);
     if (death == SIM_DEATH_POWER) {
-        enum sim_crash policy = (enum sim_crash)sim_rng_below(&sim->rng, SIM_CRASH_COUNT);
-        sim_disk_crash(host->disk, policy, sim_rng_u64(&sim->rng));
+        enum sim_crash policy = (enum sim_crash)sim_rng_below(&host->crash_rng, SIM_CRASH_COUNT);
+        sim_disk_crash(host->disk, policy, sim_rng_u64(&host->crash_rng));
     } else {
         sim_disk_kill(host->disk);
     }
@@ -291,7 +316,7 @@ size_t sim_exit(struct sim_host *host)
 void sim_kill_at(struct sim_host *host, uint64_t count, enum sim_death death)
 {
     host->view.die_in = count;
-    host->view.dies_before = sim_rng_chance(&host->sim->rng, 50);
+    host->view.dies_before = sim_rng_chance(&host->signal_rng, 50);
     host->death = death;
 }
 
@@ -306,7 +331,7 @@ void sim_host_delay(struct sim_host *host, uint64_t ns)
 
 void sim_host_pause(struct sim_host *host, mono_ns until)
 {
-    if (until > host->sim->now && sim_is_up(host) && sim_rng_chance(&host->sim->rng, 50)) {
+    if (until > host->sim->now && sim_is_up(host) && sim_rng_chance(&host->signal_rng, 50)) {
         sim_env_interrupt(host->env);
     }
     host->paused_until = until;

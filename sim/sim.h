@@ -50,7 +50,15 @@ struct sim_hardware {
 struct sim *sim_new(uint64_t seed);
 void sim_free(struct sim **sim); /* hosts that run are killed */
 
+/* Returns a generator that depends only on the seed, `purpose` and `number`. Every client needs its own: with a
+ * shared one, a response that arrives earlier would change all later choices. Hosts and links have theirs. */
+struct sim_rng sim_derive_rng(const struct sim *sim, const char *purpose, uint64_t number);
+/* Returns the generator for the faults and other events that a test injects. */
 struct sim_rng *sim_rng(struct sim *sim);
+/* Reseeds sim_rng() from the seed and the number of the event. How much an event draws depends on the state
+ * that it meets, which must not change the later events. */
+void sim_begin_event(struct sim *sim);
+
 mono_ns sim_now(const struct sim *sim);
 /* Turns the loop of the host that has to do something next, and moves the clock there. Returns that
  * host; it may have died of it. */

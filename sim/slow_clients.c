@@ -17,6 +17,7 @@ struct slow_writer {
     struct loop *loop;
     struct client *clients[SLOW_MEMBERS_MAX];
     struct timer timer;
+    struct sim_rng rng;
     uint8_t *value;
     uint64_t puts;
     int64_t credit;    /* bytes that are due to be written */
@@ -48,9 +49,9 @@ struct client *slow_connect(struct sim_host *host, unsigned member)
     return client;
 }
 
-unsigned slow_pick_member(const struct slow *slow)
+unsigned slow_pick_member(const struct slow *slow, struct sim_rng *rng)
 {
-    unsigned member = (unsigned)slow_below(slow, slow->world->options.members);
+    unsigned member = (unsigned)sim_rng_below(rng, slow->world->options.members);
     /* A proposal that is forwarded over a connection that breaks is lost. */
     bool is_unfit = member == slow->slow_member || member == slow->restarted ||
                     slow->plan.event == EVENT_REFUSALS;
@@ -138,7 +139,7 @@ static void send_put(struct slow_writer *writer, unsigned member)
 {
     struct slow *slow = writer->slow;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    size_t len = slow->plan.value_bytes / 2 + slow_below(slow, slow->plan.value_bytes);
+    size_t len = slow->plan.value_bytes / 2 + sim_rng_below(&writer->rng, slow->plan.value_bytes);
     char key[16];
     snprintf(key, sizeof(key), "k%04u", (unsigned)(writer->puts % slow->plan.keys));
     memset(writer->value, 'a' + (int)(writer->puts % 26), len);
@@ -153,7 +154,7 @@ static void send_read(struct slow_writer *writer)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     range.key = pb_binary(SLICE("absent"));
-    send_request(writer, slow_pick_member(writer->slow), METHOD_RANGE, &range);
+    send_request(writer, slow_pick_member(writer->slow, &writer->rng), METHOD_RANGE, &range);
 }
 
 /* Always at the leader, so that compactions are applied in the order of their revisions. */
@@ -170,7 +171,7 @@ static void send_compaction(struct slow_writer *writer)
 static void offer_load(struct slow_writer *writer, mono_ns now)
 {
     struct slow *slow = writer->slow;
-    unsigned member = slow_pick_member(slow);
+    unsigned member = slow_pick_member(slow, &writer->rng);
     writer->credit += (int64_t)(slow->plan.bytes_per_second * TICK_NS / NS_PER_SEC);
     if (now >= writer->burst_at) {
         writer->burst_at = now + BURST_EVERY_NS;
@@ -179,7 +180,7 @@ static void offer_load(struct slow_writer *writer, mono_ns now)
     while (writer->credit > 0) {
         send_put(writer, member);
     }
-    if (slow_below(slow, 2) == 0) {
+    if (sim_rng_below(&writer->rng, 2) == 0) {
         send_read(writer);
     }
     if (now >= writer->compact_at) {
@@ -199,7 +200,7 @@ static void fill(struct slow_writer *writer, mono_ns now)
     if (writer->puts == slow->plan.keys && slow->requests == 0) {
         slow->is_loading = true;
         writer->credit = 0;
-        writer->burst_at = now + slow_below(slow, BURST_EVERY_NS);
+        writer->burst_at = now + sim_rng_below(&writer->rng, BURST_EVERY_NS);
         slow_leases_start(slow);
     }
 }
@@ -224,6 +225,7 @@ static bool run_writer(struct sim_host *host, void *ctx)
     struct slow_writer *writer = NEW(struct slow_writer);
     slow->writer = writer;
     writer->slow = slow;
+    writer->rng = sim_derive_rng(slow->world->sim, "writer", 0);
     writer->loop = sim_host_loop(host);
     writer->value = mem_alloc(2 * slow->plan.value_bytes);
     for (unsigned i = 0; i < slow->world->options.members; i++) {
@@ -244,7 +246,8 @@ static bool send_defragment(struct sim_host *host, void *ctx)
     struct slow *slow = ctx;
     Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     UNUSED(host);
-    send_request(slow->writer, slow_pick_member(slow), METHOD_DEFRAGMENT, &request);
+    send_request(slow->writer, slow_pick_member(slow, sim_rng(slow->world->sim)), METHOD_DEFRAGMENT,
+                 &request);
     return true;
 }
 

@@ -96,7 +96,8 @@ void slow_leases_start(struct slow *slow)
 {
     static const struct client_stream_handler handler = {.message = on_renewed, .end = on_end};
     struct sim_host *host = slow->world->client_hosts[HOST_FAST];
-    struct client *client = slow_connect(host, slow_pick_member(slow));
+    struct sim_rng rng = sim_derive_rng(slow->world->sim, "leases", 0);
+    struct client *client = slow_connect(host, slow_pick_member(slow, &rng));
     struct holder *holder = NEW(struct holder);
     *holder = (struct holder){
         .slow = slow,

@@ -105,9 +105,10 @@ static inline struct server *slow_server(const struct slow *slow, unsigned membe
     return world_server(&slow->world->members[member]);
 }
 
+/* Draws the plan and its event, in an order that does not depend on timing. Clients have their own generators. */
 static inline uint64_t slow_below(const struct slow *slow, uint64_t limit)
 {
-    return sim_rng_below(&slow->world->rng, limit);
+    return sim_rng_below(&slow->world->options_rng, limit);
 }
 
 static inline unsigned long long slow_ms(uint64_t ns)
@@ -126,7 +127,7 @@ void slow_clients_boot(struct slow *slow);
 /* A client of one member, in the program that runs on `host`. */
 struct client *slow_connect(struct sim_host *host, unsigned member);
 /* A member at which clients may expect the cluster's speed. */
-unsigned slow_pick_member(const struct slow *slow);
+unsigned slow_pick_member(const struct slow *slow, struct sim_rng *rng);
 /* Fails the seed, and returns false, unless the request has succeeded. */
 bool slow_expect_ok(struct slow *slow, const char *what, const struct client_result *result);
 void slow_defragment(struct slow *slow);

@@ -107,7 +107,8 @@ static bool run_reader(struct sim_host *host, void *ctx)
     struct slow *slow = ctx;
     struct slow_client *reader = NEW(struct slow_client);
     reader->slow = slow;
-    reader->client = slow_connect(host, slow_pick_member(slow));
+    struct sim_rng rng = sim_derive_rng(slow->world->sim, "reader", 0);
+    reader->client = slow_connect(host, slow_pick_member(slow, &rng));
     if (slow->plan.reader == READER_WATCH) {
         watch_all(reader);
     } else if (slow->plan.reader != READER_NONE) {

@@ -23,7 +23,7 @@
 
 struct run {
     struct cluster cluster;
-    struct sim_rng rng;
+    struct sim_rng writer_rng;
     struct tally puts;
     mono_ns paused_until[CLUSTER_MEMBERS_MAX];
     int64_t clock_offset_ms;
@@ -53,7 +53,7 @@ static struct run *run_new(uint64_t seed, unsigned members)
                                         "--experimental-snapshot-catchup-entries=5", NULL};
     struct run *run = NEW(struct run);
     cluster_open(&run->cluster, seed, members, flags);
-    sim_rng_init(&run->rng, seed);
+    run->writer_rng = sim_derive_rng(run->cluster.sim, "writer", 0);
     sim_enter(run->cluster.members[0].host);
     wall_ns wall = env_now_wall(sim_host_env(run->cluster.members[0].host));
     sim_leave(run->cluster.members[0].host);
@@ -94,11 +94,12 @@ static void write_for(struct run *run, uint64_t ms, uint64_t pause_ms)
     struct cluster *cluster = &run->cluster;
     mono_ns end = sim_now(cluster->sim) + ms * NS_PER_MS;
     while (sim_now(cluster->sim) < end) {
-        unsigned at = (unsigned)sim_rng_below(&run->rng, cluster->count);
+        unsigned at = (unsigned)sim_rng_below(&run->writer_rng, cluster->count);
         if (sim_is_up(cluster->members[at].host) && run->paused_until[at] < sim_now(cluster->sim)) {
             cluster_put(cluster, at, "k", 1, 0, &run->puts);
         }
-        mono_ns next = sim_now(cluster->sim) + (1 + sim_rng_below(&run->rng, pause_ms)) * NS_PER_MS;
+        mono_ns next =
+            sim_now(cluster->sim) + (1 + sim_rng_below(&run->writer_rng, pause_ms)) * NS_PER_MS;
         while (sim_now(cluster->sim) < next && sim_now(cluster->sim) < end) {
             step(run);
         }
@@ -114,19 +115,20 @@ static void pause_member(struct run *run, unsigned at, uint64_t ms)
 static void inject_fault(struct run *run)
 {
     struct cluster *cluster = &run->cluster;
-    unsigned at = (unsigned)sim_rng_below(&run->rng, cluster->count);
+    struct sim_rng *rng = sim_rng(cluster->sim);
+    unsigned at = (unsigned)sim_rng_below(rng, cluster->count);
     struct sim_host *host = cluster->members[at].host;
-    uint64_t ms = 500 + sim_rng_below(&run->rng, 8000);
-    uint64_t pause_ms = sim_rng_chance(&run->rng, 50) ? 200 : 4000;
-    switch (sim_rng_below(&run->rng, 5)) {
+    uint64_t ms = 500 + sim_rng_below(rng, 8000);
+    uint64_t pause_ms = sim_rng_chance(rng, 50) ? 200 : 4000;
+    switch (sim_rng_below(rng, 5)) {
     case 0:
         pause_member(run, at, ms);
         break;
     case 1:
-        sim_host_delay(host, ms * NS_PER_MS / (1 + sim_rng_below(&run->rng, 3)));
+        sim_host_delay(host, ms * NS_PER_MS / (1 + sim_rng_below(rng, 3)));
         break;
     case 2:
-        sim_kill(host, sim_rng_chance(&run->rng, 50) ? SIM_DEATH_POWER : SIM_DEATH_KILL);
+        sim_kill(host, sim_rng_chance(rng, 50) ? SIM_DEATH_POWER : SIM_DEATH_KILL);
         break;
     case 3: /* Heartbeats keep coming, but late. */
         for (uint64_t delay_ms = 400; delay_ms < ms / 2; delay_ms += 400) {
@@ -145,7 +147,7 @@ static void inject_fault(struct run *run)
     if (!sim_is_up(host)) {
         cluster_boot(cluster, at);
     }
-    write_for(run, sim_rng_below(&run->rng, 4000), pause_ms);
+    write_for(run, sim_rng_below(rng, 4000), pause_ms);
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */

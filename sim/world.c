@@ -112,7 +112,7 @@ static void draw_constraints(struct sim_rng *rng, struct options *options)
 
 static void draw_options(struct world *world, uint64_t seed, const struct world_wish *wish)
 {
-    struct sim_rng *rng = &world->rng;
+    struct sim_rng *rng = &world->options_rng;
     struct options *options = &world->options;
     static const unsigned members[] = {3, 3, 3, 3, 5, 5, 1};
     static const unsigned snapshots[] = {20, 100, 500, 100000};
@@ -150,7 +150,7 @@ static void draw_options(struct world *world, uint64_t seed, const struct world_
         options->faults = chosen_faults(wish->faults);
     }
     placement_draw(world, seed, wish->is_placement);
-    faults_flags_draw(world, seed, wish->faults);
+    faults_flags_draw(world, wish->faults);
     char *text = world->result->options;
     size_t size = sizeof(world->result->options);
     size_t len = (size_t)snprintf(
@@ -257,6 +257,9 @@ static void member_init(struct world *world, unsigned at)
     sim_member_init(&member->member, world->sim, at + 1,
                     at < options->members ? options->members : 0);
     member->is_absent = at >= options->members;
+    member->flags_rng = sim_derive_rng(world->sim, "flags", at);
+    member->turn_rng = sim_derive_rng(world->sim, "turn", at);
+    member->tend_rng = sim_derive_rng(world->sim, "tend", at);
     sim_member_flag(&member->member, "--heartbeat-interval=%u", options->heartbeat_ms);
     sim_member_flag(&member->member, "--election-timeout=%u", options->election_ms);
     sim_member_flag(&member->member, "--snapshot-count=%u", options->snapshot_count);
@@ -506,10 +509,11 @@ static void run_faults(struct world *world)
 {
     mono_ns end = sim_now(world->sim) + world->options.faults_ns;
     mono_ns next = sim_now(world->sim) + 2 * NS_PER_SEC; /* time to elect the first leader */
+    struct sim_rng pauses = sim_derive_rng(world->sim, "pauses", 0);
     while (sim_now(world->sim) < end && !world->verdict->is_bad) {
         if (sim_now(world->sim) >= next) {
             faults_next(world);
-            next = sim_now(world->sim) + sim_rng_below(&world->rng, 2 * world->options.pause_ns);
+            next = sim_now(world->sim) + sim_rng_below(&pauses, 2 * world->options.pause_ns);
         } else {
             world_step(world);
         }
@@ -688,7 +692,7 @@ static void world_open(struct world *world, uint64_t seed, const struct world_wi
     bool has_knobs = knobs_set(&(struct knobs){0});
     bool is_healthy = wish->is_healthy ||
                       (wish->faults == NULL && !wish->is_placement && seed % HEALTHY_EVERY == 0);
-    sim_rng_init(&world->rng, seed);
+    sim_rng_init(&world->options_rng, seed);
     if (is_healthy && has_knobs) { /* its checks assume the limits that it has drawn */
         world->slow = slow_new(world);
         world->phase = PHASE_HEALING;

@@ -85,6 +85,9 @@ struct world_member {
     bool is_rotten;             /* its database is damaged: it may end of it at any time */
     size_t first_changing_flag; /* position in member.flags */
     uint64_t state_seen_at;     /* the applied index at the last check of its state */
+    struct sim_rng flags_rng;   /* for faults_flags_change() */
+    struct sim_rng turn_rng;    /* for faults_after_turn() */
+    struct sim_rng tend_rng;    /* for places_tend() */
 };
 
 /* What `etcdctl member list` tells of a host. */
@@ -116,8 +119,7 @@ struct worker_record {
 
 struct world {
     struct sim *sim;
-    struct sim_rng rng;
-    struct sim_rng flags_rng; /* separate, so that the other faults of a seed do not depend on it */
+    struct sim_rng options_rng; /* Faults draw from sim_rng(). */
     struct options options;
     struct world_result *result;
     struct verdict *verdict;
@@ -132,6 +134,7 @@ struct world {
     mono_ns tended;
     struct sim_host *client_hosts[CLIENT_HOSTS];
     struct clients *clients[CLIENT_HOSTS]; /* the program's memory */
+    unsigned client_boots[CLIENT_HOSTS];
     struct worker_record workers[CLIENT_HOSTS][WORKERS_MAX];
 
     struct history *history;
@@ -207,7 +210,7 @@ void faults_end(struct world *world);
 
 /* faults_flags.c: the operator changes flags at a restart */
 /* Decides whether the seed has this fault. `names`: the faults that were asked for, or NULL. */
-void faults_flags_draw(struct world *world, uint64_t seed, const char *names);
+void faults_flags_draw(struct world *world, const char *names);
 void faults_flags_configure(const struct world *world, struct world_member *member);
 /* Called before each start of a member. */
 void faults_flags_change(struct world *world, struct world_member *member);

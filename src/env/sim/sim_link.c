@@ -11,6 +11,17 @@ void sim_net_delay(struct sim_net *net, uint64_t ns)
     }
 }
 
+void sim_net_seed(struct sim_net *net, uint64_t seed)
+{
+    struct sim_rng seeds;
+    sim_rng_init(&seeds, seed);
+    for (unsigned from = 0; from < SIM_NET_PLACES; from++) {
+        for (unsigned to = 0; to < SIM_NET_PLACES; to++) {
+            sim_rng_init(&net->traffic[from][to].rng, sim_rng_u64(&seeds));
+        }
+    }
+}
+
 struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to)
 {
     ASSERT(from < SIM_NET_PLACES && to < SIM_NET_PLACES);

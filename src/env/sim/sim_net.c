@@ -105,7 +105,8 @@ static const struct sim_link *link_of(const struct sim_net *net, unsigned from, 
 static uint64_t delay_of(struct sim_net *net, unsigned from, unsigned to)
 {
     const struct sim_link *link = link_of(net, from, to);
-    return link->delay_ns + (link->jitter_ns == 0 ? 0 : sim_rng_below(&net->rng, link->jitter_ns));
+    struct sim_rng *rng = &net->traffic[from][to].rng;
+    return link->delay_ns + (link->jitter_ns == 0 ? 0 : sim_rng_below(rng, link->jitter_ns));
 }
 
 static void name_address(const char *host, const char *port, struct sock_addr *out)
@@ -722,7 +723,7 @@ struct sim_net *sim_net_new(void)
 {
     struct sim_net *net = NEW(struct sim_net);
     list_init(&net->hosts);
-    sim_rng_init(&net->rng, 0);
+    sim_net_seed(net, 0);
     sim_net_delay(net, DELAY_NS);
     return net;
 }
@@ -765,7 +766,8 @@ void sim_net_place(struct env *env, unsigned place)
         LIST_FOR_EACH (&CONTAINER_OF(node, struct net_host, link)->socks, link) {
             struct sim_sock *sock = CONTAINER_OF(link, struct sim_sock, link);
             if (sock->is_orphan && sock->far == place) {
-                refuse_orphan(sock, sim_rng_below(&net->rng, PROBE_NS));
+                struct sim_rng *rng = &net->traffic[sock->host->place][place].rng;
+                refuse_orphan(sock, sim_rng_below(rng, PROBE_NS));
             }
         }
     }

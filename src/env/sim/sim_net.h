@@ -45,6 +45,9 @@ struct sim_link {
     bool is_cut;         /* what is on its way arrives when the link is mended, as with TCP, unless
                            the sender has lost power meanwhile */
 };
+/* Seeds the generators of the links; at first with 0. Each link has its own, so that the traffic of one does
+ * not change the jitter of another. */
+void sim_net_seed(struct sim_net *net, uint64_t seed);
 /* Yours to change until a host turns. */
 struct sim_link *sim_net_link(struct sim_net *net, unsigned from, unsigned to);
 /* Limits the bandwidth that all links from one place share, as a host's network interface does; 0:

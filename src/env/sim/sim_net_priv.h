@@ -23,6 +23,7 @@ struct net_host {
 struct link_traffic {
     mono_ns busy_until; /* when the link's queue will be empty */
     uint64_t sent_bytes;
+    struct sim_rng rng; /* for jitter and keepalive probes */
 };
 
 struct uplink {
@@ -35,7 +36,6 @@ struct sim_net {
     struct sim_link links[SIM_NET_PLACES][SIM_NET_PLACES]; /* from, to */
     struct link_traffic traffic[SIM_NET_PLACES][SIM_NET_PLACES];
     struct uplink uplinks[SIM_NET_PLACES];
-    struct sim_rng rng; /* for jitter */
     uint64_t last_id;
     unsigned last_port;
     sim_names_fn *resolve; /* may be NULL */
