@@ -8,11 +8,8 @@
  *   - only a member whose disk was rolled back reports a rollback, and no member exits;
  *   - the cluster becomes whole again with every acknowledged write, unless a majority of the disks was lost.
  *
- * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. With SIM_BUG, the test passes
- * if it finds that planted bug. */
+ * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
-
-#include "base/planted.h"
 
 #include "unit.h"
 
@@ -392,19 +389,12 @@ TEST(bootstrap, there_is_one_cluster_and_no_acknowledged_write_is_lost)
     uint64_t count = test_number("SEEDS", SEEDS);
     unsigned rejoins = 0;
     unsigned failures = 0;
-    const char *bug = getenv("SIM_BUG");
-    assert_true(bug == NULL || planted_choose(bug));
     for (uint64_t seed = first; seed < first + count && failures < 10; seed++) {
         struct errbuf why;
         if (!run_seed(seed, &rejoins, &why)) {
             fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, why.text);
             failures++;
         }
-    }
-    if (bug != NULL) {
-        assert_true(planted_choose(""));
-        assert_true(failures > 0);
-        return;
     }
     assert_int_equal(failures, 0);
     assert_true(rejoins > 0 || count < SEEDS);

@@ -1,10 +1,9 @@
 /* Writes are scheduled fairly: clients get equal shares by cost whatever their connections, a quiet one does
  * not wait for a backlog, and the hardware stays in use.
  *
- * With SIM_BUG, the first test passes only if it finds that planted bug. */
+ * SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
 
-#include "base/planted.h"
 #include "codec/proto/pbwire.h"
 
 #include "unit.h"
@@ -191,14 +190,11 @@ TEST(fairness, a_quiet_client_does_not_wait_for_a_flood)
 {
     uint64_t first = test_number("SEED", 3);
     uint64_t count = test_number("SEEDS", test_is_long() ? 32 : 8);
-    const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
-    assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && (bug == NULL || failures == 0); seed++) {
+    for (uint64_t seed = first; seed < first + count; seed++) {
         failures += !quiet_client_is_served(seed);
     }
-    assert_true(bug == NULL || planted_choose(""));
-    assert_int_equal(failures > 0, bug != NULL);
+    assert_int_equal(failures, 0);
 }
 
 /* The follower's own large put waits at the leader for those of the other members. If the follower took that

@@ -14,11 +14,9 @@
  *
  * At the end, both clusters are whole and have every acknowledged write.
  *
- * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. With SIM_BUG, the test passes
- * if it finds that planted bug. */
+ * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
 
-#include "base/planted.h"
 #include "server/background/duty.h"
 #include "storage/wal/wal.h"
 
@@ -614,17 +612,14 @@ TEST(identity, reused_names_and_addresses_harm_no_cluster)
     uint64_t first = test_number("SEED", 1);
     uint64_t count = test_number("SEEDS", SEEDS);
     unsigned failures = 0;
-    const char *bug = getenv("SIM_BUG");
-    assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && failures < (bug != NULL ? 1 : 10); seed++) {
+    for (uint64_t seed = first; seed < first + count && failures < 10; seed++) {
         struct errbuf why;
         if (!run_seed(seed, &why)) {
             fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, why.text);
             failures++;
         }
     }
-    assert_true(bug == NULL || planted_choose(""));
-    assert_true(bug == NULL ? failures == 0 : failures > 0);
+    assert_int_equal(failures, 0);
 }
 
 /* ---- single cases ---------------------------------------------------------------------------- */

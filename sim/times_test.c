@@ -1,10 +1,9 @@
 /* The revision that members give for a time, compared with the simulator's true clock, under pauses,
  * hanging disks, slow and cut links, and restarts.
  *
- * SEED and SEEDS choose the runs. With SIM_BUG, the test passes only if a run finds that planted bug. */
+ * SEED and SEEDS choose the runs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
 
-#include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "programs/undo/time_point.h"
 
@@ -257,18 +256,15 @@ TEST(times, a_member_gives_the_revision_of_a_time_or_none)
 {
     uint64_t first = test_number("SEED", 1);
     uint64_t count = test_number("SEEDS", SEEDS);
-    const char *bug = getenv("SIM_BUG");
     unsigned failures = 0;
     unsigned asked = 0;
     unsigned known = 0;
-    assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && (bug == NULL || failures == 0); seed++) {
+    for (uint64_t seed = first; seed < first + count; seed++) {
         failures += !run_seed(seed, &asked, &known);
     }
-    assert_true(bug == NULL || planted_choose(""));
-    assert_int_equal(failures > 0, bug != NULL);
+    assert_int_equal(failures, 0);
     /* Only elections and the crashes of a single member leave a time unknown to all. */
-    assert_true(count < SEEDS || bug != NULL || known > asked / 10 * 8);
+    assert_true(count < SEEDS || known > asked / 10 * 8);
 }
 
 TEST(times, healthy_distant_members_are_exact_to_a_second_and_a_round_trip)

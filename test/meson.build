@@ -10,7 +10,7 @@ if cmocka_dep.found()
   foreach unit : units
     test(unit[0], executable(unit[0] + '_test', unit[1],
         include_directories: [inc, include_directories('.')],
-        dependencies: [unit[2], cmocka_dep], link_whole: unit_main, link_args: fast_link),
+        dependencies: [unit[2], base_dep, cmocka_dep], link_whole: unit_main, link_args: fast_link),
       protocol: 'tap', suite: 'unit', timeout: 300,
       workdir: meson.project_source_root())
   endforeach

@@ -1,5 +1,7 @@
 #include "unit.h"
 
+#include "base/planted.h"
+
 #include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -67,6 +69,11 @@ static int remove_entry(const char *path, const struct stat *info, int kind, str
 
 int main(int argc, char **argv)
 {
+    const char *bug = getenv("SIM_BUG"); /* tools/planted-seeds expects a test to fail with it. */
+    if (bug != NULL && !planted_choose(bug)) {
+        fprintf(stderr, "there is no planted bug %s in this build\n", bug);
+        return 2;
+    }
     /* An argument selects the tests whose names contain it; with a leading '-', all others. */
     const char *part = argc < 2 ? "" : argv[1];
     bool is_excluded = part[0] == '-';
