@@ -39,6 +39,7 @@ if cmocka_dep.found()
   world_dep = declare_dependency(link_with: world_lib, dependencies: sim_dep)
   executable('sim', files('main.c'), include_directories: inc, dependencies: world_dep)
 
+  operator_fixture = files('operator_fixture.c', 'cluster_fixture.c')
   units += [
     ['sim_check', files('check_test.c'), world_dep],
     ['join', files('join_test.c'), sim_dep],
@@ -49,7 +50,8 @@ if cmocka_dep.found()
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
     ['limits', files('limits_test.c', 'cluster_fixture.c'), sim_dep],
-    ['operator', files('operator_test.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
+    ['operator', files('operator_test.c') + operator_fixture, [sim_dep, offline_dep]],
+    ['operator_scenarios', files('operator_scenarios_test.c') + operator_fixture, [sim_dep, offline_dep]],
     ['overload', files('overload_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
     ['fairness', files('fairness_test.c', 'cluster_fixture.c'), sim_dep],
     ['queue_order', files('queue_order_test.c'), sim_dep],

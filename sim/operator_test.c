@@ -5,436 +5,17 @@
  *   migration   the data is equal and the digests are not, as after a migration from upstream etcd
  *
  * The members then start in any order, with other flags, while clients write and read, and hosts and links fail.
- * Every write has a key of its own, so a member's data is a set of keys. After every step:
- *
- *   - every key that a member's database has held is still on its disk, in that database or in a kept one;
- *   - a database is resynchronized only to data that a majority of the voters has;
- *   - a member is fenced only if some member has other data, and stays fenced when it restarts;
- *   - a member is outvoted only by data that was restored on a majority, not by copies of it;
- *   - once a majority knows a write to be committed, every new leader has it, and no member that has it exits;
- *   - only a minority exits as diverged, and no member exits without a reason;
- *   - a member that serves a linearizable read has its leader's history.
- *
- * At the end, members that differ do not all report health, and a majority that runs accepts writes.
+ * operator_fixture.h lists the checks, and operator_scenarios_test.c has scripts for the cases that few seeds reach.
  *
  * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
-#include "cluster_fixture.h"
-
-#include "offline/restore.h"
-#include "state/mvcc/mvcc.h"
-#include "storage/bolt/bolt.h"
+#include "operator_fixture.h"
 
 #include "unit.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #define SEEDS 24
-#define STEP_NS (20 * NS_PER_MS)
-#define PATIENCE_NS (40 * NS_PER_SEC)
-/* A member stores the identity of a term within a heartbeat and a write of its first entry. */
-#define RIPENING_NS (400 * NS_PER_MS)
-#define KEYS_MAX 64 /* A key set is one word. */
-#define MOMENTS 3
-#define SNAP_DIR "/data/member/snap"
-
-enum mistake { MISTAKE_RESTORE, MISTAKE_IMAGES, MISTAKE_MIGRATION };
-
-struct host_state {
-    struct disk *images[MOMENTS];
-    uint64_t keys;     /* The member had these keys when it last ran. */
-    uint64_t durable;  /* Its database file has held these since the operator's mistake. */
-    bool is_known;     /* `keys` is from after the mistake. */
-    uint64_t ripening; /* `durable` was this at `ripe_at` less RIPENING_NS. */
-    mono_ns ripe_at;   /* 0: the member has not had a leader since. */
-    uint64_t
-        ripe; /* These keys have been durable for RIPENING_NS, while the member had a leader. */
-    raft_term led_term;
-    mono_ns paused_until;
-    unsigned moment; /* The member was restored from this snapshot. */
-    bool is_replaced;
-    unsigned fenced_steps;
-    bool has_exited;
-    size_t flag_count; /* These flags never change. */
-    struct tally read;
-    raft_term read_term;
-};
-
-struct run {
-    struct cluster cluster;
-    struct sim_rng *rng;
-    enum mistake mistake;
-    unsigned voters;
-    bool has_short_log; /* Raft snapshots replace databases too, without any verdict. */
-    bool only_fences;
-    struct host_state hosts[CLUSTER_MEMBERS_MAX];
-    struct tally writes;
-    unsigned key_count;
-    uint64_t old_keys; /* These were written before the mistake. */
-    uint64_t settled;  /* These later keys have been ripe on a majority. */
-    bool is_checking;
-    bool has_differed;
-    unsigned diverged;
-    unsigned replacements;
-    struct errbuf failure;
-};
-
-#define RUN_FAIL(run, ...)                                                                         \
-    ((run)->failure.text[0] == 0 ? (void)errf(&(run)->failure, ERR_INVALID, __VA_ARGS__) : (void)0)
-
-static bool has_failed(const struct run *run)
-{
-    return run->failure.text[0] != 0;
-}
-
-static unsigned draw(struct run *run, uint64_t limit)
-{
-    return (unsigned)sim_rng_below(run->rng, limit);
-}
-
-static struct sim_host *host_at(const struct run *run, unsigned at)
-{
-    return run->cluster.members[at].host;
-}
-
-/* Returns NULL unless the host runs as a member. */
-static struct server *server_at(const struct run *run, unsigned at)
-{
-    const struct sim_member *member = &run->cluster.members[at];
-    return sim_is_up(member->host) && member->embed != NULL ? embed_server(member->embed) : NULL;
-}
-
-static raft_term term_of(struct server *server)
-{
-    return raft_current_term(node_raft(server->node));
-}
-
-/* Returns true if the member has applied an entry as the leader of `term`; 0 means any term. */
-static bool leads(const struct run *run, unsigned at, raft_term term)
-{
-    struct server *server = server_at(run, at);
-    return server != NULL && server->is_leader && (term == 0 || term_of(server) == term) &&
-           server->machine->applied_term == term_of(server);
-}
-
-/* Returns the number of hosts if there is none. */
-static unsigned find_leader(const struct run *run)
-{
-    for (unsigned at = 0; at < run->voters; at++) {
-        if (leads(run, at, 0)) {
-            return at;
-        }
-    }
-    return run->cluster.count;
-}
-
-/* ---- key sets -------------------------------------------------------------------------------- */
-
-static uint64_t keys_of_member(const struct run *run, const struct server *server)
-{
-    uint64_t keys = 0;
-    for (unsigned i = 0; i < run->key_count; i++) {
-        struct key_version version;
-        const uint8_t key[] = {'k', (uint8_t)('0' + i)};
-        keys |= (uint64_t)mvcc_get_version(server->machine->mvcc, slice_of(key, 2), &version) << i;
-    }
-    return keys;
-}
-
-static uint64_t keys_of_file(struct disk *disk, const char *path)
-{
-    const struct bolt_options options = {.read_only = true};
-    struct bolt *db = NULL;
-    struct bolt_bucket *bucket = NULL;
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    uint64_t keys = 0;
-    assert_int_equal(bolt_open(disk, path, &options, &db, NULL), ERR_OK);
-    struct bolt_tx *tx = bolt_read_begin(db);
-    assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("key"), &bucket), ERR_OK);
-    bolt_cursor_init(&cursor, bucket);
-    for (enum err err = bolt_cursor_first(&cursor, &item); err == ERR_OK;
-         err = bolt_cursor_next(&cursor, &item)) {
-        struct mvcc_row row;
-        if (mvcc_row_parse(item.value, &row) == ERR_OK && row.key.len == 2) {
-            keys |= UINT64_C(1) << (row.key.data[1] - '0');
-        }
-    }
-    bolt_read_end(&tx);
-    bolt_close(&db);
-    return keys;
-}
-
-struct kept_scan {
-    struct disk *disk;
-    uint64_t keys;
-};
-
-static void add_kept_file(const char *name, void *ctx)
-{
-    struct kept_scan *scan = ctx;
-    char path[128];
-    snprintf(path, sizeof(path), SNAP_DIR "/%s", name);
-    scan->keys |= strncmp(name, "db.replaced-", 12) == 0 ? keys_of_file(scan->disk, path) : 0;
-}
-
-/* Returns the keys that the kept databases would have after a power failure. */
-static uint64_t kept_keys(const struct run *run, unsigned at)
-{
-    struct kept_scan scan = {.disk = sim_disk_clone(sim_host_disk(host_at(run, at)))};
-    sim_disk_crash(scan.disk, SIM_CRASH_LOSE, 0);
-    assert_int_equal(disk_list(scan.disk, SNAP_DIR, add_kept_file, &scan, NULL), ERR_OK);
-    sim_disk_free(&scan.disk);
-    return scan.keys;
-}
-
-/* ---- checks after every step ----------------------------------------------------------------- */
-
-static uint64_t old_keys_at(const struct run *run, unsigned at)
-{
-    return run->hosts[at].keys & run->old_keys;
-}
-
-static void check_replacement(struct run *run, unsigned at, uint64_t old_keys)
-{
-    unsigned votes = 0;
-    for (unsigned i = 0; i < run->voters; i++) {
-        votes += i != at && run->hosts[i].is_known && old_keys_at(run, i) == old_keys;
-    }
-    run->replacements++;
-    run->hosts[at].is_replaced = true;
-    if (!run->has_short_log && (votes <= run->voters / 2 || run->only_fences)) {
-        RUN_FAIL(run, "the data of m%u was replaced on the word of %u voters", at + 1, votes);
-    }
-}
-
-static void check_data(struct run *run, unsigned at, const struct server *server)
-{
-    struct host_state *host = &run->hosts[at];
-    struct backend_stats stats;
-    uint64_t keys = keys_of_member(run, server);
-    if (run->mistake == MISTAKE_RESTORE && host->is_known &&
-        (keys & run->old_keys) != old_keys_at(run, at)) {
-        check_replacement(run, at, keys & run->old_keys);
-    }
-    if ((host->durable & ~keys) != 0) {
-        if ((host->durable & ~keys & ~kept_keys(run, at)) != 0) {
-            RUN_FAIL(run, "m%u has destroyed keys that its database held", at + 1);
-        }
-        host->durable &= keys;
-    }
-    backend_stats(server->machine->backend, &stats);
-    host->durable |= stats.pending_ops == 0 ? keys : 0;
-    host->keys = keys;
-    host->is_known = true;
-}
-
-static bool hears_leader(struct server *server)
-{
-    return server->leader != RAFT_NONE && raft_leaderless_ticks(node_raft(server->node)) <= 1;
-}
-
-static void ripen(struct run *run, unsigned at, struct server *server)
-{
-    struct host_state *host = &run->hosts[at];
-    mono_ns now = sim_now(run->cluster.sim);
-    if (!hears_leader(server)) {
-        host->ripe_at = 0;
-    } else if (now >= host->ripe_at) {
-        host->ripe |= host->ripe_at == 0 ? 0 : host->ripening;
-        host->ripening = host->durable & ~run->old_keys;
-        host->ripe_at = now + RIPENING_NS;
-    }
-    for (uint64_t rest = host->ripe & ~run->settled; rest != 0; rest &= rest - 1) {
-        uint64_t key = rest & -rest;
-        unsigned holders = 0;
-        for (unsigned i = 0; i < run->voters; i++) {
-            holders += (run->hosts[i].ripe & key) != 0;
-        }
-        run->settled |= holders > run->voters / 2 ? key : 0;
-    }
-}
-
-static void check_new_leader(struct run *run, unsigned at, struct server *server)
-{
-    struct host_state *host = &run->hosts[at];
-    if (!leads(run, at, 0) || host->led_term == term_of(server)) {
-        return;
-    }
-    host->led_term = term_of(server);
-    if ((run->settled & ~host->keys) != 0) {
-        RUN_FAIL(run, "m%u leads without writes that a majority has committed", at + 1);
-    }
-}
-
-static void check_outvoted(struct run *run, unsigned at, const struct server *server)
-{
-    const char *error = comparison_error(server);
-    unsigned counts[MOMENTS] = {0};
-    bool has_other_majority = false;
-    if (run->mistake != MISTAKE_RESTORE || error == NULL || strstr(error, "differs from") == NULL) {
-        return;
-    }
-    for (unsigned i = 0; i < run->voters; i++) {
-        unsigned moment = run->hosts[i].moment;
-        has_other_majority |= ++counts[moment] > run->voters / 2 &&
-                              (moment != run->hosts[at].moment || run->hosts[at].is_replaced);
-    }
-    if (!has_other_majority) {
-        RUN_FAIL(run, "m%u is outvoted by data that no majority was restored from", at + 1);
-    }
-}
-
-/* A restored database has no history that a member could check, and is served as upstream etcd does. */
-static void check_read(struct run *run, unsigned at)
-{
-    struct host_state *host = &run->hosts[at];
-    bool has_leader = false;
-    bool has_history = false;
-    /* A suspended leader may have the same term as the one that has replaced it, and a read that is pending during an
-     * election is confirmed by the winner. */
-    for (unsigned i = 0; i < run->voters; i++) {
-        if ((leads(run, i, host->read_term) || leads(run, i, term_of(server_at(run, at)))) &&
-            sim_now(run->cluster.sim) >= run->hosts[i].paused_until) {
-            has_leader |= leads(run, i, host->read_term);
-            has_history |= comparison_error(server_at(run, i)) != NULL ||
-                           old_keys_at(run, at) == old_keys_at(run, i);
-        }
-    }
-    if (host->read.succeeded > 0 && run->mistake == MISTAKE_IMAGES && has_leader && !has_history) {
-        RUN_FAIL(run, "m%u has served a linearizable read from another history than its leader's",
-                 at + 1);
-    }
-    host->read.succeeded = 0;
-}
-
-static void check_exit(struct run *run, unsigned at)
-{
-    const struct sim_member *member = &run->cluster.members[at];
-    const char *words = member->why.text[0] != 0 ? member->why.text : sim_host_fatal(member->host);
-    if (words[0] == 0 || run->hosts[at].has_exited) {
-        return;
-    }
-    bool has_diverged = strstr(words, "has diverged") != NULL;
-    run->hosts[at].has_exited = true;
-    run->diverged += has_diverged && at < run->voters;
-    if (run->mistake != MISTAKE_IMAGES || (!has_diverged && strstr(words, "rolled back") == NULL)) {
-        RUN_FAIL(run, "m%u has exited: %s", at + 1, words);
-    }
-    if ((run->hosts[at].ripe & run->settled) != 0) {
-        RUN_FAIL(run, "m%u has exited, although it has the majority's writes: %s", at + 1, words);
-    }
-    if (run->diverged > (run->voters - 1) / 2) {
-        RUN_FAIL(run, "a majority has exited as diverged");
-    }
-}
-
-static void check_step(struct run *run)
-{
-    unsigned count = run->cluster.count;
-    for (unsigned at = 0; at < count; at++) {
-        check_exit(run, at);
-        if (server_at(run, at) != NULL) {
-            check_data(run, at, server_at(run, at));
-            check_new_leader(run, at, server_at(run, at));
-            ripen(run, at, server_at(run, at));
-        }
-    }
-    for (unsigned at = 0; at < count; at++) {
-        const struct server *server = server_at(run, at);
-        if (server == NULL) {
-            continue;
-        }
-        check_read(run, at);
-        check_outvoted(run, at, server);
-        run->hosts[at].fenced_steps =
-            server_is_fenced(server) ? run->hosts[at].fenced_steps + 1 : 0;
-        if (!run->has_differed && (server_is_fenced(server) || comparison_error(server) != NULL)) {
-            RUN_FAIL(run, "m%u reports an inconsistency, although all data is equal", at + 1);
-        }
-    }
-}
-
-static void advance(struct run *run, uint64_t ns)
-{
-    for (mono_ns end = sim_now(run->cluster.sim) + ns;
-         sim_now(run->cluster.sim) < end && !has_failed(run);) {
-        cluster_run(&run->cluster, STEP_NS);
-        if (run->is_checking) {
-            check_step(run);
-        }
-    }
-}
-
-/* ---- events ---------------------------------------------------------------------------------- */
-
-static void kill_host(struct run *run, unsigned at)
-{
-    if (sim_is_up(host_at(run, at))) {
-        sim_kill(host_at(run, at), draw(run, 2) == 0 ? SIM_DEATH_POWER : SIM_DEATH_KILL);
-    }
-}
-
-/* Every start has other flags. The election timeouts decide which member campaigns first. */
-static void start_host(struct run *run, unsigned at)
-{
-    struct sim_member *member = &run->cluster.members[at];
-    if (sim_is_up(member->host) || run->hosts[at].has_exited || has_failed(run)) {
-        return;
-    }
-    member->flag_count = run->hosts[at].flag_count;
-    sim_member_flag(member, "--election-timeout=%u", 1000 + 500 * draw(run, 3));
-    sim_member_flag(member, "--on-inconsistency=%s", run->only_fences ? "fence" : "resync");
-    sim_member_flag(member, "--log-level=%s", getenv("LOG") != NULL ? "info" : "fatal");
-    if (run->has_short_log) {
-        sim_member_flag(member, "--snapshot-count=%u", 3 + draw(run, 5));
-        sim_member_flag(member, "--snapshot-catchup-entries=1");
-        sim_member_flag(member, "--snapshot-catchup-bytes=1");
-    }
-    run->hosts[at].read = (struct tally){0};
-    run->hosts[at].ripe_at = 0;
-    (void)sim_member_boot(member);
-    /* Nothing else replaces the member's data, so the fence cannot have been lifted just before a crash. */
-    if (run->only_fences && !run->has_short_log && run->hosts[at].fenced_steps > 10 &&
-        server_at(run, at) != NULL && !server_is_fenced(server_at(run, at))) {
-        RUN_FAIL(run, "a restart has lifted the fence of m%u", at + 1);
-    }
-}
-
-static bool takes_requests(const struct run *run, unsigned at)
-{
-    const struct server *server = server_at(run, at);
-    return server != NULL && server_is_current(server) && !server->is_stopping &&
-           sim_now(run->cluster.sim) >= run->hosts[at].paused_until;
-}
-
-/* Once the keys are used up, writes only lengthen the log. */
-static void write_key(struct run *run, unsigned at, struct tally *tally)
-{
-    char key[] = {'k', (char)('0' + run->key_count), 0};
-    if (takes_requests(run, at)) {
-        cluster_put(&run->cluster, at, run->key_count < KEYS_MAX ? key : "filler", 8, 0, tally);
-        run->key_count += run->key_count < KEYS_MAX;
-    }
-}
-
-static void read_everywhere(struct run *run)
-{
-    for (unsigned at = 0; at < run->cluster.count; at++) {
-        struct host_state *host = &run->hosts[at];
-        if (takes_requests(run, at) && host->read.pending == 0) {
-            host->read_term = term_of(server_at(run, at));
-            cluster_get(&run->cluster, at, "k0", &host->read);
-        }
-    }
-}
-
-static void set_link(struct run *run, unsigned a, unsigned b, bool is_cut)
-{
-    cluster_link(&run->cluster, a, b)->is_cut = is_cut && a != b;
-    cluster_link(&run->cluster, b, a)->is_cut = is_cut && a != b;
-}
 
 static void inject_event(struct run *run)
 {
@@ -442,43 +23,21 @@ static void inject_event(struct run *run)
     unsigned kind = draw(run, 20);
     if (!sim_is_up(host_at(run, at))) {
         if (kind < 5) {
-            start_host(run, at);
+            operator_start_host(run, at);
         }
     } else if (kind == 0) {
-        kill_host(run, at);
+        operator_kill_host(run, at);
     } else if (kind == 1) {
         sim_kill_at(host_at(run, at), 1 + draw(run, 40), SIM_DEATH_POWER);
     } else if (kind <= 3) {
-        set_link(run, at, draw(run, run->cluster.count), draw(run, 2) == 0);
-    } else if (kind == 4 && takes_requests(run, at)) {
+        operator_set_link(run, at, draw(run, run->cluster.count), draw(run, 2) == 0);
+    } else if (kind == 4 && operator_takes_requests(run, at)) {
         cluster_compact(&run->cluster, at, &run->writes);
     } else {
-        write_key(run, at, &run->writes);
+        operator_write_key(run, at, &run->writes);
     }
-    read_everywhere(run);
+    operator_read_everywhere(run);
 }
-
-/* Returns true if some member accepts a write in time. With `restarts`, hosts that are down are started. */
-static bool accepts_write(struct run *run, bool restarts)
-{
-    static struct tally tally; /* It outlives the requests that are still pending. */
-    tally.succeeded = 0;
-    for (mono_ns end = sim_now(run->cluster.sim) + PATIENCE_NS;
-         tally.succeeded == 0 && sim_now(run->cluster.sim) < end && !has_failed(run);) {
-        for (unsigned at = 0; at < run->cluster.count && restarts; at++) {
-            start_host(run, at);
-        }
-        unsigned leader = find_leader(run);
-        if (leader < run->voters && takes_requests(run, leader)) {
-            cluster_put(&run->cluster, leader, "filler", 8, 0, &tally);
-        }
-        read_everywhere(run);
-        advance(run, 200 * NS_PER_MS);
-    }
-    return tally.succeeded > 0;
-}
-
-/* ---- the operator ---------------------------------------------------------------------------- */
 
 static void run_open(struct run *run, uint64_t seed)
 {
@@ -489,80 +48,32 @@ static void run_open(struct run *run, uint64_t seed)
     run->mistake = kind < 4 ? MISTAKE_RESTORE : kind < 9 ? MISTAKE_IMAGES : MISTAKE_MIGRATION;
     run->has_short_log = draw(run, 4) == 0;
     run->only_fences = run->mistake == MISTAKE_RESTORE && draw(run, 3) == 0;
-    for (unsigned at = 0; at < run->voters; at++) {
-        run->hosts[at].flag_count = run->cluster.members[at].flag_count;
-        start_host(run, at);
-    }
-    cluster_wait_leader(&run->cluster);
+    operator_bootstrap(run);
     if (run->mistake == MISTAKE_IMAGES && run->voters == 3 && draw(run, 3) == 0) {
         unsigned at = cluster_add_replica(&run->cluster, NULL);
         run->hosts[at].flag_count = run->cluster.members[at].flag_count;
     }
 }
 
-static void run_close(struct run *run)
-{
-    for (unsigned at = 0; at < run->cluster.count; at++) {
-        for (unsigned moment = 0; moment < MOMENTS; moment++) {
-            sim_disk_free(&run->hosts[at].images[moment]);
-        }
-    }
-    sim_free(&run->cluster.sim);
-}
-
 /* Every moment is followed by writes, and some by an election. */
 static void make_history(struct run *run)
 {
     for (unsigned moment = 0; moment < MOMENTS; moment++) {
-        advance(run, 400 * NS_PER_MS);
-        for (unsigned at = 0; at < run->voters; at++) {
-            run->hosts[at].images[moment] = sim_disk_clone(sim_host_disk(host_at(run, at)));
-            sim_disk_crash(run->hosts[at].images[moment], SIM_CRASH_LOSE, 0);
-        }
+        operator_advance(run, 400 * NS_PER_MS);
+        operator_take_images(run, moment);
         for (unsigned elections = draw(run, 4); elections > 1; elections--) {
             cluster_wait_leader(&run->cluster);
-            kill_host(run, run->cluster.leader);
-            start_host(run, run->cluster.leader);
+            operator_kill_host(run, run->cluster.leader);
+            operator_start_host(run, run->cluster.leader);
         }
         cluster_wait_leader(&run->cluster);
-        advance(run, 200 * NS_PER_MS);
+        operator_advance(run, 200 * NS_PER_MS);
         for (unsigned writes = 1 + draw(run, 9); writes > 0; writes--) {
-            write_key(run, run->cluster.leader, &run->writes);
+            operator_write_key(run, run->cluster.leader, &run->writes);
         }
     }
-    advance(run, 400 * NS_PER_MS);
+    operator_advance(run, 400 * NS_PER_MS);
     run->old_keys = (UINT64_C(1) << run->key_count) - 1;
-}
-
-struct restore_job {
-    const struct run *run;
-    unsigned at;
-};
-
-static bool restore_main(struct sim_host *host, void *ctx)
-{
-    const struct restore_job *job = ctx;
-    const struct sim_member *member = &job->run->cluster.members[job->at];
-    struct errbuf why;
-    char url[32];
-    snprintf(url, sizeof(url), "http://10.0.0.%u:2380", job->at + 1);
-    const struct log log = {0};
-    const struct restore_options options = {
-        .env = sim_host_env(host),
-        .log = &log,
-        .snapshot_path = "/old/member/snap/db",
-        .data_dir = "/data",
-        .name = sim_host_name(host),
-        .peer_urls = url,
-        .initial_cluster = strchr(member->flags[job->run->hosts[job->at].flag_count - 1], '=') + 1,
-        .initial_cluster_token = "restored",
-        .skip_hash_check = true,
-    };
-    if (disk_rename(options.env->disk, "/data", "/old", &why) != ERR_OK ||
-        restore_run(&options, &why) != ERR_OK) {
-        fail_msg("%s", why.text);
-    }
-    return true;
 }
 
 static void restore_members(struct run *run)
@@ -571,13 +82,8 @@ static void restore_members(struct run *run)
     unsigned moments = 0;
     for (unsigned at = 0; at < run->voters; at++) {
         unsigned moment = draw(run, 2) == 0 ? usual : draw(run, MOMENTS);
-        struct restore_job job = {.run = run, .at = at};
-        kill_host(run, at);
-        sim_host_restore(host_at(run, at), run->hosts[0].images[moment]);
-        sim_boot(host_at(run, at), restore_main, &job);
-        sim_kill(host_at(run, at), SIM_DEATH_KILL);
+        operator_restore_host(run, at, moment);
         moments |= 1u << moment;
-        run->hosts[at].moment = moment;
     }
     run->has_differed = (moments & (moments - 1)) != 0;
 }
@@ -586,7 +92,7 @@ static void restore_members(struct run *run)
 static void revert_members(struct run *run)
 {
     unsigned usual = draw(run, MOMENTS);
-    unsigned leader = find_leader(run);
+    unsigned leader = operator_find_leader(run);
     for (unsigned at = 0; at < run->cluster.count; at++) {
         bool is_reverted = at < run->voters && draw(run, 4) > 0;
         if (!is_reverted && at == leader && draw(run, 2) == 0) {
@@ -595,7 +101,7 @@ static void revert_members(struct run *run)
             host->paused_until = sim_now(run->cluster.sim) + draw(run, 10000) * NS_PER_MS;
             sim_host_pause(host_at(run, at), host->paused_until);
         } else if (is_reverted || at == leader || draw(run, 3) > 0) {
-            kill_host(run, at);
+            operator_kill_host(run, at);
         }
         if (is_reverted) {
             unsigned moment = draw(run, 3) > 0 ? usual : draw(run, MOMENTS);
@@ -611,116 +117,6 @@ static void shift_digests(struct run *run)
         sim_enter(host_at(run, at));
         backend_correct_digest(server_at(run, at)->machine->backend, draw(run, 3));
         sim_leave(host_at(run, at));
-    }
-}
-
-/* ---- checks at the end ----------------------------------------------------------------------- */
-
-/* Returns NULL if the members that run have equal data, or report that they do not. */
-static const char *unsettled_reason(struct run *run)
-{
-    bool differ = false;
-    bool is_reported = false;
-    unsigned leader = find_leader(run);
-    for (unsigned at = 0; at < run->cluster.count && leader < run->voters; at++) {
-        const struct server *server = server_at(run, at);
-        differ |= server != NULL && run->hosts[at].keys != run->hosts[leader].keys;
-        is_reported |= server != NULL && comparison_error(server) != NULL;
-    }
-    if (leader >= run->voters) {
-        return "there is no leader";
-    }
-    if (differ != is_reported) {
-        return differ ? "members differ, and all of them report health"
-                      : "members are equal, and one reports an inconsistency";
-    }
-    unsigned like_leader = 0;
-    for (unsigned at = 0; at < run->voters; at++) {
-        like_leader += server_at(run, at) != NULL && run->hosts[at].keys == run->hosts[leader].keys;
-    }
-    /* A voter that was restored and then got a Raft snapshot is no witness. */
-    bool has_copies = run->mistake == MISTAKE_RESTORE && run->has_short_log;
-    return differ && like_leader > run->voters / 2 && !run->only_fences && !has_copies
-               ? "a member is not resynchronized, although a majority agrees"
-               : NULL;
-}
-
-static unsigned running_voters(const struct run *run)
-{
-    unsigned count = 0;
-    for (unsigned at = 0; at < run->voters; at++) {
-        count += !run->hosts[at].has_exited;
-    }
-    return count;
-}
-
-static bool reports_conflict(const struct run *run, unsigned at)
-{
-    struct buf text = {0};
-    sim_enter(host_at(run, at));
-    metrics_write(server_at(run, at)->options.metrics, &text);
-    bool has_none = strstr(buf_cstr(&text), "\netcdc_server_history_conflicts_total 0\n") != NULL;
-    buf_fini(&text);
-    sim_leave(host_at(run, at));
-    return !has_none;
-}
-
-/* After some voters have exited, the others may be split between two histories. */
-static bool lacks_common_history(const struct run *run)
-{
-    bool is_split = false;
-    for (unsigned at = 0; at < run->voters; at++) {
-        is_split |= server_at(run, at) != NULL && reports_conflict(run, at);
-    }
-    return is_split && running_voters(run) < run->voters && run->settled == 0;
-}
-
-static void settle(struct run *run)
-{
-    for (unsigned at = 0; at < run->voters; at++) {
-        mono_ns now = sim_now(run->cluster.sim);
-        advance(run, run->hosts[at].paused_until > now ? run->hosts[at].paused_until - now : 0);
-    }
-    for (unsigned a = 0; a < run->cluster.count; a++) {
-        for (unsigned b = 0; b < a; b++) {
-            set_link(run, a, b, false);
-        }
-        if (sim_is_up(host_at(run, a))) {
-            sim_kill_at(host_at(run, a), 0, SIM_DEATH_KILL);
-        }
-    }
-    if (!accepts_write(run, true)) {
-        if (running_voters(run) > run->voters / 2 && !lacks_common_history(run)) {
-            RUN_FAIL(run, "a majority runs, and accepts no write");
-        }
-        return;
-    }
-    advance(run, 2 * NS_PER_SEC);
-    for (mono_ns end = sim_now(run->cluster.sim) + PATIENCE_NS;
-         unsettled_reason(run) != NULL && running_voters(run) > run->voters / 2 && !has_failed(run);
-         advance(run, 200 * NS_PER_MS)) {
-        if (sim_now(run->cluster.sim) > end) {
-            RUN_FAIL(run, "%s", unsettled_reason(run));
-        }
-    }
-}
-
-/* One follower misses a write, and returns when the leader has failed. The other has the longest log. */
-static void fail_over(struct run *run)
-{
-    unsigned leader = find_leader(run);
-    unsigned absent = (leader + 1 + draw(run, 2)) % run->voters;
-    if (leader >= run->voters || has_failed(run)) {
-        return;
-    }
-    kill_host(run, absent);
-    if (!accepts_write(run, false)) {
-        RUN_FAIL(run, "two of three voters run, and accept no write");
-    }
-    kill_host(run, leader);
-    start_host(run, absent);
-    if (!accepts_write(run, false)) {
-        RUN_FAIL(run, "two of three voters run, and elect no usable leader");
     }
 }
 
@@ -743,22 +139,22 @@ static void run_seed(struct run *run, uint64_t seed)
     for (unsigned at = 0, late = draw(run, run->voters + 1); at < run->voters; at++) {
         cluster_shape(&run->cluster, at, 1 + draw(run, 20 * NS_PER_MS), 0);
         if (at != late) {
-            start_host(run, at);
+            operator_start_host(run, at);
         }
     }
-    advance(run, draw(run, 4000) * NS_PER_MS);
+    operator_advance(run, draw(run, 4000) * NS_PER_MS);
     uint64_t pace_ms = 40u << draw(run, 4);
     for (unsigned events = draw(run, 70); events > 0 && !has_failed(run); events--) {
-        advance(run, 1 + draw(run, pace_ms * NS_PER_MS));
+        operator_advance(run, 1 + draw(run, pace_ms * NS_PER_MS));
         inject_event(run);
         sim_begin_event(run->cluster.sim);
     }
-    settle(run);
+    operator_settle(run);
     if (run->mistake == MISTAKE_RESTORE && run->voters == 3 && !run->has_short_log) {
         sim_begin_event(run->cluster.sim);
-        fail_over(run);
+        operator_fail_over(run, (operator_find_leader(run) + 1 + draw(run, 2)) % run->voters);
     }
-    run_close(run);
+    operator_close(run);
 }
 
 TEST(operator, no_automatic_action_loses_data_after_restores_and_disk_images)
