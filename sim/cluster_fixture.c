@@ -246,8 +246,8 @@ static void tally_on_done(struct server_request *request)
     mem_free(call);
 }
 
-static void submit_tallied(struct cluster *cluster, unsigned at, enum request_kind kind,
-                           const ProtobufCMessage *message, struct tally *tally)
+void cluster_submit(struct cluster *cluster, unsigned at, enum request_kind kind,
+                    const ProtobufCMessage *message, struct tally *tally)
 {
     struct server *server = cluster_server(cluster, at);
     void *copy = NULL;
@@ -264,6 +264,7 @@ static void submit_tallied(struct cluster *cluster, unsigned at, enum request_ki
         .is_serializable = kind == REQUEST_LEASE_RENEW,
         .needs_leader = true,
         .flow = tally->flow,
+        .who = tally->who,
         .message = copy,
         .encoded = encoded,
         .arena = &call->arena,
@@ -283,7 +284,7 @@ void cluster_put(struct cluster *cluster, unsigned at, const char *key, size_t v
     put.key = pb_binary(slice_str(key));
     put.value = pb_binary(slice_of(value, value_len));
     put.lease = lease;
-    submit_tallied(cluster, at, REQUEST_PUT, &put.base, tally);
+    cluster_submit(cluster, at, REQUEST_PUT, &put.base, tally);
     mem_free(value);
 }
 
@@ -298,14 +299,14 @@ void cluster_list(struct cluster *cluster, unsigned at, const char *from, const 
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     range.key = pb_binary(slice_str(from));
     range.range_end = pb_binary(slice_str(end));
-    submit_tallied(cluster, at, REQUEST_RANGE, &range.base, tally);
+    cluster_submit(cluster, at, REQUEST_RANGE, &range.base, tally);
 }
 
 void cluster_compact(struct cluster *cluster, unsigned at, struct tally *tally)
 {
     Etcdserverpb__CompactionRequest compaction = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
     compaction.revision = mvcc_revision(cluster_server(cluster, at)->machine->mvcc);
-    submit_tallied(cluster, at, REQUEST_COMPACT, &compaction.base, tally);
+    cluster_submit(cluster, at, REQUEST_COMPACT, &compaction.base, tally);
 }
 
 void cluster_grant(struct cluster *cluster, unsigned at, int64_t lease, int64_t ttl,
@@ -314,21 +315,21 @@ void cluster_grant(struct cluster *cluster, unsigned at, int64_t lease, int64_t 
     Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     grant.id = lease;
     grant.ttl = ttl;
-    submit_tallied(cluster, at, REQUEST_LEASE_GRANT, &grant.base, tally);
+    cluster_submit(cluster, at, REQUEST_LEASE_GRANT, &grant.base, tally);
 }
 
 void cluster_renew(struct cluster *cluster, unsigned at, int64_t lease, struct tally *tally)
 {
     Etcdserverpb__LeaseKeepAliveRequest renew = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     renew.id = lease;
-    submit_tallied(cluster, at, REQUEST_LEASE_RENEW, &renew.base, tally);
+    cluster_submit(cluster, at, REQUEST_LEASE_RENEW, &renew.base, tally);
 }
 
 void cluster_remove(struct cluster *cluster, unsigned at, member_id id, struct tally *tally)
 {
     Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     remove.id = id;
-    submit_tallied(cluster, at, REQUEST_MEMBER_REMOVE, &remove.base, tally);
+    cluster_submit(cluster, at, REQUEST_MEMBER_REMOVE, &remove.base, tally);
 }
 
 void cluster_wait(struct cluster *cluster, const struct tally *tally)

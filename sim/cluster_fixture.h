@@ -33,7 +33,8 @@ struct tally {
     unsigned failed;
     enum status last_failure;
     uint64_t slowest_ns;
-    struct flow flow; /* of the requests; set by the test */
+    struct flow flow;    /* of the requests; set by the test */
+    struct identity who; /* likewise */
 };
 
 /* Creates `count` hosts with the flags of a static cluster, and starts none. */
@@ -63,6 +64,8 @@ uint64_t cluster_sent_bytes(struct cluster *cluster, unsigned from, unsigned to)
 
 /* Each submits one request to member `at` and returns before it is answered. A renewal of a lease
  * that has expired counts as failed. */
+void cluster_submit(struct cluster *cluster, unsigned at, enum request_kind kind,
+                    const ProtobufCMessage *message, struct tally *tally);
 void cluster_put(struct cluster *cluster, unsigned at, const char *key, size_t value_len,
                  int64_t lease, struct tally *tally);
 void cluster_get(struct cluster *cluster, unsigned at, const char *key, struct tally *tally);

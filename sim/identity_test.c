@@ -774,3 +774,28 @@ TEST(identity, hosts_with_different_tokens_do_not_bootstrap)
     }
     run_close(&run);
 }
+
+TEST(identity, a_host_with_a_taken_name_does_not_join)
+{
+    struct run run;
+    run_open(&run, 1);
+    start_own(&run);
+    configure_own(&run.machines[COPY], 0, false);
+    run.machines[COPY].is_intruder = true;
+    switch_on(&run.machines[COPY]);
+    advance(&run, 12 * NS_PER_SEC);
+    run_close(&run);
+}
+
+TEST(identity, empty_hosts_do_not_join_a_stranger_on_their_list)
+{
+    struct run run;
+    run_open(&run, 1);
+    start_other(&run, VOTERS, false, NULL);
+    for (unsigned i = 0; i < 2; i++) {
+        configure_own(&run.machines[i], i, false);
+        switch_on(&run.machines[i]);
+    }
+    advance(&run, 12 * NS_PER_SEC);
+    run_close(&run);
+}

@@ -60,6 +60,7 @@ if cmocka_dep.found()
     ['replay', files('replay_test.c', 'cluster_fixture.c'), world_dep],
     ['replica', files('replica_test.c', 'cluster_fixture.c'), sim_dep],
     ['resync', files('resync_test.c', 'cluster_fixture.c'), sim_dep],
+    ['scenarios', files('scenarios_test.c', 'cluster_fixture.c'), sim_dep],
     ['forks', files('forks_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_database', files('slow_database_test.c', 'cluster_fixture.c'), sim_dep],
     ['slow_network', files('slow_network_test.c', 'cluster_fixture.c'), sim_dep],

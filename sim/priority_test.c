@@ -166,3 +166,21 @@ TEST(priority, a_crash_loop_doubles_the_waiting_time_until_transfers_stop)
     await_leadership(&c, HIGH, 35);
     cluster_close(&c);
 }
+
+TEST(priority, leadership_returns_only_when_the_member_reaches_all_voters)
+{
+    struct cluster c;
+    open_settled(&c, 1, 3, NULL, three_sites);
+    sim_kill(c.members[HIGH].host, SIM_DEATH_KILL);
+    await_leadership(&c, MIDDLE, 10);
+    cluster_link(&c, HIGH, ZERO)->is_cut = true;
+    cluster_link(&c, ZERO, HIGH)->is_cut = true;
+    cluster_boot(&c, HIGH);
+    for (unsigned seconds = 0; seconds < 40; seconds++) {
+        cluster_run(&c, NS_PER_SEC);
+        assert_true(leads(&c, MIDDLE));
+    }
+    cluster_shape(&c, HIGH, NS_PER_MS, 0);
+    await_leadership(&c, HIGH, 40);
+    cluster_close(&c);
+}

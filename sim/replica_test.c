@@ -195,3 +195,17 @@ TEST(replica, the_leader_hands_over_before_a_client_of_a_replica_removes_it)
     sim_kill(c.members[old].host, SIM_DEATH_KILL);
     cluster_close(&c);
 }
+
+TEST(replica, a_caught_up_replica_is_not_promoted)
+{
+    struct cluster c;
+    struct tally promotion = {0};
+    Etcdserverpb__MemberPromoteRequest request = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+    cluster_open(&c, 1, 1, NULL);
+    request.id = server_member_id(cluster_server(&c, cluster_add_replica(&c, NULL)));
+    cluster_run(&c, 6 * NS_PER_SEC); /* --strict-reconfig-check wants connections of 5 s */
+    cluster_submit(&c, c.leader, REQUEST_MEMBER_PROMOTE, &request.base, &promotion);
+    cluster_wait(&c, &promotion);
+    assert_true(promotion.last_failure == STATUS_REPLICA_NOT_PROMOTABLE);
+    cluster_close(&c);
+}
