@@ -218,7 +218,8 @@ static char ann[] = "ann";
 
 static void grant_root_role(struct cluster *cluster, char *user)
 {
-    Etcdserverpb__AuthUserGrantRoleRequest grant = ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
+    Etcdserverpb__AuthUserGrantRoleRequest grant;
+    etcdserverpb__auth_user_grant_role_request__init(&grant);
     grant.user = user;
     grant.role = root;
     call_as_root(cluster, REQUEST_GRANT_ROLE, &grant.base);
@@ -228,7 +229,8 @@ static void grant_root_role(struct cluster *cluster, char *user)
 static void open_with_users(struct cluster *cluster)
 {
     const Etcdserverpb__AuthEnableRequest enable = ETCDSERVERPB__AUTH_ENABLE_REQUEST__INIT;
-    Etcdserverpb__AuthUserAddRequest add = ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
+    Etcdserverpb__AuthUserAddRequest add;
+    etcdserverpb__auth_user_add_request__init(&add);
     Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
     open_three(cluster, NULL);
     options.no_password = true;
@@ -261,8 +263,8 @@ TEST(scenarios, a_lagging_member_honors_an_acknowledged_grant)
 TEST(scenarios, a_lagging_member_honors_an_acknowledged_revocation)
 {
     struct cluster c;
-    Etcdserverpb__AuthUserRevokeRoleRequest revocation =
-        ETCDSERVERPB__AUTH_USER_REVOKE_ROLE_REQUEST__INIT;
+    Etcdserverpb__AuthUserRevokeRoleRequest revocation;
+    etcdserverpb__auth_user_revoke_role_request__init(&revocation);
     revocation.name = ann;
     revocation.role = root;
     open_with_users(&c);
