@@ -14,11 +14,9 @@
  *
  * At the end, both clusters are whole and have every acknowledged write.
  *
- * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. With SIM_BUG, the test passes
- * if it finds that planted bug. */
+ * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
 
-#include "base/planted.h"
 #include "server/background/duty.h"
 #include "storage/wal/wal.h"
 
@@ -451,10 +449,12 @@ static void inject_event(struct run *run)
 /* A quiet time follows the faults, in which an intruder meets a cluster that accepts changes. */
 static void inject_faults(struct run *run)
 {
+    sim_begin_event(run->own.cluster.sim);
     uint64_t pace_ms = 500u << draw(run, 3);
     for (unsigned events = draw(run, 24); events > 0 && !has_failed(run); events--) {
         advance(run, 1 + draw(run, pace_ms * NS_PER_MS));
         inject_event(run);
+        sim_begin_event(run->own.cluster.sim);
     }
     mend_links(run);
     FOR_EACH_MACHINE (machine, run) {
@@ -612,17 +612,14 @@ TEST(identity, reused_names_and_addresses_harm_no_cluster)
     uint64_t first = test_number("SEED", 1);
     uint64_t count = test_number("SEEDS", SEEDS);
     unsigned failures = 0;
-    const char *bug = getenv("SIM_BUG");
-    assert_true(bug == NULL || planted_choose(bug));
-    for (uint64_t seed = first; seed < first + count && failures < (bug != NULL ? 1 : 10); seed++) {
+    for (uint64_t seed = first; seed < first + count && failures < 10; seed++) {
         struct errbuf why;
         if (!run_seed(seed, &why)) {
             fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, why.text);
             failures++;
         }
     }
-    assert_true(bug == NULL || planted_choose(""));
-    assert_true(bug == NULL ? failures == 0 : failures > 0);
+    assert_int_equal(failures, 0);
 }
 
 /* ---- single cases ---------------------------------------------------------------------------- */
@@ -775,5 +772,30 @@ TEST(identity, hosts_with_different_tokens_do_not_bootstrap)
     FOR_EACH_MACHINE (machine, &run) {
         assert_null(server_of(machine));
     }
+    run_close(&run);
+}
+
+TEST(identity, a_host_with_a_taken_name_does_not_join)
+{
+    struct run run;
+    run_open(&run, 1);
+    start_own(&run);
+    configure_own(&run.machines[COPY], 0, false);
+    run.machines[COPY].is_intruder = true;
+    switch_on(&run.machines[COPY]);
+    advance(&run, 12 * NS_PER_SEC);
+    run_close(&run);
+}
+
+TEST(identity, empty_hosts_do_not_join_a_stranger_on_their_list)
+{
+    struct run run;
+    run_open(&run, 1);
+    start_other(&run, VOTERS, false, NULL);
+    for (unsigned i = 0; i < 2; i++) {
+        configure_own(&run.machines[i], i, false);
+        switch_on(&run.machines[i]);
+    }
+    advance(&run, 12 * NS_PER_SEC);
     run_close(&run);
 }
