@@ -76,7 +76,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
-        e2e e2e-asan e2e-tsan fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
         bench-conditions bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
 help: ## this list
@@ -113,8 +113,8 @@ failpoints: deps ## the server with failpoints, for crash tests, in build/failpo
 	$(call configure,failpoints)
 	@$(NINJA) -C build/failpoints etcd
 
-# The simulations that take a planted bug.
-SEEDED_TESTS = $(patsubst sim/%.c,test/%,$(shell grep -l '"SIM_BUG"' sim/*_test.c))
+# The simulations that take seeds.
+SEEDED_TESTS = $(patsubst sim/%.c,test/%,$(shell grep -l '"SEEDS"' sim/*_test.c))
 
 sim-build: deps-unit
 	$(call configure,sim)
@@ -198,7 +198,7 @@ test-long: ## both of these, then for hours: all upstream versions, long forms, 
 	@$(MAKE) --no-print-directory tsan
 	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-tsan
 	@$(MAKE) --no-print-directory sim-build
-	@$(RUN_TESTS) long
+	@SIM_FIRST_SEED=$$((0x$$(git rev-parse --short=8 HEAD 2>/dev/null || echo 1))) $(RUN_TESTS) long
 	@$(MAKE) --no-print-directory fuzz
 	@for suite in common e2e; do tools/upstream-suite $$suite build/release --mixed || exit; done
 	@$(MAKE) --no-print-directory failpoints
@@ -229,6 +229,9 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 	@$(NINJA) -C build/tsan programs
 	@$(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
 	@ETCDC_FORCE_OFFLOAD=restless $(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
+
+soak: deps-test release ## real clusters with random features and faults (root): new seeds for TIME=20m, or SEED=7
+	@/usr/bin/python3 test/e2e/soak/soak.py $(SEED) --time=$(TIME) $(STEPS:%=--steps=%) --with='$(WITH)' --jobs=$(JOBS)
 
 fuzz-build: deps
 	@tools/setup fuzz

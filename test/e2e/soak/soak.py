@@ -20,10 +20,14 @@ from soak_expected import known_fault
 from soak_member import program
 from soak_plan import NAMES, STEPS_PER_SEED, Plan, meets, pairs, plan_of, possible_pairs
 
-OUTPUT = Path(os.environ.get("ETCDC_SOAK_OUTPUT", f"{ROOT}/build/soak"))
+OUTPUT = Path(ROOT, "build/soak")
 # No process of a seed outlives its PID namespace.
 ISOLATED = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SECONDS_PER_STEP = 150
+
+
+def logs_of(plan):
+    return OUTPUT / f"{plan.seed}-{os.getpid()}"
 
 
 class Outcome(NamedTuple):
@@ -37,7 +41,7 @@ class Outcome(NamedTuple):
         lines = [f"{'FAILED' if self.failures else 'passed'} in {self.seconds:.0f} s, {self.plan}"]
         lines += [f"  known fault: {name}" for name in sorted(self.known)]
         if self.failures:
-            directory = OUTPUT / str(self.plan.seed)
+            directory = logs_of(self.plan)
             alike = collections.defaultdict(list)
             for text in self.failures:
                 alike[re.sub(r"[\da-f]*\d[\da-f]*", "", text)].append(text)
@@ -59,7 +63,7 @@ def prepare(features):
 
 
 def run_seed(plan, client, keeps_logs=False):
-    directory, temporary, began = OUTPUT / str(plan.seed), scratch("seed"), time.monotonic()
+    directory, temporary, began = logs_of(plan), scratch("seed"), time.monotonic()
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     command = [*ISOLATED, sys.executable, Path(__file__).with_name("soak_run.py"), str(plan.seed), str(len(plan.steps)), client, directory]

@@ -12,6 +12,8 @@ class Known(NamedTuple):
 
 
 EXPECTED_FAILURES = (
+    # Issue 67: a recovered cluster stays recovered.
+    Known("old members stop the survivor of a forced cluster", "lose_quorum old-machines", r"stopped: m\d.*(diverged|history)"),
     # Issue 68: a client does not notice a member's failure.
     Known("a member that is cut off or stalled keeps its clients", "", "availability: "),
     # Issue 69: the library and the proxies.
@@ -19,6 +21,11 @@ EXPECTED_FAILURES = (
     Known("a member without a leader ends a watch of the library", "", r"error: library.*: watched: .*no leader"),
     Known("a failed login ends a watch of the library", "passwords", r"error: library.*: watched: (DeadlineExceeded|Unavailable)"),
     Known("a failed login ends a session of the library", "passwords", r"session: library"),
+    Known("a released lock of the library comes back", "", r"lock: library.* exists after its release"),
+    # Issue 70: limits do no harm.
+    Known("a limit breaks our tools", "limits", r"tool: etcdctl .*limit exceeded"),
+    Known("a limit ends a watch that resumes", "limits", r"error: .*: watched: .*limit exceeded"),
+    Known("a limit interrupts the backup", "limits", r"backup: (it has \d+ timelines|after .*limit exceeded)"),
 )
 
 

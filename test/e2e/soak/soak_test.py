@@ -1,0 +1,81 @@
+"""Fixed seeds of the soak, and wrong histories that its checks must reject."""
+import functools
+
+from harness import equal, run, test
+import soak_history
+from soak import prepare, run_seed
+from soak_clients import LIBRARY_ENV
+from soak_history import Record
+from soak_plan import plan_of
+
+KEY = "app/register/0"
+
+
+@functools.cache
+def client():
+    return prepare(features=())
+
+
+def put(at, value, revision=0, error=""):
+    return Record("c", "w", "put", at, at + 1, key=KEY, value=value, revision=revision, succeeded=not error, error=error)
+
+
+def pair(value, revision):
+    return {"key": KEY, "value": value, "revision": revision, "version": 1}
+
+
+def get(at, value, revision):
+    return Record("c", "w", "get", at, at + 1, key=KEY, revision=revision, pairs=[pair(value, revision)])
+
+
+def watch(*events):
+    return [Record("c", "w", "watch", 0, 0, compared=2), *(Record("c", "w", "events", 0, 20, pairs=[pair(*event)]) for event in events)]
+
+
+def held(first, last):
+    return Record("c", "w", "held", 0, 1, key="lock", compared=first, revision=last)
+
+
+@test
+def each_check_tells_a_wrong_history_from_a_right_one():
+    registers = functools.partial(soak_history.check_registers, program=client(), env=LIBRARY_ENV)
+    written, timeout = [put(0, "a", 2), put(2, "b", 3)], "DeadlineExceeded: context deadline exceeded"
+    for check, right, wrong in (
+            (registers, [get(4, "b", 3)], [get(4, "a", 2)]),
+            (registers, [put(4, "c", error=timeout), get(6, "b", 3), get(8, "c", 4)], [put(4, "c", error=timeout), get(6, "c", 4), get(8, "b", 3)]),
+            (registers, [put(4, "c", 4)._replace(op="swap", compared=3)], [put(4, "c", 4)._replace(op="swap", compared=2)]),
+            (soak_history.check_revisions, [get(2.5, "a", 2)], [get(4, "a", 2)]),
+            (soak_history.check_writes, [get(4, "b", 3)], [get(4, "b", 4)]),
+            (soak_history.check_writes, [put(4, "c", error=timeout), get(6, "c", 4)], [put(4, "c", error="quota exceeded"), get(6, "c", 4)]),
+            (soak_history.check_watches, watch(("a", 2)), watch(("b", 3))),
+            (soak_history.check_watches, watch(("a", 2), ("b", 3)), watch(("a", 2), ("b", 3), ("b", 3))),
+            (soak_history.check_locks, [held(4, 5), held(6, 7)], [held(4, 6), held(5, 7)])):
+        equal(list(check(written + right)), [], right)
+        equal(len(list(check(written + wrong))), 1, wrong)
+
+
+def passes(seed, steps, subjects):
+    plan = plan_of(seed, steps)
+    assert set(subjects.split()) <= plan.features.union(*plan.steps), f"choose a new seed for {subjects}; this is {plan}"
+    outcome = run_seed(plan, client())
+    assert not outcome.failures, str(outcome)
+    print("# " + str(outcome).replace("\n", "\n# "), flush=True)
+
+
+@test
+def recoveries_with_signed_tokens_and_io_threads():
+    passes(1, 5, "jwt io-threads lose_quorum restore vanish partition")
+
+
+@test
+def a_full_database_and_two_failed_members_behind_a_proxy():
+    passes(7, 2, "tls proxy wal-dir exceed_space kill partition")
+
+
+@test
+def five_joined_members_with_a_replica_and_a_backup():
+    passes(9, 3, "size-5 join replica backup limits passwords slow_disk starve")
+
+
+if __name__ == "__main__":
+    run()
