@@ -239,3 +239,38 @@ TEST(failover, a_read_whose_entries_never_arrive_times_out)
     assert_int_equal(reads.last_failure, STATUS_TIMEOUT);
     cluster_close(&c);
 }
+
+/* ---- leases ---------------------------------------------------------------------------------- */
+
+TEST(failover, a_deposed_leader_does_not_deny_a_lease_of_its_successor)
+{
+    struct cluster c;
+    struct tally grants = {0};
+    struct tally renewals = {0};
+    cluster_open(&c, 1, 3, NULL);
+    unsigned old = c.leader;
+    cluster_renew(&c, old, 7, &renewals);
+    cluster_wait(&c, &renewals);
+    assert_int_equal(renewals.last_failure, STATUS_LEASE_NOT_FOUND);
+    assert_true(renewals.slowest_ns < 20 * NS_PER_MS);
+
+    for (unsigned i = 0; i < 2; i++) {
+        cluster_link(&c, c.followers[i], old)->is_cut = true;
+    }
+    sim_enter(c.members[old].host);
+    server__transfer(cluster_server(&c, old),
+                     cluster_server(&c, c.followers[0])->machine->member_id);
+    sim_leave(c.members[old].host);
+    cluster_run(&c, 200 * NS_PER_MS);
+    cluster_grant(&c, c.followers[0], 7, 60, &grants);
+    cluster_wait_ok(&c, &grants);
+    assert_true(cluster_server(&c, old)->is_leader);
+    renewals = (struct tally){0};
+    cluster_renew(&c, old, 7, &renewals);
+    cluster_run(&c, 100 * NS_PER_MS);
+    for (unsigned i = 0; i < 2; i++) {
+        cluster_link(&c, c.followers[i], old)->is_cut = false;
+    }
+    cluster_wait_ok(&c, &renewals);
+    cluster_close(&c);
+}

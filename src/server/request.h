@@ -103,6 +103,7 @@ struct server_request {
         uint64_t position;  /* of its proposal, for node_settled() */
         uint64_t committed; /* the commit index when a lease request first ran here, or 0 */
     };
+    uint64_t round; /* the confirmation of leadership that a lease request waits for, or 0 */
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */

@@ -10,6 +10,9 @@
  * the clock of ticks shows a gap of more than DOUBT_TICKS, nothing runs out and nobody is answered
  * until a read index has confirmed that this member leads (etcd issue 15247).
  *
+ * A deposed leader lacks the grants of its successor. So "lease not found", which ends a client's
+ * session for good, also waits for a read index that was requested after the request arrived.
+ *
  * The turn that notices such a gap lets nothing run out either: a wait that the stop has broken off
  * returns without what lies in the sockets, and a renewal in there was sent in time.
  *
@@ -57,6 +60,8 @@ struct lease_desk {
     mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
 
     struct read_attempts doubt; /* whose response confirms that this member still leads */
+    uint64_t round;             /* counts the times that `doubt` has begun anew */
+    uint64_t confirmed_round;
 
     raft_index scanned; /* `revoked_at` covers the unapplied entries up to here */
     raft_index revoked_at[REVOCATION_SLOTS]; /* the last committed LeaseRevoke, by lease ID */
@@ -84,8 +89,17 @@ bool lease_desk_read_index(struct server *server, struct slice context)
         return false;
     }
     desk->doubt.count = 0;
+    desk->confirmed_round = desk->round;
     desk->is_sure = true;
+    desk->was_ready = false; /* makes the waiting requests run again */
     return true;
+}
+
+static void request_confirmation(struct lease_desk *desk)
+{
+    desk->round += desk->doubt.count == 0;
+    server__ask_read_index(desk->server, &desk->doubt);
+    server__kick(desk->server);
 }
 
 static void leader_changed(struct server *server)
@@ -152,8 +166,8 @@ static void tick(struct server *server)
             desk->doubt.count = 0; /* a confirmation requested before the gap proves nothing */
         }
         bool is_asked = desk->doubt.count > 0 && now - desk->doubt.sent_at < SERVER_READ_RETRY_NS;
-        if (!desk->is_sure && !is_asked) {
-            server__ask_read_index(server, &desk->doubt);
+        if ((!desk->is_sure || desk->doubt.count > 0) && !is_asked) {
+            request_confirmation(desk);
         }
     }
     desk->ticked = now;
@@ -339,6 +353,26 @@ static bool is_behind(struct server *server, struct server_request *request)
     return server->machine->applied < request->committed;
 }
 
+/* Responds that the lease does not exist, or returns false until that is certain. */
+static bool try_deny(struct lease_desk *desk, struct server_request *request)
+{
+    if (is_behind(desk->server, request)) {
+        return false;
+    }
+    if (request->round == 0) {
+        request->round = desk->round + 1;
+    }
+    if (desk->confirmed_round >= request->round ||
+        raft_decides_alone(node_raft(desk->server->node))) {
+        server__reply_no_lease(desk->server, request);
+        return true;
+    }
+    if (desk->doubt.count == 0) {
+        request_confirmation(desk);
+    }
+    return false;
+}
+
 /* All members write the request before the header, so only the first field is read. */
 static void note_revocation(struct lease_desk *desk, const struct raft_entry *entry)
 {
@@ -381,11 +415,7 @@ static bool try_renew(struct lease_desk *desk, struct server_request *request)
     FAILPOINT(beforeCheckpointInLeaseRenew);
     switch (lessor_renew(server->machine->lessor, message->id, &ttl)) {
     case LEASE_UNKNOWN:
-        if (is_behind(server, request)) {
-            return false;
-        }
-        server__reply_no_lease(server, request);
-        return true;
+        return try_deny(desk, request);
     case LEASE_RENEWED:
         if (is_behind(server, request) && may_be_revoked(desk, request->committed, message->id)) {
             return false;
@@ -402,42 +432,35 @@ static bool try_renew(struct lease_desk *desk, struct server_request *request)
     UNREACHABLE();
 }
 
-static void answer_time(struct lease_desk *desk, struct server_request *request)
+static bool try_answer_time(struct lease_desk *desk, struct server_request *request)
 {
     struct server *server = desk->server;
     const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
     struct lease_info info;
     if (!lessor_get(server->machine->lessor, message->id, &info)) {
-        server__reply_no_lease(server, request);
-        return;
+        return try_deny(desk, request);
+    }
+    if (is_behind(server, request) &&
+        (message->keys || may_be_revoked(desk, request->committed, message->id))) {
+        return false;
     }
     if (message->keys) {
         server__lease_keys(server, request);
-        return;
+        return true;
     }
     struct buf fields = {0};
     reply_put_uint(&fields, 3, (uint64_t)lessor_remaining_s(server->machine->lessor, &info));
     reply_put_uint(&fields, 4, (uint64_t)info.ttl);
     server__reply_lease_time(server, request, buf_slice(&fields));
     buf_fini(&fields);
+    return true;
 }
 
 static bool try_answer(struct lease_desk *desk, struct server_request *request)
 {
-    if (!is_ready(desk)) {
-        return false;
-    }
-    if (request->kind == REQUEST_LEASE_RENEW) {
-        return try_renew(desk, request);
-    }
-    const Etcdserverpb__LeaseTimeToLiveRequest *ttl = request->message;
-    if (is_behind(desk->server, request) &&
-        (ttl->keys || !lessor_has(desk->server->machine->lessor, ttl->id) ||
-         may_be_revoked(desk, request->committed, ttl->id))) {
-        return false;
-    }
-    answer_time(desk, request);
-    return true;
+    return is_ready(desk) &&
+           (request->kind == REQUEST_LEASE_RENEW ? try_renew(desk, request)
+                                                 : try_answer_time(desk, request));
 }
 
 void lease_desk_run(struct server *server, struct server_request *request)
