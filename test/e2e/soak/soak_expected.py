@@ -16,6 +16,7 @@ EXPECTED_FAILURES = (
     Known("old members stop the survivor of a forced cluster", "lose_quorum old-machines", r"stopped: m\d.*(diverged|history)"),
     # Issue 68: a client does not notice a member's failure.
     Known("a member that is cut off or stalled keeps its clients", "", "availability: "),
+    Known("a learner at the address of a replaced voter ends watches", "learner", r"error: .*: watched: .*not supported for learner"),
     # Issue 69: the library and the proxies.
     Known("the library's STM reads at a future revision", "", r"error: library\S* bank: transact: .*future revision"),
     Known("a member without a leader ends a watch of the library", "", r"error: library.*: watched: .*no leader"),
@@ -26,6 +27,9 @@ EXPECTED_FAILURES = (
     Known("a limit breaks our tools", "limits", r"tool: etcdctl .*limit exceeded"),
     Known("a limit ends a watch that resumes", "limits", r"error: .*: watched: .*limit exceeded"),
     Known("a limit interrupts the backup", "limits", r"backup: (it has \d+ timelines|after .*limit exceeded)"),
+    # Faults of other programs.
+    Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords",
+          r"error: clientv3.*: watched: .*(invalid auth token|revision of auth store is old)"),
 )
 
 

@@ -62,9 +62,12 @@ def exceed_space(run, site, choose):
             break
     eventually("fault", lambda: None if "NOSPACE" in site.ctl("alarm", "list") else "there is no NOSPACE alarm")
     site.ctl("del", "filler")
+    _reclaim_space(site)
 
+
+def _reclaim_space(site):
     def obstacle():
-        compact_and_defragment(run, site, choose)
+        compact_and_defragment(None, site, None)
         site.ctl("alarm", "disarm")
         time.sleep(2)
         return site.ctl("alarm", "list")
@@ -133,6 +136,9 @@ def _add(site, member):
     eventually("progress", obstacle)
     site.retired.remove(member)
     site.members.insert(len(site.voters()), member)
+    # The quota is smaller than the retained Raft log, so the new member has applied the filler too, as upstream does.
+    if "exceed_space" in site.journal.facts:
+        _reclaim_space(site)
 
 
 def _grow(site, size, choose):
