@@ -538,7 +538,7 @@ static FALLIBLE replace_log(struct restore *r)
 
 static FALLIBLE make_directory(struct restore *r)
 {
-    TRY(disk_mkdir_all(r->disk, r->snap_dir, 0700, r->why));
+    TRY(wal_create_dir(r->disk, r->snap_dir, r->why));
     TRY(make_log(r, r->wal_dir, r->options->is_temporary || r->options->id != NULL));
     TRY(copy_database(r));
     TRY(add_changes(r));

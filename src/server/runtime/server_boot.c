@@ -76,6 +76,10 @@ static FALLIBLE make_dirs(struct boot *boot)
     TRY(make_dir(boot, boot->config->data_dir));
     TRY(make_dir(boot, config_member_dir(boot->config)));
     TRY(make_dir(boot, config_snap_dir(boot->config)));
+    /* A WAL in the data directory makes these names durable together with its own. */
+    if (boot->config->wal_dir[0] != 0) {
+        TRY(wal_create_dir(boot->disk, config_snap_dir(boot->config), boot->why));
+    }
     return wal_exists(boot->disk, config_wal_dir(boot->config), &boot->has_log, boot->why);
 }
 

@@ -51,7 +51,7 @@ FALLIBLE wal_exists(struct disk *disk, const char *dir, bool *out, struct errbuf
 FALLIBLE wal_create(struct disk *disk, const char *dir, struct slice metadata,
                     uint64_t segment_bytes, struct errbuf *why);
 
-/* Creates `dir` durably, for a file that has to be there before the log. */
+/* Creates `dir` and its parents durably, for files that the WAL depends on. */
 FALLIBLE wal_create_dir(struct disk *disk, const char *dir, struct errbuf *why);
 
 /* What a log holds beyond a snapshot. */
