@@ -1,8 +1,8 @@
 /* Single stories of member/terms. operator_test.c has the seeded ones. */
 #include "cluster_fixture.h"
 
-#include "server/state_file.h"
-#include "server/term_history.h"
+#include "datadir/state_file.h"
+#include "peer/term_history.h"
 
 #include "unit.h"
 

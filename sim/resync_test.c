@@ -1,7 +1,7 @@
 /* Single stories of a member whose database is replaced. operator_test.c has the seeded ones. */
 #include "cluster_fixture.h"
 
-#include "server/replaced_database.h"
+#include "datadir/replaced_database.h"
 #include "state/mvcc/mvcc.h"
 
 #include "unit.h"

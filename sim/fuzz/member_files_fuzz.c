@@ -23,7 +23,7 @@ static void frame_plain(const struct original *original, struct slice contents, 
     buf_append_slice(out, contents);
 }
 
-/* server/state_file.h */
+/* datadir/state_file.h */
 static void frame_state(const struct original *original, struct slice contents, struct buf *out)
 {
     put_le64(buf_extend(out, 8), original->cluster_id);

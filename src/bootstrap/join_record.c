@@ -4,17 +4,12 @@
 
 #include "base/mem.h"
 #include "state/membership/member.h"
+#include "storage/side_file.h"
 #include "storage/wal/wal.h"
 
 #include <inttypes.h>
 
-#define RECORD_FILE "join"
 #define RECORD_LEN_MAX ((size_t)1 << 20)
-
-static char *record_path(const struct config *config)
-{
-    return mem_printf("%s/" RECORD_FILE, config_wal_dir(config));
-}
 
 static FALLIBLE parse_record(struct slice text, struct joined *record)
 {
@@ -42,7 +37,7 @@ static FALLIBLE parse_record(struct slice text, struct joined *record)
 FALLIBLE join_record_load(const struct config *config, struct disk *disk, struct joined *out,
                           struct errbuf *why)
 {
-    char *path = record_path(config);
+    char *path = side_file_path(config_wal_dir(config), SIDE_FILE_JOIN);
     struct buf text = {0};
     struct joined record = {0};
     enum err err = ERR_OK;
@@ -63,18 +58,6 @@ FALLIBLE join_record_load(const struct config *config, struct disk *disk, struct
     return err;
 }
 
-FALLIBLE join_replace_file(struct disk *disk, const char *dir, const char *name, struct slice text,
-                           struct errbuf *why)
-{
-    char *path = mem_printf("%s/%s", dir, name);
-    char *temporary = mem_printf("%s.new", path);
-    enum err err = disk_write_file(disk, temporary, text, why);
-    err = err == ERR_OK ? disk_rename(disk, temporary, path, why) : err;
-    mem_free(temporary);
-    mem_free(path);
-    return err == ERR_OK ? disk_sync_dir(disk, dir, why) : err;
-}
-
 FALLIBLE join_record_save(const struct config *config, struct disk *disk,
                           const struct joined *record, struct errbuf *why)
 {
@@ -87,15 +70,12 @@ FALLIBLE join_record_save(const struct config *config, struct disk *disk,
         member_encode_row(member_set_at(record->members, i), &text);
         buf_append_byte(&text, '\n');
     }
-    enum err err = join_replace_file(disk, dir, RECORD_FILE, buf_slice(&text), why);
+    enum err err = side_file_write(disk, dir, SIDE_FILE_JOIN, buf_slice(&text), why);
     buf_fini(&text);
     return err;
 }
 
 FALLIBLE join_record_remove(const struct config *config, struct disk *disk, struct errbuf *why)
 {
-    char *path = record_path(config);
-    enum err err = disk_exists(disk, path) ? disk_unlink(disk, path, why) : ERR_OK;
-    mem_free(path);
-    return err;
+    return side_file_remove(disk, config_wal_dir(config), SIDE_FILE_JOIN, why);
 }

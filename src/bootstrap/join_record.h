@@ -24,8 +24,4 @@ FALLIBLE join_record_save(const struct config *config, struct disk *disk,
 /* Succeeds if there is no file. */
 FALLIBLE join_record_remove(const struct config *config, struct disk *disk, struct errbuf *why);
 
-/* Replaces the small file `name` in `dir` atomically and durably. */
-FALLIBLE join_replace_file(struct disk *disk, const char *dir, const char *name, struct slice text,
-                           struct errbuf *why);
-
 #endif

@@ -12,17 +12,14 @@ founding_lib = static_library('founding', files(
   'join_record.c',
   'join_survey.c',
   'joining.c',
-  'new_cluster.c',
   'own_host.c',
-  'rollback.c',
   'tls_settings.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 founding_dep = declare_dependency(link_with: founding_lib,
-  dependencies: [peer_dep, net_dep, storage_dep, state_dep, config_dep, client_dep, client2_dep])
+  dependencies: [peer_dep, net_dep, datadir_dep, client_dep, client2_dep])
 
 units += [
   ['ids', files('ids_test.c'), founding_dep],
-  ['rollback', files('rollback_test.c'), founding_dep],
   ['join_match', files('join_match_test.c'), founding_dep],
 ]

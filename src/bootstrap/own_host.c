@@ -1,12 +1,12 @@
 #include "bootstrap/own_host.h"
 
 #include "base/mem.h"
-#include "bootstrap/join_record.h"
 #include "client/endpoint.h"
 #include "config/join.h"
 #include "env/resolver.h"
 #include "state/membership/member.h"
 #include "storage/bolt/bolt.h"
+#include "storage/side_file.h"
 
 #define HOST_LEN_MAX 64
 
@@ -15,7 +15,7 @@ FALLIBLE own_host_save(const struct config *config, struct disk *disk, const cha
 {
     const char *dir = config_member_dir(config);
     TRY(disk_mkdir_all(disk, dir, 0700, why));
-    return join_replace_file(disk, dir, CONFIG_HOST_FILE, slice_str(host), why);
+    return side_file_write(disk, dir, SIDE_FILE_HOST, slice_str(host), why);
 }
 
 /* Only an address of this host can be bound. */
@@ -160,8 +160,8 @@ FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *
         return ERR_OK;
     }
     arena_init(&arena);
-    const char *path = arena_printf(&arena, "%s/" CONFIG_HOST_FILE, config_member_dir(config));
-    if (disk_read_file(env->disk, path, HOST_LEN_MAX, &recorded, NULL) == ERR_OK &&
+    if (side_file_read(env->disk, config_member_dir(config), SIDE_FILE_HOST, HOST_LEN_MAX,
+                       &recorded, NULL) == ERR_OK &&
         ip_parse(buf_slice(&recorded), NULL) != 0) {
         err = use_recorded_host(config, env, &arena, buf_cstr(&recorded), why);
     } else if (joins && config_needs_host(config)) {

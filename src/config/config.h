@@ -371,7 +371,6 @@ const char *config_snap_dir(const struct config *config);
  * first advertised peer IP address that is neither loopback nor unspecified. Otherwise NULL. */
 const char *config_local_address(const struct config *config);
 const char *config_backend_path(const struct config *config);
-const char *config_scrub_path(const struct config *config);
 
 /* The file of a unix or unixs URL: unix://name:123 is "name:123" in the working directory. */
 const char *config_socket_path(struct arena *arena, const struct url *url);

@@ -437,32 +437,39 @@ int64_t config_request_timeout_ns(const struct config *config)
     return REQUEST_WAIT_NS + 2 * (int64_t)election_ms * GO_NS_PER_MS;
 }
 
+/* They are derived once, because the arena never frees and jobs ask for them too. */
+static const struct config_paths *paths_of(const struct config *config)
+{
+    struct config_paths *paths = &config->priv->paths;
+    struct arena *arena = &config->priv->arena;
+    if (paths->data_dir != config->data_dir) {
+        paths->data_dir = config->data_dir;
+        paths->member_dir = arena_printf(arena, "%s/member", config->data_dir);
+        paths->wal_dir = arena_printf(arena, "%s/wal", paths->member_dir);
+        paths->snap_dir = arena_printf(arena, "%s/snap", paths->member_dir);
+        paths->backend = arena_printf(arena, "%s/db", paths->snap_dir);
+    }
+    return paths;
+}
+
 const char *config_member_dir(const struct config *config)
 {
-    return arena_printf(&config->priv->arena, "%s/member", config->data_dir);
+    return paths_of(config)->member_dir;
 }
 
 const char *config_wal_dir(const struct config *config)
 {
-    if (config->wal_dir[0] != 0) {
-        return config->wal_dir;
-    }
-    return arena_printf(&config->priv->arena, "%s/member/wal", config->data_dir);
+    return config->wal_dir[0] != 0 ? config->wal_dir : paths_of(config)->wal_dir;
 }
 
 const char *config_snap_dir(const struct config *config)
 {
-    return arena_printf(&config->priv->arena, "%s/member/snap", config->data_dir);
+    return paths_of(config)->snap_dir;
 }
 
 const char *config_backend_path(const struct config *config)
 {
-    return arena_printf(&config->priv->arena, "%s/member/snap/db", config->data_dir);
-}
-
-const char *config_scrub_path(const struct config *config)
-{
-    return arena_printf(&config->priv->arena, "%s/member/scrub", config->data_dir);
+    return paths_of(config)->backend;
 }
 
 static bool is_routable_ip(const char *host)

@@ -99,6 +99,13 @@ struct config_binding {
 };
 
 struct config_priv {
+    struct config_paths {
+        const char *data_dir; /* The others were derived from this one. */
+        const char *member_dir;
+        const char *wal_dir;
+        const char *snap_dir;
+        const char *backend;
+    } paths;
     struct arena arena;
     const struct config_input *in; /* during config_load() only */
     const char *git_sha;

@@ -21,6 +21,7 @@
 #include "machine/machine_priv.h"
 
 #include "base/digest.h"
+#include "storage/side_file.h"
 
 #define BLOCK_BYTES ((size_t)1 << 20)
 #define BLOCK_HEAD 8
@@ -33,11 +34,6 @@ enum block_kind {
     /* Another number: another format. Files with 1 lack the keys of leases that do not exist. */
     BLOCK_STATE,
 };
-
-static char *path_of(const struct machine *machine, const char *end)
-{
-    return mem_printf("%s/index%s", machine->options.member_dir, end);
-}
 
 static void state_of(const struct machine *machine, int64_t revision, uint8_t out[STATE_LEN])
 {
@@ -128,13 +124,11 @@ static void write_leases(struct index_writer *writer)
     block_write(writer);
 }
 
-static FALLIBLE write_file(struct machine *machine, const char *path, struct errbuf *why)
+static FALLIBLE write_file(void *ctx, struct file *file, struct errbuf *why)
 {
-    struct disk *disk = machine->options.env->disk;
-    struct index_writer writer = {.machine = machine, .why = why};
+    struct machine *machine = ctx;
+    struct index_writer writer = {.machine = machine, .file = file, .why = why};
     uint8_t state[STATE_LEN];
-    TRY(disk_open(disk, path, FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &writer.file,
-                  why));
     block_begin(&writer, BLOCK_STATE);
     state_of(machine, mvcc_revision(machine->mvcc), state);
     buf_append(&writer.block, state, sizeof(state));
@@ -143,27 +137,8 @@ static FALLIBLE write_file(struct machine *machine, const char *path, struct err
     write_leases(&writer);
     block_begin(&writer, BLOCK_END);
     block_write(&writer);
-    if (writer.err == ERR_OK) {
-        writer.err = file_sync(writer.file, why);
-    }
-    file_close(&writer.file);
     buf_fini(&writer.block);
     return writer.err;
-}
-
-static FALLIBLE save(struct machine *machine, const char *path, struct errbuf *why)
-{
-    struct disk *disk = machine->options.env->disk;
-    char *temporary = path_of(machine, ".tmp");
-    enum err err = write_file(machine, temporary, why);
-    if (err == ERR_OK) {
-        err = disk_rename(disk, temporary, path, why);
-    } else if (disk_exists(disk, temporary)) {
-        enum err ignored = disk_unlink(disk, temporary, NULL);
-        UNUSED(ignored);
-    }
-    mem_free(temporary);
-    return err;
 }
 
 void machine_save_index(struct machine *machine)
@@ -173,8 +148,9 @@ void machine_save_index(struct machine *machine)
         !mvcc_has_image(machine->mvcc)) {
         return;
     }
-    char *path = path_of(machine, "");
-    if (save(machine, path, &why) != ERR_OK) {
+    char *path = side_file_path(machine->options.member_dir, SIDE_FILE_INDEX);
+    if (side_file_fill(machine->options.env->disk, machine->options.member_dir, SIDE_FILE_INDEX,
+                       write_file, machine, &why) != ERR_OK) {
         LOG_WARN(&machine->options.log,
                  "cannot save the key index; the next startup will take longer",
                  log_str("path", path), log_error(why.text));
@@ -284,7 +260,7 @@ FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why)
 {
     struct disk *disk = machine->options.env->disk;
     struct index_reader reader = {.machine = machine};
-    char *path = path_of(machine, "");
+    char *path = side_file_path(machine->options.member_dir, SIDE_FILE_INDEX);
     enum err err = ERR_OK;
     if (disk_exists(disk, path)) {
         err = disk_open(disk, path, FILE_READ, &reader.file, why);

@@ -17,7 +17,6 @@
 #include "backup/snapshot.h"
 #include "base/mem.h"
 #include "base/text/url.h"
-#include "bootstrap/bootstrapped.h"
 #include "bootstrap/founding.h"
 #include "codec/proto/raftpb.h"
 #include "config/config.h"
@@ -28,6 +27,7 @@
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 #include "storage/revision.h"
+#include "storage/side_file.h"
 #include "storage/snap.h"
 #include "storage/wal/wal.h"
 
@@ -194,7 +194,7 @@ static void add_time(void *ctx, const struct changefile_point *point)
 static FALLIBLE write_times(struct restore *r)
 {
     struct timeline *times = r->options->times;
-    const char *path = arena_printf(&r->arena, "%s/member/times", r->options->data_dir);
+    const char *dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
     struct buf text = {0};
     if (times == NULL) {
         return ERR_OK;
@@ -209,7 +209,7 @@ static FALLIBLE write_times(struct restore *r)
             last_ms > times->discarded_from_ms ? last_ms : times->discarded_from_ms;
         timeline_write_discarded(times, &text);
     }
-    enum err err = disk_write_file(r->disk, path, buf_slice(&text), r->why);
+    enum err err = side_file_write(r->disk, dir, SIDE_FILE_TIMES, buf_slice(&text), r->why);
     buf_fini(&text);
     return err;
 }
@@ -546,9 +546,7 @@ static FALLIBLE make_directory(struct restore *r)
     if (r->options->id != NULL) {
         const char *dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
         TRY(replace_log(r));
-        TRY(disk_write_file(r->disk, arena_printf(&r->arena, "%s/" FOUNDER_RESTORED_FILE, dir),
-                            SLICE(""), r->why));
-        TRY(disk_sync_dir(r->disk, dir, r->why));
+        TRY(side_file_write(r->disk, dir, SIDE_FILE_RESTORED, SLICE(""), r->why));
     }
     TRY(write_times(r));
     TRY(disk_rename(r->disk, r->temporary, r->db_path, r->why));

@@ -10,10 +10,12 @@ peer_lib = static_library('peer', files(
   'peer_snapshot_in.c',
   'peer_snapshot_out.c',
   'peers.c',
+  'term_history.c',
 ), include_directories: inc, dependencies: [net_dep, storage_dep])
 peer_dep = declare_dependency(link_with: peer_lib, dependencies: [net_dep, storage_dep])
 
 units += [
+  ['term_history', files('term_history_test.c'), peer_dep],
   ['peer_serve', files('peer_serve_test.c', 'peer_fixture.c'), peer_dep],
   ['peer_snapshot', files('peer_snapshot_test.c', 'peer_fixture.c'), peer_dep],
   ['peers', files('peers_test.c', 'peer_fixture.c'), peer_dep],
@@ -22,6 +24,7 @@ units += [
 ]
 
 fuzzers += [
+  ['term_history', files('term_history_fuzz.c'), peer_dep],
   ['peer_codec', files('peer_codec_fuzz.c'), peer_dep],
   ['peer_snapshot', files('peer_snapshot_fuzz.c', 'peer_fixture.c'), peer_dep],
 ]

@@ -6,15 +6,11 @@ server_lib = static_library('server', files(
   'pacer.c',
   'proposal_queue.c',
   'proposer.c',
-  'received_index.c',
-  'replaced_database.c',
   'request.c',
   'server_core.c',
   'server_metrics.c',
   'server_observe.c',
   'server_watch.c',
-  'state_file.c',
-  'term_history.c',
   'write_window.c',
   'background/backpressure.c',
   'background/compact_hash.c',
@@ -83,13 +79,10 @@ server_lib = static_library('server', files(
   'runtime/server_boot.c',
   'runtime/server_entry.c',
   'runtime/server_origin.c',
-  'runtime/server_pairing.c',
   'runtime/server_peers.c',
   'runtime/server_restored.c',
   'runtime/server_prefetch.c',
-  'runtime/server_recover.c',
   'runtime/timing.c',
-  'runtime/wal_summary.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 server_dep = declare_dependency(link_with: server_lib,
@@ -101,8 +94,6 @@ units += [
   ['node', files('node_test.c'), server_dep],
   ['node_cluster', files('node_cluster_test.c'), server_dep],
   ['pacer', files('pacer_test.c'), server_dep],
-  ['state_file', files('state_file_test.c'), server_dep],
-  ['term_history', files('term_history_test.c'), server_dep],
   ['server_cold', files('server_cold_test.c'), server_dep],
   ['request', files('request_test.c'), server_dep],
   ['server_compactor', files('server_compactor_test.c'), server_dep],
@@ -118,5 +109,3 @@ units += [
   ['server_crash', files('server_crash_test.c'), server_dep],
   ['server_lease', files('server_lease_test.c'), server_dep],
 ]
-
-fuzzers += [['term_history', files('term_history_fuzz.c'), server_dep]]

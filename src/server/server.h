@@ -49,7 +49,7 @@ struct server_options {
     /* Once: this member was removed from the cluster, and is to be stopped. May be NULL. */
     void (*on_removed)(void *ctx);
     /* Once, with --join: the data directory was rolled back, so the member is to be stopped and started again
-     * (bootstrap/rollback.h). If this is NULL, the process exits. */
+     * (datadir/rollback.h). If this is NULL, the process exits. */
     void (*on_rolled_back)(void *ctx);
     const struct joined *joined; /* of joining.h; NULL: the member joins no running cluster */
     void *ctx;

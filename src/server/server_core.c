@@ -1,7 +1,7 @@
 /* What all parts of a member share: the loop, and files for their state. */
 #include "server/server_priv.h"
 
-#include "server/state_file.h"
+#include "datadir/state_file.h"
 
 /* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
  * wait in between. */
@@ -29,7 +29,7 @@ void server__kick(struct server *server)
     loop_task_add(server->loop, LOOP_STEP, &server->kick_task);
 }
 
-struct state_file *server__open_state_file(const struct server *server, const char *name,
+struct state_file *server__open_state_file(const struct server *server, enum side_file which,
                                            struct buf *contents)
 {
     const struct state_file_options options = {
@@ -38,7 +38,7 @@ struct state_file *server__open_state_file(const struct server *server, const ch
         .log = server->log,
         .metrics = server->options.metrics,
         .dir = config_member_dir(server->config),
-        .name = name,
+        .which = which,
         .cluster_id = server->machine->cluster_id,
         .member_id = server->machine->member_id,
     };

@@ -20,6 +20,7 @@
 #include "net/usage.h"
 #include "peer/peers.h"
 #include "server/node.h"
+#include "storage/side_file.h"
 #include "storage/snap.h"
 
 /* Entries that may be committed and not applied before writes are refused (etcd's gap). */
@@ -137,8 +138,8 @@ struct server {
 void server__init(struct server *server, const struct server_options *options);
 /* Another turn is to follow without a wait. */
 void server__kick(struct server *server);
-/* Opens member/`name` with state_file_open(). */
-struct state_file *server__open_state_file(const struct server *server, const char *name,
+/* Opens a file of the member directory with state_file_open(). */
+struct state_file *server__open_state_file(const struct server *server, enum side_file which,
                                            struct buf *contents);
 
 static inline struct startup_log_member server__log_identity(const struct server *server)

@@ -21,9 +21,9 @@
 #include "server/background/comparison_priv.h"
 
 #include "base/planted.h"
+#include "datadir/state_file.h"
 #include "server/background/divergence.h"
 #include "server/background/duties.h"
-#include "server/state_file.h"
 
 /* A member that has not connected yet gets messages through the pipeline, and may run either program. */
 static bool is_upstream(const struct server *server, raft_id id)
@@ -459,7 +459,7 @@ static void comparison_load(struct server *server)
         "Comparisons of the members' data hashes that this leader has started.", "");
     server->duties->comparison = comparison;
     struct buf stored = {0};
-    comparison->file = server__open_state_file(server, "standing", &stored);
+    comparison->file = server__open_state_file(server, SIDE_FILE_STANDING, &stored);
     if (stored.len >= 2 && stored.data[0] <= STANDING_OUTVOTED) {
         comparison->stored_standing = (enum standing)stored.data[0];
         comparison->is_copy = stored.data[1] != 0;

@@ -10,7 +10,7 @@
  * instead of such entries. A member that has never met upstream etcd has no such file. */
 #include "server/background/duties.h"
 
-#include "server/state_file.h"
+#include "datadir/state_file.h"
 
 #include <stdio.h>
 
@@ -221,7 +221,7 @@ static void dialects_load(struct server *server)
     server->duties->dialect_choice = choice;
     choice->server = server;
     arena_init(&choice->arena);
-    choice->file = server__open_state_file(server, "dialect", &stored);
+    choice->file = server__open_state_file(server, SIDE_FILE_DIALECT, &stored);
     if (stored.len >= STORED_BYTES) {
         server->machine->dialects = (struct dialects){.own = get_le32(stored.data),
                                                       .unstated = get_le32(stored.data + 4),

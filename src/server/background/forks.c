@@ -1,9 +1,9 @@
 #include "server/background/forks.h"
 
 #include "base/planted.h"
+#include "datadir/state_file.h"
+#include "peer/term_history.h"
 #include "server/background/duties.h"
-#include "server/state_file.h"
-#include "server/term_history.h"
 
 /* This is the index of the entry that carries a history. The entry of comparison.c has 0. In a heartbeat response the
  * entry is empty, and confirms that the follower has the leader's history. */
@@ -403,7 +403,7 @@ static void forks_load(struct server *server)
     forks->conflicts_total = metrics_counter(
         server->options.metrics, "etcdc_server_history_conflicts_total",
         "Raft messages from members that continue a different history of this cluster.", "");
-    forks->file = server__open_state_file(server, "terms", &bytes);
+    forks->file = server__open_state_file(server, SIDE_FILE_TERMS, &bytes);
     if (term_history_decode(buf_slice(&bytes), &forks->history) != ERR_OK) {
         LOG_WARN(&server->log, "the recorded history of terms is invalid; starting without it");
     }

@@ -1,4 +1,4 @@
-/* Keeps this member's term history (server/term_history.h), and compares it with that of every candidate and leader.
+/* Keeps this member's term history (peer/term_history.h), and compares it with that of every candidate and leader.
  *
  * The history describes this member's own log, and is stored in member/terms. It travels as an extra entry of
  * vote requests, snapshots and heartbeats, which upstream etcd and earlier releases ignore. If the two conflict:

@@ -24,7 +24,7 @@
 
 #include "base/planted.h"
 #include "bootstrap/join_survey.h"
-#include "bootstrap/rollback.h"
+#include "datadir/rollback.h"
 #include "raft/conflict.h"
 #include "server/background/divergence.h"
 #include "server/background/duties.h"

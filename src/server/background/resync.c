@@ -6,14 +6,14 @@
  *
  *   fenced -> waiting    resync_permit(): the leader's data is that of a counted majority. Applying pauses,
  *                        because the database that arrives must not be older than this one
- *   waiting -> reading   the database has arrived; the old one gets a second name (server/replaced_database.h)
+ *   waiting -> reading   the database has arrived; the old one gets a second name (datadir/replaced_database.h)
  *   reading -> placing   this member's WAL has the entries of the new database
  *
  * Before placing begins, a leader change or a timeout returns the member to the first state. */
 #include "server/background/duties.h"
 
 #include "base/planted.h"
-#include "server/replaced_database.h"
+#include "datadir/replaced_database.h"
 
 /* Committed entries accumulate in memory while applying pauses, so an attempt is abandoned after this long.
  * Each timeout doubles the limit, so that a large database on a slow link arrives in the end. */

@@ -16,9 +16,9 @@
 
 #include "base/failpoint.h"
 #include "base/planted.h"
+#include "datadir/received_index.h"
+#include "datadir/replaced_database.h"
 #include "server/background/forks.h"
-#include "server/received_index.h"
-#include "server/replaced_database.h"
 #include "storage/bolt/bolt.h"
 
 /* What raft wants. */

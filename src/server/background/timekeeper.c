@@ -23,6 +23,7 @@
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "state/timeline.h"
+#include "storage/side_file.h"
 
 #include "etcdc.pb-c.h"
 
@@ -59,7 +60,6 @@ struct timekeeper {
 
     /* The file. */
     char *path;
-    char *temporary;
     struct file *file;  /* NULL: it has to be written anew */
     uint64_t size;      /* of its good part */
     struct buf pending; /* not on its way yet */
@@ -85,8 +85,8 @@ static FALLIBLE rewrite(struct timekeeper *keeper)
     struct disk *disk = keeper->server->options.env->disk;
     struct errbuf *why = &keeper->why;
     file_close(&keeper->file);
-    TRY(disk_write_file(disk, keeper->temporary, buf_slice(&keeper->writing), why));
-    TRY(disk_rename(disk, keeper->temporary, keeper->path, why));
+    TRY(side_file_write(disk, config_member_dir(keeper->server->config), SIDE_FILE_TIMES,
+                        buf_slice(&keeper->writing), why));
     TRY(disk_open(disk, keeper->path, FILE_READ | FILE_WRITE, &keeper->file, why));
     keeper->size = keeper->writing.len;
     return ERR_OK;
@@ -105,8 +105,6 @@ static void write_run(struct job *job)
     struct timekeeper *keeper = CONTAINER_OF(job, struct timekeeper, job);
     keeper->err = keeper->is_rewrite ? rewrite(keeper) : append(keeper);
     if (keeper->err != ERR_OK) {
-        enum err ignored = disk_unlink(keeper->server->options.env->disk, keeper->temporary, NULL);
-        UNUSED(ignored);
         file_close(&keeper->file);
     }
 }
@@ -509,8 +507,7 @@ static void start(struct server *server)
     struct timekeeper *keeper = NEW(struct timekeeper);
     const char *folder = config_member_dir(server->config);
     keeper->server = server;
-    keeper->path = mem_printf("%s/times", folder);
-    keeper->temporary = mem_printf("%s/times.tmp", folder);
+    keeper->path = side_file_path(folder, SIDE_FILE_TIMES);
     keeper->job = (struct job){.run = write_run, .done = write_done};
     keeper->id = id_generator_next(&server->ids);
     timer_init(&keeper->timer, timekeeper_on_second);
@@ -544,7 +541,6 @@ static void free_timekeeper(struct server *server)
     buf_fini(&keeper->pending);
     buf_fini(&keeper->writing);
     mem_free(keeper->path);
-    mem_free(keeper->temporary);
     mem_free(keeper);
     server->duties->timekeeper = NULL;
 }

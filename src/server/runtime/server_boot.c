@@ -3,11 +3,11 @@
  *   a log is there     existing member: newest snapshot that the log vouches for and that can be
  *                      read -> membership and raft state as of it; the log behind it; the database,
  *                      which is at or ahead of it (its consistent index says how far)
- *                      Without a usable .snap file, server_recover.c rebuilds the snapshot.
+ *                      Without a usable .snap file, datadir/recover.c rebuilds the snapshot.
  *   no log             new member: ids from the flags, a log with the metadata, and one
  *                      ConfChange entry a founding member
  *
- * server_pairing.c compares the log with the database before either is written.
+ * datadir/pairing.c compares the log with the database before either is written.
  *
  * A crash in between leaves a log without entries, which is founded again. The database is opened
  * first: its lock is what tells a second server on the same directory.
@@ -20,12 +20,12 @@
 #include "bootstrap/bootstrapped.h"
 #include "bootstrap/founding.h"
 #include "bootstrap/join_record.h"
-#include "bootstrap/new_cluster.h"
-#include "bootstrap/rollback.h"
 #include "codec/proto/raftpb.h"
-#include "server/received_index.h"
-#include "server/runtime/server_pairing.h"
-#include "server/runtime/server_recover.h"
+#include "datadir/new_cluster.h"
+#include "datadir/pairing.h"
+#include "datadir/received_index.h"
+#include "datadir/recover.h"
+#include "datadir/rollback.h"
 #include "storage/bolt/bolt_sync.h"
 
 #include <inttypes.h>
@@ -102,7 +102,7 @@ static FALLIBLE start_without_file(struct boot *boot, const struct wal_position 
     }
     LOG_WARN(&boot->server->log, "none of the snapshot files recorded in the WAL can be read",
              log_str("dir", dir));
-    TRY(server__wal_is_complete(boot->disk, config_wal_dir(boot->config), positions, count,
+    TRY(recover_wal_is_complete(boot->disk, config_wal_dir(boot->config), positions, count,
                                 &is_complete, boot->why));
     if (is_complete) {
         return ERR_OK;
@@ -124,7 +124,7 @@ static FALLIBLE start_without_file(struct boot *boot, const struct wal_position 
 static FALLIBLE rebuild_snapshot(struct boot *boot)
 {
     enum err err =
-        server__snapshot_from_database(boot->server->machine->backend, boot->disk,
+        recover_snapshot_from_database(boot->server->machine->backend, boot->disk,
                                        config_wal_dir(boot->config), &boot->snap, boot->why);
     if (err != ERR_OK) {
         err = err_wrap(boot->why, err,
@@ -300,7 +300,7 @@ static FALLIBLE open_backend(struct boot *boot)
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),
-        .scrub_path = config_scrub_path(boot->config),
+        .scrub_dir = config_member_dir(boot->config),
         .reserve_bytes = SERVER_DB_RESERVE_BYTES,
         .on_commit = server_metrics_committed,
         .on_space = server_space_backend,
@@ -360,7 +360,7 @@ static FALLIBLE check_pairing(const struct boot *boot)
         .backend = boot->server->machine->backend,
         .is_received = boot->is_received,
     };
-    return server__check_pairing(&pairing, boot->why);
+    return pairing_check(&pairing, boot->why);
 }
 
 /* Returns the last entry that the database shows to have been in this member's WAL; 0: none. */
@@ -641,7 +641,7 @@ static FALLIBLE advance_snapshot(struct boot *boot)
     }
     boot->is_received = false;
     TRY(check_log_reaches_database(boot, last));
-    server__advance_snapshot(&boot->snap, &boot->contents, consistent);
+    recover_advance_snapshot(&boot->snap, &boot->contents, consistent);
     return ERR_OK;
 }
 

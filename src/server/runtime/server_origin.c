@@ -1,5 +1,5 @@
 /* Checks where a database comes from. One of a newer etcd may hold what we do not understand, and
- * is refused before anything is changed. server_pairing.c compares it with the WAL. */
+ * is refused before anything is changed. datadir/pairing.c compares it with the WAL. */
 #include "server/runtime/runtime.h"
 
 #include "config/join.h"

@@ -8,7 +8,7 @@
 #include "server/runtime/runtime.h"
 
 #include "bootstrap/bootstrapped.h"
-#include "server/runtime/wal_summary.h"
+#include "datadir/wal_summary.h"
 
 void server__on_earlier_restore(void *ctx)
 {

@@ -77,7 +77,7 @@ struct backend_options {
     bool no_sync;               /* --unsafe-no-fsync */
     bool lock_memory;           /* --memory-mlock */
     uint64_t scrub_interval_ns; /* from one reading of the whole file to the next; 0: never */
-    const char *scrub_path;     /* keeps the scrub's progress across restarts; NULL: none does */
+    const char *scrub_dir;      /* keeps the scrub's progress across restarts; NULL: none does */
     uint64_t reserve_bytes;     /* allocated in the file ahead of need; 0: none */
     void (*on_commit)(void *ctx, const struct backend_commit *commit); /* may be NULL */
     /* Called when the space has changed; `why` names the file. May be NULL. */
@@ -305,7 +305,7 @@ struct backend_scrub_stats {
     uint64_t pages;         /* looked at since opening */
     uint64_t passes;        /* of the whole file, finished */
     uint64_t unsealed;      /* pages without a checksum in the last one */
-    uint64_t record_errors; /* failures to read or write the file at scrub_path */
+    uint64_t record_errors; /* failures to read or write the file in scrub_dir */
     bool is_under_way;
 };
 void backend_scrub_stats(const struct backend *backend, struct backend_scrub_stats *out);

@@ -10,12 +10,13 @@
  * pass, and the position of a pass in progress. Time that the member runs is counted on the monotonic
  * clock and saved periodically. The wall clock only adds the downtime, so a wrong one can make a pass
  * early, but never later than one interval of running time. Without a valid record, a database that
- * holds entries is due. Every loss of the record thus errs towards scrubbing, and it is not synced. */
+ * holds entries is due. Every loss of the record thus errs towards scrubbing. */
 #include "storage/backend/backend_priv.h"
 
 #include "base/budget.h"
 #include "base/digest.h"
 #include "storage/bolt/bolt_scrub.h"
+#include "storage/side_file.h"
 
 #define SLICE_PAGES 128          /* half a megabyte: a commit waits for one slice at most */
 #define PACE_NS (10 * NS_PER_MS) /* from one slice to the next: some 50 MB/s */
@@ -54,7 +55,6 @@ static FALLIBLE record_save(const struct scrub *scrub)
 {
     const struct backend_options *options = &scrub->backend->options;
     struct buf bytes = {0};
-    struct file *file = NULL;
     struct errbuf why;
     put_le32(buf_extend(&bytes, 4), 0);
     put_le32(buf_extend(&bytes, 4), RECORD_VERSION);
@@ -64,15 +64,8 @@ static FALLIBLE record_save(const struct scrub *scrub)
         bolt_scrub_save(scrub->walk, &bytes);
     }
     put_le32(bytes.data, crc32c(0, bytes.data + 4, bytes.len - 4));
-    enum err err =
-        disk_open(options->env->disk, options->scrub_path, FILE_WRITE | FILE_CREATE, &file, &why);
-    if (err == ERR_OK) {
-        err = file_pwrite(file, bytes.data, bytes.len, 0, &why);
-    }
-    if (err == ERR_OK) {
-        err = file_truncate(file, bytes.len, &why);
-    }
-    file_close(&file);
+    enum err err = side_file_write(options->env->disk, options->scrub_dir, SIDE_FILE_SCRUB,
+                                   buf_slice(&bytes), &why);
     buf_fini(&bytes);
     return err;
 }
@@ -111,8 +104,8 @@ static void record_load(struct scrub *scrub)
     const struct backend_options *options = &scrub->backend->options;
     struct buf bytes = {0};
     struct errbuf why;
-    enum err err =
-        disk_read_file(options->env->disk, options->scrub_path, RECORD_BYTES_MAX, &bytes, &why);
+    enum err err = side_file_read(options->env->disk, options->scrub_dir, SIDE_FILE_SCRUB,
+                                  RECORD_BYTES_MAX, &bytes, &why);
     if (err == ERR_OK) {
         err = record_decode(scrub, buf_slice(&bytes));
     }
@@ -134,7 +127,7 @@ static void slice_run(struct job *job)
         scrub->err =
             bolt_scrub_step(scrub->walk, scrub->tx, SLICE_PAGES, &scrub->is_done, &scrub->why);
     }
-    if (scrub->err == ERR_OK && scrub->backend->options.scrub_path != NULL &&
+    if (scrub->err == ERR_OK && scrub->backend->options.scrub_dir != NULL &&
         (scrub->must_save || scrub->is_done)) {
         scrub->save_err = record_save(scrub);
     }
@@ -163,7 +156,7 @@ static void wait_between_passes(struct scrub *scrub)
     ASSERT(!is_due(scrub));
     uint64_t left_ns = options->scrub_interval_ns - scrub->waited_ns;
     uint64_t save_ns = period_ns(scrub) > SAVE_MIN_NS ? period_ns(scrub) : SAVE_MIN_NS;
-    wait_for(scrub, options->scrub_path == NULL ? left_ns : budget_least(left_ns, save_ns));
+    wait_for(scrub, options->scrub_dir == NULL ? left_ns : budget_least(left_ns, save_ns));
 }
 
 static void count_slice(struct scrub *scrub)
@@ -235,7 +228,7 @@ void backend__scrub_open(struct backend *backend)
         return;
     }
     scrub->waited_at = loop_now(options->loop);
-    if (options->scrub_path != NULL) {
+    if (options->scrub_dir != NULL) {
         record_load(scrub);
     }
     if (is_due(scrub)) {

@@ -23,7 +23,7 @@ static struct backend *backend_of(struct world *w)
     const struct backend_options options = {.env = w->env,
                                             .loop = w->loop,
                                             .path = "db",
-                                            .scrub_path = "scrub",
+                                            .scrub_dir = ".",
                                             .scrub_interval_ns = w->interval_ns};
     assert_int_equal(backend_open(&options, &backend, NULL), ERR_OK);
     return backend;

@@ -1,6 +1,6 @@
 /* Property: a history that decodes has the same encoding again, agrees with itself, and can be rebuilt from its
  * records. Any other input leaves an empty history. */
-#include "server/term_history.h"
+#include "peer/term_history.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

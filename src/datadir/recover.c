@@ -3,14 +3,14 @@
  * The database has everything that the file would hold except the keys of the v2 API. Its
  * membership is that of its consistent index, so the rebuilt snapshot moves forward to that index.
  * Replaying older membership changes over it could accept one that the cluster rejected. */
-#include "server/runtime/server_recover.h"
+#include "datadir/recover.h"
 
 #include "raft/confchange.h"
 #include "state/membership/member.h"
 
 #include <inttypes.h>
 
-FALLIBLE server__wal_is_complete(struct disk *disk, const char *dir,
+FALLIBLE recover_wal_is_complete(struct disk *disk, const char *dir,
                                  const struct wal_position *snapshots, size_t count, bool *out,
                                  struct errbuf *why)
 {
@@ -128,7 +128,7 @@ static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struc
     return err;
 }
 
-FALLIBLE server__snapshot_from_database(struct backend *backend, struct disk *disk,
+FALLIBLE recover_snapshot_from_database(struct backend *backend, struct disk *disk,
                                         const char *wal_dir, struct snap *snap, struct errbuf *why)
 {
     struct member_set *members = member_set_new(0);
@@ -150,7 +150,7 @@ FALLIBLE server__snapshot_from_database(struct backend *backend, struct disk *di
     return err;
 }
 
-void server__advance_snapshot(struct snap *snap, struct wal_contents *contents, raft_index index)
+void recover_advance_snapshot(struct snap *snap, struct wal_contents *contents, raft_index index)
 {
     ASSERT(index >= snap->index);
     size_t covered = index - snap->index;

@@ -1,22 +1,18 @@
 /* Format: the index in 8 bytes, then their CRC-32C in 4, both big-endian. */
-#include "server/received_index.h"
+#include "datadir/received_index.h"
 
 #include "base/digest.h"
 #include "base/mem.h"
+#include "storage/side_file.h"
 
 #define INDEX_BYTES 8
 #define FILE_BYTES 12
 
-static char *path_in(const char *dir)
-{
-    return mem_printf("%s/received-index", dir);
-}
-
-static FALLIBLE read_index_file(struct disk *disk, const char *path, raft_index *out,
-                                struct errbuf *why)
+FALLIBLE received_index_load(struct disk *disk, const char *dir, raft_index *out,
+                             struct errbuf *why)
 {
     struct buf bytes = {0};
-    enum err err = disk_read_file(disk, path, FILE_BYTES, &bytes, why);
+    enum err err = side_file_read(disk, dir, SIDE_FILE_RECEIVED_INDEX, FILE_BYTES, &bytes, why);
     if (err == ERR_OK && bytes.len == FILE_BYTES &&
         get_be32(bytes.data + INDEX_BYTES) == crc32c(0, bytes.data, INDEX_BYTES)) {
         *out = get_be64(bytes.data);
@@ -24,18 +20,10 @@ static FALLIBLE read_index_file(struct disk *disk, const char *path, raft_index 
         *out = 0;
         err = ERR_OK;
     } else if (err == ERR_OK || err == ERR_TOO_LARGE) {
-        err = errf(why, ERR_CORRUPT, "the file %s has the wrong length or checksum", path);
+        err = errf(why, ERR_CORRUPT, "the file %s/%s has the wrong length or checksum", dir,
+                   side_file_name(SIDE_FILE_RECEIVED_INDEX));
     }
     buf_fini(&bytes);
-    return err;
-}
-
-FALLIBLE received_index_load(struct disk *disk, const char *dir, raft_index *out,
-                             struct errbuf *why)
-{
-    char *path = path_in(dir);
-    enum err err = read_index_file(disk, path, out, why);
-    mem_free(path);
     return err;
 }
 
@@ -51,16 +39,6 @@ FALLIBLE received_index_raise(struct disk *disk, const char *dir, raft_index ind
     uint8_t bytes[FILE_BYTES];
     put_be64(bytes, index > stored ? index : stored);
     put_be32(bytes + INDEX_BYTES, crc32c(0, bytes, INDEX_BYTES));
-    char *path = path_in(dir);
-    char *temporary = mem_printf("%s.tmp", path);
-    err = disk_write_file(disk, temporary, slice_of(bytes, sizeof(bytes)), why);
-    if (err == ERR_OK) {
-        err = disk_rename(disk, temporary, path, why);
-    }
-    if (err == ERR_OK) {
-        err = disk_sync_dir(disk, dir, why);
-    }
-    mem_free(temporary);
-    mem_free(path);
-    return err;
+    return side_file_write(disk, dir, SIDE_FILE_RECEIVED_INDEX, slice_of(bytes, sizeof(bytes)),
+                           why);
 }

@@ -1,5 +1,5 @@
 /* The model is a log with its leaders' IDs. Members know random parts of it. */
-#include "server/term_history.h"
+#include "peer/term_history.h"
 
 #include "env/sim/sim.h"
 #include "unit.h"

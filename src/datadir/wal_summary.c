@@ -1,4 +1,4 @@
-#include "server/runtime/wal_summary.h"
+#include "datadir/wal_summary.h"
 
 #include "base/mem.h"
 #include "codec/proto/raftpb.h"

@@ -1,4 +1,4 @@
-#include "server/term_history.h"
+#include "peer/term_history.h"
 
 #include <string.h>
 

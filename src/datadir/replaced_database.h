@@ -5,8 +5,8 @@
  * none is ever deleted: at the limit, the replacement is refused instead.
  *
  * Threads: any; the functions block and hold no state. */
-#ifndef SERVER_REPLACED_DATABASE_H
-#define SERVER_REPLACED_DATABASE_H
+#ifndef DATADIR_REPLACED_DATABASE_H
+#define DATADIR_REPLACED_DATABASE_H
 
 #include "config/config.h"
 #include "env/env.h"

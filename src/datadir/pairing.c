@@ -6,7 +6,7 @@
  *                  URLs; etcdctl 3.4 leaves the old members
  *
  * A bootstrap writes the same N entries, but no vote, and its database has no data until a later term. */
-#include "server/runtime/server_pairing.h"
+#include "datadir/pairing.h"
 
 #include "state/membership/member.h"
 
@@ -227,7 +227,7 @@ static FALLIBLE find_contradiction(const struct pairing *pairing, struct errbuf 
     return check_term(pairing, why);
 }
 
-FALLIBLE server__check_pairing(const struct pairing *pairing, struct errbuf *why)
+FALLIBLE pairing_check(const struct pairing *pairing, struct errbuf *why)
 {
     const struct config *config = pairing->config;
     struct errbuf evidence;

@@ -3,8 +3,8 @@
  * evidence disappears with the next leader, and its votes could then elect a leader without those entries.
  *
  * Threads: any; the functions block and hold no state. */
-#ifndef FOUNDING_ROLLBACK_H
-#define FOUNDING_ROLLBACK_H
+#ifndef DATADIR_ROLLBACK_H
+#define DATADIR_ROLLBACK_H
 
 #include "config/config.h"
 #include "env/env.h"

@@ -1,8 +1,7 @@
-#include "server/state_file.h"
+#include "datadir/state_file.h"
 
 #include "base/digest.h"
 #include "base/mem.h"
-#include "bootstrap/join_record.h"
 
 #define HEAD_BYTES 16
 #define CRC_BYTES 4
@@ -27,14 +26,14 @@ static void report(const struct state_file *file, const char *message, const cha
 {
     metric_add(file->errors_total, 1);
     LOG_WARN(&file->options.log, message, log_str("dir", file->options.dir),
-             log_str("file", file->options.name), log_error(cause));
+             log_str("file", side_file_name(file->options.which)), log_error(cause));
 }
 
 static void write_run(struct job *job)
 {
     struct state_file *file = CONTAINER_OF(job, struct state_file, job);
-    file->err = join_replace_file(file->options.env->disk, file->options.dir, file->options.name,
-                                  buf_slice(&file->writing), &file->why);
+    file->err = side_file_write(file->options.env->disk, file->options.dir, file->options.which,
+                                buf_slice(&file->writing), &file->why);
 }
 
 static void write_done(struct job *job);
@@ -106,14 +105,14 @@ struct state_file *state_file_open(const struct state_file_options *options, str
     struct state_file *file = NEW(struct state_file);
     struct buf bytes = {0};
     struct errbuf why;
-    char *label = mem_printf("file=\"%s\"", options->name);
-    char *path = mem_printf("%s/%s", options->dir, options->name);
+    char *label = mem_printf("file=\"%s\"", side_file_name(options->which));
     file->options = *options;
     file->errors_total = metrics_counter(
         options->metrics, "etcdc_server_metadata_file_errors_total",
         "Failed reads and writes of metadata files in the member directory.", label);
     timer_init(&file->retry, on_retry);
-    enum err err = disk_read_file(options->env->disk, path, STATE_FILE_BYTES_MAX, &bytes, &why);
+    enum err err = side_file_read(options->env->disk, options->dir, options->which,
+                                  STATE_FILE_BYTES_MAX, &bytes, &why);
     if (err == ERR_OK) {
         err = unwrap(file, buf_slice(&bytes), contents, &why);
     }
@@ -121,7 +120,6 @@ struct state_file *state_file_open(const struct state_file_options *options, str
         report(file, "cannot use a metadata file; starting without it", why.text);
     }
     buf_fini(&bytes);
-    mem_free(path);
     mem_free(label);
     return file;
 }

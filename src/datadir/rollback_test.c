@@ -1,4 +1,4 @@
-#include "bootstrap/rollback.h"
+#include "datadir/rollback.h"
 
 #include "env/sim/sim.h"
 #include "unit.h"

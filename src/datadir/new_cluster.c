@@ -7,7 +7,7 @@
  *
  * Unlike etcd this keeps entries that are not known to be committed: the commit index on disk lags
  * behind, and what the cluster has acknowledged may stand beyond it. */
-#include "bootstrap/new_cluster.h"
+#include "datadir/new_cluster.h"
 
 #include "codec/proto/raftpb.h"
 #include "config/config.h"

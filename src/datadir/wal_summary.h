@@ -1,11 +1,11 @@
-/* What a WAL records about its own origin, for the comparison with the database (server_pairing.h).
+/* What a WAL records about its own origin, for the comparison with the database (datadir/pairing.h).
  *
  * The summary is collected during the scan for snapshot records, so it needs no I/O of its own. It covers only the
  * segments that have not been purged.
  *
  * Threads: any. */
-#ifndef SERVER_WAL_SUMMARY_H
-#define SERVER_WAL_SUMMARY_H
+#ifndef DATADIR_WAL_SUMMARY_H
+#define DATADIR_WAL_SUMMARY_H
 
 #include "storage/wal/wal.h"
 

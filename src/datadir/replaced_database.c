@@ -1,4 +1,4 @@
-#include "server/replaced_database.h"
+#include "datadir/replaced_database.h"
 
 #include "base/mem.h"
 #include "storage/backend/backend.h"

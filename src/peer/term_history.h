@@ -13,8 +13,8 @@
  * Encoding: for each term, in ascending order, its four fields as little-endian 64-bit words.
  *
  * Threads: any; the functions hold no state. */
-#ifndef SERVER_TERM_HISTORY_H
-#define SERVER_TERM_HISTORY_H
+#ifndef PEER_TERM_HISTORY_H
+#define PEER_TERM_HISTORY_H
 
 #include "raft/types.h"
 

@@ -6,13 +6,14 @@
  * Format: the cluster ID and the member ID, the contents, and the CRC-32C of all that, little-endian in 8, 8 and 4 bytes.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_STATE_FILE_H
-#define SERVER_STATE_FILE_H
+#ifndef DATADIR_STATE_FILE_H
+#define DATADIR_STATE_FILE_H
 
 #include "base/log.h"
 #include "base/metrics.h"
 #include "env/env.h"
 #include "env/loop.h"
+#include "storage/side_file.h"
 
 #define STATE_FILE_BYTES_MAX 8192
 
@@ -23,8 +24,8 @@ struct state_file_options {
     struct loop *loop;
     struct log log;
     struct metrics *metrics;
-    const char *dir; /* Both strings are borrowed. */
-    const char *name;
+    const char *dir; /* borrowed */
+    enum side_file which;
     uint64_t cluster_id;
     uint64_t member_id;
 };

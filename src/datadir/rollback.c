@@ -1,7 +1,7 @@
-#include "bootstrap/rollback.h"
+#include "datadir/rollback.h"
 
 #include "base/mem.h"
-#include "bootstrap/join_record.h"
+#include "storage/side_file.h"
 
 #include <inttypes.h>
 
@@ -18,7 +18,8 @@ static char *mark_path(const struct config *config)
 FALLIBLE rollback_mark(const struct config *config, struct disk *disk, const char *evidence,
                        struct errbuf *why)
 {
-    return join_replace_file(disk, config_member_dir(config), MARK_FILE, slice_str(evidence), why);
+    return side_file_write(disk, config_member_dir(config), SIDE_FILE_ROLLED_BACK,
+                           slice_str(evidence), why);
 }
 
 enum err rollback_explain(const struct config *config, const char *evidence, struct errbuf *why)
@@ -34,8 +35,8 @@ enum err rollback_explain(const struct config *config, const char *evidence, str
 FALLIBLE rollback_mark_diverged(const struct config *config, struct disk *disk,
                                 const char *evidence, struct errbuf *why)
 {
-    return join_replace_file(disk, config_member_dir(config), DIVERGED_FILE, slice_str(evidence),
-                             why);
+    return side_file_write(disk, config_member_dir(config), SIDE_FILE_DIVERGED, slice_str(evidence),
+                           why);
 }
 
 enum err rollback_explain_diverged(const struct config *config, const char *evidence,

@@ -1,4 +1,4 @@
-#include "server/state_file.h"
+#include "datadir/state_file.h"
 
 #include "env/sim/sim.h"
 #include "unit.h"
@@ -21,7 +21,7 @@ static void start(struct fixture *f, uint64_t member_id)
                                                .loop = f->loop,
                                                .metrics = f->metrics,
                                                .dir = "/member",
-                                               .name = "state",
+                                               .which = SIDE_FILE_TERMS,
                                                .cluster_id = 1,
                                                .member_id = member_id};
     f->file = state_file_open(&options, &f->contents);
@@ -72,7 +72,7 @@ static bool has_errors(struct fixture *f)
 {
     struct buf text = {0};
     metrics_write(f->metrics, &text);
-    bool is_zero = strstr(buf_cstr(&text), "errors_total{file=\"state\"} 0") != NULL;
+    bool is_zero = strstr(buf_cstr(&text), "errors_total{file=\"terms\"} 0") != NULL;
     buf_fini(&text);
     return !is_zero;
 }
@@ -95,11 +95,11 @@ TEST(state_file, a_corrupt_file_and_that_of_another_member_count_as_missing)
     struct fixture f;
     setup(&f, "one");
     for (uint64_t byte = 0; byte < 23; byte++) {
-        assert_true(sim_disk_flip(f.disk, "/member/state", byte, 0));
+        assert_true(sim_disk_flip(f.disk, "/member/terms", byte, 0));
         restart(&f, 2);
         assert_int_equal(f.contents.len, 0);
         assert_true(has_errors(&f));
-        assert_true(sim_disk_flip(f.disk, "/member/state", byte, 0));
+        assert_true(sim_disk_flip(f.disk, "/member/terms", byte, 0));
     }
     restart(&f, 3);
     assert_int_equal(f.contents.len, 0);
@@ -113,7 +113,7 @@ TEST(state_file, a_failed_write_is_counted_and_retried)
 {
     struct fixture f;
     setup(&f, "one");
-    sim_disk_fail(f.disk, SIM_OP_CREATE, "state", 1, 1, ERR_NOSPACE);
+    sim_disk_fail(f.disk, SIM_OP_CREATE, "terms", 1, 1, ERR_NOSPACE);
     state_file_store(f.file, SLICE("two"));
     settle(&f);
     assert_true(has_errors(&f));

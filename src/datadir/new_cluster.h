@@ -2,8 +2,8 @@
  *
  * Threads: the env's loop thread; blocks until done.
  * Failure: a sentence; the log is as it was. */
-#ifndef FOUNDING_NEW_CLUSTER_H
-#define FOUNDING_NEW_CLUSTER_H
+#ifndef DATADIR_NEW_CLUSTER_H
+#define DATADIR_NEW_CLUSTER_H
 
 #include "base/log.h"
 #include "env/env.h"

@@ -8,8 +8,8 @@
  * without them, and it skips them when they arrive.
  *
  * Threads: any; the functions block and hold no state. */
-#ifndef SERVER_RECEIVED_INDEX_H
-#define SERVER_RECEIVED_INDEX_H
+#ifndef DATADIR_RECEIVED_INDEX_H
+#define DATADIR_RECEIVED_INDEX_H
 
 #include "env/env.h"
 #include "raft/types.h"

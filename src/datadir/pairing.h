@@ -4,11 +4,11 @@
  * check looks for a contradiction. docs/reference/reliability.md lists them, and the pairs that have none.
  *
  * Threads: the check is synchronous, and runs during startup. It writes nothing. */
-#ifndef SERVER_SERVER_PAIRING_H
-#define SERVER_SERVER_PAIRING_H
+#ifndef DATADIR_PAIRING_H
+#define DATADIR_PAIRING_H
 
 #include "config/config.h"
-#include "server/runtime/wal_summary.h"
+#include "datadir/wal_summary.h"
 #include "storage/backend/backend.h"
 #include "storage/snap.h"
 
@@ -23,6 +23,6 @@ struct pairing {
 };
 
 /* ERR_CORRUPT names the evidence and the remedy. */
-FALLIBLE server__check_pairing(const struct pairing *pairing, struct errbuf *why);
+FALLIBLE pairing_check(const struct pairing *pairing, struct errbuf *why);
 
 #endif
