@@ -52,6 +52,7 @@ if cmocka_dep.found()
     ['limits', files('limits_test.c', 'cluster_fixture.c'), sim_dep],
     ['operator', files('operator_test.c') + operator_fixture, [sim_dep, offline_dep]],
     ['operator_scenarios', files('operator_scenarios_test.c') + operator_fixture, [sim_dep, offline_dep]],
+    ['recovery', files('recovery_test.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
     ['overload', files('overload_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
     ['fairness', files('fairness_test.c', 'cluster_fixture.c'), sim_dep],
     ['queue_order', files('queue_order_test.c'), sim_dep],

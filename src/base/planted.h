@@ -60,6 +60,8 @@
     X(history_not_stored, "a restarted member does not know which history its terms belong to")    \
     X(stale_leader_stops,                                                                          \
       "one heartbeat of a suspended leader stops a majority that has moved on")                    \
+    X(replay_talks, "a member exchanges messages while it replays old memberships")                \
+    X(succession_ignored, "a recovered cluster takes its predecessor for its own")                 \
     X(copy_votes, "a copy of the leader's database counts as a second vote for it")                \
     X(fence_not_stored, "a restart lifts the fence")                                               \
     /* The log. */                                                                                 \

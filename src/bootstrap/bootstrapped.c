@@ -30,7 +30,6 @@ struct founder_check {
     struct member_set *founders;
     struct task task;
     size_t waiting;
-    bool has_answer;
     bool has_objection;
     struct founder_question questions[RAFT_MEMBERS_MAX];
     size_t count;
@@ -59,24 +58,25 @@ static void refuse(struct founder_check_options *options)
           (unsigned long long)options->member_id);
 }
 
-/* The members as JSON; those that have published themselves have client URLs. */
-static bool has_published(struct slice body, member_id id)
+bool listed_members_parse(struct slice body, struct listed_members *out)
 {
     struct arena arena;
     struct json *json = NULL;
-    bool is_found = false;
+    out->all.count = out->published.count = 0;
     arena_init(&arena);
-    if (json_parse(&arena, body, &json, NULL) == ERR_OK && json->kind == JSON_ARRAY) {
-        for (const struct json *one = json->children.first; one != NULL; one = one->next) {
-            const struct json *urls = json_get(one, "clientURLs");
-            uint64_t its_id = 0;
-            bool is_member = json_to_u64(json_get(one, "id"), &its_id) == ERR_OK && its_id == id;
-            is_found |=
-                is_member && urls != NULL && urls->kind == JSON_ARRAY && urls->children.count > 0;
+    bool is_list = json_parse(&arena, body, &json, NULL) == ERR_OK && json->kind == JSON_ARRAY;
+    for (const struct json *one = is_list ? json->children.first : NULL; one != NULL && is_list;
+         one = one->next) {
+        const struct json *urls = json_get(one, "clientURLs");
+        uint64_t id = 0;
+        is_list = json_to_u64(json_get(one, "id"), &id) == ERR_OK && id != RAFT_NONE &&
+                  raft_id_set_add(&out->all, id);
+        if (is_list && urls != NULL && urls->kind == JSON_ARRAY && urls->children.count > 0) {
+            is_list = raft_id_set_add(&out->published, id);
         }
     }
     arena_fini(&arena);
-    return is_found;
+    return is_list;
 }
 
 static void on_members(void *ctx, const struct peer_answer *answer)
@@ -84,13 +84,13 @@ static void on_members(void *ctx, const struct peer_answer *answer)
     struct founder_question *question = ctx;
     struct founder_check *check = question->check;
     struct founder_check_options *options = &check->options;
+    struct listed_members listed;
     question->call = NULL;
     LOG_DEBUG(options->log, "requested the member list from another initial member",
               log_u64("status", answer->status), log_slice("members", answer->body),
               log_error(answer->why));
-    check->has_answer = check->has_answer || answer->status == 200;
-    if (answer->status == 200 && has_published(answer->body, options->member_id) &&
-        !PLANTED(bootstrap_again)) {
+    if (answer->status == 200 && listed_members_parse(answer->body, &listed) &&
+        raft_id_set_has(&listed.published, options->member_id) && !PLANTED(bootstrap_again)) {
         check->has_objection = true;
     }
     if (check->has_objection && options->objected == NULL) {
@@ -139,11 +139,6 @@ struct founder_check *founder_check_begin(const struct founder_check_options *op
     task_init(&check->task, on_first_turn);
     loop_task_add(options->loop, LOOP_INPUT, &check->task);
     return check;
-}
-
-bool founder_check_has_answer(const struct founder_check *check)
-{
-    return check->has_answer;
 }
 
 void founder_check_free(struct founder_check **check)

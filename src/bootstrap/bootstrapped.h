@@ -7,6 +7,7 @@
 #define FOUNDING_BOOTSTRAPPED_H
 
 #include "env/loop.h"
+#include "raft/types.h"
 
 struct config;
 struct disk;
@@ -14,9 +15,13 @@ struct log;
 struct member_set;
 struct peers;
 
-/* This empty file in the member directory marks a restore from a continuous backup. Until such a member has seen a new
- * term, it makes the same check, which finds the members of an earlier restore with exactly the same inputs. */
-#define FOUNDER_RESTORED_FILE "restored"
+/* A response to GET /members. */
+struct listed_members {
+    struct raft_id_set all;
+    struct raft_id_set published; /* These have run. */
+};
+/* Returns false if `body` is no member list. */
+bool listed_members_parse(struct slice body, struct listed_members *out);
 
 struct founder_check_options {
     struct loop *loop;
@@ -34,8 +39,6 @@ struct founder_check;
 /* Takes `founders`: this member and at least one other. */
 struct founder_check *founder_check_begin(const struct founder_check_options *options,
                                           struct member_set *founders);
-/* Returns true once a founder has sent its member list. */
-bool founder_check_has_answer(const struct founder_check *check);
 /* allowed() does not come then. NULLs; safe on NULL. */
 void founder_check_free(struct founder_check **check);
 

@@ -17,24 +17,67 @@
 #include "storage/snap.h"
 #include "storage/wal/wal.h"
 
+/* An ID that the log has added. The log does not record which changes were rejected when they were applied, so there
+ * may be many more than a cluster can have. The removal of one that never was a member is rejected in turn. */
+struct candidate {
+    raft_id id;
+    bool is_voter;
+};
+
 struct forced {
     const struct new_cluster_options *options;
     struct wal *wal;
     struct wal_contents contents;
     raft_id self;
-    struct raft_id_set members; /* as of the last entry, learners too */
-    struct raft_id_set voters;
+    struct candidate *members; /* as of the last entry */
+    size_t member_count;
     bool is_removed; /* this member, from its cluster */
-    struct raft_entry entries[RAFT_MEMBERS_MAX + 2];
+    struct raft_entry *entries;
     size_t count;
     struct wal_write write;
     bool is_written;
 };
 
-static void note_all(struct raft_id_set *set, const struct raft_id_set *more)
+static struct candidate *find_member(const struct forced *forced, raft_id id)
 {
-    for (size_t i = 0; i < more->count; i++) {
-        (void)raft_id_set_add(set, more->ids[i]);
+    for (size_t i = 0; i < forced->member_count; i++) {
+        if (forced->members[i].id == id) {
+            return &forced->members[i];
+        }
+    }
+    return NULL;
+}
+
+static void note_addition(struct forced *forced, raft_id id, bool is_voter)
+{
+    struct candidate *member = find_member(forced, id);
+    if (member == NULL) {
+        forced->members =
+            mem_realloc(forced->members, (forced->member_count + 1) * sizeof(*member));
+        member = &forced->members[forced->member_count++];
+        *member = (struct candidate){.id = id};
+    }
+    member->is_voter |= is_voter;
+}
+
+/* Raft refuses to remove the last voter. */
+static void note_removal(struct forced *forced, raft_id id)
+{
+    struct candidate *member = find_member(forced, id);
+    bool has_other_voter = false;
+    for (size_t i = 0; i < forced->member_count && !has_other_voter; i++) {
+        has_other_voter = forced->members[i].is_voter && forced->members[i].id != id;
+    }
+    if (member != NULL && has_other_voter) {
+        *member = forced->members[--forced->member_count];
+        forced->is_removed |= id == forced->self;
+    }
+}
+
+static void note_all(struct forced *forced, const struct raft_id_set *ids, bool are_voters)
+{
+    for (size_t i = 0; i < ids->count; i++) {
+        note_addition(forced, ids->ids[i], are_voters);
     }
 }
 
@@ -42,17 +85,10 @@ static void note_change(struct forced *forced, const struct raft_conf_change *ch
 {
     for (size_t i = 0; i < change->change_count; i++) {
         const struct raft_conf_change_single *single = &change->changes[i];
-        raft_id id = single->node_id;
-        if (single->type == RAFT_CONF_ADD_NODE && id != 0) {
-            (void)raft_id_set_add(&forced->voters, id);
-            (void)raft_id_set_add(&forced->members, id);
-        } else if (single->type == RAFT_CONF_ADD_LEARNER_NODE && id != 0) {
-            (void)raft_id_set_add(&forced->members, id);
-        } else if (single->type == RAFT_CONF_REMOVE_NODE) {
-            raft_id_set_remove(&forced->voters, id);
-            raft_id_set_remove(&forced->members, id);
-            /* Raft refuses to remove the last voter. */
-            forced->is_removed |= id == forced->self && forced->voters.count > 0;
+        if (single->type == RAFT_CONF_REMOVE_NODE) {
+            note_removal(forced, single->node_id);
+        } else if (single->type != RAFT_CONF_UPDATE_NODE && single->node_id != 0) {
+            note_addition(forced, single->node_id, single->type == RAFT_CONF_ADD_NODE);
         }
     }
 }
@@ -88,11 +124,10 @@ static FALLIBLE refuse_removed(const struct config *config, struct errbuf *why)
 static FALLIBLE find_members(struct forced *forced, const struct snap *snap, struct errbuf *why)
 {
     const struct raft_conf_state *state = &snap->conf_state;
-    note_all(&forced->voters, &state->voters);
-    note_all(&forced->members, &state->voters);
-    note_all(&forced->members, &state->voters_outgoing);
-    note_all(&forced->members, &state->learners);
-    note_all(&forced->members, &state->learners_next);
+    note_all(forced, &state->voters, true);
+    note_all(forced, &state->voters_outgoing, false);
+    note_all(forced, &state->learners, false);
+    note_all(forced, &state->learners_next, false);
     for (size_t i = 0; i < forced->contents.entry_count; i++) {
         const struct raft_entry *entry = &forced->contents.entries[i];
         struct raft_conf_change change;
@@ -160,15 +195,17 @@ static void promote_self(struct forced *forced, raft_index last)
  * removed, a former member may have the same, and a change with a URL that is taken is refused. */
 static void make_entries(struct forced *forced, raft_index last)
 {
-    bool is_listed = raft_id_set_has(&forced->members, forced->self);
+    const struct candidate *self = find_member(forced, forced->self);
+    bool is_listed = self != NULL;
+    forced->entries = mem_array(forced->member_count + 2, sizeof(*forced->entries));
     if (!is_listed) {
         add_own_entry(forced, last, RAFT_CONF_ADD_NODE, NULL);
-    } else if (!raft_id_set_has(&forced->voters, forced->self)) {
+    } else if (!self->is_voter) {
         promote_self(forced, last);
     }
-    for (size_t i = 0; i < forced->members.count; i++) {
-        if (forced->members.ids[i] != forced->self) {
-            add_entry(forced, last, RAFT_CONF_REMOVE_NODE, forced->members.ids[i], SLICE_EMPTY);
+    for (size_t i = 0; i < forced->member_count; i++) {
+        if (forced->members[i].id != forced->self) {
+            add_entry(forced, last, RAFT_CONF_REMOVE_NODE, forced->members[i].id, SLICE_EMPTY);
         }
     }
     if (!is_listed) {
@@ -182,10 +219,10 @@ static void on_written(struct wal_write *write)
     CONTAINER_OF(write, struct forced, write)->is_written = true;
 }
 
-static void write_entries(struct forced *forced)
+static void write_entries(struct forced *forced, raft_index last)
 {
     struct raft_hard_state state = forced->contents.hard_state;
-    state.commit = forced->entries[forced->count - 1].index;
+    state.commit = last + forced->count;
     forced->write = (struct wal_write){
         .entries = forced->entries,
         .entry_count = forced->count,
@@ -214,8 +251,10 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
         return refuse_removed(forced->options->config, why);
     }
     make_entries(forced, last);
-    if (forced->count > 0) {
-        write_entries(forced);
+    /* A power failure may have cut an earlier attempt off between its entries and their commit index. */
+    if (contents->has_hard_state ? contents->hard_state.commit < last + forced->count
+                                 : forced->count > 0) {
+        write_entries(forced, last);
     }
     LOG_INFO(forced->options->log, "forcing restart member",
              log_hex("cluster-id", metadata.cluster_id), log_hex("local-member-id", forced->self),
@@ -246,6 +285,8 @@ FALLIBLE new_cluster_force(const struct new_cluster_options *options, const stru
     for (size_t i = 0; i < forced->count; i++) {
         raft_payload_unref(&forced->entries[i].payload);
     }
+    mem_free(forced->entries);
+    mem_free(forced->members);
     mem_free(forced);
     return err;
 }

@@ -1,85 +1,153 @@
 #include "datadir/rollback.h"
 
 #include "base/mem.h"
+#include "datadir/wal_summary.h"
 #include "storage/side_file.h"
 
 #include <inttypes.h>
 
-#define MARK_FILE "rolled-back"
-#define DIVERGED_FILE "diverged"
 #define ASIDE_PREFIX "member.rolled-back-"
-#define EVIDENCE_LEN_MAX 200
+#define MARK_LEN_MAX 1024
+#define BINDING_FORMAT "WAL %08" PRIx32 " %08" PRIx32
 
-static char *mark_path(const struct config *config)
-{
-    return mem_printf("%s/" MARK_FILE, config_member_dir(config));
-}
+static const enum side_file marks[] = {SIDE_FILE_DIVERGED, SIDE_FILE_ROLLED_BACK};
 
-FALLIBLE rollback_mark(const struct config *config, struct disk *disk, const char *evidence,
-                       struct errbuf *why)
-{
-    return side_file_write(disk, config_member_dir(config), SIDE_FILE_ROLLED_BACK,
-                           slice_str(evidence), why);
-}
+/* ---- marks ----------------------------------------------------------------------------------- */
 
-enum err rollback_explain(const struct config *config, const char *evidence, struct errbuf *why)
-{
-    return errf(why, ERR_CORRUPT,
-                "the data directory %s was rolled back or has lost acknowledged writes (%s); start "
-                "this member with --join, which keeps that directory, or back it up and replace "
-                "the member: `etcdctl member remove`, `etcdctl member add`, and an empty data "
-                "directory",
-                config->data_dir, evidence);
-}
+struct wal_identity {
+    uint32_t crc;
+    bool is_newly_restored;
+};
 
-FALLIBLE rollback_mark_diverged(const struct config *config, struct disk *disk,
-                                const char *evidence, struct errbuf *why)
+static FALLIBLE identify_wal(const struct config *config, struct disk *disk,
+                             struct wal_identity *out, struct errbuf *why)
 {
-    return side_file_write(disk, config_member_dir(config), SIDE_FILE_DIVERGED, slice_str(evidence),
-                           why);
-}
-
-enum err rollback_explain_diverged(const struct config *config, const char *evidence,
-                                   struct errbuf *why)
-{
-    return errf(
-        why, ERR_CORRUPT,
-        "this member's data has diverged from the cluster because a member's disk was rolled back "
-        "(%s). Back up %s, which may hold the only copy of acknowledged writes. Then replace this "
-        "member, or restart it with --force-new-cluster to rebuild the cluster",
-        evidence, config->data_dir);
-}
-
-static FALLIBLE check_mark(const struct config *config, struct disk *disk, const char *name,
-                           enum err (*explain)(const struct config *, const char *,
-                                               struct errbuf *),
-                           struct errbuf *why)
-{
-    char *path = mem_printf("%s/%s", config_member_dir(config), name);
-    struct buf evidence = {0};
-    enum err err = ERR_OK;
-    if (disk_exists(disk, path) && config->force_new_cluster) {
-        struct log log = config_log(config);
-        LOG_WARN(&log,
-                 "continuing with --force-new-cluster, although the data directory is an outdated "
-                 "copy that lacks acknowledged writes",
-                 log_str("data-dir", config->data_dir), log_str("mark", name));
-        err = disk_unlink(disk, path, why);
-        err = err == ERR_OK ? disk_sync_dir(disk, config_member_dir(config), why) : err;
-    } else if (disk_exists(disk, path)) {
-        bool is_read = disk_read_file(disk, path, EVIDENCE_LEN_MAX, &evidence, NULL) == ERR_OK;
-        err = explain(config, is_read ? buf_cstr(&evidence) : path, why);
+    struct wal_summary summary = {0};
+    struct wal_position *snapshots = NULL;
+    size_t count = 0;
+    bool exists = false;
+    enum err err = wal_exists(disk, config_wal_dir(config), &exists, why);
+    if (err == ERR_OK && exists) {
+        err = wal_scan(disk, config_wal_dir(config), wal_summary_add, &summary, &snapshots, &count,
+                       why);
     }
-    buf_fini(&evidence);
-    mem_free(path);
+    out->crc = summary.last_entry_crc;
+    out->is_newly_restored = summary.restored_at != 0 &&
+                             summary.last_entry == summary.restored_at &&
+                             summary.hard_state.commit == summary.restored_at;
+    mem_free(snapshots);
+    wal_summary_fini(&summary);
     return err;
+}
+
+FALLIBLE rollback_mark(const struct config *config, struct disk *disk, enum side_file mark,
+                       const char *evidence, bool binds, struct errbuf *why)
+{
+    struct wal_identity wal = {0};
+    struct buf text = {0};
+    ASSERT(mark == SIDE_FILE_DIVERGED || mark == SIDE_FILE_ROLLED_BACK);
+    TRY(binds ? identify_wal(config, disk, &wal, why) : ERR_OK);
+    buf_append_str(&text, evidence);
+    if (binds) {
+        buf_printf(&text, "\n" BINDING_FORMAT, wal.crc, ~wal.crc);
+    }
+    enum err err = side_file_write(disk, config_member_dir(config), mark, buf_slice(&text), why);
+    buf_fini(&text);
+    return err;
+}
+
+/* The complement keeps a corrupt line from lifting the mark. */
+static bool parse_binding(struct slice line, uint64_t *crc_out)
+{
+    struct slice word;
+    uint64_t complement = 0;
+    line = slice_split(line, ' ', &word);
+    line = slice_split(line, ' ', &word);
+    return slice_hex_to_u64(word, crc_out) == ERR_OK &&
+           slice_hex_to_u64(line, &complement) == ERR_OK && (*crc_out ^ complement) == UINT32_MAX;
+}
+
+static bool is_marked(const struct config *config, struct disk *disk, enum side_file mark)
+{
+    char *path = side_file_path(config_member_dir(config), mark);
+    bool exists = disk_exists(disk, path);
+    mem_free(path);
+    return exists;
+}
+
+/* A mark or a WAL that cannot be read proves no change. */
+static bool holds(const struct config *config, struct disk *disk, enum side_file mark,
+                  struct errbuf *evidence)
+{
+    struct wal_identity wal;
+    struct buf text = {0};
+    struct errbuf why;
+    uint64_t crc = 0;
+    bool is_bound = false;
+    if (!is_marked(config, disk, mark)) {
+        return false;
+    }
+    if (side_file_read(disk, config_member_dir(config), mark, MARK_LEN_MAX, &text, evidence) ==
+        ERR_OK) {
+        struct slice line;
+        is_bound = parse_binding(slice_split(slice_str(buf_cstr(&text)), '\n', &line), &crc);
+        errf(evidence, ERR_OK, "%.*s", (int)line.len, (const char *)line.data);
+    }
+    buf_fini(&text);
+    return identify_wal(config, disk, &wal, &why) != ERR_OK ||
+           (is_bound ? wal.crc == crc : !wal.is_newly_restored);
+}
+
+enum err rollback_explain(const struct config *config, enum side_file mark, const char *evidence,
+                          struct errbuf *why)
+{
+    if (mark == SIDE_FILE_DIVERGED) {
+        return errf(
+            why, ERR_CORRUPT,
+            "this member's data has diverged from the cluster because a member's disk was "
+            "rolled back (member/diverged: %.200s). Back up %s, which may hold the only copy "
+            "of acknowledged writes. Then replace this member, or restart it with "
+            "--force-new-cluster to rebuild the cluster",
+            evidence, config->data_dir);
+    }
+    return errf(why, ERR_CORRUPT,
+                "the data directory %s was rolled back or has lost acknowledged writes "
+                "(member/rolled-back: %.200s); start this member with --join, which keeps that "
+                "directory, or move it aside and replace the member. If it is the last copy, use "
+                "--force-new-cluster",
+                config->data_dir, evidence);
 }
 
 FALLIBLE rollback_check(const struct config *config, struct disk *disk, struct errbuf *why)
 {
-    TRY(check_mark(config, disk, DIVERGED_FILE, rollback_explain_diverged, why));
-    return check_mark(config, disk, MARK_FILE, rollback_explain, why);
+    struct errbuf evidence;
+    for (size_t i = 0; i < ARRAY_LEN(marks); i++) {
+        if (holds(config, disk, marks[i], &evidence)) {
+            return rollback_explain(config, marks[i], evidence.text, why);
+        }
+    }
+    return ERR_OK;
 }
+
+FALLIBLE rollback_clear(const struct config *config, struct disk *disk, struct errbuf *why)
+{
+    struct log log = config_log(config);
+    for (size_t i = 0; i < ARRAY_LEN(marks); i++) {
+        if (is_marked(config, disk, marks[i])) {
+            LOG_WARN(
+                &log,
+                config->force_new_cluster
+                    ? "continuing with --force-new-cluster, although the data directory is an "
+                      "outdated copy that lacks acknowledged writes"
+                    : "removing a marker file, because the data that it judged has been replaced",
+                log_str("data-dir", config->data_dir), log_str("mark", side_file_name(marks[i])));
+            TRY(side_file_remove(disk, config_member_dir(config), marks[i], why));
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- setting a directory aside --------------------------------------------------------------- */
 
 /* Appends the name with its NUL, unless it is an earlier copy or belongs to the file system. */
 static void collect_wal_file(const char *name, void *ctx)
@@ -129,7 +197,7 @@ static FALLIBLE check_room(const struct config *config, struct disk *disk, struc
 
 /* The mark is in the member directory, so that directory moves last. */
 static FALLIBLE move_aside(const struct config *config, struct env *env, struct arena *arena,
-                           struct errbuf *why)
+                           const char *evidence, struct errbuf *why)
 {
     struct log log = config_log(config);
     int64_t stamp = env_now_wall(env) / (int64_t)NS_PER_SEC;
@@ -141,6 +209,8 @@ static FALLIBLE move_aside(const struct config *config, struct env *env, struct 
         aside = arena_printf(arena, "%s/%s", config->data_dir, name);
     } while (disk_exists(env->disk, aside));
     if (config->wal_dir[0] != 0) {
+        /* The mark must outlast the WAL. */
+        TRY(rollback_mark(config, env->disk, SIDE_FILE_ROLLED_BACK, evidence, false, why));
         TRY(move_wal_files(env->disk, arena, config->wal_dir, name, why));
     }
     TRY(disk_rename(env->disk, config_member_dir(config), aside, why));
@@ -156,11 +226,12 @@ static FALLIBLE move_aside(const struct config *config, struct env *env, struct 
 FALLIBLE rollback_set_aside(const struct config *config, struct env *env, struct errbuf *why)
 {
     struct arena arena;
-    char *path = mark_path(config);
+    struct errbuf evidence;
     arena_init(&arena);
-    enum err err = disk_exists(env->disk, path) ? move_aside(config, env, &arena, why) : ERR_OK;
+    enum err err = holds(config, env->disk, SIDE_FILE_ROLLED_BACK, &evidence)
+                       ? move_aside(config, env, &arena, evidence.text, why)
+                       : ERR_OK;
     arena_fini(&arena);
-    mem_free(path);
     return err == ERR_OK ? ERR_OK
                          : err_wrap(why, err,
                                     "cannot rejoin as a new member: the data directory is an "

@@ -36,7 +36,8 @@ TEST(rollback, no_directory_is_set_aside_or_deleted_beyond_the_limit)
     for (unsigned kept = 0; kept <= ROLLBACK_KEPT_MAX; kept++) {
         bool is_full = kept == ROLLBACK_KEPT_MAX;
         assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
-        assert_int_equal(rollback_mark(config, disk, "evidence", &why), ERR_OK);
+        assert_int_equal(rollback_mark(config, disk, SIDE_FILE_ROLLED_BACK, "evidence", true, &why),
+                         ERR_OK);
         assert_int_equal(rollback_set_aside(config, env, &why), is_full ? ERR_EXISTS : ERR_OK);
         assert_int_equal(disk_exists(disk, "/data/member/rolled-back"), is_full);
     }

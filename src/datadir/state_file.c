@@ -13,6 +13,7 @@ struct state_file {
     struct buf due; /* These bytes wait for their write; empty: none do. */
     struct timer retry;
     bool is_stopped;
+    bool was_unreadable;
 
     /* The thread pool owns these while `is_writing`. */
     bool is_writing;
@@ -38,17 +39,24 @@ static void write_run(struct job *job)
 
 static void write_done(struct job *job);
 
-static void write_if_due(struct state_file *file)
+static bool begin_write(struct state_file *file)
 {
     if (file->is_writing || file->due.len == 0) {
-        return;
+        return false;
     }
     timer_stop(file->options.loop, &file->retry);
     file->is_writing = true;
     file->writing = file->due;
     file->due = (struct buf){0};
     file->job = (struct job){.run = write_run, .done = write_done};
-    executor_submit(file->options.env->pool, &file->job);
+    return true;
+}
+
+static void write_if_due(struct state_file *file)
+{
+    if (begin_write(file)) {
+        executor_submit(file->options.env->pool, &file->job);
+    }
 }
 
 static void write_done(struct job *job)
@@ -73,7 +81,7 @@ static void on_retry(struct timer *timer)
     write_if_due(CONTAINER_OF(timer, struct state_file, retry));
 }
 
-void state_file_store(struct state_file *file, struct slice contents)
+static void set_due(struct state_file *file, struct slice contents)
 {
     ASSERT(contents.len <= STATE_FILE_BYTES_MAX - HEAD_BYTES - CRC_BYTES);
     buf_reset(&file->due);
@@ -82,7 +90,21 @@ void state_file_store(struct state_file *file, struct slice contents)
     buf_append(&file->due, contents.data, contents.len);
     uint32_t crc = crc32c(0, file->due.data, file->due.len);
     put_le32(buf_extend(&file->due, CRC_BYTES), crc);
+}
+
+void state_file_store(struct state_file *file, struct slice contents)
+{
+    set_due(file, contents);
     write_if_due(file);
+}
+
+void state_file_store_now(struct state_file *file, struct slice contents)
+{
+    set_due(file, contents);
+    if (begin_write(file)) {
+        write_run(&file->job);
+        write_done(&file->job);
+    }
 }
 
 static FALLIBLE unwrap(const struct state_file *file, struct slice bytes, struct buf *contents,
@@ -94,7 +116,7 @@ static FALLIBLE unwrap(const struct state_file *file, struct slice bytes, struct
     }
     if (get_le64(bytes.data) != file->options.cluster_id ||
         get_le64(bytes.data + 8) != file->options.member_id) {
-        return errf(why, ERR_INVALID, "it belongs to another member");
+        return errf(why, ERR_EXISTS, "it belongs to another member");
     }
     buf_append(contents, bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES - CRC_BYTES);
     return ERR_OK;
@@ -117,11 +139,17 @@ struct state_file *state_file_open(const struct state_file_options *options, str
         err = unwrap(file, buf_slice(&bytes), contents, &why);
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        file->was_unreadable = err != ERR_EXISTS;
         report(file, "cannot use a metadata file; starting without it", why.text);
     }
     buf_fini(&bytes);
     mem_free(label);
     return file;
+}
+
+bool state_file_was_unreadable(const struct state_file *file)
+{
+    return file->was_unreadable;
 }
 
 void state_file_stop(struct state_file *file)

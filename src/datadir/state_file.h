@@ -1,7 +1,7 @@
 /* A small file in the member directory that keeps the state of a background task across restarts.
  *
- * It is replaced atomically on the thread pool, so it may lack the last few milliseconds before a crash. A file that is
- * corrupt or belongs to another member counts as missing. Errors are logged and counted, and a write is retried.
+ * A file that is corrupt or belongs to another member has no contents. Errors are logged and counted, and a write is
+ * retried.
  *
  * Format: the cluster ID and the member ID, the contents, and the CRC-32C of all that, little-endian in 8, 8 and 4 bytes.
  *
@@ -32,8 +32,12 @@ struct state_file_options {
 
 /* Appends the stored contents to `contents`. It blocks, so call it before the member starts. */
 struct state_file *state_file_open(const struct state_file_options *options, struct buf *contents);
-/* Copies `contents` and stores them soon. Of several calls in a row, only the last may reach the disk. */
+/* Returns true if the file existed at that time, and was corrupt or could not be read. */
+bool state_file_was_unreadable(const struct state_file *file);
+/* Copies `contents` and stores them on the thread pool. Of several calls in a row, only the last may reach the disk. */
 void state_file_store(struct state_file *file, struct slice contents);
+/* Blocks until they are durable, unless the write fails or an earlier one is still being retried. */
+void state_file_store_now(struct state_file *file, struct slice contents);
 /* Gives up retries. A write that is due is still tried once. */
 void state_file_stop(struct state_file *file);
 bool state_file_is_idle(const struct state_file *file);

@@ -53,6 +53,10 @@ static void add_entry(struct wal_summary *summary, struct slice data)
     if (entry.type == RAFT_ENTRY_CONF_CHANGE &&
         raft_conf_change_decode(RAFT_ENTRY_CONF_CHANGE, entry.data, &change) == ERR_OK) {
         add_member(summary, entry.index, change.changes[0].node_id);
+        /* Only --force-new-cluster, also upstream's, removes a member without a request ID. */
+        if (change.changes[0].type == RAFT_CONF_REMOVE_NODE && change.id == 0) {
+            summary->recovered_in = entry.term;
+        }
     }
 }
 
@@ -67,6 +71,7 @@ static void add_hard_state(struct wal_summary *summary, struct slice data)
     /* The initial term has no election, but every restore tool records a vote in it. */
     if (state.term == INITIAL_TERM && state.vote != RAFT_NONE && summary->restored_at == 0) {
         summary->restored_at = state.commit;
+        summary->recovered_in = INITIAL_TERM;
     }
 }
 
@@ -99,9 +104,9 @@ bool wal_summary_add(int64_t type, uint32_t crc, struct slice data, void *ctx)
 {
     struct wal_summary *summary = ctx;
     struct raftpb_metadata metadata;
-    UNUSED(crc);
     if (type == WAL_RECORD_ENTRY) {
         add_entry(summary, data);
+        summary->last_entry_crc = crc;
     } else if (type == WAL_RECORD_STATE) {
         add_hard_state(summary, data);
     } else if (type == WAL_RECORD_SNAPSHOT) {

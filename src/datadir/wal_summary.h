@@ -18,6 +18,7 @@ struct wal_summary {
     struct raft_hard_state hard_state; /* the last one */
     bool has_first_entry;
     raft_index restored_at;      /* the last entry that a restore wrote; 0: not from a restore */
+    raft_term recovered_in;      /* the term of the last restore or forced new cluster; 0: none */
     raft_index initial_snapshot; /* the last snapshot record of INITIAL_TERM; 0: none */
     /* `members` holds a raft_id for each member that a membership change or a snapshot record names. */
     struct buf members;
@@ -26,6 +27,7 @@ struct wal_summary {
     /* `terms` holds a wal_position for the first entry of each term, in ascending order. */
     struct buf terms;
     raft_index last_entry;
+    uint32_t last_entry_crc; /* It is chained through all earlier records. */
 };
 void wal_summary_fini(struct wal_summary *summary);
 

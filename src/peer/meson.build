@@ -1,5 +1,6 @@
 # peer: the connections to the other members of the cluster.
 peer_lib = static_library('peer', files(
+  'extensions.c',
   'peer_ask.c',
   'peer_codec.c',
   'peer_in.c',

@@ -38,10 +38,10 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
     ((struct peer_host *)ctx)->snapshot_index = message->snapshot->index;
 }
 
-static void on_removed(void *ctx)
+static void on_removed(void *ctx, raft_id reporter)
 {
     struct peer_host *host = ctx;
-    ASSERT(!host->was_told_removed);
+    ASSERT(reporter != RAFT_NONE);
     host->was_told_removed = true;
 }
 

@@ -87,7 +87,7 @@ static void refused(struct peer_in *in)
     peer__deactivate(peer, "dial", peers__stream_name(in->kind), why.text);
     redial_later(in);
     if (in->status == 410) {
-        peers__told_removed(peer->peers);
+        peer__told_removed(peer);
     }
 }
 

@@ -106,7 +106,7 @@ static void on_end(struct http_call *call, enum err err, const char *trouble, vo
         peer__drained(peer);
     }
     if (was_removed) {
-        peers__told_removed(peer->peers);
+        peer__told_removed(peer);
     }
 }
 

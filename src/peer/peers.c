@@ -521,12 +521,9 @@ void peers__received(struct peers *peers, const struct raft_message *message)
     }
 }
 
-void peers__told_removed(struct peers *peers)
+void peer__told_removed(const struct peer *peer)
 {
-    if (!peers->was_removed) {
-        peers->was_removed = true;
-        peers->options.hooks.removed(peers->options.hooks.ctx);
-    }
+    peer->peers->options.hooks.removed(peer->peers->options.hooks.ctx, peer->id);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

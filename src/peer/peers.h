@@ -52,8 +52,8 @@ struct peers_hooks {
     void (*room)(void *ctx);
     /* peers_release() may have changed. Called before the messages of that connection. May be NULL. */
     void (*identified)(void *ctx);
-    /* A peer says that this member has been removed from the cluster. Once. */
-    void (*removed)(void *ctx);
+    /* A peer says that this member has been removed from the cluster; it may repeat that. */
+    void (*removed)(void *ctx, raft_id reporter);
     /* Was this member removed? Its streams are answered with 410. */
     bool (*is_removed)(void *ctx, raft_id id);
 };

@@ -145,7 +145,6 @@ struct peers {
     unsigned arrival_count;
     uint64_t snapshot_kept_min; /* PEER_SNAPSHOT_KEPT_MIN, unless a test lowers it */
     bool is_stopped;
-    bool was_removed;
     raft_id mistaken_for;
 };
 
@@ -169,7 +168,7 @@ uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */
 bool peers__accepts(struct peers *peers, const struct raft_message *message);
-void peers__told_removed(struct peers *peers);
+void peer__told_removed(const struct peer *peer);
 void peer__activate(struct peer *peer);
 /* "failed to <action> <peer> on <source> (<why>)" */
 void peer__deactivate(struct peer *peer, const char *action, const char *source, const char *why);

@@ -51,6 +51,26 @@ bool term_history_has_committed(const struct term_history *history, raft_term te
     return false;
 }
 
+const struct term_record *term_history_succession(const struct term_history *history)
+{
+    for (size_t i = history->count; i-- > 0;) {
+        if (history->records[i].id != 0 && history->records[i].id % 2 == 0) {
+            return &history->records[i];
+        }
+    }
+    return NULL;
+}
+
+bool term_history_includes(const struct term_history *history, const struct term_record *record)
+{
+    for (size_t i = 0; i < history->count; i++) {
+        if (history->records[i].term == record->term) {
+            return history->records[i].id == record->id;
+        }
+    }
+    return false;
+}
+
 static bool merge_record(struct term_record *into, const struct term_record *from)
 {
     bool has_id = into->id == 0 && from->id != 0;
@@ -74,12 +94,13 @@ bool term_history_add(struct term_history *history, const struct term_record *re
         return merge_record(&records[at - 1], record);
     }
     bool is_full = history->count == TERM_HISTORY_MAX;
-    if ((record->id == 0 && record->first == 0) || (is_full && at == 0)) {
+    size_t oldest = term_history_succession(history) == records;
+    if ((record->id == 0 && record->first == 0) || (is_full && at <= oldest)) {
         return false;
     }
     if (is_full) {
         at--;
-        memmove(records, records + 1, at * sizeof(*records));
+        memmove(records + oldest, records + oldest + 1, (at - oldest) * sizeof(*records));
     } else {
         memmove(records + at + 1, records + at, (history->count - at) * sizeof(*records));
         history->count++;

@@ -10,6 +10,9 @@
  * Two histories that contradict each other therefore prove a fork. Either fact may be unknown, as for a term that
  * upstream etcd led, and an unknown fact contradicts nothing.
  *
+ * An ID is odd, except in the first term after a restore or a forced new cluster. That term is a *succession*: it
+ * tells the recovered cluster from its predecessor, which has the same cluster ID and may have the same member IDs.
+ *
  * Encoding: for each term, in ascending order, its four fields as little-endian 64-bit words.
  *
  * Threads: any; the functions hold no state. */
@@ -18,7 +21,7 @@
 
 #include "raft/types.h"
 
-/* Older terms are forgotten, and a fork before them is no longer visible. */
+/* Older terms are forgotten, except the last succession, and a fork before them is no longer visible. */
 #define TERM_HISTORY_MAX 128
 #define TERM_RECORD_BYTES 32
 
@@ -44,6 +47,10 @@ const struct term_record *term_history_compare(const struct term_history *own,
                                                const struct term_history *other);
 /* Returns true if an entry of `term` is known to be committed. */
 bool term_history_has_committed(const struct term_history *history, raft_term term);
+/* Returns the newest succession, or NULL. */
+const struct term_record *term_history_succession(const struct term_history *history);
+/* Returns true if the history has that term with that ID. */
+bool term_history_includes(const struct term_history *history, const struct term_record *record);
 
 /* Adds the facts of `record`, which must not contradict the history. Returns true if they are more than a later
  * `last`, which changes with every entry and can be read from the log again. */

@@ -10,36 +10,14 @@
  *      Only the origin knows whether their clients still wait, and proposes those entries again. So a
  *      leadership transfer fails no write.
  *
- * The stamp is the message's context: a byte for the kind, then origin, term and sequence as big-endian
- * 64-bit integers. Compatibility: upstream etcd ignores the context of a MsgProp, and sends none. A
- * message without a stamp is handled as Raft specifies.
+ * Compatibility: upstream etcd ignores the stamp, and sends none. A message without a stamp is handled as
+ * Raft specifies.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_FORWARDING_H
 #define SERVER_FORWARDING_H
 
-#include "raft/types.h"
-
-#define FORWARD_STAMP_LEN 25
-
-enum forward_kind {
-    FORWARD_PROPOSED = 1,
-    FORWARD_NOT_LEADER, /* returned: the receiver does not lead in the stamp's term */
-    FORWARD_OVERTAKEN,  /* returned: `sequence` is that of a message that was admitted before */
-};
-
-struct forward_stamp {
-    enum forward_kind kind;
-    raft_id origin;
-    raft_term term;    /* the origin's, when it sent the message */
-    uint64_t sequence; /* increases with each message of the origin */
-};
-
-/* The result borrows `out`. */
-struct slice forward_stamp_encode(const struct forward_stamp *stamp,
-                                  uint8_t out[FORWARD_STAMP_LEN]);
-/* Returns false if `context` is no stamp. */
-bool forward_stamp_decode(struct slice context, struct forward_stamp *out);
+#include "peer/extensions.h"
 
 /* The last message that a leader has admitted from each origin. Zero-initialize it. */
 struct forward_order {

@@ -3,6 +3,7 @@
  *
  *   server/              this core, the Raft driver (node.h), and metrics
  *   server/request/      the queue of requests (requests.h); it reaches the later parts through hooks
+ *   server/standing/     what this member may do, and the evidence for it (standing.h)
  *   server/background/   the background tasks (duty.h)
  *   server/runtime/      assembles the others, and passes them entries, messages and requests */
 #ifndef SERVER_SERVER_PRIV_H
@@ -92,8 +93,9 @@ struct requests;
 struct runtime;
 struct server_metrics;
 struct server_watch;
+struct standing;
 
-/* State that only one part needs does not belong here, but in `requests`, `duties` or `runtime`. */
+/* State that only one part needs does not belong here, but in that part. */
 struct server {
     struct server_options options;
     const struct config *config;
@@ -111,6 +113,7 @@ struct server {
     struct server_metrics *metrics;
     /* Each of these is opaque outside its directory. */
     struct requests *requests;
+    struct standing *standing;
     struct duties *duties;
     struct runtime *runtime;
 

@@ -35,7 +35,7 @@ static bool may_apply(const struct server *server)
 {
     return server->machine->entry.is_on ||
            (!resync_pauses_apply(server) && !machine_is_copying(server->machine) &&
-            !dialects_await_leader(server));
+            !dialects_pause_apply(server));
 }
 
 bool backpressure_allows_entry(const struct server *server)

@@ -1,4 +1,4 @@
-/* Whom this member is connected to follows from the applied membership. */
+/* Whom this member is connected to follows from the applied membership, once the replay has made that current. */
 #include "server/background/duties.h"
 
 #include "bootstrap/joining.h"
@@ -36,20 +36,16 @@ static bool is_catching_up(const struct server *server)
            member_set_find(machine->members, machine->member_id) == NULL;
 }
 
-const struct member_set *server__known_members(const struct server *server)
-{
-    return is_catching_up(server) ? server->options.joined->members : server->machine->members;
-}
-
 /* Connects to who is a member now, and lets go of who is none any more. */
 static void turn(struct server *server)
 {
     const struct member_set *members = server->machine->members;
     struct raft_id_set *connected = &server->connected;
-    if (!server->duties->has_new_members) {
+    if (!server->duties->has_new_members || !standing_may(server, MAY_VOTE)) {
         return;
     }
     if (is_catching_up(server)) {
+        server__connect(server, server->options.joined->members);
         server->duties->has_new_members = false;
         return;
     }

@@ -7,7 +7,7 @@
  *   compacted  the leader compares the hashes that compactions have left (server/background/compact_hash.c), the
  *              newest first, and looks for a majority
  *   alarmed    while there is a CORRUPT alarm each member compares itself with the others. One that differs
- *              from the majority requests a state check (server/background/comparison.c). Once that has replaced its
+ *              from the majority requests a state check (server/standing/comparison.c). Once that has replaced its
  *              database, the alarm is wrong, and the member disarms it
  *   replica    no member asks a read replica, whose alarm would stop the writes of the cluster. Every
  *              --corrupt-check-time it compares itself with the others, and requests a state check if it differs
@@ -38,6 +38,7 @@ enum check {
 #define HEALED_NS NS_PER_SEC
 
 struct checker {
+    bool is_initial_due; /* The initial check waits for the current membership. */
     struct server *server;
     struct timer periodic;
     struct timer compacted;
@@ -511,7 +512,7 @@ static void start(struct server *server)
                  log_hex("local-member-id", server->machine->member_id),
                  log_duration("timeout", config_request_timeout_ns(config)));
         checker->holds_clients = true;
-        ask(checker, CHECK_INITIAL, 0);
+        checker->is_initial_due = true;
     }
     if (config->corrupt_check_time_ns > 0) {
         LOG_INFO(&server->log, "enabled corruption checking",
@@ -523,6 +524,16 @@ static void start(struct server *server)
     if (config->gates[CONFIG_GATE_COMPACT_HASH_CHECK]) {
         timer_start(server->loop, &checker->compacted,
                     loop_now(server->loop) + (uint64_t)config->compact_hash_check_time_ns);
+    }
+}
+
+static void turn(struct server *server)
+{
+    struct checker *checker = server->duties->checker;
+    if (checker->is_initial_due && checker->step == CHECK_NONE && !server->is_stopping &&
+        standing_may(server, MAY_VOTE)) {
+        checker->is_initial_due = false;
+        ask(checker, CHECK_INITIAL, 0);
     }
 }
 
@@ -551,4 +562,5 @@ static void free_checker(struct server *server)
     }
 }
 
-const struct duty checker_duty = {.start = start, .tick = tick, .stop = stop, .free = free_checker};
+const struct duty checker_duty = {
+    .start = start, .turn = turn, .tick = tick, .stop = stop, .free = free_checker};

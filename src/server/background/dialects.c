@@ -118,9 +118,12 @@ void dialects_on_peer_identified(void *ctx)
 
 /* A member of etcd.c identifies itself when it dials, which may be later than its first entries. The wait is
  * bounded, because it may be unable to dial. */
-bool dialects_await_leader(const struct server *server)
+bool dialects_pause_apply(const struct server *server)
 {
     const struct machine *machine = server->machine;
+    if (!state_file_is_idle(server->duties->dialect_choice->file)) {
+        return true;
+    }
     if (machine->dialects.own == DIALECT_NATIVE || machine->applied < machine->replay_end ||
         loop_now(server->loop) - server->duties->dialect_choice->started >=
             2 * server__election_ns(server)) {

@@ -1,7 +1,7 @@
 /* The table of duties, and the loops over it. */
 #include "server/background/duties.h"
 
-/* Called from top to bottom.
+/* Called from top to bottom, and freed in reverse.
  *
  * In a turn the state must be the right one before anything looks at it: a snapshot or a
  * resynchronization replaces it first. Who is
@@ -15,15 +15,16 @@
  * Elsewhere the order is of no consequence, but it is a fixed one: entries that several duties
  * propose go into the log in this order, and the same seed gives the same run. */
 static const struct duty *const duties[] = {
-    &takeover_duty,   &resync_duty,         &digests_duty,
-    &comparison_duty, &peers_duty,          &history_duty,
-    &election_duty,   &publish_duty,        &lease_duty,
-    &versions_duty,   &compact_hash_duty,   &compactor_duty,
-    &checker_duty,    &transfer_duty,       &leaving_duty,
-    &space_duty,      &snapshot_duty,       &v2_duty,
-    &v2_stats_duty,   &timekeeper_duty,     &links_duty,
-    &roster_duty,     &backpressure_duty,   &preload_duty,
-    &priority_duty,   &replicas_duty,       &guard_duty,
+    &standing_duty,   &takeover_duty,       &resync_duty,
+    &digests_duty,    &comparison_duty,     &peers_duty,
+    &history_duty,    &election_duty,       &publish_duty,
+    &lease_duty,      &versions_duty,       &compact_hash_duty,
+    &compactor_duty,  &checker_duty,        &transfer_duty,
+    &leaving_duty,    &space_duty,          &snapshot_duty,
+    &v2_duty,         &v2_stats_duty,       &timekeeper_duty,
+    &links_duty,      &roster_duty,         &backpressure_duty,
+    &preload_duty,    &priority_duty,       &replicas_duty,
+    &guard_duty,      &survey_duty,         &succession_duty,
     &divergence_duty, &forks_duty,          &health_metrics_duty,
     &dialects_duty,   &upstream_check_duty,
 };
@@ -114,7 +115,12 @@ void duties_turn_end(struct server *server)
 
 void duties_tick(struct server *server)
 {
-    DO_ALL(server, tick);
+    /* A member that rejoins is stopped from its tick. */
+    for (size_t i = 0; i < ARRAY_LEN(duties) && !server->is_stopping; i++) {
+        if (duties[i]->tick != NULL) {
+            duties[i]->tick(server);
+        }
+    }
 }
 
 void duties_leader_changed(struct server *server)
@@ -138,7 +144,11 @@ bool duties_are_stopped(struct server *server)
 
 void duties_free(struct server *server)
 {
-    DO_ALL(server, free);
+    for (size_t i = ARRAY_LEN(duties); i-- > 0;) {
+        if (duties[i]->free != NULL) {
+            (*duties[i]->free)(server);
+        }
+    }
     mem_free(server->duties->duty_turns);
     mem_free(server->duties);
     server->duties = NULL;

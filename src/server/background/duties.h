@@ -13,13 +13,8 @@ struct duties {
     struct compact_hashes *compact_hashes;
     uint64_t compaction_hash_bytes_max; /* tests lower it */
     struct compactor *compactor;        /* NULL: compaction is left to clients */
-    struct comparison *comparison;
     struct dialect_choice *dialect_choice;
-    struct digests *digests;
-    struct divergence *divergence;
     struct elections *elections;
-    struct forks *forks;
-    struct guard *guard;
     struct health_metrics *health_metrics; /* health_metrics.c */
     struct history *history;
     struct installer *installer;
@@ -52,13 +47,8 @@ extern const struct duty backpressure_duty;   /* backpressure.c */
 extern const struct duty checker_duty;        /* corruption.c */
 extern const struct duty compact_hash_duty;   /* compact_hash.c */
 extern const struct duty compactor_duty;      /* compactor.c */
-extern const struct duty comparison_duty;     /* comparison.c */
 extern const struct duty dialects_duty;       /* dialects.c */
-extern const struct duty digests_duty;        /* digests.c */
-extern const struct duty divergence_duty;     /* divergence.c */
 extern const struct duty election_duty;       /* election.c */
-extern const struct duty forks_duty;          /* forks.c */
-extern const struct duty guard_duty;          /* guard.c */
 extern const struct duty health_metrics_duty; /* health_metrics.c */
 extern const struct duty history_duty;        /* history.c */
 extern const struct duty lease_duty;          /* leases.c */

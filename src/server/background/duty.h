@@ -8,38 +8,12 @@
 #ifndef SERVER_DUTY_DUTY_H
 #define SERVER_DUTY_DUTY_H
 
-#include "server/request/requests.h"
+#include "server/standing/standing.h"
 
 struct checker;
 struct compact_hashes;
 struct snapshotter;
 struct versions;
-
-/* Functions that a duty has no need of are NULL. */
-struct duty {
-    /* The data directory is about to be read: what reads it may tell this duty of it already. */
-    void (*open)(struct server *server);
-    /* The member's state is loaded, and nothing runs yet. */
-    void (*load)(struct server *server);
-    void (*start)(struct server *server);
-    /* In each turn of the loop: before requests and entries get their turn; */
-    void (*turn_begin)(struct server *server);
-    /* after committed entries were applied, before reads are answered; */
-    void (*turn)(struct server *server);
-    /* after reads were answered, before done() of requests is called; */
-    void (*turn_late)(struct server *server);
-    /* after that, because done() may have given this duty work. */
-    void (*turn_end)(struct server *server);
-    void (*tick)(struct server *server); /* in each tick of raft */
-    /* server->leader is another one, or none, or this member begins or ends to lead. */
-    void (*leader_changed)(struct server *server);
-    /* The member stops: begins nothing more, and gives up what need not end. */
-    void (*stop)(struct server *server);
-    /* At the end of each turn since then. False: something of this duty is still under way. */
-    bool (*is_stopped)(struct server *server);
-    /* Also when the others were never called. Safe when it has been called. */
-    void (*free)(struct server *server);
-};
 
 void duties_open(struct server *server);
 void duties_load(struct server *server);
@@ -56,8 +30,6 @@ void duties_free(struct server *server);
 
 /* ---- connections to other members: connections.c --------------------------------------------- */
 
-/* At the start: the applied membership, or for a member that joins the list that it was given. */
-const struct member_set *server__known_members(const struct server *server);
 /* Connects to those of `members` that are new. */
 void server__connect(struct server *server, const struct member_set *members);
 /* Call it when the membership has changed. The connections follow in this turn. */
@@ -121,37 +93,8 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server);
 /* Lets go of what has been read; safe when there is nothing. */
 void takeover_drop(struct takeover *takeover);
 
-/* ---- data inconsistency: digests.c, comparison.c, resync.c ------------------------------------ */
+/* ---- replacing inconsistent data: resync.c ---------------------------------------------------- */
 
-/* Call it after each applied entry. */
-void digests_applied(struct server *server);
-
-/* Returns what an outgoing heartbeat or heartbeat response is to carry as its first entry, or NULL. The caller owns
- * the reference. */
-struct raft_payload *comparison_payload(struct server *server, const struct raft_message *message);
-/* Call it for every incoming message before Raft gets it. It removes what is not Raft's. */
-void comparison_read(struct server *server, struct raft_message *message);
-/* Returns true while linearizable reads must wait, because this member's history may not be the leader's. */
-bool comparison_holds_reads(struct server *server);
-/* Asks the leader to compare the data of the members, because something else has found a difference. */
-void comparison_request_check(struct server *server);
-/* Returns the message for the member's status if it knows of an inconsistency, or NULL. */
-const char *comparison_error(const struct server *server);
-/* Returns true if this member's data is known or suspected to differ from the leader's. */
-bool comparison_has_doubt(const struct server *server);
-/* Returns true, on the leader, if that member has last reported that it is fenced. */
-bool comparison_is_member_fenced(const struct server *server, member_id id);
-/* Call it when a Raft snapshot is about to install data that may be the leader's alone. */
-void comparison_on_copy(struct server *server);
-/* Call it when another member's database has replaced this one's. */
-void comparison_on_install(struct server *server);
-
-void resync_set_fenced(struct server *server, bool is_fenced);
-/* Fences this member for good, and stops it from applying and campaigning. */
-void resync_halt(struct server *server);
-/* Call it with each heartbeat of a leader that has the majority's data, while this member has other data. */
-void resync_permit(struct server *server);
-bool resync_wants_database(const struct server *server);
 /* Returns true while no further entry may be begun. */
 bool resync_pauses_apply(const struct server *server);
 /* Returns true while the leader's database is being installed. */
@@ -200,8 +143,8 @@ void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
 /* The hook peers_hooks.identified; `ctx` is the server. */
 void dialects_on_peer_identified(void *ctx);
-/* Returns true while new entries must wait, because the leader may turn out to run 0.2. */
-bool dialects_await_leader(const struct server *server);
+/* Returns true while new entries must wait, because their dialect is not stored yet or the leader may turn out to run 0.2. */
+bool dialects_pause_apply(const struct server *server);
 /* An entry has been refused when it was applied. */
 void upstream_check_on_refusal(struct server *server, enum request_kind kind, enum status status);
 /* Returns an upstream member whose keys are known to differ from this member's, or RAFT_NONE. */
@@ -247,11 +190,9 @@ void compact_hashes_forget(struct compact_hashes *hashes);
 const struct mvcc_hash_result *compact_hashes_at(const struct compact_hashes *hashes, size_t age);
 const struct mvcc_hash_result *compact_hashes_find(const struct server *server, int64_t revision);
 
-/* ---- this member among the others: publishing.c, leaving.c, transfer.c ------------------------ */
+/* ---- this member among the others: publishing.c, transfer.c ----------------------------------- */
 
 void server__published(void *ctx, member_id id); /* machine_hooks.published */
-/* Stops this member a little later, because it was removed from the cluster. */
-void server__leave(struct server *server);
 /* REQUEST_MOVE_LEADER */
 void server__move_leader(struct server *server, struct server_request *request);
 /* Makes a leader hand over to another member, because its own state is not fit to lead. */
@@ -260,15 +201,6 @@ void server__yield(struct server *server);
 void server__transfer(struct server *server, raft_id target);
 /* Returns true once server_hand_over() has been called, which precedes a stop. */
 bool server__is_handing_over(const struct server *server);
-
-/* ---- invalid Raft messages and rolled-back disks: guard.c ------------------------------------- */
-
-/* Call it after Raft has dropped `message` with ERR_INVALID. It may exit the process. */
-void server__on_invalid_message(struct server *server, const struct raft_message *message);
-/* Marks the data directory as rolled back, and exits or, with --join, has the member stopped. */
-void server__on_rollback(struct server *server, const char *evidence);
-/* Returns true if this member has lost acknowledged entries. It must then ignore all other members. */
-bool server__is_rolled_back(const struct server *server);
 
 /* ---- the leader's view of all links: links.c -------------------------------------------------- */
 

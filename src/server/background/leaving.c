@@ -65,7 +65,7 @@ static void await_dial(struct server *server)
         struct errbuf evidence;
         errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this member at the same address",
              leaving->successor);
-        server__on_rollback(server, evidence.text);
+        (void)standing_report(server, EVIDENCE_LOST_ENTRIES, evidence.text);
     } else if (now < leaving->give_up_at) {
         timer_start(server->loop, &leaving->timer, now + DIAL_CHECK_NS);
     } else {
@@ -131,17 +131,13 @@ static void ask_next_member(struct server *server)
 static void on_leave(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
-    bool is_listed = member_set_find(server->machine->members, server->machine->member_id) != NULL;
-    /* A replay of the log connects to the peers from before --force-new-cluster, which may have removed this member.
-     * Once it is a cluster of its own, their report does not apply. */
-    if (is_listed && server->has_published && machine_is_alone(server->machine)) {
-        server->duties->leaving->is_on = false;
-    } else if (server->config->force_new_cluster && !server->has_published) {
-        timer_start(server->loop, timer, loop_now(server->loop) + LEAVE_NS);
-    } else if (server->duties->leaving->successor != RAFT_NONE && !server__is_rolled_back(server)) {
+    if (!standing_may(server, MAY_RUN)) {
+        return;
+    }
+    if (server->duties->leaving->successor != RAFT_NONE) {
         await_dial(server);
     } else if (server->config->join.count > 0 && server->config->join_replace &&
-               !server->has_published && !server__is_rolled_back(server)) {
+               !server->has_published) {
         ask_next_member(server);
     } else {
         announce_removal(server);
@@ -165,20 +161,19 @@ static void confirm_own_removal(struct server *server)
  * ask another member. */
 static void turn_late(struct server *server)
 {
-    if (server->duties->leaving->is_on && !server->is_stopping && !server__is_applying(server)) {
+    struct leaving *leaving = server->duties->leaving;
+    if (standing_state(server).phase != PHASE_REMOVED || server->is_stopping) {
+        return;
+    }
+    if (!leaving->is_on) {
+        leaving->is_on = true;
+        timer_start(server->loop, &leaving->timer, loop_now(server->loop) + LEAVE_NS);
+    }
+    if (!server__is_applying(server)) {
         confirm_own_removal(server);
         server__finish_all(server, REQUEST_PROPOSED, STATUS_STOPPED);
         server__finish_all(server, REQUEST_ASKING, STATUS_STOPPED);
         server__finish_all(server, REQUEST_READING, STATUS_STOPPED);
-    }
-}
-
-void server__leave(struct server *server)
-{
-    if (!server->duties->leaving->is_on && !server->is_stopping) {
-        server->duties->leaving->is_on = true;
-        timer_start(server->loop, &server->duties->leaving->timer,
-                    loop_now(server->loop) + LEAVE_NS);
     }
 }
 

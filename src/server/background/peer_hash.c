@@ -99,7 +99,8 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
     for (size_t i = 0; i < member_set_count(members); i++) {
         raft_id id = member_set_at(members, i)->id;
         if (id != server->machine->member_id && !member_is_replica(member_set_at(members, i)) &&
-            (only == RAFT_NONE || id == only) && hashes->count < ARRAY_LEN(hashes->of)) {
+            !succession_is_unproven(server, id) && (only == RAFT_NONE || id == only) &&
+            hashes->count < ARRAY_LEN(hashes->of)) {
             struct peer_hash *hash = &hashes->of[hashes->count++];
             *hash = (struct peer_hash){.hashes = hashes, .member = id};
             hashes->waiting++;

@@ -12,15 +12,7 @@
  *   4. Nothing moves while a voter does not support priorities: it would not pass a hold on, and nobody
  *      would hand leadership back to it.
  *
- * Members that support priorities exchange two words in fields that Raft leaves empty:
- *
- *   vote    of MsgHeartbeat, MsgHeartbeatResp and MsgTimeoutNow: the newest hold, or 0
- *             bits 24-63  its serial number
- *             bit  23     the operator chose a member with priority 0
- *             bits 0-22   the seconds that remain, rounded up
- *   commit  of MsgHeartbeatResp: the follower's health
- *             bit  0      it can lead
- *             bits 1-63   the voters that it does not reach, by position in the configuration */
+ * Members that support priorities exchange the newest hold and their health (peer/extensions.h). */
 #include "server/background/priority.h"
 
 #include "base/planted.h"
@@ -39,13 +31,9 @@ _Static_assert(WAIT_TIMEOUTS << STRIKES_MAX > STABLE_TIMEOUTS, "a crash loop mus
 /* The reason why leadership does not move is logged at this interval. */
 #define EXPLAIN_NS (60 * NS_PER_SEC)
 
-#define HOLD_SERIAL_SHIFT 24
-#define HOLD_AT_ZERO_BIT (UINT64_C(1) << 23)
-#define HOLD_SECONDS_MASK (HOLD_AT_ZERO_BIT - 1)
 /* Serial numbers start from the term times this, so they also grow after restarts. */
 #define HOLDS_PER_TERM 256
-#define HEALTH_CAN_LEAD UINT64_C(1)
-_Static_assert(CONFIG_MOVE_LEADER_HOLD_MAX_S <= HOLD_SECONDS_MASK, "a hold must fit its field");
+_Static_assert(CONFIG_MOVE_LEADER_HOLD_MAX_S <= PEER_HOLD_SECONDS_MAX, "a hold must fit its field");
 
 /* The values are in ascending order of fitness. */
 enum fitness {
@@ -76,7 +64,7 @@ struct voter {
     member_id id; /* 0: the slot is free */
     unsigned strikes;
     /* Only the leader maintains the remaining fields. */
-    uint64_t health;
+    struct peer_health health;
     mono_ns health_at; /* 0: no report has arrived in this tenure */
     struct lag lag;
     enum fitness fitness;
@@ -86,9 +74,9 @@ struct voter {
 
 struct priorities {
     struct voter voters[RAFT_MEMBERS_MAX];
-    bool is_active;           /* the voters' priorities differ, and all support them */
-    member_id unsupported_by; /* a voter that disables priorities although they differ, or 0 */
-    uint64_t health;          /* this member's, as of the last tick */
+    bool is_active;            /* the voters' priorities differ, and all support them */
+    member_id unsupported_by;  /* a voter that disables priorities although they differ, or 0 */
+    struct peer_health health; /* this member's, as of the last tick */
     struct lag apply_lag;
 
     member_id last_leader;
@@ -195,24 +183,19 @@ static mono_ns lag_update(struct lag *lag, raft_index index, raft_index leading,
     return now - lag->since;
 }
 
-static uint64_t unreached_bit(size_t position)
-{
-    return UINT64_C(2) << (position % 63);
-}
-
-static uint64_t measure_health(struct server *server)
+static struct peer_health measure_health(struct server *server)
 {
     const struct raft_id_set *ids = voter_ids(server);
     mono_ns apply_lag = lag_update(&server->duties->priorities->apply_lag, server->machine->applied,
                                    server_commit_index(server), loop_now(server->loop));
     bool can_lead = server->has_published && !server->is_stopping &&
-                    !server__is_handing_over(server) && !server_is_fenced(server) &&
+                    !server__is_handing_over(server) && standing_may(server, MAY_LEAD) &&
                     !server__is_replacing(server) && !server_space_is_low(server) &&
                     server_log_hangs_ns(server) == 0 && apply_lag <= server__election_ns(server);
-    uint64_t health = can_lead ? HEALTH_CAN_LEAD : 0;
+    struct peer_health health = {.can_lead = can_lead};
     for (size_t i = 0; i < ids->count; i++) {
         if (ids->ids[i] != server->machine->member_id && !server__reaches(server, ids->ids[i])) {
-            health |= unreached_bit(i);
+            health.unreached |= UINT64_C(1) << (i % 63);
         }
     }
     return health;
@@ -223,13 +206,13 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
     mono_ns now = loop_now(server->loop);
     mono_ns limit = server__election_ns(server) / 2;
     mono_ns lag = lag_update(&voter->lag, match, server_commit_index(server), now);
-    uint64_t unreached = PLANTED(priority_ignores_links) ? 0 : voter->health & ~HEALTH_CAN_LEAD;
+    uint64_t unreached = PLANTED(priority_ignores_links) ? 0 : voter->health.unreached;
     size_t count = voter_ids(server)->count;
     if (voter->health_at == 0 || now - voter->health_at > limit ||
         !server__reaches(server, voter->id)) {
         return FITNESS_SILENT;
     }
-    if ((voter->health & HEALTH_CAN_LEAD) == 0) {
+    if (!voter->health.can_lead) {
         return FITNESS_UNHEALTHY;
     }
     if (lag > limit) {
@@ -238,7 +221,8 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
     if (2 * (size_t)__builtin_popcountll(unreached) >= count) {
         return FITNESS_ISOLATED;
     }
-    return (unreached & ~server->duties->priorities->health) != 0 ? FITNESS_PARTIAL : FITNESS_FULL;
+    return (unreached & ~server->duties->priorities->health.unreached) != 0 ? FITNESS_PARTIAL
+                                                                            : FITNESS_FULL;
 }
 
 /* ---- holds ----------------------------------------------------------------------------------- */
@@ -276,41 +260,37 @@ void priority_hold(struct server *server, member_id target)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-void priority_write(const struct server *server, struct raft_message *message)
+void priority_write(const struct server *server, raft_id to, struct peer_extensions *extensions)
 {
     const struct priorities *state = server->duties->priorities;
-    if (!supports_priorities(server, message->to)) {
+    if (!supports_priorities(server, to)) {
         return;
     }
-    if (state->hold_serial != 0 && !PLANTED(hold_not_shared)) {
-        message->vote = state->hold_serial << HOLD_SERIAL_SHIFT |
-                        (state->is_hold_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold_left_s(server);
+    if (!PLANTED(hold_not_shared)) {
+        extensions->hold = (struct peer_hold){.serial = state->hold_serial,
+                                              .seconds = hold_left_s(server),
+                                              .is_at_zero = state->is_hold_at_zero};
     }
-    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
-        message->commit = state->health;
-    }
+    extensions->health = state->health;
 }
 
-void priority_read(struct server *server, struct raft_message *message)
+void priority_read(struct server *server, const struct raft_message *message,
+                   const struct peer_extensions *extensions)
 {
     struct priorities *state = server->duties->priorities;
     mono_ns now = loop_now(server->loop);
     /* Each hold is adopted once. Otherwise every round trip would extend it. */
-    if (message->vote >> HOLD_SERIAL_SHIFT > state->hold_serial) {
-        state->hold_serial = message->vote >> HOLD_SERIAL_SHIFT;
-        state->hold_until = now + (message->vote & HOLD_SECONDS_MASK) * NS_PER_SEC;
-        state->is_hold_at_zero = (message->vote & HOLD_AT_ZERO_BIT) != 0;
+    if (extensions->hold.serial > state->hold_serial) {
+        state->hold_serial = extensions->hold.serial;
+        state->hold_until = now + extensions->hold.seconds * NS_PER_SEC;
+        state->is_hold_at_zero = extensions->hold.is_at_zero;
     }
-    message->vote = 0;
-    if (message->type != RAFT_MSG_HEARTBEAT_RESP) {
-        return;
-    }
-    struct voter *voter = state->is_active ? voter_of(server, message->from) : NULL;
+    bool has_health = state->is_active && message->type == RAFT_MSG_HEARTBEAT_RESP;
+    struct voter *voter = has_health ? voter_of(server, message->from) : NULL;
     if (voter != NULL) {
-        voter->health = message->commit;
+        voter->health = extensions->health;
         voter->health_at = now;
     }
-    message->commit = 0;
 }
 
 /* ---- strikes --------------------------------------------------------------------------------- */

@@ -8,12 +8,13 @@
 #ifndef SERVER_DUTY_PRIORITY_H
 #define SERVER_DUTY_PRIORITY_H
 
+#include "peer/extensions.h"
 #include "server/server_priv.h"
 
-/* Adds this member's health and hold to an outgoing heartbeat, heartbeat response or MsgTimeoutNow. */
-void priority_write(const struct server *server, struct raft_message *message);
-/* Takes them out of an incoming message of these types, before Raft sees it. */
-void priority_read(struct server *server, struct raft_message *message);
+/* These exchange health and holds with a peer. */
+void priority_write(const struct server *server, raft_id to, struct peer_extensions *extensions);
+void priority_read(struct server *server, const struct raft_message *message,
+                   const struct peer_extensions *extensions);
 
 /* Suspends priorities for --move-leader-hold, because an operator moves leadership to `target`. */
 void priority_hold(struct server *server, member_id target);

@@ -12,6 +12,9 @@ struct publisher {
 static void publish(struct server *server)
 {
     ASSERT(server->leader != RAFT_NONE);
+    if (!standing_may(server, MAY_PUBLISH)) {
+        return;
+    }
     bool is_v3 = versions_is_v3(server);
     struct raft_payload *payload = server__encode_publish(server, is_v3);
     server->duties->publisher->is_on = true;
@@ -45,6 +48,16 @@ static void leader_changed(struct server *server)
     }
 }
 
+/* A restored member is permitted some time after it has learned of its leader. */
+static void turn(struct server *server)
+{
+    if (!server->duties->publisher->is_on && server->leader != RAFT_NONE && !server->is_stopping &&
+        standing_may(server, MAY_PUBLISH)) {
+        publish(server);
+        server__kick(server);
+    }
+}
+
 void server__published(void *ctx, member_id id)
 {
     struct server *server = ctx;
@@ -70,5 +83,8 @@ static void free_publisher(struct server *server)
     server->duties->publisher = NULL;
 }
 
-const struct duty publish_duty = {
-    .open = open, .tick = tick, .leader_changed = leader_changed, .free = free_publisher};
+const struct duty publish_duty = {.open = open,
+                                  .turn = turn,
+                                  .tick = tick,
+                                  .leader_changed = leader_changed,
+                                  .free = free_publisher};

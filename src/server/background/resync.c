@@ -1,10 +1,6 @@
-/* Fences a member whose data is inconsistent (comparison.c), and replaces its database with the leader's.
+/* Replaces the database of a member whose data is inconsistent with the leader's, while its state permits that.
  *
- * A fenced member rejects client requests and ends its streams. It keeps replicating, applying and voting, so
- * fencing never reduces the failure tolerance. It campaigns only when the others elect nobody, which means that it
- * has the longest log, and then hands leadership over.
- *
- *   fenced -> waiting    resync_permit(): the leader's data is that of a counted majority. Applying pauses,
+ *   fenced -> waiting    the leader's data is that of a counted majority. Applying pauses,
  *                        because the database that arrives must not be older than this one
  *   waiting -> reading   the database has arrived; the old one gets a second name (datadir/replaced_database.h)
  *   reading -> placing   this member's WAL has the entries of the new database
@@ -14,6 +10,7 @@
 
 #include "base/planted.h"
 #include "datadir/replaced_database.h"
+#include "server/background/replicas.h"
 
 /* Committed entries accumulate in memory while applying pauses, so an attempt is abandoned after this long.
  * Each timeout doubles the limit, so that a large database on a slow link arrives in the end. */
@@ -22,18 +19,15 @@
 /* The pause after a failed attempt doubles from the first value up to the second. */
 #define RETRY_MIN_NS NS_PER_SEC
 #define RETRY_MAX_NS (300 * NS_PER_SEC)
-/* A sound member that can win an election does so within two election timeouts. */
-#define LEADERLESS_TIMEOUTS 3
+/* The database is not sent to the same member again before it could have reported the first one. */
+#define RESEND_NS (2 * NS_PER_SEC)
 
 enum resync_step { RESYNC_IDLE, RESYNC_WAITING, RESYNC_READING, RESYNC_READ, RESYNC_PLACING };
 
 struct resync {
     struct server *server;
-    bool is_fenced;
-    bool is_halted;
-    bool has_open_streams; /* The API has not been told of the fence yet. */
-    void (*on_fence)(void *ctx);
-    void *on_fence_ctx;
+    member_id repaired; /* On a leader, this member was sent a database last. */
+    mono_ns repaired_at;
 
     enum resync_step step;
     raft_term term; /* The leader of this term has been asked for its database. */
@@ -46,68 +40,41 @@ struct resync {
     struct job job;
 };
 
-/* ---- the fence ------------------------------------------------------------------------------- */
+/* ---- the leader ------------------------------------------------------------------------------ */
 
-bool server_is_fenced(const struct server *server)
-{
-    return server->duties->resync->is_fenced || server->duties->resync->is_halted;
-}
-
-void server_on_fence(struct server *server, void (*fenced)(void *ctx), void *ctx)
-{
-    server->duties->resync->on_fence = fenced;
-    server->duties->resync->on_fence_ctx = ctx;
-}
-
-static void update_candidacy(const struct resync *resync)
-{
-    const struct server *server = resync->server;
-    struct raft *raft = node_raft(server->node);
-    bool is_needed =
-        raft_leaderless_ticks(raft) >= LEADERLESS_TIMEOUTS * server->config->election_ticks &&
-        !PLANTED(fenced_never_leads);
-    raft_set_barred(raft, resync->is_halted || (resync->is_fenced && !is_needed));
-}
-
-static void reject_clients(struct resync *resync)
+static void send_database(struct resync *resync, member_id id)
 {
     struct server *server = resync->server;
-    server__finish_all(server, REQUEST_PROPOSED, STATUS_TIMEOUT); /* They may still be applied. */
-    server__refuse_waiting(server, STATUS_FENCED);
-    resync->has_open_streams = true;
-    server__kick(server);
+    mono_ns now = loop_now(server->loop);
+    const struct raft_message message = {
+        .type = RAFT_MSG_SNAP,
+        .to = id,
+        .from = server->machine->member_id,
+        .term = raft_current_term(node_raft(server->node)),
+    };
+    if (server_is_fenced(server) || server__is_delivering(server, id) ||
+        (resync->repaired == id && now - resync->repaired_at < RESEND_NS) ||
+        replicas_withholds_message(server, &message)) {
+        return;
+    }
+    resync->repaired = id;
+    resync->repaired_at = now;
+    LOG_WARN(&server->log, "sending the database to a member with inconsistent data",
+             log_hex("remote-member-id", id));
+    server__deliver(server, &message);
 }
 
-void resync_set_fenced(struct server *server, bool is_fenced)
-{
-    struct resync *resync = server->duties->resync;
-    if (is_fenced && !server_is_fenced(server)) {
-        reject_clients(resync);
-    }
-    resync->is_fenced = is_fenced;
-    update_candidacy(resync);
-}
+/* ---- the inconsistent member ----------------------------------------------------------------- */
 
-void resync_halt(struct server *server)
+static void set_step(struct resync *resync, enum resync_step step)
 {
-    struct resync *resync = server->duties->resync;
-    if (!server_is_fenced(server)) {
-        reject_clients(resync);
-    }
-    resync->is_halted = true;
-    update_candidacy(resync);
+    resync->step = step;
+    comparison_set_resyncing(resync->server, step != RESYNC_IDLE, step == RESYNC_WAITING);
 }
 
 bool resync_pauses_apply(const struct server *server)
 {
-    return server->duties->resync->is_halted || server->duties->resync->step != RESYNC_IDLE;
-}
-
-/* ---- replacing the database ------------------------------------------------------------------ */
-
-bool resync_wants_database(const struct server *server)
-{
-    return server->duties->resync->step == RESYNC_WAITING;
+    return !standing_may(server, MAY_RUN) || server->duties->resync->step != RESYNC_IDLE;
 }
 
 bool resync_is_placing(const struct server *server)
@@ -117,7 +84,7 @@ bool resync_is_placing(const struct server *server)
 
 static void end_attempt(struct resync *resync)
 {
-    resync->step = RESYNC_IDLE;
+    set_step(resync, RESYNC_IDLE);
     takeover_drop(&resync->takeover);
     raft_snapshot_unref(&resync->snapshot);
     server__kick(resync->server);
@@ -128,7 +95,7 @@ static void fail_attempt(struct resync *resync, const char *reason)
     struct server *server = resync->server;
     ASSERT(resync->step != RESYNC_READING);
     ASSERT(resync->step != RESYNC_PLACING);
-    if (resync->is_fenced) {
+    if (standing_may(server, MAY_RESYNC)) {
         LOG_WARN(&server->log, "cannot resynchronize the database from the leader; will retry",
                  log_error(reason), log_duration("retry-in", (int64_t)resync->retry_ns));
         resync->retry_at = loop_now(server->loop) + resync->retry_ns;
@@ -145,21 +112,19 @@ static void fail_attempt(struct resync *resync, const char *reason)
 }
 
 /* The directory is listed on the event loop, which has no clients to delay. */
-void resync_permit(struct server *server)
+static void begin_attempt(struct server *server)
 {
     struct resync *resync = server->duties->resync;
     struct errbuf why;
-    if (server->config->inconsistency_action != CONFIG_INCONSISTENCY_RESYNC ||
-        resync->step != RESYNC_IDLE || resync->is_halted || server->is_stopping ||
+    if (!standing_may(server, MAY_RESYNC) || resync->step != RESYNC_IDLE || server->is_stopping ||
         loop_now(server->loop) < resync->retry_at) {
         return;
     }
-    ASSERT(resync->is_fenced);
     if (replaced_database_check_room(server->options.env->disk, server->config, &why) != ERR_OK) {
         fail_attempt(resync, why.text);
         return;
     }
-    resync->step = RESYNC_WAITING;
+    set_step(resync, RESYNC_WAITING);
     resync->term = raft_current_term(node_raft(server->node));
     resync->began = loop_now(server->loop);
 }
@@ -177,7 +142,7 @@ static void resync_read_done(struct job *job)
     ASSERT(server->working > 0);
     server->working--;
     takeover_end_read(&resync->takeover, server);
-    resync->step = RESYNC_READ;
+    set_step(resync, RESYNC_READ);
     if (resync->takeover.err != ERR_OK) {
         fail_attempt(resync, resync->takeover.why.text);
     }
@@ -205,7 +170,7 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
                !server->is_stopping && !server__is_installing(server)) {
         resync->snapshot = raft_snapshot_ref(snapshot);
         takeover_begin(&resync->takeover, server, snapshot);
-        resync->step = RESYNC_READING;
+        set_step(resync, RESYNC_READING);
         resync->job = (struct job){.run = resync_read_run, .done = resync_read_done};
         server->working++;
         executor_submit(env_pool(server->options.env, POOL_HASH), &resync->job);
@@ -226,7 +191,7 @@ static bool may_place(const struct resync *resync)
 static void place(struct resync *resync)
 {
     struct server *server = resync->server;
-    resync->step = RESYNC_PLACING;
+    set_step(resync, RESYNC_PLACING);
     enum err err = takeover_step(&resync->takeover, server);
     if (err == ERR_AGAIN) {
         return;
@@ -250,7 +215,7 @@ static const char *obstacle_of(const struct resync *resync)
 {
     const struct server *server = resync->server;
     const struct raft *raft = node_raft(server->node);
-    if (!resync->is_fenced || resync->is_halted || server->is_stopping) {
+    if (!standing_may(server, MAY_RESYNC) || server->is_stopping) {
         return "the member no longer needs it";
     }
     if (raft_current_term(raft) != resync->term || raft_leader(raft) == RAFT_NONE) {
@@ -264,9 +229,12 @@ static const char *obstacle_of(const struct resync *resync)
 static void resync_turn(struct server *server)
 {
     struct resync *resync = server->duties->resync;
-    if (resync->has_open_streams && resync->on_fence != NULL) {
-        resync->has_open_streams = false;
-        resync->on_fence(resync->on_fence_ctx);
+    for (member_id id = comparison_take_request(server); id != RAFT_NONE;
+         id = comparison_take_request(server)) {
+        send_database(resync, id);
+    }
+    if (comparison_take_offer(server)) {
+        begin_attempt(server);
     }
     if (resync->step == RESYNC_IDLE || resync->step == RESYNC_READING) {
         return;
@@ -277,14 +245,6 @@ static void resync_turn(struct server *server)
     } else if (resync->step == RESYNC_PLACING ||
                (resync->step == RESYNC_READ && may_place(resync))) {
         place(resync);
-    }
-}
-
-static void resync_tick(struct server *server)
-{
-    if (server_is_fenced(server)) {
-        update_candidacy(server->duties->resync);
-        server__yield(server);
     }
 }
 
@@ -311,8 +271,5 @@ static void resync_free(struct server *server)
     server->duties->resync = NULL;
 }
 
-const struct duty resync_duty = {.load = resync_load,
-                                 .turn = resync_turn,
-                                 .tick = resync_tick,
-                                 .is_stopped = resync_is_stopped,
-                                 .free = resync_free};
+const struct duty resync_duty = {
+    .load = resync_load, .turn = resync_turn, .is_stopped = resync_is_stopped, .free = resync_free};

@@ -20,7 +20,6 @@
 #include "server/background/duties.h"
 
 #include "base/planted.h"
-#include "server/background/forks.h"
 #include "server/background/replicas.h"
 #include "storage/bolt/bolt.h"
 
@@ -155,11 +154,11 @@ static void send_if_ready(struct delivery *delivery)
     }
     advance_message(delivery, index);
     struct raft_message message = delivery->message;
-    struct raft_entry history;
-    message.entries = &history;
-    message.entry_count = forks_annotate(server, &delivery->message, &history);
+    struct raft_entry entries[PEER_EXTENSION_ENTRIES];
+    const struct peer_extensions extensions = standing_extensions(server, &message);
+    peer_extensions_put(&extensions, &message, entries);
     bool is_begun = peers_send_snapshot(server->peers, &message, delivery->tx, on_sent, delivery);
-    raft_payload_unref(&history.payload);
+    peer_extensions_release(&message);
     if (!is_begun) {
         end_failed(delivery, 0);
     } else if (server->observer.sending_snapshot != NULL) {

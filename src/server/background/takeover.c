@@ -18,7 +18,6 @@
 #include "base/planted.h"
 #include "datadir/received_index.h"
 #include "datadir/replaced_database.h"
-#include "server/background/forks.h"
 #include "storage/bolt/bolt.h"
 
 /* What raft wants. */
@@ -151,8 +150,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
     if (err == ERR_OK) {
         metric_add(server->duties->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
-        comparison_on_install(server);
-        forks_on_install(server);
+        standing_on_install(server);
         server__members_changed(server, true);
         compact_hashes_forget(server->duties->compact_hashes);
         checker_healed(server->duties->checker);
@@ -201,7 +199,7 @@ static void save_done(struct job *job)
         cannot_take_over(installer);
     }
     if (installer->takeover.kept_path != NULL || installer->takeover.is_unconfirmed) {
-        comparison_on_copy(installer->server);
+        standing_on_copy(installer->server);
     }
     FAILPOINT(raftBeforeWALSaveSnaphot);
     node_snapshot_saved(installer->server->node);

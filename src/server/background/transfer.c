@@ -134,7 +134,8 @@ static void tick(struct server *server)
                      log_str("path", config_wal_dir(server->config)));
         }
     }
-    if (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) {
+    if ((hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
+        !standing_may(server, MAY_LEAD)) {
         server__yield(server);
     }
 }

@@ -45,11 +45,13 @@ static void clear_mismatches(struct upstream_check *check)
                  log_hex("remote-peer-id", check->member));
     }
     check->mismatches = 0;
+    comparison_set_upstream_differs(check->server, false);
 }
 
 static void count_mismatch(struct upstream_check *check)
 {
     if (++check->mismatches == ROUNDS_TO_REPORT) {
+        comparison_set_upstream_differs(check->server, true);
         LOG_ERROR(
             &check->server->log,
             "data inconsistency detected: this member differs from an upstream member; compare "

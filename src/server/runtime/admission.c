@@ -2,8 +2,6 @@
  * may be served at all. */
 #include "server/runtime/runtime.h"
 
-#include "server/background/divergence.h"
-
 /* What refuses a write before it costs anything. */
 static enum status refuses(struct server *server, const struct server_request *request)
 {

@@ -10,12 +10,7 @@ struct runtime {
     bool is_started;
     struct member_set *founders; /* of a new cluster, until the start */
     struct founder_check *founder_check;
-    /* server_restored.c */
-    bool is_restored;                 /* This member has not had a leader since its restore. */
-    struct founder_check *peer_check; /* of the member `asked`; NULL before the first */
-    raft_id asked;                    /* RAFT_NONE: no check is running */
-    struct raft_id_set checked;       /* These members have not seen this one run. */
-    mono_ns heartbeat_at;             /* when this leader sent its last; 0: none yet */
+    mono_ns heartbeat_at; /* when this leader sent its last; 0: none yet */
 
     uint64_t turn;         /* counts the turns of the loop */
     uint64_t entry_turn;   /* in which the large entry under way was worked on last */
@@ -42,12 +37,6 @@ bool server__may_forward(void *ctx, raft_id leader);                            
 void server__send(void *ctx, const struct raft_message *messages, size_t count); /* node_hooks */
 /* Logs a change from server->leader, with the words that scripts wait for. */
 void server__tell_leader(const struct server *server, raft_id leader);
-
-/* server_restored.c */
-/* founder_check_options.objected of a restored member. It ends the process, unless the member has had a leader. */
-void server__on_earlier_restore(void *ctx);
-/* Returns true if the message must be dropped, because its sender may be from an earlier restore. */
-bool server__doubts_sender(struct server *server, const struct raft_message *message);
 
 /* server_boot.c */
 FALLIBLE server__boot(struct server *server, struct errbuf *why);

@@ -79,7 +79,6 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
     struct server *server = ctx;
     server__tell_leader(server, state->lead);
     if (state->lead != server->leader && state->lead != RAFT_NONE) {
-        server->runtime->is_restored = false;
         server->leader_since = loop_now(server->loop);
         server_metrics_leader_elected(server->metrics);
     }
@@ -104,11 +103,12 @@ static enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
 {
     struct server *server = ctx;
     server__members_changed(server, change->changes[0].type == RAFT_CONF_UPDATE_NODE);
+    TRY(raft_apply_conf_change(node_raft(server->node), change, out));
     if (change->changes[0].type == RAFT_CONF_REMOVE_NODE &&
         change->changes[0].node_id == server->machine->member_id) {
-        server__leave(server);
+        (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
     }
-    return raft_apply_conf_change(node_raft(server->node), change, out);
+    return ERR_OK;
 }
 
 /* ---- life cycle ----------------------------------------------------------------------------- */
@@ -202,8 +202,9 @@ static void may_found(void *ctx)
 /* With --join, this member's ID is on its disk. So the disk is an image from before the first start. */
 static void has_founded_before(void *ctx)
 {
-    server__on_rollback(
-        ctx, "the cluster records that this member has run before, but its WAL is empty");
+    (void)standing_report(
+        ctx, EVIDENCE_LOST_ENTRIES,
+        "the cluster records that this member has run before, but its WAL is empty");
 }
 
 /* One who founds a cluster with others takes part in nothing before they have been asked. */
@@ -218,9 +219,7 @@ static void ask_founders(struct server *server)
             .log = &server->log,
             .member_id = server->machine->member_id,
             .allowed = may_found,
-            .objected = server->runtime->is_restored     ? server__on_earlier_restore
-                        : server->config->join.count > 0 ? has_founded_before
-                                                         : NULL,
+            .objected = server->config->join.count > 0 ? has_founded_before : NULL,
             .ctx = server,
         };
         server->runtime->founder_check = founder_check_begin(&options, server->runtime->founders);
@@ -243,8 +242,11 @@ void server_start(struct server *server)
     timer_init(&server->runtime->tick, on_tick);
     timer_start(server->loop, &server->runtime->tick,
                 loop_now(server->loop) + server->config->heartbeat_ms * NS_PER_MS);
-    server__connect(server, server->runtime->founders != NULL ? server->runtime->founders
-                                                              : server__known_members(server));
+    if (server->runtime->founders != NULL) {
+        server__connect(server, server->runtime->founders);
+    } else {
+        server__members_changed(server, false);
+    }
     ask_founders(server);
     duties_start(server);
     requests_reload(server);
@@ -280,7 +282,6 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
     duties_stop(server);
     requests_stop(server);
     founder_check_free(&server->runtime->founder_check);
-    founder_check_free(&server->runtime->peer_check);
     if (server->is_leader && machine_is_alone(server->machine)) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_alone(server->config, &self, server->leader);
@@ -304,7 +305,6 @@ void server_free(struct server **server)
         return;
     }
     founder_check_free(&s->runtime->founder_check);
-    founder_check_free(&s->runtime->peer_check);
     peers_free(&s->peers);
     server__drop_deliveries(s);
     member_set_free(&s->runtime->founders);

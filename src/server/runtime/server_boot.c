@@ -17,7 +17,6 @@
 
 #include "base/knob.h"
 #include "base/planted.h"
-#include "bootstrap/bootstrapped.h"
 #include "bootstrap/founding.h"
 #include "bootstrap/join_record.h"
 #include "codec/proto/raftpb.h"
@@ -645,24 +644,24 @@ static FALLIBLE advance_snapshot(struct boot *boot)
     return ERR_OK;
 }
 
-/* A restore writes term 1, and every election raises it. */
-static void note_unused_restore(struct boot *boot)
+/* The database has the attributes of the members, too, which peers judge by. */
+static struct standing_origin origin_of(const struct boot *boot, const struct raft_status *raft)
 {
-    struct server *server = boot->server;
-    const struct member_set *members = server->machine->members;
-    char *path = mem_printf("%s/" FOUNDER_RESTORED_FILE, config_member_dir(boot->config));
-    server->runtime->is_restored = boot->has_snap && boot->contents.hard_state.term == 1 &&
-                                   boot->contents.entry_count == 0 && disk_exists(boot->disk, path);
-    mem_free(path);
-    if (!server->runtime->is_restored) {
-        return;
+    struct standing_origin origin = {
+        .membership_at = logged_index(boot),
+        .restored_at = raft->last_index == boot->summary.restored_at ? raft->last_index : 0,
+        .recovered_in = boot->config->force_new_cluster && boot->has_log
+                            ? raft->hard_state.term
+                            : boot->summary.recovered_in,
+    };
+    for (size_t i = 0; i < boot->contents.entry_count; i++) {
+        const struct raft_entry *entry = &boot->contents.entries[i];
+        if (entry->type != RAFT_ENTRY_NORMAL && entry->index > origin.membership_at &&
+            entry->index <= raft->hard_state.commit) {
+            origin.membership_at = entry->index;
+        }
     }
-    ASSERT(server->runtime->founders == NULL);
-    server->runtime->founders = member_set_new(server->machine->cluster_id);
-    for (size_t i = 0; i < member_set_count(members); i++) {
-        enum err err = member_set_add(server->runtime->founders, member_set_at(members, i));
-        ASSERT(err == ERR_OK);
-    }
+    return origin;
 }
 
 /* Opens the database and the WAL, which it creates for a new member. */
@@ -691,11 +690,9 @@ static FALLIBLE open_storage(struct boot *boot)
     if (boot->has_log && boot->config->force_new_cluster) {
         TRY(force_new_cluster(boot));
     }
-    if (boot->config->force_new_cluster) {
-        /* This removes the marks of a rollback, which a refused start must keep. */
-        TRY(rollback_check(boot->config, boot->disk, boot->why));
-    }
-    return open_log(boot);
+    TRY(open_log(boot));
+    /* A refused start must keep the marks. */
+    return rollback_clear(boot->config, boot->disk, boot->why);
 }
 
 static FALLIBLE boot_member(struct boot *boot)
@@ -738,7 +735,7 @@ static FALLIBLE boot_member(struct boot *boot)
         wal_defer_state(boot->wal, &status.hard_state);
     }
     boot->server->machine->replay_end = status.last_index;
-    note_unused_restore(boot);
+    standing_set_origin(boot->server, origin_of(boot, &status));
     struct node_options options = {
         .loop = boot->server->loop,
         .raft = raft,

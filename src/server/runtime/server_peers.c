@@ -1,9 +1,6 @@
 /* The other members: what they send goes to raft, and what raft has for them goes out. */
 #include "server/runtime/runtime.h"
 
-#include "server/background/divergence.h"
-#include "server/background/forks.h"
-#include "server/background/guard.h"
 #include "server/background/priority.h"
 #include "server/background/replicas.h"
 
@@ -11,55 +8,44 @@
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static bool is_heartbeat(const struct raft_message *message)
+/* Takes the extensions out of the message. Returns true if the rest is for Raft. */
+static bool receive(struct server *server, struct raft_message *message)
 {
-    return message->type == RAFT_MSG_HEARTBEAT || message->type == RAFT_MSG_HEARTBEAT_RESP;
-}
-
-/* Returns true if the sender continues another history than this member, which must then drop the message. */
-static bool is_of_other_history(struct server *server, const struct raft_message *message)
-{
-    if (server__doubts_sender(server, message) || divergence_intercepts(server, message)) {
-        return true;
+    struct peer_extensions extensions;
+    struct term_history history;
+    if (peer_extensions_take(message, &history, &extensions) != ERR_OK) {
+        LOG_WARN(&server->log, "ignored an invalid history of terms in a Raft message",
+                 log_hex("remote-member-id", message->from));
     }
-    if (!forks_reject(server, message)) {
+    if (replicas_ignores_message(server, message) ||
+        !standing_admits(server, message, &extensions)) {
         return false;
     }
-    if (message->type == RAFT_MSG_HEARTBEAT || message->type == RAFT_MSG_SNAP) {
-        guard_on_other_history(server, message);
-    }
+    priority_read(server, message, &extensions);
     return true;
 }
 
-static void on_message(void *ctx, const struct raft_message *message)
+static void on_message(void *ctx, const struct raft_message *received)
 {
     struct server *server = ctx;
-    server_stats_received(server, message);
-    roster_note_message(server, message);
-    if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
-        guard_detects_rival(server, message) || is_of_other_history(server, message)) {
-        return;
-    }
-    if (message->type != RAFT_MSG_SNAP) { /* without a database it is worth nothing */
-        struct raft_message own = *message;
-        comparison_read(server, &own);
-        if (is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW) {
-            priority_read(server, &own);
-        }
-        /* After any other error, the sender repeats what matters. */
-        if (node_step(server->node, &own) == ERR_INVALID) {
-            server__on_invalid_message(server, &own);
-        }
+    struct raft_message message = *received;
+    server_stats_received(server, received);
+    roster_note_message(server, received);
+    /* A snapshot without its database is useless. After any other error, the sender repeats what matters. */
+    if (message.type != RAFT_MSG_SNAP && receive(server, &message) &&
+        node_step(server->node, &message) == ERR_INVALID) {
+        guard_on_invalid_message(server, &message);
     }
 }
 
 /* Takes a snapshot that a peer has sent. If it is not wanted, its database is removed with other
  * old files. */
-static void on_snapshot(void *ctx, const struct raft_message *message)
+static void on_snapshot(void *ctx, const struct raft_message *received)
 {
     struct server *server = ctx;
-    if (server__is_rolled_back(server) || replicas_ignores_message(server, message) ||
-        is_of_other_history(server, message)) {
+    struct raft_message copy = *received;
+    const struct raft_message *message = &copy;
+    if (!receive(server, &copy)) {
         return;
     }
     if (resync_take_snapshot(server, message)) {
@@ -74,7 +60,7 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
                  log_str("reason", err_name(err)));
     }
     if (err == ERR_INVALID) {
-        server__on_invalid_message(server, message);
+        guard_on_invalid_message(server, message);
     }
     server__kick(server);
 }
@@ -93,11 +79,6 @@ static void on_peer_room(void *ctx)
     if (node_pending(server->node) > 0) {
         server__kick(server);
     }
-}
-
-static void on_removed(void *ctx)
-{
-    server__leave(ctx);
 }
 
 static bool is_removed(void *ctx, raft_id id)
@@ -138,34 +119,23 @@ static void watch_heartbeats(struct server *server, const struct raft_message *m
     }
 }
 
-static bool is_annotated(const struct raft_message *message)
+static void send_extended(struct server *server, struct raft_message *message)
 {
-    return is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW ||
-           message->type == RAFT_MSG_VOTE || message->type == RAFT_MSG_PRE_VOTE;
-}
-
-/* Adds what members of etcd.c exchange in heartbeats, elections and transfers. */
-static void send_annotated(struct server *server, const struct raft_message *message)
-{
-    struct raft_entry entries[2] = {{.payload = comparison_payload(server, message)}};
-    struct raft_message annotated = *message;
-    size_t count = entries[0].payload != NULL;
-    count += forks_annotate(server, message, &entries[count]);
-    annotated.entries = entries;
-    annotated.entry_count = count;
-    if (is_heartbeat(message) || message->type == RAFT_MSG_TIMEOUT_NOW) {
-        priority_write(server, &annotated);
-    }
-    peers_send(server->peers, &annotated, 1);
-    for (size_t i = 0; i < count; i++) {
-        raft_payload_unref(&entries[i].payload);
-    }
+    struct raft_entry entries[PEER_EXTENSION_ENTRIES];
+    struct peer_extensions extensions = standing_extensions(server, message);
+    priority_write(server, message->to, &extensions);
+    peer_extensions_put(&extensions, message, entries);
+    peers_send(server->peers, message, 1);
+    peer_extensions_release(message);
 }
 
 void server__send(void *ctx, const struct raft_message *messages, size_t count)
 {
     struct server *server = ctx;
     size_t sent = 0;
+    if (!standing_may(server, MAY_VOTE)) {
+        return;
+    }
     watch_heartbeats(server, messages, count);
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
@@ -175,7 +145,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
             continue;
         }
         bool is_snapshot = messages[i].type == RAFT_MSG_SNAP;
-        if (!is_snapshot && !is_annotated(&messages[i])) {
+        if (!peer_extensions_fit(messages[i].type)) {
             continue;
         }
         struct raft_message own = messages[i];
@@ -185,7 +155,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
             continue;
         }
         if (!is_snapshot) {
-            send_annotated(server, &own);
+            send_extended(server, &own);
         } else if (!server_is_fenced(server)) { /* else the next leader sends its own */
             server__deliver(server, &own);
         }
@@ -249,7 +219,7 @@ void server__peers_open(struct server *server)
                   .unreachable = on_unreachable,
                   .identified = dialects_on_peer_identified,
                   .room = on_peer_room,
-                  .removed = on_removed,
+                  .removed = succession_on_removal_report,
                   .is_removed = is_removed},
     };
     if (options.local_address != NULL) {

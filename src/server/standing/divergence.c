@@ -1,14 +1,13 @@
-#include "server/background/divergence.h"
+#include "server/standing/divergence.h"
 
 #include "base/planted.h"
-#include "server/background/duties.h"
-#include "server/background/guard.h"
 
 #include <inttypes.h>
 
 /* A contradicted leader gets no vote for this many election timeouts, in which the others can elect another. The
  * limit matters for a deposed leader, whose old entries can conflict without any fault. */
 #define OPPOSITION_TIMEOUTS 5
+#define BEYOND_ANY_LOG ((raft_index)1 << 48)
 
 /* A leader whose history is in question. */
 struct rival {
@@ -28,7 +27,7 @@ struct divergence {
 
 static struct rival *find_rival(const struct server *server, raft_id id)
 {
-    struct divergence *divergence = server->duties->divergence;
+    struct divergence *divergence = server->standing->divergence;
     for (size_t i = 0; i < divergence->count; i++) {
         if (divergence->rivals[i].id == id) {
             return &divergence->rivals[i];
@@ -55,7 +54,7 @@ static void request_read_index(struct server *server, struct rival *rival)
 
 static void question(struct server *server, raft_id id, raft_term term, bool is_contradicted)
 {
-    struct divergence *divergence = server->duties->divergence;
+    struct divergence *divergence = server->standing->divergence;
     struct rival *rival = find_rival(server, id);
     struct raft_status raft;
     if (rival == NULL && divergence->count == ARRAY_LEN(divergence->rivals)) {
@@ -74,19 +73,35 @@ static void question(struct server *server, raft_id id, raft_term term, bool is_
     request_read_index(server, rival);
 }
 
-static void stop_contradicted(struct server *server, raft_id leader, raft_term term)
+static void report_diverged(struct server *server, raft_id leader, raft_term term,
+                            const char *detail)
+{
+    struct peer_program program;
+    /* An etcd.c leader drops this acknowledgement and logs the cause. An upstream leader would count it. */
+    if (standing_report(server, EVIDENCE_CONTRADICTED, detail) &&
+        peers_program(server->peers, leader, &program) && program.has_placement) {
+        const struct raft_message report = {.type = RAFT_MSG_APP_RESP,
+                                            .from = server->machine->member_id,
+                                            .to = leader,
+                                            .term = term,
+                                            .index = BEYOND_ANY_LOG};
+        peers_send(server->peers, &report, 1);
+    }
+}
+
+static void report_contradicted(struct server *server, raft_id leader, raft_term term)
 {
     struct errbuf evidence;
     errf(&evidence, ERR_OK,
          "leader %" PRIx64 " of term %" PRIu64 " has committed different entries than this member",
          leader, term);
-    guard_stop_diverged(server, leader, term, evidence.text);
+    report_diverged(server, leader, term, evidence.text);
 }
 
 void divergence_on_conflict(struct server *server, const struct raft_message *message)
 {
     if (PLANTED(any_leader_is_right)) {
-        stop_contradicted(server, message->from, message->term);
+        report_contradicted(server, message->from, message->term);
         return;
     }
     LOG_WARN(&server->log,
@@ -117,8 +132,7 @@ bool divergence_rejects_read_index(struct server *server, raft_id leader, raft_i
          leader, index, commit);
     /* Compatibility: an upstream leader that is the only voter responds before its first commit. */
     if (peers_program(server->peers, leader, &program) && program.is_etcdc) {
-        guard_stop_diverged(server, leader, raft_current_term(node_raft(server->node)),
-                            evidence.text);
+        report_diverged(server, leader, raft_current_term(node_raft(server->node)), evidence.text);
     } else {
         LOG_WARN(&server->log, "ignored a read index that is older than this member's data",
                  log_error(evidence.text));
@@ -143,7 +157,7 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
     }
     if (is_response_to(rival, message)) {
         if (rival->is_contradicted && message->term == rival->term) {
-            stop_contradicted(server, rival->id, rival->term);
+            report_contradicted(server, rival->id, rival->term);
         } else {
             (void)divergence_rejects_read_index(server, rival->id, message->index, rival->commit);
         }
@@ -161,7 +175,7 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
 
 static void divergence_tick(struct server *server)
 {
-    struct divergence *divergence = server->duties->divergence;
+    struct divergence *divergence = server->standing->divergence;
     mono_ns now = loop_now(server->loop);
     for (size_t i = divergence->count; i-- > 0;) {
         struct rival *rival = &divergence->rivals[i];
@@ -175,13 +189,13 @@ static void divergence_tick(struct server *server)
 
 static void divergence_load(struct server *server)
 {
-    server->duties->divergence = NEW(struct divergence);
+    server->standing->divergence = NEW(struct divergence);
 }
 
 static void divergence_free(struct server *server)
 {
-    mem_free(server->duties->divergence);
-    server->duties->divergence = NULL;
+    mem_free(server->standing->divergence);
+    server->standing->divergence = NULL;
 }
 
 const struct duty divergence_duty = {

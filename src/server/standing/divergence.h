@@ -13,13 +13,13 @@
  *   - A read index is never below an entry that was committed before it was requested. If it is, the cluster has
  *     lost that entry.
  *
- * A member that has diverged exits and keeps its data directory (guard.c).
+ * A member that has diverged exits and keeps its data directory.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_DUTY_DIVERGENCE_H
-#define SERVER_DUTY_DIVERGENCE_H
+#ifndef SERVER_STANDING_DIVERGENCE_H
+#define SERVER_STANDING_DIVERGENCE_H
 
-#include "server/server_priv.h"
+#include "server/standing/standing_priv.h"
 
 /* Returns true if `message` is not for Raft; the caller must then drop it. */
 bool divergence_intercepts(struct server *server, const struct raft_message *message);
@@ -27,9 +27,5 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
 void divergence_on_conflict(struct server *server, const struct raft_message *message);
 /* Requests a read index from `leader`, whose log seems shorter than this member's committed log. */
 void divergence_suspect(struct server *server, raft_id leader);
-/* Returns true if read index `index` from `leader` is below `commit`, this member's commit index at the time of the
- * request. No read may be served with it. */
-bool divergence_rejects_read_index(struct server *server, raft_id leader, raft_index index,
-                                   raft_index commit);
 
 #endif

@@ -1,7 +1,6 @@
-#include "server/background/digests.h"
+#include "server/standing/digests.h"
 
 #include "base/digest.h"
-#include "server/background/duties.h"
 
 /* This many entries are remembered, because a heartbeat can name one that is already applied. An older one is
  * not compared, and a later heartbeat names another. */
@@ -117,7 +116,7 @@ const struct state_hash *digests_state_hash(const struct digests *digests)
 
 void digests_applied(struct server *server)
 {
-    struct digests *digests = server->duties->digests;
+    struct digests *digests = server->standing->digests;
     const struct machine *machine = server->machine;
     raft_index index = machine->applied;
     ASSERT(index >= digests->last);
@@ -166,7 +165,7 @@ void digests_forget(struct digests *digests)
 
 static void digests_turn(struct server *server)
 {
-    struct digests *digests = server->duties->digests;
+    struct digests *digests = server->standing->digests;
     if (digests->last != server->machine->applied && !server->machine->entry.is_on) {
         digests_applied(digests->server); /* The member has started from a snapshot. */
     }
@@ -175,16 +174,16 @@ static void digests_turn(struct server *server)
 
 static void digests_load(struct server *server)
 {
-    server->duties->digests = NEW(struct digests);
-    server->duties->digests->server = server;
-    server->duties->digests->first = 1;
+    server->standing->digests = NEW(struct digests);
+    server->standing->digests->server = server;
+    server->standing->digests->first = 1;
 }
 
 static void digests_free(struct server *server)
 {
-    ASSERT(server->duties->digests == NULL || server->duties->digests->running == NULL);
-    mem_free(server->duties->digests);
-    server->duties->digests = NULL;
+    ASSERT(server->standing->digests == NULL || server->standing->digests->running == NULL);
+    mem_free(server->standing->digests);
+    server->standing->digests = NULL;
 }
 
 const struct duty digests_duty = {.load = digests_load, .turn = digests_turn, .free = digests_free};

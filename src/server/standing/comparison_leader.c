@@ -1,9 +1,8 @@
 /* The leader's side of the comparison (comparison.c): it starts state checks, counts the reported hashes, and
- * sends its database to members that a majority has outvoted. */
-#include "server/background/comparison_priv.h"
+ * collects the requests of members that a majority has outvoted. */
+#include "server/standing/comparison_priv.h"
 
 #include "base/planted.h"
-#include "server/background/replicas.h"
 
 /* A check reads the whole database on every voter, so checks are this far apart, plus twice the time that the
  * last one took. */
@@ -11,15 +10,13 @@
 /* A member that takes this much longer than ten times the leader's own hash no longer delays the next check or
  * the report of a dispute. Its hash still counts if it arrives. */
 #define CHECK_PATIENCE_NS (30 * NS_PER_SEC)
-/* The database is not sent to the same member again before it could have reported the first one. */
-#define RESEND_NS (2 * NS_PER_SEC)
 
 static const struct state_hash *own_hash(const struct comparison *comparison)
 {
     static const struct state_hash none;
     return comparison->leader.check_id == 0
                ? &none
-               : digests_state_hash(comparison->server->duties->digests);
+               : digests_state_hash(comparison->server->standing->digests);
 }
 
 static bool is_voter(const struct server *server, member_id id)
@@ -40,8 +37,8 @@ static void refresh(struct comparison *comparison)
     raft_term term = raft_current_term(node_raft(server->node));
     if (leader->term != term) {
         *leader = (struct comparison_leader){.term = term};
-        comparison->wants_check |= comparison->is_disputed ||
-                                   comparison->standing != STANDING_SOUND || comparison->is_copy;
+        comparison->wants_check |=
+            comparison->is_disputed || comparison__needs_verdict(comparison->server);
     }
     for (size_t i = leader->member_count; i-- > 0;) {
         if (member_set_find(server->machine->members, leader->members[i].id) == NULL) {
@@ -60,7 +57,7 @@ static bool has_majority(const struct comparison *comparison, uint64_t hash)
     const struct raft_conf_state *configuration = &server->machine->conf_state;
     bool is_own = own_hash(comparison)->hash == hash;
     size_t votes = is_own && is_voter(server, server->machine->member_id);
-    size_t copies = comparison->is_copy ? votes : 0;
+    size_t copies = server->standing->is_copy ? votes : 0;
     size_t responses = 1;
     for (size_t i = 0; i < comparison->leader.member_count; i++) {
         const struct examinee *member = &comparison->leader.members[i];
@@ -98,27 +95,25 @@ static void judge_self(struct comparison *comparison)
         return;
     }
     leader->is_confirmed = own->hash == leader->verdict;
-    if (leader->is_confirmed) {
-        comparison__set_confirmed(comparison);
-    } else {
-        comparison__set_standing(comparison, STANDING_OUTVOTED);
-    }
+    (void)standing_report(comparison->server,
+                          leader->is_confirmed ? EVIDENCE_LIKE_MAJORITY : EVIDENCE_UNLIKE_MAJORITY,
+                          NULL);
     /* Starting from the hash keeps the digests of different databases apart. */
     if (leader->is_confirmed && !backend_digest(server->machine->backend).is_known) {
-        digests_rebase(server->duties->digests, own->hash);
+        digests_rebase(server->standing->digests, own->hash);
     }
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-struct survey {
+struct check_survey {
     bool is_running; /* A member is still working on the current check. */
     bool is_wanted;  /* A member needs another one. */
     bool is_wanted_by_voter;
     bool has_difference;
 };
 
-static struct survey survey_members(const struct comparison *comparison)
+static struct check_survey survey_members(const struct comparison *comparison)
 {
     const struct server *server = comparison->server;
     const struct comparison_leader *leader = &comparison->leader;
@@ -126,7 +121,8 @@ static struct survey survey_members(const struct comparison *comparison)
     bool is_overdue =
         loop_now(server->loop) - leader->check_began > CHECK_PATIENCE_NS + 10 * own->took_ns;
     bool wants = comparison->wants_check || own->status == STATE_HASH_MISSED;
-    struct survey survey = {.is_running = own->status == STATE_HASH_PENDING, .is_wanted = wants};
+    struct check_survey survey = {.is_running = own->status == STATE_HASH_PENDING,
+                                  .is_wanted = wants};
     for (size_t i = 0; i < leader->member_count; i++) {
         const struct examinee *member = &leader->members[i];
         const struct report *report = &member->report;
@@ -158,7 +154,7 @@ static void begin_check(struct comparison *comparison)
         leader->members[i].report.hash = 0;
     }
     comparison->wants_check = false;
-    digests_hash_at(server->duties->digests, leader->check_index);
+    digests_hash_at(server->standing->digests, leader->check_index);
     metric_add(comparison->checks_total, 1);
     LOG_INFO(&server->log, "comparing the data hashes of the members",
              log_u64("index", leader->check_index));
@@ -169,7 +165,7 @@ static void advance(struct comparison *comparison)
     const struct comparison_leader *leader = &comparison->leader;
     find_verdict(comparison);
     judge_self(comparison);
-    struct survey survey = survey_members(comparison);
+    struct check_survey survey = survey_members(comparison);
     const struct state_hash *own = own_hash(comparison);
     if (leader->verdict != 0) {
         comparison__set_disputed(comparison, false);
@@ -200,9 +196,9 @@ struct notice comparison__notice(struct comparison *comparison)
         .digest = own_hash(comparison)->digest,
         .verdict = leader->verdict,
     };
-    if (digests_at(server->duties->digests, digests_last(server->duties->digests),
+    if (digests_at(server->standing->digests, digests_last(server->standing->digests),
                    &notice.sample_digest)) {
-        notice.sample_index = digests_last(server->duties->digests);
+        notice.sample_index = digests_last(server->standing->digests);
     }
     notice.flags |= backend_digest(server->machine->backend).is_known ? NOTICE_DIGEST_KNOWN : 0;
     notice.flags |= server_is_fenced(server) ? NOTICE_FENCED : 0;
@@ -212,32 +208,20 @@ struct notice comparison__notice(struct comparison *comparison)
 
 /* ---- reports --------------------------------------------------------------------------------- */
 
-static void send_database(struct comparison *comparison, member_id id)
+member_id comparison_take_request(struct server *server)
 {
-    struct server *server = comparison->server;
-    struct comparison_leader *leader = &comparison->leader;
-    mono_ns now = loop_now(server->loop);
-    const struct raft_message message = {
-        .type = RAFT_MSG_SNAP,
-        .to = id,
-        .from = server->machine->member_id,
-        .term = leader->term,
-    };
-    if (!leader->is_confirmed || server_is_fenced(server) || server__is_delivering(server, id) ||
-        (leader->repaired == id && now - leader->repaired_at < RESEND_NS) ||
-        replicas_withholds_message(server, &message)) {
-        return;
+    struct comparison_leader *leader = &server->standing->comparison->leader;
+    if (leader->requests.count == 0 || !leader->is_confirmed || !server->is_leader ||
+        leader->term != raft_current_term(node_raft(server->node))) {
+        leader->requests.count = 0;
+        return RAFT_NONE;
     }
-    leader->repaired = id;
-    leader->repaired_at = now;
-    LOG_WARN(&server->log, "sending the database to a member with inconsistent data",
-             log_hex("remote-member-id", id));
-    server__deliver(server, &message);
+    return leader->requests.ids[--leader->requests.count];
 }
 
 bool comparison_is_member_fenced(const struct server *server, member_id id)
 {
-    const struct comparison_leader *leader = &server->duties->comparison->leader;
+    const struct comparison_leader *leader = &server->standing->comparison->leader;
     for (size_t i = 0; i < leader->member_count; i++) {
         if (leader->members[i].id == id) {
             return (leader->members[i].report.flags & REPORT_FENCED) != 0;
@@ -273,6 +257,6 @@ void comparison__on_report(struct comparison *comparison, member_id from,
     member->report = *report;
     member->report.hash = leader->check_id == 0 ? 0 : hash;
     if ((report->flags & REPORT_WANTS_DATABASE) != 0) {
-        send_database(comparison, from);
+        (void)raft_id_set_add(&leader->requests, from); /* It has room for all members. */
     }
 }

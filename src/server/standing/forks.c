@@ -1,16 +1,11 @@
-#include "server/background/forks.h"
+#include "server/standing/forks.h"
 
 #include "base/planted.h"
 #include "datadir/state_file.h"
 #include "peer/term_history.h"
-#include "server/background/duties.h"
 
-/* This is the index of the entry that carries a history. The entry of comparison.c has 0. In a heartbeat response the
- * entry is empty, and confirms that the follower has the leader's history. */
-#define HISTORY_TAG 1
 /* A follower that has been silent for this many heartbeat intervals may have restarted from another disk. */
 #define CONFIRMATION_HEARTBEATS 3
-#define LOG_INTERVAL_NS (10 * NS_PER_SEC)
 
 struct leadership {
     raft_id id;
@@ -27,6 +22,7 @@ struct forks {
     struct state_file *file;
     bool is_unsaved;
     bool has_crossed;
+    bool is_successor;
     raft_index observed;         /* The history covers the committed log up to this entry. */
     struct leadership committer; /* This leader has last advanced the commit index. */
     struct leadership compared;  /* This leader's history agrees with the own one. */
@@ -62,7 +58,7 @@ static void forget(struct forks *forks)
  * or a leader that sends no history has replaced it. */
 static void record(struct server *server, const struct term_record *fact)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     if (term_history_conflict(&forks->history, fact) != NULL) {
         LOG_WARN(&server->log,
                  "the recorded history of terms does not match the Raft log; discarding it",
@@ -70,6 +66,24 @@ static void record(struct server *server, const struct term_record *fact)
         forget(forks);
     }
     forks->is_unsaved |= term_history_add(&forks->history, fact);
+    forks->is_successor |= term_history_succession(&forks->history) != NULL;
+}
+
+/* Returns NULL if there has been no recovery, or no leader has given the last one an ID yet. */
+static const struct term_record *own_succession(const struct server *server)
+{
+    const struct term_record *last = term_history_succession(&server->standing->forks->history);
+    return last != NULL && last->term > server->standing->origin.recovered_in ? last : NULL;
+}
+
+bool forks_is_successor(const struct server *server)
+{
+    return server->standing->forks->is_successor && !PLANTED(succession_ignored);
+}
+
+bool forks_has_succession(const struct server *server, const struct term_history *theirs)
+{
+    return own_succession(server) != NULL && term_history_includes(theirs, own_succession(server));
 }
 
 /* Returns the last entry up to `high` that has the term of entry `low`. */
@@ -90,7 +104,7 @@ static raft_index end_of_term(const struct raft *raft, raft_index low, raft_inde
 /* Records what has been committed since the last call. */
 static void observe(struct server *server)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -113,13 +127,13 @@ static void observe(struct server *server)
     }
 }
 
-/* A member without peers has nobody to compare with, and is spared the write. */
+/* A member without peers or a predecessor has nobody to compare with, and is spared the write. */
 static void save(struct server *server)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     struct buf bytes = {0};
     if (!forks->is_unsaved || server->is_stopping ||
-        (machine_is_alone(server->machine) && !server->config->force_new_cluster)) {
+        (machine_is_alone(server->machine) && !forks->is_successor)) {
         return;
     }
     forks->is_unsaved = false;
@@ -133,7 +147,7 @@ static void save(struct server *server)
 static void adopt(struct server *server, const struct raft_message *heartbeat,
                   const struct term_history *leaders)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -156,12 +170,12 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
 
 bool forks_has_crossed(const struct server *server)
 {
-    return server->duties->forks->has_crossed;
+    return server->standing->forks->has_crossed;
 }
 
 void forks_on_install(struct server *server)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     if (forks->has_crossed) {
         forget(forks);
         forks->has_crossed = false;
@@ -183,7 +197,7 @@ static struct confirmation *find_confirmation(struct forks *forks, raft_id follo
 
 static void note_confirmation(struct server *server, const struct raft_message *response)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     if (!server->is_leader || response->term != raft_current_term(node_raft(server->node))) {
         return;
     }
@@ -201,7 +215,7 @@ static void note_confirmation(struct server *server, const struct raft_message *
 static bool is_confirmed(struct server *server, const struct raft_message *heartbeat)
 {
     const struct confirmation *confirmation =
-        find_confirmation(server->duties->forks, heartbeat->to, heartbeat->term);
+        find_confirmation(server->standing->forks, heartbeat->to, heartbeat->term);
     mono_ns connected_at = 0;
     if (PLANTED(stale_leader_stops)) {
         return confirmation != NULL;
@@ -225,53 +239,32 @@ static bool is_from_leader(const struct raft_message *message)
     return message->type == RAFT_MSG_HEARTBEAT || message->type == RAFT_MSG_SNAP;
 }
 
-bool forks_annotate(struct server *server, const struct raft_message *message,
-                    struct raft_entry *entry_out)
+void forks_write(struct server *server, const struct raft_message *message,
+                 struct peer_extensions *extensions)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     struct peer_program program;
-    struct buf bytes = {0};
-    *entry_out = (struct raft_entry){.index = HISTORY_TAG};
-    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
-        return is_same(forks->adopted, message->to, message->term);
-    }
+    extensions->confirms_history = is_same(forks->adopted, message->to, message->term);
     if ((!is_vote_request(message) && !is_from_leader(message)) ||
         (message->type == RAFT_MSG_HEARTBEAT && is_confirmed(server, message)) ||
         (peers_program(server->peers, message->to, &program) && !program.is_etcdc)) {
-        return false;
+        return;
     }
     observe(server);
-    term_history_encode(&forks->history, &bytes);
-    entry_out->payload = raft_payload_copy(buf_slice(&bytes));
-    buf_fini(&bytes);
-    return true;
+    extensions->history = &forks->history;
 }
 
-static const struct raft_entry *find_annotation(const struct raft_message *message)
-{
-    for (size_t i = 0; i < message->entry_count; i++) {
-        if (message->entries[i].index == HISTORY_TAG) {
-            return &message->entries[i];
-        }
-    }
-    return NULL;
-}
-
-static bool may_log(struct server *server)
-{
-    mono_ns now = loop_now(server->loop);
-    if (now < server->duties->forks->next_log_at) {
-        return false;
-    }
-    server->duties->forks->next_log_at = now + LOG_INTERVAL_NS;
-    return true;
-}
-
-static bool on_conflict(struct server *server, const struct raft_message *message, raft_term term)
+static bool on_conflict(struct server *server, const struct raft_message *message,
+                        const struct term_history *theirs, raft_term term)
 {
     bool only_reports = server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
-    metric_add(server->duties->forks->conflicts_total, 1);
-    if (may_log(server)) {
+    metric_add(server->standing->forks->conflicts_total, 1);
+    if (forks_is_successor(server) && !forks_has_succession(server, theirs)) {
+        succession_log_predecessor(server, message->from,
+                                   "it continues a different history than member/terms");
+        return true;
+    }
+    if (standing__may_log(server, &server->standing->forks->next_log_at)) {
         LOG_ERROR(&server->log,
                   "another member continues a different history of this cluster, as after a "
                   "restore or a revert to disk images",
@@ -280,10 +273,16 @@ static bool on_conflict(struct server *server, const struct raft_message *messag
                   log_str("remedy", "copy all data directories, and stop the members of the "
                                     "history that is to be discarded"));
     }
-    server->duties->forks->has_crossed |= only_reports && is_from_leader(message);
+    server->standing->forks->has_crossed |= only_reports && is_from_leader(message);
     if (!only_reports && is_vote_request(message)) {
-        server->duties->forks->refused =
+        server->standing->forks->refused =
             (struct leadership){.id = message->from, .term = message->term};
+    }
+    if (guard_detects_rival(server, message)) {
+        return true;
+    }
+    if (!only_reports && is_from_leader(message)) {
+        guard_on_other_history(server, message);
     }
     return !only_reports;
 }
@@ -310,52 +309,42 @@ static raft_term find_foreign_tail(const struct raft *raft, const struct term_hi
     return 0;
 }
 
-bool forks_reject(struct server *server, const struct raft_message *message)
+bool forks_reject(struct server *server, const struct raft_message *message,
+                  const struct peer_extensions *extensions)
 {
-    struct forks *forks = server->duties->forks;
-    struct term_history theirs;
-    bool is_response = message->type == RAFT_MSG_HEARTBEAT_RESP;
-    if (message->type == RAFT_MSG_APP) {
-        /* If a refused candidate has won, its entries arrive before the heartbeat with its history. */
-        return is_same(forks->refused, message->from, message->term) &&
-               !is_same(forks->compared, message->from, message->term);
+    struct forks *forks = server->standing->forks;
+    const struct term_history *theirs = extensions->history;
+    /* If a refused candidate has won, its entries arrive before the heartbeat with its history. */
+    if (message->type == RAFT_MSG_APP && is_same(forks->refused, message->from, message->term) &&
+        !is_same(forks->compared, message->from, message->term)) {
+        return true;
     }
-    if ((!is_response && !is_vote_request(message) && !is_from_leader(message)) ||
-        find_annotation(message) == NULL || PLANTED(history_ignored) || PLANTED(fork_serves)) {
-        return false;
-    }
-    if (is_response) {
+    if (extensions->confirms_history) {
         note_confirmation(server, message);
-        return false;
     }
-    struct slice bytes = raft_payload_slice(find_annotation(message)->payload);
-    if (term_history_decode(bytes, &theirs) != ERR_OK) {
-        if (may_log(server)) {
-            LOG_WARN(&server->log, "ignored an invalid history of terms in a Raft message",
-                     log_hex("remote-member-id", message->from));
-        }
-        return false;
+    if (theirs == NULL || PLANTED(history_ignored) || PLANTED(fork_serves)) {
+        return guard_detects_rival(server, message);
     }
     observe(server);
-    const struct term_record *conflict = term_history_compare(&forks->history, &theirs);
+    const struct term_record *conflict = term_history_compare(&forks->history, theirs);
     raft_term term =
-        conflict != NULL ? conflict->term : find_foreign_tail(node_raft(server->node), &theirs);
+        conflict != NULL ? conflict->term : find_foreign_tail(node_raft(server->node), theirs);
     if (term != 0) {
-        return on_conflict(server, message, term);
+        return on_conflict(server, message, theirs, term);
     }
     if (message->type == RAFT_MSG_HEARTBEAT) {
         forks->compared = (struct leadership){.id = message->from, .term = message->term};
     }
     if (message->type == RAFT_MSG_HEARTBEAT &&
         message->term == raft_current_term(node_raft(server->node))) {
-        adopt(server, message, &theirs);
+        adopt(server, message, theirs);
     }
-    return false;
+    return guard_detects_rival(server, message);
 }
 
 bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat)
 {
-    const struct forks *forks = server->duties->forks;
+    const struct forks *forks = server->standing->forks;
     return forks->committer.id != RAFT_NONE &&
            !is_same(forks->committer, heartbeat->from, heartbeat->term) &&
            !is_same(forks->compared, heartbeat->from, heartbeat->term);
@@ -371,12 +360,13 @@ static void forks_tick(struct server *server)
 
 static void forks_leader_changed(struct server *server)
 {
-    struct forks *forks = server->duties->forks;
+    struct forks *forks = server->standing->forks;
     raft_term term = raft_current_term(node_raft(server->node));
     if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
         return;
     }
-    const struct term_record fact = {.term = term, .id = env_random_u64(server->options.env) | 1};
+    struct term_record fact = {.term = term, .id = env_random_u64(server->options.env) | 3};
+    fact.id -= forks->is_successor && own_succession(server) == NULL;
     forks->adopted = (struct leadership){.id = server->machine->member_id, .term = term};
     forks->confirmation_count = 0;
     record(server, &fact);
@@ -399,7 +389,7 @@ static void forks_load(struct server *server)
     struct forks *forks = NEW(struct forks);
     struct raft_status status;
     struct buf bytes = {0};
-    server->duties->forks = forks;
+    server->standing->forks = forks;
     forks->conflicts_total = metrics_counter(
         server->options.metrics, "etcdc_server_history_conflicts_total",
         "Raft messages from members that continue a different history of this cluster.", "");
@@ -408,6 +398,8 @@ static void forks_load(struct server *server)
         LOG_WARN(&server->log, "the recorded history of terms is invalid; starting without it");
     }
     buf_fini(&bytes);
+    forks->is_successor = server->standing->origin.recovered_in != 0 ||
+                          term_history_succession(&forks->history) != NULL;
     if (server->config->force_new_cluster ||
         is_outdated(&forks->history, node_raft(server->node))) {
         forget(forks);
@@ -419,21 +411,21 @@ static void forks_load(struct server *server)
 
 static void forks_stop(struct server *server)
 {
-    state_file_stop(server->duties->forks->file);
+    state_file_stop(server->standing->forks->file);
 }
 
 static bool forks_is_stopped(struct server *server)
 {
-    return state_file_is_idle(server->duties->forks->file);
+    return state_file_is_idle(server->standing->forks->file);
 }
 
 static void forks_free(struct server *server)
 {
-    if (server->duties->forks != NULL) {
-        state_file_close(&server->duties->forks->file);
+    if (server->standing->forks != NULL) {
+        state_file_close(&server->standing->forks->file);
     }
-    mem_free(server->duties->forks);
-    server->duties->forks = NULL;
+    mem_free(server->standing->forks);
+    server->standing->forks = NULL;
 }
 
 const struct duty forks_duty = {.load = forks_load,

@@ -9,10 +9,10 @@
  * comparison.c compares both between members.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_DUTY_DIGESTS_H
-#define SERVER_DUTY_DIGESTS_H
+#ifndef SERVER_STANDING_DIGESTS_H
+#define SERVER_STANDING_DIGESTS_H
 
-#include "server/background/duties.h"
+#include "server/standing/standing_priv.h"
 
 enum state_hash_status {
     STATE_HASH_NONE,

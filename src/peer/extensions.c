@@ -1,0 +1,173 @@
+#include "peer/extensions.h"
+
+/* The index of an entry tells what it holds. Every release ignores unknown tags, so a new extension takes the next. */
+enum { TAG_COMPARISON, TAG_HISTORY };
+
+#define HOLD_SERIAL_SHIFT 24
+#define HOLD_AT_ZERO_BIT (PEER_HOLD_SECONDS_MAX + 1)
+
+static bool has_hold(enum raft_message_type type)
+{
+    return type == RAFT_MSG_HEARTBEAT || type == RAFT_MSG_HEARTBEAT_RESP ||
+           type == RAFT_MSG_TIMEOUT_NOW;
+}
+
+static bool has_history(enum raft_message_type type)
+{
+    return type == RAFT_MSG_HEARTBEAT || type == RAFT_MSG_SNAP || type == RAFT_MSG_VOTE ||
+           type == RAFT_MSG_PRE_VOTE;
+}
+
+bool peer_extensions_fit(enum raft_message_type type)
+{
+    return has_hold(type) || has_history(type);
+}
+
+/* `words` is a struct notice or a struct report of `size` bytes. */
+static struct raft_payload *encode_words(const void *words, size_t size)
+{
+    uint8_t bytes[sizeof(struct notice)];
+    size_t len = 0;
+    ASSERT(size <= sizeof(bytes));
+    for (size_t at = 0; at < size; at += 8) {
+        uint64_t word;
+        memcpy(&word, (const uint8_t *)words + at, 8);
+        put_le64(bytes + at, word);
+        len = word != 0 ? at + 8 : len;
+    }
+    return raft_payload_copy(slice_of(bytes, len));
+}
+
+static void decode_words(const struct raft_entry *entry, void *words, size_t size)
+{
+    struct slice bytes = entry != NULL ? raft_payload_slice(entry->payload) : SLICE_EMPTY;
+    for (size_t at = 0; at < size && at + 8 <= bytes.len; at += 8) {
+        uint64_t word = get_le64(bytes.data + at);
+        memcpy((uint8_t *)words + at, &word, 8);
+    }
+}
+
+static void add_entry(struct raft_message *message, raft_index tag, struct raft_payload *payload)
+{
+    ASSERT(message->entry_count < PEER_EXTENSION_ENTRIES);
+    message->entries[message->entry_count++] =
+        (struct raft_entry){.index = tag, .payload = payload};
+}
+
+static const struct raft_entry *find_entry(const struct raft_message *message, raft_index tag)
+{
+    for (size_t i = 0; i < message->entry_count; i++) {
+        if (message->entries[i].index == tag) {
+            return &message->entries[i];
+        }
+    }
+    return NULL;
+}
+
+/* 0.2 looks for the comparison in the first entry only. */
+void peer_extensions_put(const struct peer_extensions *extensions, struct raft_message *message,
+                         struct raft_entry entries[PEER_EXTENSION_ENTRIES])
+{
+    const struct peer_hold *hold = &extensions->hold;
+    ASSERT(peer_extensions_fit(message->type));
+    ASSERT(hold->seconds <= PEER_HOLD_SECONDS_MAX);
+    message->entries = entries;
+    message->entry_count = 0;
+    if (message->type == RAFT_MSG_HEARTBEAT && extensions->notice.flags != 0) {
+        add_entry(message, TAG_COMPARISON,
+                  encode_words(&extensions->notice, sizeof(struct notice)));
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
+        if (extensions->report.flags != 0) {
+            add_entry(message, TAG_COMPARISON,
+                      encode_words(&extensions->report, sizeof(struct report)));
+        }
+        if (extensions->confirms_history) {
+            add_entry(message, TAG_HISTORY, NULL);
+        }
+        message->commit = extensions->health.unreached << 1 | (extensions->health.can_lead ? 1 : 0);
+    }
+    if (has_history(message->type) && extensions->history != NULL) {
+        struct buf bytes = {0};
+        term_history_encode(extensions->history, &bytes);
+        add_entry(message, TAG_HISTORY, raft_payload_copy(buf_slice(&bytes)));
+        buf_fini(&bytes);
+    }
+    if (has_hold(message->type)) {
+        message->vote = hold->serial << HOLD_SERIAL_SHIFT |
+                        (hold->is_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold->seconds;
+    }
+}
+
+void peer_extensions_release(struct raft_message *message)
+{
+    while (message->entry_count > 0) {
+        raft_payload_unref(&message->entries[--message->entry_count].payload);
+    }
+}
+
+FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history *history,
+                              struct peer_extensions *out)
+{
+    *out = (struct peer_extensions){0};
+    if (!peer_extensions_fit(message->type)) {
+        return ERR_OK;
+    }
+    const struct raft_entry *comparison = find_entry(message, TAG_COMPARISON);
+    const struct raft_entry *terms = find_entry(message, TAG_HISTORY);
+    message->entries = NULL;
+    message->entry_count = 0;
+    if (message->type == RAFT_MSG_HEARTBEAT) {
+        decode_words(comparison, &out->notice, sizeof(out->notice));
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
+        decode_words(comparison, &out->report, sizeof(out->report));
+        out->confirms_history = terms != NULL;
+        out->health.can_lead = (message->commit & 1) != 0;
+        out->health.unreached = message->commit >> 1;
+        message->commit = 0;
+    }
+    if (has_hold(message->type)) {
+        out->hold.serial = message->vote >> HOLD_SERIAL_SHIFT;
+        out->hold.seconds = message->vote & PEER_HOLD_SECONDS_MAX;
+        out->hold.is_at_zero = (message->vote & HOLD_AT_ZERO_BIT) != 0;
+        message->vote = 0;
+        /* 0.1 puts digests into these four fields, which Raft would reject. */
+        message->index = message->log_term = message->reject_hint = 0;
+        message->reject = false;
+    }
+    if (has_history(message->type) && terms != NULL) {
+        TRY(term_history_decode(raft_payload_slice(terms->payload), history));
+        out->history = history;
+    }
+    return ERR_OK;
+}
+
+/* ---- stamps ---------------------------------------------------------------------------------- */
+
+enum { ORIGIN_AT = 1, TERM_AT = 9, SEQUENCE_AT = 17 };
+_Static_assert(SEQUENCE_AT + 8 == FORWARD_STAMP_LEN, "the stamp ends with the sequence");
+
+struct slice forward_stamp_encode(const struct forward_stamp *stamp, uint8_t out[FORWARD_STAMP_LEN])
+{
+    out[0] = (uint8_t)stamp->kind;
+    put_be64(out + ORIGIN_AT, stamp->origin);
+    put_be64(out + TERM_AT, stamp->term);
+    put_be64(out + SEQUENCE_AT, stamp->sequence);
+    return slice_of(out, FORWARD_STAMP_LEN);
+}
+
+bool forward_stamp_decode(struct slice context, struct forward_stamp *out)
+{
+    if (context.len != FORWARD_STAMP_LEN || context.data[0] < FORWARD_PROPOSED ||
+        context.data[0] > FORWARD_OVERTAKEN) {
+        return false;
+    }
+    *out = (struct forward_stamp){
+        .kind = (enum forward_kind)context.data[0],
+        .origin = get_be64(context.data + ORIGIN_AT),
+        .term = get_be64(context.data + TERM_AT),
+        .sequence = get_be64(context.data + SEQUENCE_AT),
+    };
+    return true;
+}

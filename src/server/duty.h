@@ -1,0 +1,37 @@
+/* A background task, with its callbacks. server/background/duties.c has the table of all of them.
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_DUTY_H
+#define SERVER_DUTY_H
+
+#include <stdbool.h>
+
+struct server;
+
+/* Functions that a duty has no need of are NULL. */
+struct duty {
+    /* The data directory is about to be read: what reads it may tell this duty of it already. */
+    void (*open)(struct server *server);
+    /* The member's state is loaded, and nothing runs yet. */
+    void (*load)(struct server *server);
+    void (*start)(struct server *server);
+    /* In each turn of the loop: before requests and entries get their turn; */
+    void (*turn_begin)(struct server *server);
+    /* after committed entries were applied, before reads are answered; */
+    void (*turn)(struct server *server);
+    /* after reads were answered, before done() of requests is called; */
+    void (*turn_late)(struct server *server);
+    /* after that, because done() may have given this duty work. */
+    void (*turn_end)(struct server *server);
+    void (*tick)(struct server *server); /* in each tick of raft */
+    /* server->leader is another one, or none, or this member begins or ends to lead. */
+    void (*leader_changed)(struct server *server);
+    /* The member stops: begins nothing more, and gives up what need not end. */
+    void (*stop)(struct server *server);
+    /* At the end of each turn since then. False: something of this duty is still under way. */
+    bool (*is_stopped)(struct server *server);
+    /* Also when the others were never called. Safe when it has been called. */
+    void (*free)(struct server *server);
+};
+
+#endif

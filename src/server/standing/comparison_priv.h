@@ -1,0 +1,77 @@
+/* Shared by comparison.c, the follower's side of the comparison, and comparison_leader.c. */
+#ifndef SERVER_STANDING_COMPARISON_PRIV_H
+#define SERVER_STANDING_COMPARISON_PRIV_H
+
+#include "server/standing/digests.h"
+
+/* The leader's record of one member. */
+struct examinee {
+    member_id id;
+    mono_ns heard_at;
+    struct report report; /* The hash outlasts later reports that have none. */
+};
+
+struct comparison_leader {
+    raft_term term;
+    uint64_t check_id;
+    raft_index check_index;
+    uint64_t verdict;
+    bool is_confirmed; /* The last verdict of this term was the leader's own hash. */
+    mono_ns check_began;
+    struct examinee members[RAFT_MEMBERS_MAX];
+    size_t member_count;
+    struct raft_id_set requests; /* These members have asked for the database. */
+};
+
+enum relation { RELATION_PENDING, RELATION_SAME, RELATION_UNKNOWN, RELATION_DIFFERENT };
+
+struct comparison_follower {
+    raft_term term;
+    enum relation relation; /* This compares the own digest with the leader's. */
+    bool has_sample;        /* The sample waits until its entry is applied. */
+    raft_index sample_index;
+    uint64_t sample_digest;
+    uint64_t check_id;
+    bool takes_part; /* The state hash belongs to that check. */
+    bool has_rebased;
+    bool is_in_majority;
+
+    /* A session lasts while the term, the leader's process and the connection to it stay the same. */
+    uint64_t incarnation; /* This is 0 until the first heartbeat. */
+    mono_ns connected_at;
+    mono_ns session_began;
+    raft_index session_commit; /* This member had committed this entry before the session. */
+    bool has_heartbeat;
+    bool is_verified; /* The leader's history includes that entry, or nothing can tell. */
+};
+
+struct comparison {
+    struct server *server;
+    uint64_t incarnation;
+    bool is_disputed;
+    bool upstream_differs;
+    bool wants_check;
+    bool has_offer; /* See comparison_take_offer() and comparison_set_resyncing(). */
+    bool is_paused;
+    bool wants_database;
+    struct comparison_follower follower;
+    struct comparison_leader leader;
+    struct metric *disputed_metric;
+    struct metric *checks_total;
+};
+
+/* Returns true if this member waits for a majority to judge its data. */
+static inline bool comparison__needs_verdict(const struct server *server)
+{
+    return server->standing->state.data != DATA_SOUND || server->standing->is_copy;
+}
+
+/* comparison.c */
+void comparison__set_disputed(struct comparison *comparison, bool is_disputed);
+
+/* comparison_leader.c; only the leader calls these. */
+struct notice comparison__notice(struct comparison *comparison);
+void comparison__on_report(struct comparison *comparison, member_id from,
+                           const struct report *report);
+
+#endif

@@ -1,0 +1,34 @@
+/* Keeps this member's term history (peer/term_history.h), and compares it with that of every candidate and leader.
+ *
+ * The history describes this member's own log, and is stored in member/terms. It travels as an extra entry of
+ * vote requests, snapshots and heartbeats, which upstream etcd and earlier releases ignore. If the two conflict:
+ *
+ *   - A candidate gets no vote. A write is on a majority, so no member of a discarded history can win once that
+ *     majority knows the write to be committed.
+ *   - A leader is not followed. Its read index then shows who has the majority (divergence.h).
+ *   - A peer that lacks this member's succession is a predecessor, and is ignored even if it has a majority.
+ *
+ * With --on-inconsistency=report any other conflict is only reported, and a database that a snapshot replaces is kept.
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_STANDING_FORKS_H
+#define SERVER_STANDING_FORKS_H
+
+#include "server/standing/standing_priv.h"
+
+void forks_write(struct server *server, const struct raft_message *message,
+                 struct peer_extensions *extensions);
+/* Returns true if the sender's history conflicts with this member's; the caller must then drop the message. */
+bool forks_reject(struct server *server, const struct raft_message *message,
+                  const struct peer_extensions *extensions);
+/* Returns true if this member's cluster has been restored or forced. */
+bool forks_is_successor(const struct server *server);
+/* Returns true if the history of a peer shows that it has taken part in the last such recovery. */
+bool forks_has_succession(const struct server *server, const struct term_history *theirs);
+/* Returns true if this member has committed entries with another leader since its start, and the sender of
+ * `heartbeat` has not shown that it has them. */
+bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat);
+/* Call it when another member's database has replaced this one's. */
+void forks_on_install(struct server *server);
+
+#endif

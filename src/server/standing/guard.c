@@ -1,0 +1,150 @@
+/* Reports the Raft messages that were dropped as invalid, and detects that the own disk was rolled back.
+ *
+ * A leader's heartbeat commits no more than this member has acknowledged in the leader's term, and this member
+ * acknowledges only when the term and the entries are durable. Within a term, no acknowledged entry is ever
+ * truncated. So a heartbeat that commits beyond the end of the log, or in a term that this member has not seen,
+ * proves that durable state is gone. A crash, a power loss, a slow disk and a snapshot cannot cause that.
+ *
+ * A member that has since committed entries with another leader may hold their only copy, and may belong to a
+ * working majority. One heartbeat does not stop it: the sender has to prove a majority (divergence.h).
+ *
+ * A leader knows only the acknowledgements of its own term. If the leader has changed since the member last ran,
+ * the rollback goes unnoticed, and the member catches up like any other that was down.
+ *
+ * An image from when its member was the only voter elects itself. It learns of the real cluster from that cluster's
+ * leader, or from the endpoints of --join (survey.c).
+ *
+ * Compatibility: upstream panics on such a heartbeat. */
+#include "server/standing/standing_priv.h"
+
+#include "base/planted.h"
+#include "raft/conflict.h"
+#include "server/standing/divergence.h"
+#include "server/standing/forks.h"
+
+#include <inttypes.h>
+
+struct guard {
+    struct metric *invalid_total;
+    uint64_t logged_count;
+    mono_ns next_log_at;
+    mono_ns next_error_at;
+};
+
+static bool may_log_error(struct server *server)
+{
+    return standing__may_log(server, &server->standing->guard->next_error_at);
+}
+
+static void log_invalid(struct server *server)
+{
+    struct guard *guard = server->standing->guard;
+    const struct raft_invalid *invalid = raft_last_invalid(node_raft(server->node));
+    metric_set(guard->invalid_total, (double)invalid->count);
+    if (invalid->count == guard->logged_count || !standing__may_log(server, &guard->next_log_at)) {
+        return;
+    }
+    LOG_WARN(&server->log, "dropped invalid Raft messages",
+             log_u64("count", invalid->count - guard->logged_count),
+             log_str("last-message-type", raft_message_type_name(invalid->type)),
+             log_hex("last-from", invalid->from), log_str("last-reason", invalid->reason));
+    guard->logged_count = invalid->count;
+}
+
+/* The membership is current only once this member has published itself. */
+bool guard_is_alone_without(const struct server *server, member_id id)
+{
+    const struct member_set *members = server->machine->members;
+    return server->is_leader && server->has_published &&
+           server->machine->conf_state.voters.count == 1 && member_set_find(members, id) == NULL &&
+           !member_set_is_removed(members, id);
+}
+
+/* Every member of a cluster was added through its log. So, unless a recovery lies between them, the side that does
+ * not know the other is the old one. */
+bool guard_report_outgrown(struct server *server, enum evidence evidence, member_id other)
+{
+    struct errbuf detail;
+    errf(&detail, ERR_OK,
+         "this member was started on an old copy of its data directory, from before the cluster "
+         "added member %" PRIx64,
+         other);
+    return standing_report(server, evidence, detail.text);
+}
+
+bool guard_detects_rival(struct server *server, const struct raft_message *message)
+{
+    const struct raft *raft = node_raft(server->node);
+    if ((message->type != RAFT_MSG_HEARTBEAT && message->type != RAFT_MSG_APP) ||
+        raft_get_state(raft) != RAFT_LEADER || message->term != raft_current_term(raft) ||
+        message->to != server->machine->member_id || message->from == message->to) {
+        return false;
+    }
+    if (guard_is_alone_without(server, message->from)) {
+        (void)guard_report_outgrown(server, EVIDENCE_LOST_ENTRIES, message->from);
+    } else if (may_log_error(server)) {
+        LOG_ERROR(&server->log,
+                  "another member leads in the same term; the disk of a voter was rolled back",
+                  log_hex("other-leader", message->from), log_u64("term", message->term),
+                  log_str("remedy", "stop the member that was rolled back, and replace it"));
+    }
+    return true;
+}
+
+void guard_on_other_history(struct server *server, const struct raft_message *message)
+{
+    if (guard_is_alone_without(server, message->from)) {
+        (void)guard_report_outgrown(server, EVIDENCE_LOST_ENTRIES, message->from);
+    } else {
+        divergence_on_conflict(server, message);
+    }
+}
+
+void guard_on_invalid_message(struct server *server, const struct raft_message *message)
+{
+    const struct raft_invalid *invalid = raft_last_invalid(node_raft(server->node));
+    log_invalid(server);
+    if (invalid->reason == raft_reason_conflict) {
+        divergence_on_conflict(server, message);
+    }
+    if (invalid->reason == raft_reason_follower_ahead && may_log_error(server)) {
+        LOG_ERROR(&server->log,
+                  "a member has committed entries that this leader lacks; if a disk was rolled "
+                  "back, that member may hold the only copy of acknowledged writes",
+                  log_hex("member-id", message->from));
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT &&
+        raft_last_invalid(node_raft(server->node))->is_log_lost && !PLANTED(rollback_ignored)) {
+        struct raft_status raft;
+        struct errbuf evidence;
+        if (forks_doubt_leader(server, message) && !PLANTED(stale_leader_stops)) {
+            divergence_on_conflict(server, message);
+            return;
+        }
+        raft_status(node_raft(server->node), &raft);
+        errf(&evidence, ERR_OK,
+             "this member (%" PRIx64
+             ") has lost acknowledged writes: it acknowledged entry %" PRIu64 " in term %" PRIu64
+             ", but its WAL now ends at entry %" PRIu64,
+             server->machine->member_id, message->commit, message->term, raft.last_index);
+        (void)standing_report(server, EVIDENCE_LOST_ENTRIES, evidence.text);
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void guard_load(struct server *server)
+{
+    server->standing->guard = NEW(struct guard);
+    server->standing->guard->invalid_total =
+        metrics_counter(server->options.metrics, "etcdc_server_invalid_raft_messages_total",
+                        "Raft messages from other members that were dropped as invalid.", "");
+}
+
+static void guard_free(struct server *server)
+{
+    mem_free(server->standing->guard);
+    server->standing->guard = NULL;
+}
+
+const struct duty guard_duty = {.load = guard_load, .tick = log_invalid, .free = guard_free};

@@ -1,0 +1,328 @@
+/* Keeps the member's state, makes it durable, and acts on its changes.
+ *
+ * Safety state is written on the event loop, before anything else can happen. That is rare, and the member has no
+ * clients to delay in most cases, because it is fenced before or after. */
+#include "server/standing/standing_priv.h"
+
+#include "base/planted.h"
+#include "datadir/rollback.h"
+#include "datadir/state_file.h"
+#include "server/standing/divergence.h"
+#include "server/standing/forks.h"
+
+/* A sound member that can win an election does so within two election timeouts. */
+#define LEADERLESS_TIMEOUTS 3
+/* The report of a diverged member to its leader needs time to leave. */
+#define REPORT_NS (500 * NS_PER_MS)
+/* An exit waits this long for the last writes to the WAL, which the mark is bound to. */
+#define DRAIN_NS (2 * NS_PER_SEC)
+
+bool standing_may(const struct server *server, enum permission permission)
+{
+    return (server->standing->permissions & permission) != 0;
+}
+
+struct member_state standing_state(const struct server *server)
+{
+    return server->standing->state;
+}
+
+bool server_is_fenced(const struct server *server)
+{
+    return !standing_may(server, MAY_SHOW_DATA);
+}
+
+void server_on_fence(struct server *server, void (*fenced)(void *ctx), void *ctx)
+{
+    server->standing->on_fence = fenced;
+    server->standing->on_fence_ctx = ctx;
+}
+
+/* ---- the verdict on the data ----------------------------------------------------------------- */
+
+/* The corrupt file of an unverified member stays, and has the same effect at the next start. */
+static void store_verdict(const struct standing *standing)
+{
+    const uint8_t bytes[] = {(uint8_t)standing->state.data, standing->is_copy};
+    if (standing->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
+        state_file_store_now(standing->file, slice_of(bytes, sizeof(bytes)));
+    }
+}
+
+static void log_verdict(const struct server *server)
+{
+    static const char *const messages[DATA_COUNT] = {
+        [DATA_SOUND] = "the data of this member is consistent again",
+        [DATA_DISSENTING] = "data inconsistency detected: this member has applied different writes "
+                            "than the leader, and keeps its data until a majority decides",
+        [DATA_OUTVOTED] = "data inconsistency detected: this member differs from the majority",
+        [DATA_UNVERIFIED] =
+            "member/standing is corrupt, so this member's data counts as "
+            "inconsistent until a majority confirms it; start all voters, or delete "
+            "the file if \"etcdctl endpoint hashkv --cluster\" shows equal hashes",
+    };
+    enum data_verdict verdict = server->standing->state.data;
+    metric_set(server->standing->outvoted_metric, verdict == DATA_OUTVOTED);
+    LOG_AT(&server->log, verdict == DATA_SOUND ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
+           messages[verdict], log_hex("local-member-id", server->machine->member_id),
+           log_str("on-inconsistency", server->config->on_inconsistency));
+}
+
+void standing_on_copy(struct server *server)
+{
+    if (!server->standing->is_copy && !PLANTED(copy_votes)) {
+        server->standing->is_copy = true;
+        store_verdict(server->standing);
+    }
+}
+
+void standing_on_install(struct server *server)
+{
+    comparison_on_install(server);
+    forks_on_install(server);
+    (void)standing_report(server, EVIDENCE_NEW_DATA, NULL);
+}
+
+/* ---- exits ----------------------------------------------------------------------------------- */
+
+static enum side_file mark_of(const struct standing *standing)
+{
+    return standing->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED : SIDE_FILE_ROLLED_BACK;
+}
+
+static bool write_mark(const struct server *server, bool binds)
+{
+    const struct standing *standing = server->standing;
+    struct errbuf why;
+    if (rollback_mark(server->config, server->options.env->disk, mark_of(standing),
+                      standing->detail.text, binds, &why) == ERR_OK) {
+        return true;
+    }
+    LOG_ERROR(&server->log,
+              "cannot write the marker file that prevents a restart; do not restart this member "
+              "with this data directory",
+              log_error(why.text));
+    return false;
+}
+
+/* The mark keeps a restarted member from voting, and from accepting a snapshot that would replace its data. */
+static void begin_exit(struct server *server, const char *detail)
+{
+    struct standing *standing = server->standing;
+    ASSERT(detail != NULL);
+    if (standing->state.phase == PHASE_SUPERSEDED) {
+        fatal("%s", detail);
+    }
+    errf(&standing->detail, ERR_OK, "%s", detail);
+    standing->is_marked = write_mark(server, false);
+    standing->exit_at =
+        loop_now(server->loop) + (standing->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
+}
+
+/* The owner may stop the server, which it cannot do while a peer's input is being read. */
+static void continue_exit(struct server *server)
+{
+    struct standing *standing = server->standing;
+    struct errbuf why;
+    if (standing->state.phase == PHASE_ROLLED_BACK && standing->is_marked &&
+        server->config->join.count > 0 && server->options.on_rolled_back != NULL) {
+        LOG_ERROR(&server->log,
+                  "the data directory was rolled back or has lost acknowledged writes; stopping "
+                  "this member to rejoin as a new one",
+                  log_str("data-dir", server->config->data_dir), log_error(standing->detail.text));
+        standing->exit_at = 0;
+        server->options.on_rolled_back(server->options.ctx);
+        return;
+    }
+    if (node_is_idle(server->node)) {
+        (void)write_mark(server, true);
+    } else if (loop_now(server->loop) < standing->exit_at + DRAIN_NS) {
+        return;
+    }
+    rollback_explain(server->config, mark_of(standing), standing->detail.text, &why);
+    fatal("%s", why.text);
+}
+
+/* ---- transitions ----------------------------------------------------------------------------- */
+
+/* If the others elect nobody, a fenced member has the longest log. It then leads until it can hand over. */
+static void update_candidacy(const struct server *server)
+{
+    struct raft *raft = node_raft(server->node);
+    bool is_needed =
+        raft_leaderless_ticks(raft) >= LEADERLESS_TIMEOUTS * server->config->election_ticks &&
+        !PLANTED(fenced_never_leads);
+    raft_set_barred(raft, !standing_may(server, is_needed ? MAY_CAMPAIGN : MAY_LEAD));
+}
+
+/* Returns the permissions that the member has lost. */
+static unsigned enter(struct server *server, struct member_state state)
+{
+    struct standing *standing = server->standing;
+    unsigned before = standing->permissions;
+    standing->state = state;
+    standing->permissions = member_state_permits(state, server->config->inconsistency_action);
+    update_candidacy(server);
+    return before & ~standing->permissions;
+}
+
+bool standing_report(struct server *server, enum evidence evidence, const char *detail)
+{
+    struct standing *standing = server->standing;
+    struct member_state from = standing->state;
+    struct member_state to = member_state_next(from, evidence, forks_is_successor(server));
+    bool confirms_copy = standing->is_copy && evidence == EVIDENCE_LIKE_MAJORITY;
+    if (to.phase == from.phase && to.data == from.data && !confirms_copy) {
+        return false;
+    }
+    unsigned lost = enter(server, to);
+    if (to.data != from.data || confirms_copy) {
+        standing->is_copy = standing->is_copy && !confirms_copy;
+        store_verdict(standing);
+    }
+    if (to.data != from.data) {
+        log_verdict(server);
+    }
+    if ((lost & MAY_RUN) != 0) {
+        begin_exit(server, detail);
+    }
+    if ((lost & MAY_SHOW_DATA) != 0) {
+        /* Proposed writes may still be applied. */
+        server__finish_all(server, REQUEST_PROPOSED, STATUS_TIMEOUT);
+        server__refuse_waiting(server, STATUS_FENCED);
+        standing->has_open_streams = true;
+    }
+    server__kick(server);
+    return true;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+bool standing_admits(struct server *server, const struct raft_message *message,
+                     const struct peer_extensions *extensions)
+{
+    if (!standing_may(server, MAY_VOTE) ||
+        succession_doubts(server, message, extensions->history) ||
+        divergence_intercepts(server, message) || forks_reject(server, message, extensions)) {
+        return false;
+    }
+    comparison_read(server, message, extensions);
+    return true;
+}
+
+struct peer_extensions standing_extensions(struct server *server,
+                                           const struct raft_message *message)
+{
+    struct peer_extensions extensions = {0};
+    comparison_write(server, message, &extensions);
+    forks_write(server, message, &extensions);
+    return extensions;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+void standing_set_origin(struct server *server, struct standing_origin origin)
+{
+    server->standing->origin = origin;
+}
+
+static void watch_own_log(struct server *server)
+{
+    const struct standing *standing = server->standing;
+    const struct machine *machine = server->machine;
+    if (standing->state.phase == PHASE_REPLAYING &&
+        (machine->applied >= standing->origin.membership_at || PLANTED(replay_talks))) {
+        bool is_restored = standing->origin.restored_at != 0;
+        (void)standing_report(server, is_restored ? EVIDENCE_UNUSED_RESTORE : EVIDENCE_REPLAYED,
+                              NULL);
+        if (member_set_is_removed(machine->members, machine->member_id) &&
+            member_set_find(machine->members, machine->member_id) == NULL) {
+            (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
+        }
+    }
+    /* An applied entry is durable. */
+    if (standing->state.phase == PHASE_RESTORED &&
+        machine->applied > standing->origin.restored_at) {
+        (void)standing_report(server, EVIDENCE_FIRST_ENTRY, NULL);
+    }
+}
+
+static void standing_turn(struct server *server)
+{
+    struct standing *standing = server->standing;
+    watch_own_log(server);
+    if (standing->has_open_streams && standing->on_fence != NULL) {
+        standing->has_open_streams = false;
+        standing->on_fence(standing->on_fence_ctx);
+    }
+}
+
+static void standing_tick(struct server *server)
+{
+    update_candidacy(server);
+    if (server->standing->exit_at != 0 && loop_now(server->loop) >= server->standing->exit_at) {
+        continue_exit(server);
+    }
+}
+
+static void standing_open(struct server *server)
+{
+    server->standing = NEW(struct standing);
+}
+
+static void standing_load(struct server *server)
+{
+    struct standing *standing = server->standing;
+    struct member_state state = {0};
+    struct buf stored = {0};
+    standing->outvoted_metric =
+        metrics_gauge(server->options.metrics, "etcdc_server_data_inconsistent",
+                      "1 if this member's data differs from that of the majority of voters.", "");
+    standing->file = server__open_state_file(server, SIDE_FILE_STANDING, &stored);
+    if (stored.len >= 2 && stored.data[0] <= DATA_OUTVOTED) {
+        state.data = (enum data_verdict)stored.data[0];
+        standing->is_copy = stored.data[1] != 0;
+    } else if (stored.len > 0 || state_file_was_unreadable(standing->file)) {
+        state = member_state_next(state, EVIDENCE_VERDICT_LOST, false);
+        standing->is_copy = true; /* It may be one. */
+    }
+    buf_fini(&stored);
+    (void)enter(server, state);
+}
+
+static void standing_start(struct server *server)
+{
+    if (server->config->force_new_cluster || server->standing->origin.restored_at != 0) {
+        (void)standing_report(server, EVIDENCE_NEW_DATA, NULL);
+    }
+    if (server->standing->state.data != DATA_SOUND) {
+        log_verdict(server);
+    }
+    watch_own_log(server);
+}
+
+static void standing_stop(struct server *server)
+{
+    state_file_stop(server->standing->file);
+}
+
+static bool standing_is_stopped(struct server *server)
+{
+    return state_file_is_idle(server->standing->file);
+}
+
+static void standing_free(struct server *server)
+{
+    state_file_close(&server->standing->file);
+    mem_free(server->standing);
+    server->standing = NULL;
+}
+
+const struct duty standing_duty = {.open = standing_open,
+                                   .load = standing_load,
+                                   .start = standing_start,
+                                   .turn = standing_turn,
+                                   .tick = standing_tick,
+                                   .stop = standing_stop,
+                                   .is_stopped = standing_is_stopped,
+                                   .free = standing_free};

@@ -1,0 +1,98 @@
+/* Decides what this member may do. Detectors only report evidence, transitions.h turns it into a state, and standing.c
+ * stores that state and acts on it. The rest of the server asks standing_may().
+ *
+ *   succession.c   the sender belongs to the cluster from before a restore or a forced new cluster
+ *   forks.c        the sender continues another history of the Raft log
+ *   divergence.c   a majority follows such a leader
+ *   guard.c        the own disk was rolled back
+ *   survey.c       the hosts of --join serve without this member
+ *   comparison.c   the data differs from that of other members
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_STANDING_STANDING_H
+#define SERVER_STANDING_STANDING_H
+
+#include "peer/extensions.h"
+#include "server/duty.h"
+#include "server/request/requests.h"
+#include "server/standing/transitions.h"
+
+/* The first must be loaded before the others, and freed after them. */
+extern const struct duty standing_duty;
+extern const struct duty comparison_duty;
+extern const struct duty digests_duty;
+extern const struct duty divergence_duty;
+extern const struct duty forks_duty;
+extern const struct duty guard_duty;
+extern const struct duty succession_duty;
+extern const struct duty survey_duty;
+
+/* What the disk shows at the start. */
+struct standing_origin {
+    raft_index membership_at; /* The applied membership may be obsolete before this entry. */
+    raft_index restored_at;   /* The WAL ends with this last entry of a restore; or 0. */
+    raft_term recovered_in;   /* The term of the last restore or forced new cluster; or 0. */
+};
+void standing_set_origin(struct server *server, struct standing_origin origin);
+
+bool standing_may(const struct server *server, enum permission permission);
+struct member_state standing_state(const struct server *server);
+/* Returns true if the state has changed. `detail` is one line for the operator; only evidence that ends the
+ * process needs it. */
+bool standing_report(struct server *server, enum evidence evidence, const char *detail);
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+/* Shows an incoming message to the detectors. Returns true if it is for Raft. */
+bool standing_admits(struct server *server, const struct raft_message *message,
+                     const struct peer_extensions *extensions);
+/* Returns what the detectors add to an outgoing message; valid until the next call into this module. */
+struct peer_extensions standing_extensions(struct server *server,
+                                           const struct raft_message *message);
+/* Call it after Raft has dropped `message` with ERR_INVALID. */
+void guard_on_invalid_message(struct server *server, const struct raft_message *message);
+/* The hook peers_hooks.removed; `ctx` is the server. */
+void succession_on_removal_report(void *ctx, raft_id reporter);
+/* Returns true if a machine of the predecessor may still run under the ID of this member of the cluster. */
+bool succession_is_unproven(const struct server *server, member_id id);
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+/* Returns true if read index `index` from `leader` is below `commit`, this member's commit index at the time of the
+ * request. No read may be served with it. */
+bool divergence_rejects_read_index(struct server *server, raft_id leader, raft_index index,
+                                   raft_index commit);
+/* Returns true while linearizable reads must wait, because this member's history may not be the leader's. */
+bool comparison_holds_reads(struct server *server);
+
+/* ---- data ------------------------------------------------------------------------------------ */
+
+/* Call it after each applied entry. */
+void digests_applied(struct server *server);
+/* Asks the leader to compare the data of the members, because something else has found a difference. */
+void comparison_request_check(struct server *server);
+/* Reports whether an upstream member is known to have other keys, for the metric of disputes. */
+void comparison_set_upstream_differs(struct server *server, bool differs);
+/* Returns the message for the member's status if it knows of an inconsistency, or NULL. */
+const char *comparison_error(const struct server *server);
+/* Returns true if this member's data is known or suspected to differ from the leader's. */
+bool comparison_has_doubt(const struct server *server);
+/* Returns true if this member has followed a leader of a conflicting history. */
+bool forks_has_crossed(const struct server *server);
+/* Returns true, on the leader, if that member has last reported that it is fenced. */
+bool comparison_is_member_fenced(const struct server *server, member_id id);
+
+/* ---- replacing the database ------------------------------------------------------------------ */
+
+/* Returns true once for each heartbeat of a leader that has the majority's data, while this member has other data. */
+bool comparison_take_offer(struct server *server);
+/* Reports that a resynchronization pauses applying, and that it waits for the leader's database. */
+void comparison_set_resyncing(struct server *server, bool is_paused, bool wants_database);
+/* On a leader with the majority's data, returns each request for its database once; then RAFT_NONE. */
+member_id comparison_take_request(struct server *server);
+/* Call it before a Raft snapshot installs data that may be the leader's alone. */
+void standing_on_copy(struct server *server);
+/* Call it when another member's database has replaced this one's. */
+void standing_on_install(struct server *server);
+
+#endif

@@ -1,0 +1,63 @@
+/* What standing.c and the detectors share. */
+#ifndef SERVER_STANDING_STANDING_PRIV_H
+#define SERVER_STANDING_STANDING_PRIV_H
+
+#include "server/standing/standing.h"
+
+struct standing {
+    /* Only standing.c writes these. */
+    struct standing_origin origin;
+    struct member_state state;
+    unsigned permissions;
+    bool is_copy; /* The database is that of a leader whom no majority has confirmed since. */
+    struct state_file *file; /* It stores `state.data` and `is_copy`. */
+    struct metric *outvoted_metric;
+    struct errbuf detail; /* of the evidence that ends the process */
+    mono_ns exit_at;      /* 0: no exit is due. */
+    bool is_marked;
+    bool has_open_streams; /* The API has not been told of the fence yet. */
+    void (*on_fence)(void *ctx);
+    void *on_fence_ctx;
+
+    /* Each is opaque outside its detector. */
+    struct comparison *comparison;
+    struct digests *digests;
+    struct divergence *divergence;
+    struct forks *forks;
+    struct guard *guard;
+    struct succession *succession;
+    struct survey *survey;
+};
+
+/* Limits the rate of a log line that repeats with every message. */
+static inline bool standing__may_log(const struct server *server, mono_ns *next_at)
+{
+    bool is_due = loop_now(server->loop) >= *next_at;
+    *next_at = is_due ? loop_now(server->loop) + 10 * NS_PER_SEC : *next_at;
+    return is_due;
+}
+
+/* succession.c */
+/* Returns true unless the sender is known not to belong to the predecessor. `history` may be NULL. */
+bool succession_doubts(struct server *server, const struct raft_message *message,
+                       const struct term_history *history);
+void succession_log_predecessor(struct server *server, raft_id id, const char *evidence);
+
+/* guard.c */
+/* Returns true if this member leads alone and has never heard of member `id`. */
+bool guard_is_alone_without(const struct server *server, member_id id);
+/* Reports that this member's disk predates member `other`, and returns the result of standing_report(). */
+bool guard_report_outgrown(struct server *server, enum evidence evidence, member_id other);
+/* Returns true if `message` comes from another leader of this leader's own term. */
+bool guard_detects_rival(struct server *server, const struct raft_message *message);
+/* Call it when a leader's history conflicts with this member's (forks.h). */
+void guard_on_other_history(struct server *server, const struct raft_message *message);
+
+/* comparison.c */
+void comparison_write(struct server *server, const struct raft_message *message,
+                      struct peer_extensions *extensions);
+void comparison_read(struct server *server, const struct raft_message *message,
+                     const struct peer_extensions *extensions);
+void comparison_on_install(struct server *server);
+
+#endif

@@ -1,0 +1,130 @@
+/* Asks the endpoints of --join which cluster they serve, while this member has a reason to doubt its own. That finds a
+ * host that first ran without the flag, and a disk image from before a restore or from when its member was alone. */
+#include "server/standing/standing_priv.h"
+
+#include "bootstrap/join_survey.h"
+
+#include <inttypes.h>
+
+#define SURVEY_NS (5 * NS_PER_SEC)
+
+struct survey {
+    struct join_survey *round;
+    mono_ns next_survey_at;
+    mono_ns next_log_at;
+    uint64_t foreign_cluster;           /* The round has found this other cluster last. */
+    struct raft_id_set foreign_members; /* These members of it have responded. */
+};
+
+static uint64_t wanted_quorum(const struct server *server)
+{
+    return server->config->cluster_size / 2 + 1;
+}
+
+static bool is_undersized(const struct server *server)
+{
+    return server->is_leader && server->has_published &&
+           server->machine->conf_state.voters.count < wanted_quorum(server);
+}
+
+/* One stray host must not stop a member of a full-sized cluster that merely waits for its peers. So that takes
+ * a quorum of the other cluster, and a member that has found no leader since its start. */
+static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id,
+                               member_id id)
+{
+    struct survey *survey = server->standing->survey;
+    if (survey->foreign_cluster != cluster_id) {
+        survey->foreign_cluster = cluster_id;
+        survey->foreign_members.count = 0;
+    }
+    (void)raft_id_set_add(&survey->foreign_members, id); /* A full set is a quorum. */
+    bool is_superseded = server->config->cluster_size > 0 && !server->has_published &&
+                         server->leader == RAFT_NONE &&
+                         survey->foreign_members.count >= wanted_quorum(server);
+    if (is_undersized(server) || is_superseded) {
+        struct errbuf detail;
+        errf(&detail, ERR_OK,
+             "the hosts in --join have formed two separate clusters: %s serves cluster %" PRIx64
+             ", and the local data directory %s belongs to cluster %" PRIx64
+             ", which has too few available voters for --cluster-size. Choose the cluster to "
+             "keep, and move the data directories of the other cluster's members aside",
+             endpoint, cluster_id, server->config->data_dir, server->machine->cluster_id);
+        (void)standing_report(server, EVIDENCE_OTHER_CLUSTER, detail.text);
+    }
+    if (standing__may_log(server, &survey->next_log_at)) {
+        LOG_ERROR(&server->log,
+                  "an endpoint of --join serves another cluster, which shares no data with this "
+                  "member",
+                  log_str("endpoint", endpoint), log_hex("remote-cluster-id", cluster_id),
+                  log_hex("cluster-id", server->machine->cluster_id),
+                  log_str("remedy", "correct --join, or empty the outdated data directory"));
+    }
+}
+
+static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster_id, uint64_t id)
+{
+    struct server *server = ctx;
+    if (server->is_stopping || !standing_may(server, MAY_VOTE)) {
+        return;
+    }
+    if (cluster_id != server->machine->cluster_id) {
+        on_foreign_cluster(server, endpoint, cluster_id, id);
+    } else if (guard_is_alone_without(server, id) &&
+               !guard_report_outgrown(server, EVIDENCE_UNKNOWN_MEMBER, id)) {
+        succession_log_predecessor(server, id,
+                                   "it serves at an endpoint of --join, and is no member");
+    }
+}
+
+/* Only a member that is alone, in too small a cluster or without a leader has a reason to ask. */
+static bool wants_survey(const struct server *server)
+{
+    if (server->config->join.count == 0 || server->is_stopping || !standing_may(server, MAY_VOTE)) {
+        return false;
+    }
+    uint64_t leaderless_ns = (uint64_t)raft_leaderless_ticks(node_raft(server->node)) *
+                             server->config->heartbeat_ms * NS_PER_MS;
+    return is_undersized(server) || guard_is_alone_without(server, RAFT_NONE) ||
+           leaderless_ns > 3 * (uint64_t)server__election_ns(server);
+}
+
+static void end_survey(struct server *server)
+{
+    join_survey_free(&server->standing->survey->round);
+    server->standing->survey->foreign_cluster = 0;
+}
+
+static void survey_tick(struct server *server)
+{
+    struct survey *survey = server->standing->survey;
+    struct errbuf why;
+    if (loop_now(server->loop) < survey->next_survey_at) {
+        return;
+    }
+    end_survey(server);
+    if (!wants_survey(server)) {
+        return;
+    }
+    survey->next_survey_at = loop_now(server->loop) + SURVEY_NS;
+    enum err err = join_survey_start(server->options.env, server->loop, server->config,
+                                     on_survey_response, server, &survey->round, &why);
+    if (err != ERR_OK && standing__may_log(server, &survey->next_log_at)) {
+        LOG_WARN(&server->log,
+                 "cannot check whether the endpoints of --join belong to this member's cluster",
+                 log_error(why.text));
+    }
+}
+
+static void survey_open(struct server *server)
+{
+    server->standing->survey = NEW(struct survey);
+}
+
+static void survey_free(struct server *server)
+{
+    end_survey(server);
+    mem_free(server->standing->survey);
+}
+
+const struct duty survey_duty = {
+    .open = survey_open, .tick = survey_tick, .stop = end_survey, .free = survey_free};

@@ -1,0 +1,71 @@
+#include "server/standing/transitions.h"
+
+#define IN(state) (1u << (state))
+#define ANY (~0u)
+/* A restored member has no entries that it could have lost, or that a leader could contradict. */
+#define HAS_RUN (IN(PHASE_ACTIVE) | IN(PHASE_REMOVED))
+
+enum subject {
+    OF_PHASE,
+    OF_PHASE_UNLESS_SUCCESSOR,
+    OF_DATA,
+};
+
+static const struct transition {
+    enum subject subject;
+    unsigned from; /* In any other state, the evidence changes nothing. */
+    unsigned to;
+} transitions[EVIDENCE_COUNT] = {
+    [EVIDENCE_REPLAYED] = {OF_PHASE, IN(PHASE_REPLAYING), PHASE_ACTIVE},
+    [EVIDENCE_UNUSED_RESTORE] = {OF_PHASE, IN(PHASE_REPLAYING), PHASE_RESTORED},
+    [EVIDENCE_FIRST_ENTRY] = {OF_PHASE, IN(PHASE_RESTORED), PHASE_ACTIVE},
+    [EVIDENCE_REMOVAL] = {OF_PHASE, IN(PHASE_RESTORED) | IN(PHASE_ACTIVE), PHASE_REMOVED},
+    [EVIDENCE_LOST_ENTRIES] = {OF_PHASE, HAS_RUN, PHASE_ROLLED_BACK},
+    [EVIDENCE_CONTRADICTED] = {OF_PHASE, HAS_RUN, PHASE_DIVERGED},
+    [EVIDENCE_ALLEGED_REMOVAL] = {OF_PHASE_UNLESS_SUCCESSOR, IN(PHASE_ACTIVE), PHASE_REMOVED},
+    [EVIDENCE_UNKNOWN_MEMBER] = {OF_PHASE_UNLESS_SUCCESSOR, IN(PHASE_ACTIVE), PHASE_ROLLED_BACK},
+    [EVIDENCE_OTHER_CLUSTER] = {OF_PHASE_UNLESS_SUCCESSOR, IN(PHASE_ACTIVE), PHASE_SUPERSEDED},
+    [EVIDENCE_VERDICT_LOST] = {OF_DATA, IN(DATA_SOUND), DATA_UNVERIFIED},
+    [EVIDENCE_UNLIKE_LEADER] = {OF_DATA, IN(DATA_SOUND), DATA_DISSENTING},
+    [EVIDENCE_LIKE_LEADER] = {OF_DATA, IN(DATA_DISSENTING), DATA_SOUND},
+    [EVIDENCE_UNLIKE_MAJORITY] = {OF_DATA, ANY, DATA_OUTVOTED},
+    [EVIDENCE_LIKE_MAJORITY] = {OF_DATA, ANY, DATA_SOUND},
+    [EVIDENCE_NEW_DATA] = {OF_DATA, ANY, DATA_SOUND},
+};
+
+#define TAKES_PART (MAY_RUN | MAY_VOTE | MAY_CAMPAIGN | MAY_LEAD | MAY_SHOW_DATA)
+
+/* A peer that lists a restored member as published is its predecessor (succession.c), so it must not publish yet. A
+ * removed member still tells the others that its removal is committed. */
+static const unsigned phase_permits[PHASE_COUNT] = {
+    [PHASE_REPLAYING] = MAY_RUN | MAY_SHOW_DATA,
+    [PHASE_RESTORED] = TAKES_PART,
+    [PHASE_ACTIVE] = TAKES_PART | MAY_PUBLISH | MAY_RESYNC,
+    [PHASE_REMOVED] = MAY_RUN | MAY_VOTE | MAY_SHOW_DATA,
+};
+
+struct member_state member_state_next(struct member_state state, enum evidence evidence,
+                                      bool is_successor)
+{
+    ASSERT(evidence < EVIDENCE_COUNT);
+    const struct transition *row = &transitions[evidence];
+    if (row->subject == OF_DATA) {
+        state.data = (row->from & IN(state.data)) != 0 ? (enum data_verdict)row->to : state.data;
+    } else if ((row->from & IN(state.phase)) != 0 && (row->subject == OF_PHASE || !is_successor)) {
+        state.phase = (enum member_phase)row->to;
+    }
+    return state;
+}
+
+/* A fenced member keeps voting, so that fencing never reduces the failure tolerance. */
+unsigned member_state_permits(struct member_state state, enum config_inconsistency action)
+{
+    unsigned denied = 0;
+    if (state.data != DATA_SOUND && action != CONFIG_INCONSISTENCY_REPORT) {
+        denied |= MAY_SHOW_DATA | MAY_LEAD;
+    }
+    if (state.data != DATA_OUTVOTED || action != CONFIG_INCONSISTENCY_RESYNC) {
+        denied |= MAY_RESYNC;
+    }
+    return phase_permits[state.phase] & ~denied;
+}

@@ -1,0 +1,76 @@
+/* What a member may do, as a pure function of the evidence that it has seen. docs/reference/member-states.md has the
+ * diagram.
+ *
+ * A member is in one phase of its life, and its data has one verdict. A piece of evidence changes at most one of the
+ * two, and the member may do what both permit.
+ *
+ * Threads: any; the functions hold no state. */
+#ifndef SERVER_STANDING_TRANSITIONS_H
+#define SERVER_STANDING_TRANSITIONS_H
+
+#include "config/config.h"
+
+enum member_phase {
+    PHASE_REPLAYING, /* Its disk has a newer membership than it has applied. */
+    PHASE_RESTORED,  /* Its WAL has only the entries of a restore. */
+    PHASE_ACTIVE,
+    PHASE_REMOVED,
+    PHASE_ROLLED_BACK,
+    PHASE_DIVERGED,
+    PHASE_SUPERSEDED,
+    PHASE_COUNT,
+};
+
+/* member/standing stores the first three by these numbers. */
+enum data_verdict {
+    DATA_SOUND,
+    DATA_DISSENTING, /* The history differs from the leader's, and no majority has decided. */
+    DATA_OUTVOTED,
+    DATA_UNVERIFIED, /* The stored verdict is lost. */
+    DATA_COUNT,
+};
+
+enum evidence {
+    EVIDENCE_REPLAYED,
+    EVIDENCE_UNUSED_RESTORE,
+    EVIDENCE_FIRST_ENTRY, /* An entry after the restore is durable. */
+    EVIDENCE_REMOVAL,
+    EVIDENCE_LOST_ENTRIES, /* The disk is older than what this member has done. */
+    EVIDENCE_CONTRADICTED, /* A majority follows a leader that lacks its committed entries. */
+    /* Nothing shows that these three are not from a predecessor. */
+    EVIDENCE_ALLEGED_REMOVAL,
+    EVIDENCE_UNKNOWN_MEMBER, /* A member serves that this only voter has never heard of. */
+    EVIDENCE_OTHER_CLUSTER,  /* The hosts of --join serve another cluster instead of this one. */
+    /* These are about the data. */
+    EVIDENCE_VERDICT_LOST,
+    EVIDENCE_UNLIKE_LEADER,
+    EVIDENCE_LIKE_LEADER,
+    EVIDENCE_UNLIKE_MAJORITY,
+    EVIDENCE_LIKE_MAJORITY,
+    EVIDENCE_NEW_DATA, /* A leader has sent it, or an operator has chosen it. */
+    EVIDENCE_COUNT,
+};
+
+enum permission {
+    MAY_RUN = 1 << 0,      /* It applies entries. Without this, it exits. */
+    MAY_VOTE = 1 << 1,     /* It dials its peers, and exchanges Raft messages with them. */
+    MAY_CAMPAIGN = 1 << 2, /* Without MAY_LEAD, only when the others elect nobody. */
+    MAY_LEAD = 1 << 3,
+    MAY_PUBLISH = 1 << 4,   /* It tells the cluster that it has run. */
+    MAY_SHOW_DATA = 1 << 5, /* to clients and in snapshots. Without this, it is fenced. */
+    MAY_RESYNC = 1 << 6,
+};
+
+/* Zero is the state at the start of a process. */
+struct member_state {
+    enum member_phase phase;
+    enum data_verdict data;
+};
+
+/* `is_successor`: the member's cluster has been restored or forced. */
+struct member_state member_state_next(struct member_state state, enum evidence evidence,
+                                      bool is_successor);
+/* Returns a set of `enum permission`. */
+unsigned member_state_permits(struct member_state state, enum config_inconsistency action);
+
+#endif

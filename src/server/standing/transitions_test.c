@@ -1,0 +1,92 @@
+#include "server/standing/transitions.h"
+
+#include "unit.h"
+
+/* One letter per state, in the order of the enums: rePlaying, resTored, Active, Removed, rolled Back, Diverged,
+ * Superseded; and sound, dissenting, outvoted, unverified. */
+static const char phases[] = "PTARBDS";
+static const char verdicts[] = "sdou";
+
+/* The next state from each of those; a dot means no change. */
+static const struct {
+    const char *phase;
+    const char *successors_phase;
+    const char *data;
+} expected[EVIDENCE_COUNT] = {
+    [EVIDENCE_REPLAYED] = {"A......", "A......", "...."},
+    [EVIDENCE_UNUSED_RESTORE] = {"T......", "T......", "...."},
+    [EVIDENCE_FIRST_ENTRY] = {".A.....", ".A.....", "...."},
+    [EVIDENCE_REMOVAL] = {".RR....", ".RR....", "...."},
+    [EVIDENCE_LOST_ENTRIES] = {"..BB...", "..BB...", "...."},
+    [EVIDENCE_CONTRADICTED] = {"..DD...", "..DD...", "...."},
+    [EVIDENCE_ALLEGED_REMOVAL] = {"..R....", ".......", "...."},
+    [EVIDENCE_UNKNOWN_MEMBER] = {"..B....", ".......", "...."},
+    [EVIDENCE_OTHER_CLUSTER] = {"..S....", ".......", "...."},
+    [EVIDENCE_VERDICT_LOST] = {".......", ".......", "u..."},
+    [EVIDENCE_UNLIKE_LEADER] = {".......", ".......", "d..."},
+    [EVIDENCE_LIKE_LEADER] = {".......", ".......", ".s.."},
+    [EVIDENCE_UNLIKE_MAJORITY] = {".......", ".......", "oo.o"},
+    [EVIDENCE_LIKE_MAJORITY] = {".......", ".......", ".sss"},
+    [EVIDENCE_NEW_DATA] = {".......", ".......", ".sss"},
+};
+
+enum { STATES = PHASE_COUNT * DATA_COUNT };
+
+static struct member_state state_at(unsigned at)
+{
+    return (struct member_state){.phase = (enum member_phase)(at % PHASE_COUNT),
+                                 .data = (enum data_verdict)(at / PHASE_COUNT)};
+}
+
+static void expect(const char *letters, const char *row, unsigned from, unsigned to)
+{
+    assert_int_equal(strlen(row), strlen(letters));
+    assert_int_equal(from == to ? '.' : letters[to], row[from]);
+}
+
+TEST(transitions, every_pair_of_state_and_evidence)
+{
+    for (unsigned at = 0; at < STATES; at++) {
+        for (unsigned evidence = 0; evidence < EVIDENCE_COUNT; evidence++) {
+            struct member_state from = state_at(at);
+            struct member_state to = member_state_next(from, (enum evidence)evidence, false);
+            expect(phases, expected[evidence].phase, from.phase, to.phase);
+            expect(verdicts, expected[evidence].data, from.data, to.data);
+            to = member_state_next(from, (enum evidence)evidence, true);
+            expect(phases, expected[evidence].successors_phase, from.phase, to.phase);
+            expect(verdicts, expected[evidence].data, from.data, to.data);
+        }
+    }
+}
+
+static void check_permissions(struct member_state state, enum config_inconsistency action)
+{
+    bool is_trusted = state.data == DATA_SOUND || action == CONFIG_INCONSISTENCY_REPORT;
+    bool is_replaceable = state.data == DATA_OUTVOTED && action == CONFIG_INCONSISTENCY_RESYNC;
+    const struct {
+        unsigned permission;
+        const char *phases;
+    } rows[] = {
+        {MAY_RUN, "PTAR"},
+        {MAY_VOTE, "TAR"},
+        {MAY_CAMPAIGN, "TA"},
+        {MAY_PUBLISH, "A"},
+        {MAY_LEAD, is_trusted ? "TA" : ""},
+        {MAY_SHOW_DATA, is_trusted ? "PTAR" : ""},
+        {MAY_RESYNC, is_replaceable ? "A" : ""},
+    };
+    unsigned wanted = 0;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        wanted |= strchr(rows[i].phases, phases[state.phase]) != NULL ? rows[i].permission : 0;
+    }
+    assert_int_equal(member_state_permits(state, action), wanted);
+}
+
+TEST(transitions, the_permissions_of_every_state)
+{
+    for (unsigned at = 0; at < STATES; at++) {
+        check_permissions(state_at(at), CONFIG_INCONSISTENCY_REPORT);
+        check_permissions(state_at(at), CONFIG_INCONSISTENCY_FENCE);
+        check_permissions(state_at(at), CONFIG_INCONSISTENCY_RESYNC);
+    }
+}
