@@ -30,6 +30,9 @@ EXPECTED_FAILURES = (
     # Faults of other programs.
     Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords",
           r"error: clientv3.*: watched: .*(invalid auth token|revision of auth store is old)"),
+    Known("clientv3 ends a watch if the login for a new stream fails", "passwords",
+          r"error: clientv3.*: watched: Unavailable: etcdserver: request timed out"),
+    Known("an upstream leader renews a lease until it has applied the revocation", "upstream", r"lease: .*a revoked lease was renewed"),
 )
 
 
