@@ -93,6 +93,7 @@ class Member(Host):
     def start(self, *flags):
         """The flags apply to this start alone."""
         self.flags = flags
+        self.site.journal.facts.add(self.release)  # ETCDC_SOAK_RELEASE can add one that the plan lacks
         self.site.note(" ".join((f"start {self.name} ({self.release}, {self.address})", *flags)))
         super().start(wait=False)
         self.process.expect_exit(0, 1, 2)  # the soak judges these itself
