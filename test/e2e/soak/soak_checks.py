@@ -26,6 +26,9 @@ def check_members(site):
         metrics = member.metrics()
         for name in filter(metrics.get, DEFENCES):
             raise Abort("defence", f"{member.name} ({member.release}) has set {name}")
+        # A fenced member resynchronizes automatically, which clears the metric and makes the hashes equal.
+        if alarm := re.search(r'"msg":"(data inconsistency detected[^"]*)', member.logged()):
+            raise Abort("defence", f"{member.name} ({member.release}) has logged: {alarm[1]}")
     site.marker += 1
     # The comparison makes a delayed first attempt harmless.
     condition = f'value("marker") = "{site.marker - 1}"' if site.marker > 1 else 'version("marker") = "0"'
