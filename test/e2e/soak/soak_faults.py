@@ -102,6 +102,11 @@ def hang_disk(site, member, choose):
     return _stalling(member, 3600_000)
 
 
+def applicable(site, names):
+    """At most one fault per member. A disk fault comes first: it has no effect once another fault has stopped all writes."""
+    return tuple(sorted(names, key=lambda name: (name != "slow_disk", name != "hang_disk"))[:len(site.members)])
+
+
 def inject(site, names, choose):
     """Applies each fault to a different member, and ends them together. Returns the period in which clients with all
     endpoints should not have noticed them, or None."""
@@ -111,8 +116,6 @@ def inject(site, names, choose):
         victims.sort(key=lambda member: member is not leader)
     if names == ("kill",) and choose.random() < 0.3:
         names *= len(victims)
-    # A disk fault comes first: it has no effect once another fault has stopped all writes.
-    names = sorted(names, key=lambda name: not name.endswith("disk"))
     with contextlib.ExitStack() as faults:
         for name, member in zip(names, victims):
             site.note(f"{name} at {member.name}{', the leader,' if member is leader else ''} for {seconds} s")

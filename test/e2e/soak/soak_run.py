@@ -75,6 +75,7 @@ class Run:
         self.begin_history()
         self.measure_baseline()
         for number, step in enumerate(self.plan.steps):
+            step = soak_faults.applicable(self.site, step)
             self.journal.note(f"step {number + 1}: {' and '.join(step)}")
             self.journal.facts.update(step)
             choose = self.plan.generator(f"step/{number}")
