@@ -40,6 +40,8 @@ class Outcome(NamedTuple):
     def __str__(self):
         lines = [f"{'FAILED' if self.failures else 'passed'} in {self.seconds:.0f} s, {self.plan}"]
         lines += [f"  known fault: {name}" for name in sorted(self.known)]
+        if len(self.steps_done) < len(self.plan.steps):
+            lines.append(f"  it completed only {len(self.steps_done)} of {len(self.plan.steps)} steps")
         if self.failures:
             directory = logs_of(self.plan)
             alike = collections.defaultdict(list)
