@@ -83,7 +83,7 @@ def check_backup(site):
         site.journal.report("backup", f"it has {len(timelines)} timelines after {site.recoveries} recoveries")
     status, output, errors = backup_ctl("verify", site.backup_dir, check=False)
     may_have_gap = site.journal.facts & {"compaction", "compact_and_defragment", "exceed_space"}
-    if status != 0 and not (may_have_gap and re.search("gap|missing", output + errors)):
+    if status != 0 and not (may_have_gap and re.fullmatch(r"(.*revisions \d+ to \d+ are missing\n)+", output)):
         site.journal.report("backup", f"verify fails: {(output + errors)[-500:]}")
     copy = Server()
     run_restore("--from", site.backup_dir, f"--to-revision={revision}", f"--data-dir={copy.data_dir}",
