@@ -215,9 +215,10 @@ class Site:
         if self.has("passwords"):
             self._enable_authentication()
         self.add_replica()
-        if self.has("limits"):
+        enforces_rules = any(member.release != "upstream" for member in self.members)  # otherwise etcdctl refuses to set one
+        if self.has("limits") and enforces_rules:
             self.ctl("limit", "set", "default", "--requests-per-second=300", "--read-bytes-per-second=2000000")
-        if self.has("quotas"):
+        if self.has("quotas") and enforces_rules:
             self.ctl("quota", "set", "app/register/", "--max-bytes=50000")  # half of the large values exceed it
         self.restart_services()
 
