@@ -31,8 +31,10 @@ EXPECTED_FAILURES = (
     Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords",
           r"error: clientv3.*: watched: .*(invalid auth token|revision of auth store is old)"),
     Known("clientv3 ends a watch if the login for a new stream fails", "passwords",
-          r"error: clientv3.*: watched: Unavailable: etcdserver: request timed out"),
+          r"error: clientv3.*: watched: Unavailable: etcdserver: (request timed out|leader changed)"),
     Known("an upstream leader renews a lease until it has applied the revocation", "upstream", r"lease: .*a revoked lease was renewed"),
+    Known("an upstream member rejects a simple token until it has applied the login", "upstream passwords -jwt",
+          r"error: clientv3.*: (renew|lock): .*invalid auth token"),
 )
 
 
