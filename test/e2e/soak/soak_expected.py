@@ -27,6 +27,8 @@ EXPECTED_FAILURES = (
     Known("a limit breaks our tools", "limits", r"tool: etcdctl .*limit exceeded"),
     Known("a limit ends a watch that resumes", "limits", r"error: .*: watched: .*limit exceeded"),
     Known("a limit interrupts the backup", "limits", r"backup: (it has \d+ timelines|after .*limit exceeded)"),
+    Known("the backup exits if a limit rejects its first request", "limits",
+          r"(?s)stopped: the backup exited with 1: .*\nError: [^\n]*limit exceeded"),
     # Faults of other programs.
     Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords",
           r"error: clientv3.*: watched: .*(invalid auth token|revision of auth store is old)"),

@@ -135,6 +135,7 @@ class Site:
     def check_running(self):
         for each in (*self.members, *self.services.values()):
             if each.process is not None and each.process.poll() is not None:
+                each.process.expect_exit(1)  # or the harness reports it again, where no expected failure can match
                 reason, each.process = each.exit_reason(), None
                 raise Abort("stopped", reason)
 
