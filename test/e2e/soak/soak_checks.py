@@ -26,6 +26,9 @@ def check_members(site):
         metrics = member.metrics()
         for name in filter(metrics.get, DEFENCES):
             raise Abort("defence", f"{member.name} ({member.release}) has set {name}")
+        # A fenced member resynchronizes automatically, which clears the metric and makes the hashes equal.
+        if alarm := re.search(r'"msg":"(data inconsistency detected[^"]*)', member.logged()):
+            raise Abort("defence", f"{member.name} ({member.release}) has logged: {alarm[1]}")
     site.marker += 1
     # The comparison makes a delayed first attempt harmless.
     condition = f'value("marker") = "{site.marker - 1}"' if site.marker > 1 else 'version("marker") = "0"'
@@ -80,7 +83,7 @@ def check_backup(site):
         site.journal.report("backup", f"it has {len(timelines)} timelines after {site.recoveries} recoveries")
     status, output, errors = backup_ctl("verify", site.backup_dir, check=False)
     may_have_gap = site.journal.facts & {"compaction", "compact_and_defragment", "exceed_space"}
-    if status != 0 and not (may_have_gap and re.search("gap|missing", output + errors)):
+    if status != 0 and not (may_have_gap and re.fullmatch(r"(.*revisions \d+ to \d+ are missing\n)+", output)):
         site.journal.report("backup", f"verify fails: {(output + errors)[-500:]}")
     copy = Server()
     run_restore("--from", site.backup_dir, f"--to-revision={revision}", f"--data-dir={copy.data_dir}",
