@@ -117,6 +117,37 @@ TEST(operator_scenarios, a_fence_survives_a_restart)
     operator_close(&run);
 }
 
+TEST(operator_scenarios, a_corrupt_verdict_fences_until_a_majority_decides)
+{
+    struct run run;
+    open_with_m3_fenced(&run);
+    kill_all(&run);
+    for (unsigned at = M2; at <= M3; at++) {
+        struct disk *disk = sim_host_disk(host_at(&run, at));
+        assert_int_equal(disk_write_file(disk, "/data/member/standing", SLICE("x"), NULL), ERR_OK);
+        operator_start_host(&run, at);
+        assert_true(server_is_fenced(server_at(&run, at)));
+    }
+    run_for(&run, 15000);
+    assert_true(server_is_fenced(server_at(&run, M2)));
+    assert_true(server_is_fenced(server_at(&run, M3)));
+    operator_close(&run);
+}
+
+TEST(operator_scenarios, a_majority_confirms_a_member_with_a_corrupt_verdict)
+{
+    struct run run = {0};
+    open_scenario(&run);
+    operator_kill_host(&run, M3);
+    struct disk *disk = sim_host_disk(host_at(&run, M3));
+    assert_int_equal(disk_write_file(disk, "/data/member/standing", SLICE("x"), NULL), ERR_OK);
+    operator_start_host(&run, M3);
+    assert_true(server_is_fenced(server_at(&run, M3)));
+    run_for(&run, 10000);
+    assert_false(server_is_fenced(server_at(&run, M3)));
+    operator_close(&run);
+}
+
 TEST(operator_scenarios, a_fenced_member_with_the_longest_log_leads_and_hands_over)
 {
     struct run run;

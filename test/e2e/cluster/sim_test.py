@@ -19,7 +19,7 @@ FIRST_SEED = os.environ.get("SIM_FIRST_SEED", "1")
 SIMULATIONS = {"bootstrap": ("there_is_one_cluster", 5000), "corruption": ("a_flipped_bit", 5000),
                "identity": ("reused_names", 5000), "operator": ("no_automatic_action", 5000),
                "replay": ("a_replay_with_any_other_flags", 500), "write_order": ("an_abandoned_write", 500),
-               "times": ("a_member_gives_the_revision", 500)}
+               "recovery": ("a_recovered_cluster", 5000), "times": ("a_member_gives_the_revision", 500)}
 BUG_SEEDS = 2000
 
 

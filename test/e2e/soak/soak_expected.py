@@ -12,8 +12,6 @@ class Known(NamedTuple):
 
 
 EXPECTED_FAILURES = (
-    # Issue 67: a recovered cluster stays recovered.
-    Known("old members stop the survivor of a forced cluster", "lose_quorum old-machines", r"stopped: m\d.*(diverged|history)"),
     # Issue 68: a client does not notice a member's failure.
     Known("a member that is cut off or stalled keeps its clients", "", "availability: "),
     Known("a learner at the address of a replaced voter ends watches", "learner", r"error: .*: watched: .*not supported for learner"),
