@@ -269,9 +269,11 @@ TEST(roster, a_rolled_back_member_without_join_exits_and_stays_down)
     cluster_wait_ok(&scene.cluster, &writes);
     cluster_run(&scene.cluster, NS_PER_SEC);
     kill_member(&scene, at);
+    struct disk *current = sim_disk_clone(sim_host_disk(member->host));
     sim_host_restore(member->host, image);
     cluster_boot(&scene.cluster, at);
     wait_for_log(&scene, at, "dropped invalid Raft messages");
+    cluster_run(&scene.cluster, 200 * NS_PER_MS); /* It exits at its next tick. */
     assert_false(sim_is_up(member->host));
     assert_non_null(strstr(sim_host_fatal(member->host), "was rolled back"));
 
@@ -280,6 +282,21 @@ TEST(roster, a_rolled_back_member_without_join_exits_and_stays_down)
     sim_disk_crash(sim_host_disk(member->host), SIM_CRASH_LOSE, 0);
     assert_false(sim_member_boot(member));
     assert_non_null(strstr(member->why.text, "was rolled back"));
+
+    /* The mark lapses beside the current data. */
+    const char *path = "/data/member/rolled-back";
+    struct disk *marked = sim_disk_clone(sim_host_disk(member->host));
+    struct buf mark = {0};
+    assert_int_equal(disk_read_file(marked, path, 1024, &mark, NULL), ERR_OK);
+    assert_int_equal(disk_write_file(current, path, buf_slice(&mark), NULL), ERR_OK);
+    sim_host_restore(member->host, current);
+    cluster_boot(&scene.cluster, at);
+    kill_member(&scene, at);
+    assert_false(disk_exists(sim_host_disk(member->host), path));
+    sim_host_restore(member->host, marked);
+    buf_fini(&mark);
+    sim_disk_free(&marked);
+    sim_disk_free(&current);
 
     sim_member_flag(member, "--force-new-cluster");
     cluster_boot(&scene.cluster, at);
