@@ -97,13 +97,15 @@ struct server_request {
     enum request_state state;
     dialect_flags dialect; /* of a write's entry */
     void *attachment;      /* the log entry's payload while proposed: a reference */
-    uint64_t id;           /* in the entry of a write */
+    union {
+        uint64_t id;    /* in the entry of a write */
+        uint64_t round; /* the confirmation of leadership that a lease request waits for, or 0 */
+    };
     struct list held_link; /* while a write is held before its proposal */
     union {
         uint64_t position;  /* of its proposal, for node_settled() */
         uint64_t committed; /* the commit index when a lease request first ran here, or 0 */
     };
-    uint64_t round; /* the confirmation of leadership that a lease request waits for, or 0 */
     struct map_node by_id;
     uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
                        MemberAdd, the new member's id */
