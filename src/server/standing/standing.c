@@ -226,6 +226,11 @@ void standing_set_origin(struct server *server, struct standing_origin origin)
     server->standing->origin = origin;
 }
 
+bool standing_began_restored(const struct server *server)
+{
+    return server->standing->origin.restored_at != 0;
+}
+
 static void watch_own_log(struct server *server)
 {
     const struct standing *standing = server->standing;

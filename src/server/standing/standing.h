@@ -34,6 +34,8 @@ struct standing_origin {
     raft_term recovered_in;   /* The term of the last restore or forced new cluster; or 0. */
 };
 void standing_set_origin(struct server *server, struct standing_origin origin);
+/* Returns true if this process has started on a newly restored directory. */
+bool standing_began_restored(const struct server *server);
 
 bool standing_may(const struct server *server, enum permission permission);
 struct member_state standing_state(const struct server *server);
