@@ -102,9 +102,11 @@ static void remove_entry(const char *name, void *ctx)
 void disk_remove_tree(struct disk *disk, const char *path)
 {
     struct removal removal = {.disk = disk, .path = path};
-    if (disk_unlink(disk, path, NULL) != ERR_OK) {
-        (void)!disk_list(disk, path, remove_entry, &removal, NULL);
-        (void)!disk_rmdir(disk, path, NULL);
+    bool is_done = disk_unlink(disk, path, NULL) == ERR_OK;
+    /* Another thread may be replacing a file. Its creation and its rename can each defeat one pass. */
+    for (unsigned pass = 0; pass < 3 && !is_done; pass++) {
+        is_done = disk_list(disk, path, remove_entry, &removal, NULL) != ERR_OK;
+        is_done |= disk_rmdir(disk, path, NULL) == ERR_OK;
     }
 }
 
