@@ -28,7 +28,7 @@ struct duty {
     void (*leader_changed)(struct server *server);
     /* The member stops: begins nothing more, and gives up what need not end. */
     void (*stop)(struct server *server);
-    /* At the end of each turn since then. False: something of this duty is still under way. */
+    /* At the end of each turn since then. False: this task still has work in progress. */
     bool (*is_stopped)(struct server *server);
     /* Also when the others were never called. Safe when it has been called. */
     void (*free)(struct server *server);

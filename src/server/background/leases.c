@@ -60,7 +60,7 @@ struct lease_desk {
     mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
 
     struct read_attempts doubt; /* whose response confirms that this member still leads */
-    uint64_t round;             /* counts the times that `doubt` has begun anew */
+    uint64_t round;             /* number of leadership confirmations started */
     uint64_t confirmed_round;
 
     raft_index scanned; /* `revoked_at` covers the unapplied entries up to here */

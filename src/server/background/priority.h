@@ -11,7 +11,7 @@
 #include "peer/extensions.h"
 #include "server/server_priv.h"
 
-/* These exchange health and holds with a peer. */
+/* The two functions exchange health and holds with a peer. */
 void priority_write(const struct server *server, raft_id to, struct peer_extensions *extensions);
 void priority_read(struct server *server, const struct raft_message *message,
                    const struct peer_extensions *extensions);

@@ -2,7 +2,7 @@
  *
  *   fenced -> waiting    the leader's data is that of a counted majority. Applying pauses,
  *                        because the database that arrives must not be older than this one
- *   waiting -> reading   the database has arrived; the old one gets a second name (datadir/replaced_database.h)
+ *   waiting -> reading   the database has arrived; the old one gets a hard link (datadir/replaced_database.h)
  *   reading -> placing   this member's WAL has the entries of the new database
  *
  * Before placing begins, a leader change or a timeout returns the member to the first state. */

@@ -41,7 +41,7 @@ enum evidence {
     EVIDENCE_ALLEGED_REMOVAL,
     EVIDENCE_UNKNOWN_MEMBER, /* A member serves that this only voter has never heard of. */
     EVIDENCE_OTHER_CLUSTER,  /* The hosts of --join serve another cluster instead of this one. */
-    /* These are about the data. */
+    /* The remaining evidence changes the verdict on the data. */
     EVIDENCE_VERDICT_LOST,
     EVIDENCE_UNLIKE_LEADER,
     EVIDENCE_LIKE_LEADER,
