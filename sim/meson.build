@@ -48,6 +48,7 @@ if cmocka_dep.found()
     ['corruption', files('corruption_test.c', 'cluster_fixture.c'), sim_dep],
     ['roster', files('roster_test.c', 'cluster_fixture.c'), sim_dep],
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
+    ['availability', files('availability_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
     ['limits', files('limits_test.c', 'cluster_fixture.c'), sim_dep],
     ['operator', files('operator_test.c') + operator_fixture, [sim_dep, offline_dep]],

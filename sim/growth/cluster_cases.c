@@ -49,7 +49,8 @@ static void install_snapshot(struct growth *g)
 GROWTH_CASE(installing_a_snapshot, .prepare = leave_follower_behind, .run = install_snapshot,
             .n = 1200, .members = 3, .flags = {SHORT_LOG},
             .duties = {&takeover_duty, &snapshot_duty, &preload_duty, &publish_duty, &guard_duty,
-                       &standing_duty, &survey_duty, &succession_duty, &forks_duty})
+                       &standing_duty, &survey_duty, &succession_duty, &forks_duty, &progress_duty,
+                       &electorate_duty, &refusals_duty})
 
 static void check_consistency(struct growth *g)
 {

@@ -9,6 +9,9 @@ void api__submit(struct api *api, const struct caller *caller, struct server_req
             caller->user.len > 0 ? http_origin_client_of(caller->user) : caller->origin->client,
         .connection = caller->origin->connection,
     };
+    if (server_turns_away(api->server, request)) {
+        return;
+    }
     api__account(caller, request);
     if (limits_apply_to(&api->limits, request)) {
         limits_submit(&api->limits, caller, request);

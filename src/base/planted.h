@@ -112,6 +112,11 @@
     X(writes_by_arrival, "competing proposals are served in the order of their arrival")           \
     X(window_never_short, "a light flow waits behind all that heavy ones have in flight")          \
     X(forward_unstamped, "a forwarded proposal is appended in any term and in any order")          \
+    /* Client failover: sim/availability_test.c finds these. */                                    \
+    X(refuse_forwarded, "a client is told to repeat a write that has been forwarded")              \
+    X(skipped_is_lost, "a write whose entry a snapshot has skipped is proposed again")             \
+    X(late_return_counts, "a write is proposed again both when it is lost and when it returns")    \
+    X(slow_is_stalled, "a member that is slow but steady refuses its clients")                     \
     /* The times of revisions: sim/times_test.c finds this. */                                     \
     X(times_unconfirmed, "a member with a leader takes its own revision for the cluster's")        \
     /* Watches and clients. */                                                                     \

@@ -15,6 +15,7 @@
 #include "client/client_priv.h"
 
 #include "client/namespace_probe.h"
+#include "codec/proto/methods.h"
 #include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
@@ -346,6 +347,14 @@ static void call_again(struct client_call *call)
     timer_start(client->loop, &call->timer, at < call->deadline ? at : call->deadline);
 }
 
+/* Concurrent calls share the round robin, so a call may meet the same member several times. After many refusals,
+ * no member can serve: the call then waits at one, whose error names the cause. */
+static bool fails_over(const struct client_call *call)
+{
+    enum { REFUSALS_MAX = 20 };
+    return call->client->count > 1 && call->remote == NULL && call->refusals < REFUSALS_MAX;
+}
+
 static void call_failed(struct client_call *call, uint32_t status, const char *message,
                         bool is_unseen)
 {
@@ -362,6 +371,11 @@ static void call_failed(struct client_call *call, uint32_t status, const char *m
     if (call->needs_leader && strcmp(message, "etcdserver: no leader") == 0) {
         call->leaderless++;
         call_again(call); /* also a write: it has not been looked at */
+        return;
+    }
+    if (fails_over(call) && status == GRPC_UNAVAILABLE && strcmp(message, METHOD_REFUSAL) == 0) {
+        call->refusals++;
+        call_again(call);
         return;
     }
     log_failure(call, status, message);
@@ -400,6 +414,7 @@ static void call_reply(const struct grpc_result *result, struct slice reply, voi
 }
 
 const struct grpc_metadata client__needs_leader = {SLICE("hasleader"), SLICE("true")};
+const struct grpc_metadata client__fails_over = {SLICE(METHOD_FAILOVER_METADATA), SLICE("true")};
 
 size_t client__metadata(const struct client *client, bool with_token,
                         struct grpc_metadata out[CLIENT_METADATA_MAX])
@@ -439,6 +454,9 @@ void client__call_send(struct client_call *call)
     call->needs_leader = needs_leader(call);
     if (call->needs_leader) {
         metadata[count++] = client__needs_leader;
+    }
+    if (fails_over(call)) {
+        metadata[count++] = client__fails_over;
     }
     LOG_DEBUG(client->log, "sending a request", log_str("method", call->path),
               log_str("endpoint", remote->endpoint.text), log_u64("bytes", call->request.len),
@@ -507,6 +525,7 @@ void client_call_start(struct client *client, struct client_call *call)
     call->stream = NULL;
     call->attempt = 0;
     call->leaderless = 0;
+    call->refusals = 0;
     call->was_sent = false;
     call->began = loop_now(client->loop);
     call->state = CALL_BACKOFF; /* its first attempt is due now */

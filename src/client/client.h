@@ -108,6 +108,7 @@ struct client_call {
     struct grpc_stream *stream;
     unsigned attempt;
     unsigned leaderless; /* members that refused it because they have no leader */
+    unsigned refusals;   /* by members that cannot serve */
     int state;
     bool is_login;
     bool needs_leader; /* this attempt is for a member that has one */

@@ -105,9 +105,11 @@ void client__remote_reject(struct remote *remote, const char *why);
 void client__probe_namespace(struct remote *remote);
 #define CLIENT_NAMESPACE_ERROR "the endpoint is a gRPC proxy with --namespace"
 /* The metadata of every call; the slices live as long as the client's token. */
-#define CLIENT_METADATA_MAX 3
+#define CLIENT_METADATA_MAX 4
 size_t client__metadata(const struct client *client, bool with_token,
                         struct grpc_metadata out[CLIENT_METADATA_MAX]);
+/* The metadata of a call that can go to another endpoint. */
+extern const struct grpc_metadata client__fails_over;
 /* Appends a call's own. */
 static inline size_t client__metadata_own(const struct grpc_metadata *own, size_t own_count,
                                           struct grpc_metadata *out, size_t count)

@@ -270,6 +270,7 @@ struct config {
     const char *join_cacert;
     bool join_insecure_skip_tls_verify;
     bool join_replace;
+    bool client_failover;
     /* A cluster that replaces its members, server/background/roster.c. */
     bool auto_promote;
     int64_t dead_member_timeout_ns; /* 0 = never */

@@ -441,6 +441,11 @@ size_t sock_unsent(struct sock *sock)
     return sock->net->ops->unsent == NULL ? 0 : sock->net->ops->unsent(sock);
 }
 
+uint64_t sock_unacked_ns(struct sock *sock)
+{
+    return sock->net->ops->unacked_ns == NULL ? 0 : sock->net->ops->unacked_ns(sock);
+}
+
 void sock_local_addr(const struct sock *sock, struct sock_addr *out)
 {
     out->text[0] = '\0';

@@ -268,8 +268,9 @@ struct net_ops {
     void (*want_read)(struct sock *sock, bool wanted);
     void (*want_write)(struct sock *sock, bool wanted);
     void (*shutdown)(struct sock *sock);
-    void (*stop_reading)(struct sock *sock); /* NULL: the peer's FIN ends the input */
-    size_t (*unsent)(struct sock *sock);     /* NULL: output never waits below this layer */
+    void (*stop_reading)(struct sock *sock);   /* NULL: the peer's FIN ends the input */
+    size_t (*unsent)(struct sock *sock);       /* NULL: output never waits below this layer */
+    uint64_t (*unacked_ns)(struct sock *sock); /* NULL: nothing is retransmitted */
     void (*local_addr)(const struct sock *sock, struct sock_addr *out); /* NULL: not known */
     void (*close)(struct sock *sock);
     bool (*is_crowded)(const struct net *net); /* NULL: never */
@@ -340,6 +341,8 @@ void sock_shutdown(struct sock *sock);                /* no more writes: FIN */
 void sock_stop_reading(struct sock *sock);
 /* Returns the number of written bytes that the kernel has not sent yet. An I/O thread may be using the socket. */
 size_t sock_unsent(struct sock *sock);
+/* While TCP retransmits, returns the time since the last acknowledgement; otherwise 0. Threads as above. */
+uint64_t sock_unacked_ns(struct sock *sock);
 /* This end's address, by which the other one can reach this host; "" when it is not known. */
 void sock_local_addr(const struct sock *sock, struct sock_addr *out);
 void sock_close(struct sock **sock);

@@ -1,5 +1,6 @@
 #include "machine/status.h"
 
+#include "codec/proto/methods.h"
 #include "state/rule.h"
 
 static const struct status_row rows[STATUS_COUNT] = {
@@ -118,6 +119,8 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_FENCED] =
         {GRPC_UNAVAILABLE,
          "etcdserver: data inconsistency detected: this member differs from the majority"},
+    /* Compatibility: clientv3 repeats a write only after exactly this text. */
+    [STATUS_NOT_SERVING] = {GRPC_UNAVAILABLE, METHOD_REFUSAL},
     /* Not upstream's. Clients log in again and resume. */
     [STATUS_REAUTHENTICATE] = {GRPC_UNAVAILABLE,
                                "etcdserver: authentication has changed; open a new stream"},

@@ -14,6 +14,7 @@ enum notice_flag {
     NOTICE_DIGEST_KNOWN = 1 << 1,
     NOTICE_FENCED = 1 << 2,   /* The leader's data is no reference. */
     NOTICE_DISPUTED = 1 << 3, /* Members differ, and no majority agrees. */
+    NOTICE_UNHEARD = 1 << 4,  /* The leader lacks responses of this follower, or of a quorum. */
 };
 
 /* The leader sends this in a heartbeat. */

@@ -140,14 +140,24 @@ bool peer_out__send(struct peer_out *out, const struct raft_message *message)
     return true;
 }
 
+/* The streams share their route. If one stayed, it would swallow proposals while the pipeline carries heartbeats. */
+static void abort_both(struct peer *peer)
+{
+    for (unsigned kind = 0; kind < PEER_STREAM_COUNT; kind++) {
+        if (peer->out[kind].request != NULL) {
+            http_reply_abort(detach(&peer->out[kind]));
+            lose(&peer->out[kind], "heartbeat", "write: i/o timeout");
+        }
+    }
+}
+
 /* The peer takes the silence of a stream for its end. */
 static void on_heartbeat(struct timer *timer)
 {
     struct peer_out *out = CONTAINER_OF(timer, struct peer_out, heartbeat);
     const struct peers_options *options = &out->peer->peers->options;
     if (http_reply_is_stuck(out->request, options->write_timeout_ns)) {
-        http_reply_abort(detach(out));
-        lose(out, "heartbeat", "write: i/o timeout");
+        abort_both(out->peer);
         return;
     }
     peer_encode_heartbeat(&out->encoder, &out->ready);

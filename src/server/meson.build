@@ -62,6 +62,7 @@ server_lib = static_library('server', files(
   'request/signed_tokens.c',
   'request/source.c',
   'request/submit.c',
+  'request/resubmit.c',
   'request/timeout.c',
   'request/tokens.c',
   'runtime/admission.c',
@@ -85,6 +86,9 @@ server_lib = static_library('server', files(
   'standing/standing.c',
   'standing/succession.c',
   'standing/survey.c',
+  'standing/electorate.c',
+  'standing/progress.c',
+  'standing/refusals.c',
   'standing/transitions.c',
 ), include_directories: inc, dependencies: [proto_dep])
 

@@ -54,10 +54,12 @@ struct node_hooks {
     void (*taken)(void *ctx, void *attached, uint64_t position);
     /* Returns the bytes that can be applied before applying pauses for the database. NULL: any. */
     uint64_t (*apply_room)(void *ctx);
-    /* A forwarded `is_wanted` proposal has come back unappended, and may be given to
+    /* A forwarded `is_wanted` proposal of `term` has come back unappended, and may be given to
      * node_propose_again(). `is_overtaken`: newer ones may have been appended. Called from
      * node_step(). May be NULL. */
-    void (*returned)(void *ctx, const struct raft_entry *entry, bool is_overtaken);
+    void (*returned)(void *ctx, const struct raft_entry *entry, raft_term term, bool is_overtaken);
+    /* Returns true while proposals must wait although there is a leader. May be NULL. */
+    bool (*holds)(void *ctx);
     /* The node calls this hook, outside the persist phase, when `entries` are on disk. They were
      * queued for the WAL at `began`. The hook may be NULL. */
     void (*written)(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);

@@ -150,13 +150,14 @@ static bool has_room(const struct proposer *proposer)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
     raft_id leader = raft_leader(proposer->raft);
-    if (awaits_returns(proposer)) {
+    if (leader == RAFT_NONE || awaits_returns(proposer) ||
+        (hooks->holds != NULL && hooks->holds(hooks->ctx))) {
         return false;
     }
     if (leader == proposer->id) {
         return !is_log_full(proposer);
     }
-    return leader != RAFT_NONE && proposer->refused_term != raft_current_term(proposer->raft) &&
+    return proposer->refused_term != raft_current_term(proposer->raft) &&
            (hooks->may_forward == NULL || hooks->may_forward(hooks->ctx, leader));
 }
 
@@ -447,7 +448,7 @@ static void take_back(struct proposer *proposer, const struct raft_message *mess
             stamp->term; /* or they would bounce until the next leader is known */
     }
     for (size_t i = 0; i < message->entry_count && hooks->returned != NULL; i++) {
-        hooks->returned(hooks->ctx, &message->entries[i], is_overtaken);
+        hooks->returned(hooks->ctx, &message->entries[i], stamp->term, is_overtaken);
     }
 }
 

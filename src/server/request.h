@@ -62,11 +62,12 @@ enum request_state {
     REQUEST_WAITING,   /* for the lessor */
     REQUEST_MOVING,    /* for another member to lead */
     REQUEST_PROMOTING, /* for the leader to promote or replace a member, or to be one who stays */
-    REQUEST_HELD,      /* a write waits until earlier ones of its connection are checked */
-    REQUEST_PROPOSED,  /* in the log, not applied */
-    REQUEST_REMOVING,  /* a physical compaction, applied: for its rows to go */
-    REQUEST_WORKING,   /* a job, or the machine, reads it: cannot be given up */
-    REQUEST_DONE,      /* for done() to be called */
+    REQUEST_HELD, /* a write waits for the checks of earlier ones, or until the member may propose */
+    REQUEST_PROPOSED, /* in the log, not applied */
+    REQUEST_REMOVING, /* a physical compaction, applied: for its rows to go */
+    REQUEST_WORKING,  /* a job, or the machine, reads it: cannot be given up */
+    REQUEST_REFUSING, /* for its refusal, which is paced */
+    REQUEST_DONE,     /* for done() to be called */
     REQUEST_STATE_COUNT,
 };
 
@@ -80,12 +81,13 @@ struct server_request {
     bool is_automatic;    /* No operator has requested this change, so stricter rules apply. */
     bool has_old_leader;  /* The leader cannot judge an automatic removal, so this member does. */
     bool is_prefetched;   /* The server sets it when it has looked for a read's rows. */
-    struct identity who;  /* on whose behalf */
-    struct flow flow;     /* of a write */
-    struct usage *usage;  /* pays for the work; the server takes this reference; may be NULL */
-    struct slice token;   /* of `who`, to forward to the leader; may be empty */
-    const void *message;  /* the decoded protobuf, of the type that kind tells */
-    struct slice encoded; /* the same message as bytes */
+    uint8_t refusal_sweeps; /* 0 unless the client repeats it after STATUS_NOT_SERVING */
+    struct identity who;    /* on whose behalf */
+    struct flow flow;       /* of a write */
+    struct usage *usage;    /* pays for the work; the server takes this reference; may be NULL */
+    struct slice token;     /* of `who`, to forward to the leader; may be empty */
+    const void *message;    /* the decoded protobuf, of the type that kind tells */
+    struct slice encoded;   /* the same message as bytes */
     const char *letters; /* of the token for a login whose message has only their digest; or NULL */
     struct arena *arena;
     mono_ns started;
@@ -107,8 +109,12 @@ struct server_request {
         uint64_t committed; /* the commit index when a lease request first ran here, or 0 */
     };
     struct map_node by_id;
-    uint64_t index; /* the read index to wait for; of a waiting renewal, the revision it met; of a
-                       MemberAdd, the new member's id */
+    union {
+        /* the read index to wait for; of a waiting renewal, the revision it met; of a change of the
+         * membership, the member's id */
+        uint64_t index;
+        uint64_t term; /* in which any other write was appended or forwarded */
+    };
     struct backend_read *rows;       /* that a read waits for while it is WORKING, or NULL */
     struct server_read *read;        /* while it is RANGING, once it has begun */
     struct list lane_link;           /* while it is RANGING */

@@ -77,6 +77,14 @@ void server_free(struct server **server);
 void server_submit(struct server *server, struct server_request *request);
 /* Completes a new request with `status` instead of serving it. done() follows as for server_submit(). */
 void server_reject(struct server *server, struct server_request *request, enum status status);
+/* Returns server_request.refusal_sweeps for a client that fails over. `deadline` is UINT64_MAX if there is none. */
+uint8_t server_refusal_sweeps(const struct server *server, enum request_kind kind,
+                              mono_ns deadline);
+/* Returns true if the server has taken this new request, to complete it with STATUS_NOT_SERVING. Call it before the
+ * request is charged to any limit. */
+bool server_turns_away(struct server *server, struct server_request *request);
+/* Counts a call that ends with STATUS_NOT_SERVING, and returns the cause as a static string. */
+const char *server_count_refusal(struct server *server);
 /* Cancels a request that nobody waits for any more. done() comes as soon as the server can let go
  * of the request, at the latest when what it started has ended. A write that raft has seen may
  * still happen. */
@@ -129,8 +137,8 @@ uint64_t server_leader(const struct server *server); /* 0: none */
 bool server_lacks_leader(const struct server *server);
 /* Whatever this member may have acknowledged before it was started is applied: clients may be
  * served. A lone member has applied its whole log then, since what it holds behind the commit index
- * that was written last may have been acknowledged, too; a member of a larger cluster, which may
- * find no leader, what it knows to be committed. */
+ * that was written last may have been acknowledged, too. A member of a larger cluster has caught up
+ * with its leader, or has found none and applied what it knows to be committed. */
 bool server_is_current(const struct server *server);
 bool server_is_leader(const struct server *server);
 /* Returns true for a learner that waits for promotion. A read replica serves clients, and is none. */
@@ -161,9 +169,18 @@ struct server_leadership {
 struct server_leadership server_leadership(const struct server *server);
 /* Returns true while this member rejects clients, because its data is inconsistent (src/server/background/resync.c). */
 bool server_is_fenced(const struct server *server);
-/* Has `fenced` called whenever the member becomes fenced. There is one listener, and `ctx` must stay valid until
- * the server has stopped. */
-void server_on_fence(struct server *server, void (*fenced)(void *ctx), void *ctx);
+/* Has `notify` called when the member becomes fenced, periodically while it has a server_unavailable_reason(), and
+ * when that ends. There is one listener, and `ctx` must stay valid until the server has stopped. */
+void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_newly_fenced),
+                       void *ctx);
+/* Returns a static sentence while this member sends clients to other members, and otherwise NULL. */
+const char *server_unavailable_reason(const struct server *server);
+/* Returns false if this member is cut off or removed. */
+bool server_may_reach_leader(const struct server *server);
+/* Returns true if this member has just exchanged messages with its leader, or as the leader with a quorum. */
+bool server_has_contact(const struct server *server);
+/* Returns for how long this member has had no leader, in ns. */
+uint64_t server_leaderless_ns(const struct server *server);
 /* How long the disk has not finished a write to the log, in ns, once that is longer than an
  * election timeout plus an allowance for its size; 0: the disk is well. Such a member does not
  * campaign, and hands leadership over if the disks of a majority are faster. */

@@ -43,10 +43,16 @@ uint64_t server_leader(const struct server *server)
     return server->leader;
 }
 
+uint64_t server_leaderless_ns(const struct server *server)
+{
+    return server->leader == RAFT_NONE && server->has_published
+               ? loop_now(server->loop) - server->leaderless_since
+               : 0;
+}
+
 bool server_lacks_leader(const struct server *server)
 {
-    return server->leader == RAFT_NONE && server->has_published &&
-           loop_now(server->loop) - server->leaderless_since >= server__election_ns(server);
+    return server_leaderless_ns(server) >= server__election_ns(server);
 }
 
 bool server_is_leader(const struct server *server)

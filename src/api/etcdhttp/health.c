@@ -74,11 +74,13 @@ static void run(struct probe *probe)
 {
     while (probe->next < probe->count) {
         const struct check *check = probe->checks[probe->next];
-        if (check->run == NULL) {
+        const struct server *server = probe->web->api->server;
+        const char *reason = server_is_fenced(server) ? NULL : server_unavailable_reason(server);
+        if (check->run == NULL && (check->is_serializable || reason == NULL)) {
             read_one(probe, check->is_serializable);
             return;
         }
-        probe->failures[probe->next] = check->run(probe);
+        probe->failures[probe->next] = check->run == NULL ? reason : check->run(probe);
         probe->next++;
     }
     probe->end(probe);

@@ -52,6 +52,14 @@ static void member_links(const struct web *web, struct http_request *request)
     buf_fini(&out);
 }
 
+static void member_contact(const struct web *web, struct http_request *request)
+{
+    if (web__is_get(web, request)) {
+        web__reply_with_cluster(web, request, "application/json",
+                                slice_str(server_has_contact(web->api->server) ? "true" : "false"));
+    }
+}
+
 /* Whether a downgrade is under way. */
 static void downgrade(const struct web *web, struct http_request *request)
 {
@@ -248,6 +256,7 @@ bool web__peer(const struct web *web, struct http_request *request, struct slice
         {"/members", members},
         {"/downgrade/enabled", downgrade},
         {"/members/links", member_links},
+        {"/members/contact", member_contact},
         {"/members/hashkv", web__peer_hash},
         {"/leases", web__peer_renew},
         {"/leases/internal", web__peer_lease_time},

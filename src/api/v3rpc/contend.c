@@ -46,6 +46,9 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         .started = loop_now(errand->api->options.loop),
         .done = on_done,
         .who = who,
+        /* The whole call is repeated, so nothing of it may have been written. */
+        .refusal_sweeps =
+            !errand->is_prepaid && !errand->has_granted && rpc__fails_over(errand->call),
         /* The status must not wait for a leader, because it is how clients learn that there is none. */
         .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };
@@ -112,7 +115,7 @@ void errand_fail(struct errand *errand, enum status status)
     if (status == STATUS_LIMIT_EXCEEDED) {
         rpc__finish_request(&errand->request, call);
     } else if (status == STATUS_CANCELED || status == STATUS_DEADLINE_EXCEEDED ||
-               status == STATUS_STOPPED) {
+               status == STATUS_STOPPED || status == STATUS_NOT_SERVING) {
         rpc__finish_status(call, status); /* nobody reads it, or it is the truth about us */
     } else {
         rpc__finish(call, GRPC_UNKNOWN, status_row(status)->text);
@@ -300,8 +303,8 @@ static bool goes_on(struct contender *c, enum status status)
     if (c->canceled == STATUS_OK && status == STATUS_OK) {
         return true;
     }
-    if (c->canceled == STATUS_OK && status == STATUS_STOPPED) {
-        c->canceled = STATUS_STOPPED;
+    if (c->canceled == STATUS_OK && (status == STATUS_STOPPED || status == STATUS_NOT_SERVING)) {
+        c->canceled = status;
     }
     c->is_limited = status == STATUS_LIMIT_EXCEEDED;
     c->failure = c->is_limited ? c->errand.request.text : status_row(status)->text;

@@ -220,6 +220,9 @@ static void count_handled(struct grpc_call *call, enum grpc_status status, const
 
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text)
 {
+    if (status == GRPC_UNAVAILABLE && text == status_row(STATUS_NOT_SERVING)->text) {
+        grpc_call_set_reason(call, server_count_refusal(rpc__api(call)->server));
+    }
     count_handled(call, status, text);
     rpc__log_end(call, status, text);
     grpc_call_finish(call, status, text);
@@ -271,7 +274,7 @@ enum status rpc__start(struct grpc_call *call)
     if (server_is_learner(api->server) && !rpc__method(call)->spec.is_for_learners) {
         return STATUS_NOT_FOR_LEARNER;
     }
-    if (rpc__needs_leader(call) && server_lacks_leader(api->server)) {
+    if (rpc__lacks_leader(call)) {
         return STATUS_NO_LEADER;
     }
     return STATUS_OK;
@@ -415,6 +418,9 @@ static void begin_login(struct api *api, struct rpc_call *rpc)
     struct server_request *request = &rpc->request;
     const Etcdserverpb__AuthenticateRequest *login = request->message;
     struct errbuf why;
+    if (server_turns_away(api->server, request)) {
+        return;
+    }
     if (!limits_admit_login(&api->limits, grpc_call_origin(rpc->call), slice_str(login->name),
                             &why)) {
         rpc__finish_limited(rpc->call, &why);
@@ -497,6 +503,10 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
         rpc__forget_token(&rpc->wait);
         rpc__finish_status(call, status);
         return;
+    }
+    if (rpc__fails_over(call)) {
+        rpc->request.refusal_sweeps =
+            server_refusal_sweeps(api->server, rpc->request.kind, grpc_call_deadline(call));
     }
     if (rpc->request.kind == REQUEST_AUTHENTICATE) {
         begin_login(api, rpc);

@@ -17,9 +17,27 @@ static bool health_decode(struct grpc_call *call, struct slice bytes, const char
     return true;
 }
 
-/* HealthCheckResponse{status = 1}: SERVING 1, SERVICE_UNKNOWN 3. */
-static const struct slice health_serving = {(const uint8_t *)"\x08\x01", 2};
-static const struct slice health_unknown = {(const uint8_t *)"\x08\x03", 2};
+enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
+
+/* HealthCheckResponse{status = 1} */
+static struct slice response_of(uint8_t status)
+{
+    static const uint8_t responses[][2] = {
+        {0x08, SERVING}, {0x08, NOT_SERVING}, {0x08, SERVICE_UNKNOWN}};
+    return slice_of(responses[status - SERVING], 2);
+}
+
+static uint8_t status_of(const struct api *api)
+{
+    return server_unavailable_reason(api->server) == NULL ? SERVING : NOT_SERVING;
+}
+
+/* It lives in the call's arena. */
+struct health_watch {
+    struct list link; /* api->health_watches, if the service is known */
+    struct grpc_call *call;
+    uint8_t sent;
+};
 
 static void health_check(struct grpc_call *call, struct slice bytes)
 {
@@ -31,33 +49,63 @@ static void health_check(struct grpc_call *call, struct slice bytes)
         rpc__finish(call, GRPC_NOT_FOUND, "unknown service");
         return;
     }
-    rpc__reply(call, health_serving);
+    rpc__reply(call, response_of(status_of(rpc__api(call))));
 }
 
-/* The state never changes while the server serves, so one message and then silence until the
- * client leaves or the server stops. */
+/* A client that does not read gets only the latest status. */
+static void send_status(struct health_watch *watch)
+{
+    uint8_t status = list_empty(&watch->link) ? SERVICE_UNKNOWN : status_of(rpc__api(watch->call));
+    if (status != watch->sent && grpc_call_writable(watch->call)) {
+        watch->sent = status;
+        rpc_counters_sent(rpc__counters(watch->call));
+        grpc_call_send_copy(watch->call, response_of(status));
+    }
+}
+
+void rpc__health_notify(struct api *api)
+{
+    LIST_FOR_EACH (&api->health_watches, link) {
+        send_status(CONTAINER_OF(link, struct health_watch, link));
+    }
+}
+
 static void health_watch(struct grpc_call *call, struct slice bytes)
 {
     const char *service;
-    if (health_decode(call, bytes, &service)) {
-        rpc_counters_sent(rpc__counters(call));
-        grpc_call_send_copy(call, service[0] == '\0' ? health_serving : health_unknown);
+    if (!health_decode(call, bytes, &service)) {
+        return;
     }
+    struct health_watch *watch = ARENA_NEW(grpc_call_arena(call), struct health_watch);
+    watch->call = call;
+    list_init(&watch->link);
+    if (service[0] == '\0') {
+        list_add_tail(&rpc__api(call)->health_watches, &watch->link);
+    }
+    grpc_call_set_data(call, watch);
+    send_status(watch);
+}
+
+static void health_watch_writable(struct grpc_call *call)
+{
+    send_status(grpc_call_data(call));
 }
 
 static void health_watch_cancel(struct grpc_call *call, enum grpc_status why)
 {
+    struct health_watch *watch = grpc_call_data(call);
+    list_del(&watch->link);
     rpc__finish(call, why, "");
 }
 
 /* HealthListResponse{statuses = 1: map<string, HealthCheckResponse>} with the one entry "". */
 static void health_list(struct grpc_call *call, struct slice bytes)
 {
-    static const uint8_t list[] = {0x0a, 0x06, 0x0a, 0x00, 0x12, 0x02, 0x08, 0x01};
+    const uint8_t list[] = {0x0a, 0x06, 0x0a, 0x00, 0x12, 0x02, 0x08, status_of(rpc__api(call))};
     UNUSED(bytes);
     rpc_counters_started(rpc__counters(call));
     rpc_counters_received(rpc__counters(call));
-    rpc__reply(call, slice_of(list, sizeof(list)));
+    rpc__reply(call, slice_of(arena_dup(grpc_call_arena(call), list, sizeof(list)), sizeof(list)));
 }
 
 static const struct grpc_handler health_check_handler = {.message = health_check};
@@ -65,6 +113,7 @@ static const struct grpc_handler health_list_handler = {.message = health_list};
 static const struct grpc_handler health_watch_handler = {
     .message = health_watch,
     .cancel = health_watch_cancel,
+    .writable = health_watch_writable,
 };
 
 const struct rpc_method rpc__health_methods[] = {

@@ -1,4 +1,4 @@
-/* Calls that may go on for ever, and what ends them: a stop, a fence, and the loss of the leader.
+/* Calls that may go on for ever, and what ends them: a stop, a member that cannot serve, and the loss of the leader.
  *
  * One timer for all, which runs while some stream asks for a leader. It looks once an election
  * timeout; so many looks without one, one after the other, and the streams are ended. */
@@ -39,17 +39,32 @@ static void stop_all(struct api *api, enum status why)
     }
 }
 
-/* Watchers must not follow inconsistent data, and resume at another member. */
-static void lastings_on_fence(void *ctx)
+/* Watchers must not follow inconsistent or stale data, and resume at another member. */
+static void lastings_on_service(void *ctx, bool is_newly_fenced)
 {
-    stop_all(ctx, STATUS_FENCED);
+    struct api *api = ctx;
+    rpc__health_notify(api);
+    if (is_newly_fenced) {
+        stop_all(api, STATUS_FENCED);
+    }
+    if (server_unavailable_reason(api->server) == NULL) {
+        return;
+    }
+    LIST_FOR_EACH (&api->lasting.calls, link) {
+        struct rpc_lasting *lasting = CONTAINER_OF(link, struct rpc_lasting, link);
+        if (lasting->failover == RPC_MOVES_IF_UNAVAILABLE ||
+            (lasting->failover == RPC_MOVES_IF_CUT_OFF && !server_may_reach_leader(api->server))) {
+            lasting->stop(lasting, STATUS_NOT_SERVING);
+        }
+    }
 }
 
 void rpc_lastings_init(struct api *api)
 {
     list_init(&api->lasting.calls);
     timer_init(&api->lasting.timer, on_timer);
-    server_on_fence(api->server, lastings_on_fence, api);
+    list_init(&api->health_watches);
+    server_on_service(api->server, lastings_on_service, api);
 }
 
 void rpc_lastings_stop(struct api *api)
@@ -68,6 +83,37 @@ bool rpc__needs_leader(const struct grpc_call *call)
 {
     struct slice value;
     return grpc_call_metadata(call, "hasleader", 0, &value) && slice_eq_str(value, "true");
+}
+
+/* An application's own user agent precedes that of grpc-go. */
+bool rpc__fails_over(const struct grpc_call *call)
+{
+    struct slice value;
+    if (grpc_call_metadata(call, "client-api-version", 0, &value) &&
+        grpc_call_metadata(call, "user-agent", 0, &value)) {
+        size_t last = value.len;
+        while (last > 0 && value.data[last - 1] != ' ') {
+            last--;
+        }
+        if (last < value.len &&
+            slice_starts(slice_of(value.data + last, value.len - last), SLICE("grpc-go/"))) {
+            return true;
+        }
+    }
+    return grpc_call_metadata(call, METHOD_FAILOVER_METADATA, 0, &value);
+}
+
+/* A stream that was sent away and comes back gets as much time as if it had stayed. */
+bool rpc__lacks_leader(const struct grpc_call *call)
+{
+    const struct api *api = rpc__api(call);
+    uint64_t timeout = api->config->election_ticks * api->config->heartbeat_ms * NS_PER_MS;
+    if (!server_lacks_leader(api->server) || !rpc__needs_leader(call)) {
+        return false;
+    }
+    bool may_be_resumed = grpc_call_method(call)->kind == GRPC_BIDI &&
+                          server_unavailable_reason(api->server) != NULL && rpc__fails_over(call);
+    return !may_be_resumed || server_leaderless_ns(api->server) >= LEADERLESS_MAX * timeout;
 }
 
 void api__lasting_begin(struct api *api, struct rpc_lasting *lasting, rpc_stop_fn *stop)

@@ -215,6 +215,7 @@ static void on_start(struct grpc_call *call)
     list_init(&stream->batches);
     list_init(&stream->renewals);
     rpc__lasting_begin(call, &stream->lasting, on_stop);
+    stream->lasting.failover = rpc__fails_over(call) ? RPC_MOVES_IF_CUT_OFF : RPC_STAYS;
     grpc_call_set_data(call, stream);
     grpc_call_urgency(call, URGENCY);
     stream->wait = rpc__await_token(call, on_token_due);
@@ -249,6 +250,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         .flow = {.connection =
                      grpc_call_origin(call)->connection}, /* for its lane, if it is costly */
         .is_serializable = true,
+        .refusal_sweeps = stream->lasting.failover != RPC_STAYS,
         .message = message,
         .arena = arena,
         .started = loop_now(stream->api->options.loop),

@@ -132,6 +132,8 @@ struct rpc_lasting {
     struct api *api;
     rpc_stop_fn *stop;
     bool needs_leader;
+    /* Set by a stream that its client resumes elsewhere. It gets STATUS_NOT_SERVING, repeatedly until it ends. */
+    enum { RPC_STAYS, RPC_MOVES_IF_UNAVAILABLE, RPC_MOVES_IF_CUT_OFF } failover;
 };
 void rpc__lasting_begin(struct grpc_call *call, struct rpc_lasting *lasting, rpc_stop_fn *stop);
 /* The same of another kind of request; it needs no leader. */
@@ -139,6 +141,11 @@ void api__lasting_begin(struct api *api, struct rpc_lasting *lasting, rpc_stop_f
 void rpc__lasting_end(struct rpc_lasting *lasting);
 /* Its metadata say that it is to be served only while the member knows a leader. */
 bool rpc__needs_leader(const struct grpc_call *call);
+/* Returns true if the client repeats the call after STATUS_NOT_SERVING. Other clients would report an error, so
+ * their calls wait. */
+bool rpc__fails_over(const struct grpc_call *call);
+/* Returns true if a new call that needs a leader is to end with STATUS_NO_LEADER. */
+bool rpc__lacks_leader(const struct grpc_call *call);
 
 /* rpc_guard.c: the permission that a call needs for as long as it delivers data or waits. Its user must
  * exist, and have everything that is set here. */
@@ -190,5 +197,7 @@ extern const struct grpc_handler rpc__rules_handler;
 /* rpc_health.c: grpc.health.v1.Health */
 extern const struct rpc_method rpc__health_methods[];
 extern const size_t rpc__health_method_count;
+/* Tells the Watch calls if the status has changed. */
+void rpc__health_notify(struct api *api);
 
 #endif

@@ -71,6 +71,8 @@ struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *du
     wait->due = due;
     wait->request = (struct server_request){
         .kind = REQUEST_AUTH_STATUS,
+        .refusal_sweeps =
+            grpc_call_method(call)->kind != GRPC_SERVER_STREAM && rpc__fails_over(call),
         .who = {.is_member = true},
         .arena = &wait->arena,
         .started = loop_now(api->options.loop),

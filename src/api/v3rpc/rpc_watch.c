@@ -18,6 +18,7 @@
 #include "api/v3rpc/watch_reply.h"
 
 #include "base/mem.h"
+#include "machine/machine.h"
 
 #include "rpc.pb-c.h"
 
@@ -79,6 +80,8 @@ struct watch_call {
     struct rpc_lasting lasting;
     struct limit_stream limit;
     uint64_t unsent; /* events sent since the stream's output was empty */
+    int64_t
+        compacted; /* The client could resume all its watches while this was the compact revision. */
 };
 
 /* ---- sending -------------------------------------------------------------------------------- */
@@ -538,10 +541,32 @@ static void resume_throttled(struct task *task)
 
 /* ---- a call's life -------------------------------------------------------------------------- */
 
+static int64_t compact_revision_of(const struct rpc_watch *watch)
+{
+    return mvcc_compact_revision(server_machine(watch->api->server)->mvcc);
+}
+
+/* Compatibility: some releases of clientv3 before 3.6 resume at the revision of a progress notification, and would
+ * repeat its events. */
+static bool resumes_after_progress(const struct grpc_call *call)
+{
+    struct slice version;
+    return !grpc_call_metadata(call, "client-api-version", 0, &version) || version.len != 3 ||
+           slice_cmp(version, SLICE("3.6")) >= 0;
+}
+
+/* A client resumes an idle watch after its last event, which may have been compacted since. So it is told the
+ * current revision first. */
 static void on_stop(struct rpc_lasting *lasting, enum status why)
 {
-    const struct status_row *row = status_row(why);
-    end(CONTAINER_OF(lasting, struct watch_call, lasting), row->code, row->text);
+    struct watch_call *w = CONTAINER_OF(lasting, struct watch_call, lasting);
+    if (why == STATUS_NOT_SERVING && w->compacted != compact_revision_of(w->watch) &&
+        resumes_after_progress(w->call)) {
+        w->compacted = compact_revision_of(w->watch);
+        watch_stream_ask_progress(w->stream);
+        return;
+    }
+    end(w, status_row(why)->code, status_row(why)->text);
 }
 
 static void on_token_due(struct grpc_call *call, enum status status)
@@ -559,6 +584,11 @@ static void on_start(struct grpc_call *call)
 {
     struct rpc_watch *watch = rpc__api(call)->watch;
     enum status status = rpc__start(call);
+    bool fails_over = rpc__fails_over(call);
+    if (status == STATUS_OK && fails_over &&
+        server_unavailable_reason(watch->api->server) != NULL) {
+        status = STATUS_NOT_SERVING; /* The client paces these attempts, and does not count them. */
+    }
     if (status != STATUS_OK) {
         rpc__finish_status(call, status);
         return;
@@ -569,6 +599,8 @@ static void on_start(struct grpc_call *call)
     w->started = loop_now(watch->api->options.loop);
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
     rpc__lasting_begin(call, &w->lasting, on_stop);
+    w->lasting.failover = fails_over ? RPC_MOVES_IF_UNAVAILABLE : RPC_STAYS;
+    w->compacted = compact_revision_of(watch);
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);
     list_init(&w->throttled_link);

@@ -11,6 +11,9 @@
 
 /* This metadata marks a MemberRemove that --join sends to replace a member. Upstream ignores it. */
 #define METHOD_AUTOMATIC_METADATA "etcdc-automatic"
+/* With this metadata, a client promises to repeat a call elsewhere after UNAVAILABLE with METHOD_REFUSAL. */
+#define METHOD_FAILOVER_METADATA "etcdc-failover"
+#define METHOD_REFUSAL "there is no connection available"
 
 enum method_id {
     METHOD_NONE,

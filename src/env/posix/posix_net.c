@@ -331,6 +331,15 @@ static size_t unsent_of_sock(struct sock *sock)
     return ioctl(sock_of(sock)->fd, SIOCOUTQNSD, &len) == 0 && len > 0 ? (size_t)len : 0;
 }
 
+/* TCP_INFO fails on a Unix socket, which loses nothing. */
+static uint64_t unacked_ns_of_sock(struct sock *sock)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    bool is_known = getsockopt(sock_of(sock)->fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0;
+    return is_known && info.tcpi_retransmits > 0 ? info.tcpi_last_ack_recv * NS_PER_MS : 0;
+}
+
 static void local_addr_of_sock(const struct sock *sock, struct sock_addr *out)
 {
     const struct posix_sock *posix =
@@ -753,6 +762,7 @@ static const struct net_ops posix_net_ops = {
     .shutdown = shutdown_sock,
     .stop_reading = stop_reading,
     .unsent = unsent_of_sock,
+    .unacked_ns = unacked_ns_of_sock,
     .local_addr = local_addr_of_sock,
     .close = close_sock,
     .is_crowded = is_crowded,

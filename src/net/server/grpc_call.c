@@ -348,7 +348,16 @@ static size_t status_fields(const struct grpc_call *call, struct h2_field *out)
 {
     out[0] = FIELD("grpc-status", slice_str(status_digits[call->status]), true);
     out[1] = FIELD("grpc-message", call->message, call->message.len == 0);
-    return 2;
+    if (call->reason == NULL) {
+        return 2;
+    }
+    out[2] = FIELD("etcdc-reason", slice_str(call->reason), true);
+    return 3;
+}
+
+void grpc_call_set_reason(struct grpc_call *call, const char *reason)
+{
+    call->reason = reason;
 }
 
 /* A header block has a limit (nghttp2: 64 KiB): a longer text is cut, between escapes. */
@@ -544,7 +553,7 @@ enum h2_pull grpc_call__pull(void *stream, size_t max, size_t *len_out)
         return H2_PULL_USUAL;
     }
     if (is_last) {
-        struct h2_field fields[2];
+        struct h2_field fields[3];
         size_t count = status_fields(call, fields);
         h2_trailers(call->conn->h2, call->id, fields, count);
         return H2_PULL_TRAILERS;

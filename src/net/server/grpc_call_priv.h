@@ -126,6 +126,7 @@ struct grpc_call {
     uint8_t urgency;
     enum grpc_status status;
     struct slice message; /* encoded */
+    const char *reason;   /* grpc_call_set_reason(), or NULL */
 
     struct call_field fields_inline[CALL_FIELDS_INLINE]; /* last: not cleared for reuse */
 };

@@ -145,6 +145,8 @@ void grpc_call_send_source(struct grpc_call *call, const struct grpc_source *sou
 /* Sends the response headers now, before a first message (a stream that will be silent). */
 void grpc_call_send_headers(struct grpc_call *call);
 
+/* Adds the trailer "etcdc-reason" to an error whose message is prescribed. `reason` is static ASCII. */
+void grpc_call_set_reason(struct grpc_call *call, const char *reason);
 /* Ends the call: what was sent goes out first, then the trailers. `message` may be NULL. The call
  * must not be touched by the handler afterwards. */
 void grpc_call_finish(struct grpc_call *call, enum grpc_status status, const char *message);

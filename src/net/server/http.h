@@ -160,7 +160,7 @@ void http_reply_begin(struct http_request *request, unsigned status,
 void http_reply_mark_finite(struct http_request *request);
 void http_reply_write(struct http_request *request, struct slice data);
 bool http_reply_writable(struct http_request *request);
-/* Output waits, and for so long not one byte of it has left. */
+/* Output waits, and for so long not one byte of it has left, or TCP has had none acknowledged. */
 bool http_reply_is_stuck(const struct http_request *request, uint64_t ns);
 void http_reply_end(struct http_request *request);
 /* Instead of http_reply_end(): the body stops in the middle, so that the client sees it was cut. */

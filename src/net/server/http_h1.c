@@ -497,8 +497,9 @@ static bool wire_is_writable(struct http_request *request)
 
 static bool wire_is_stuck(const struct http_request *request, uint64_t ns)
 {
-    return request->conn->stream.is_blocked &&
-           loop_now(request->server->loop) >= request->conn->stream.sent_at + ns;
+    const struct stream *stream = &request->conn->stream;
+    return (stream->is_blocked && loop_now(request->server->loop) >= stream->sent_at + ns) ||
+           (stream->sock != NULL && sock_unacked_ns(stream->sock) > ns);
 }
 
 /* What waited is looked at in the output phase. */

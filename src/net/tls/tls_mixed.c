@@ -214,6 +214,11 @@ static size_t opened_unsent(struct sock *base)
     return sock_unsent(opened_of(base)->inner);
 }
 
+static uint64_t opened_unacked_ns(struct sock *base)
+{
+    return sock_unacked_ns(opened_of(base)->inner);
+}
+
 static struct sock *opened_wrapped(struct sock *base)
 {
     struct opened *opened = opened_of(base);
@@ -306,6 +311,7 @@ static const struct net_ops opened_ops = {
     .shutdown = opened_shutdown,
     .stop_reading = opened_stop_reading,
     .unsent = opened_unsent,
+    .unacked_ns = opened_unacked_ns,
     .close = opened_end,
     .wrapped = opened_wrapped,
 };

@@ -725,6 +725,11 @@ static size_t net_unsent(struct sock *base)
     return sock_unsent(sock_of(base)->inner); /* `out` may belong to an I/O thread. */
 }
 
+static uint64_t net_unacked_ns(struct sock *base)
+{
+    return sock_unacked_ns(sock_of(base)->inner);
+}
+
 static void net_close(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
@@ -862,6 +867,7 @@ static const struct net_ops tls_net_ops = {
     .want_write = net_want_write,
     .shutdown = net_shutdown,
     .unsent = net_unsent,
+    .unacked_ns = net_unacked_ns,
     .close = net_close,
     .wrapped = net_wrapped,
 };

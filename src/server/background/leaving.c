@@ -171,6 +171,9 @@ static void turn_late(struct server *server)
     }
     if (!server__is_applying(server)) {
         confirm_own_removal(server);
+        refusals_sweep(server);
+        server__finish_all(server, REQUEST_HELD,
+                           server->config->client_failover ? STATUS_NOT_SERVING : STATUS_STOPPED);
         server__finish_all(server, REQUEST_PROPOSED, STATUS_STOPPED);
         server__finish_all(server, REQUEST_ASKING, STATUS_STOPPED);
         server__finish_all(server, REQUEST_READING, STATUS_STOPPED);

@@ -2,7 +2,9 @@
  *
  * The write waits for a read index, and is checked like a linearizable read. So a refusal is never based on stale
  * state, and leaves no entry. Later writes of its lane wait for that check, which keeps the order of each
- * connection's writes. --max-request-bytes-in-flight and the request timeout bound what is held. */
+ * connection's writes. --max-request-bytes-in-flight and the request timeout bound what is held.
+ *
+ * All writes wait here while the member may not propose. */
 #include "server/request/requests_priv.h"
 
 #include "server/request/precheck.h"
@@ -24,7 +26,7 @@ void server__propose_or_hold(struct server *server, struct server_request *reque
     unsigned lane = (unsigned)(request->flow.connection % READ_LANES);
     bool passes = precheck_passes(server->machine, &request->who, request->kind, request->message);
     ASSERT(request->attachment != NULL);
-    if (passes && list_empty(&requests->held[lane])) {
+    if (passes && list_empty(&requests->held[lane]) && !requests->hooks.holds_writes(server)) {
         propose_attached(server, request);
         return;
     }
@@ -83,9 +85,27 @@ void server__check_held(struct server *server, struct server_request *request)
     end_check(server, request, status);
 }
 
+/* timeout.c relies on proposals being about in the order of their arrival, also after a long hold. */
+static void release_in_order(struct server *server)
+{
+    LIST_FOR_EACH (requests_in(server, REQUEST_HELD), link) {
+        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
+        if (server->requests->held[request->flow.connection % READ_LANES].next !=
+            &request->held_link) {
+            return;
+        }
+        server__end_hold(server, request);
+        propose_attached(server, request);
+    }
+}
+
 void server__release_held(struct server *server)
 {
     struct requests *requests = server->requests;
+    if (requests->held_lanes == 0 || requests->hooks.holds_writes(server)) {
+        return;
+    }
+    release_in_order(server);
     for (uint64_t lanes = requests->held_lanes; lanes != 0; lanes &= lanes - 1) {
         int lane = __builtin_ctzll(lanes);
         LIST_FOR_EACH (&requests->held[lane], link) {

@@ -12,8 +12,6 @@
  * leaves, and never from inside another function. */
 #include "server/request/requests_priv.h"
 
-#include "server/proposal_queue.h"
-
 _Static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
 
 #define BIT(state) (1U << (state))
@@ -22,7 +20,7 @@ _Static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
 static const unsigned next[REQUEST_STATE_COUNT] = {
     [REQUEST_NEW] = BIT(REQUEST_LOCAL) | BIT(REQUEST_ASKING) | BIT(REQUEST_CONFIRMED) |
                     BIT(REQUEST_HELD) | BIT(REQUEST_PROPOSED) | BIT(REQUEST_PROMOTING) |
-                    BIT(REQUEST_DONE),
+                    BIT(REQUEST_REFUSING) | BIT(REQUEST_DONE),
     [REQUEST_LOCAL] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
                       BIT(REQUEST_MOVING) | BIT(REQUEST_DONE),
     [REQUEST_ASKING] = BIT(REQUEST_READING) | BIT(REQUEST_DONE),
@@ -34,6 +32,7 @@ static const unsigned next[REQUEST_STATE_COUNT] = {
     [REQUEST_HELD] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
     [REQUEST_WAITING] = BIT(REQUEST_RANGING) | BIT(REQUEST_DONE),
     [REQUEST_PROMOTING] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_ASKING) | BIT(REQUEST_DONE),
+    [REQUEST_REFUSING] = BIT(REQUEST_DONE),
     [REQUEST_MOVING] = BIT(REQUEST_DONE),
     [REQUEST_PROPOSED] = BIT(REQUEST_WORKING) | BIT(REQUEST_REMOVING) | BIT(REQUEST_DONE),
     [REQUEST_REMOVING] = BIT(REQUEST_DONE),
@@ -113,26 +112,6 @@ struct server_request *server__proposer(struct server *server, const struct raft
     bool is_same =
         slice_eq(raft_payload_slice(entry->payload), raft_payload_slice(request->attachment));
     return is_same ? request : NULL;
-}
-
-/* While a request waits, its client has not moved on, so its place among newer writes does not matter.
- * But a client can give up without canceling, so a stale request does not follow newer ones. */
-void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, bool is_overtaken)
-{
-    struct server *server = ctx;
-    struct server_request *request =
-        entry->type == RAFT_ENTRY_NORMAL ? server__proposer(server, entry) : NULL;
-    if (request == NULL || request->state != REQUEST_PROPOSED || request->handed_at == 0) {
-        return;
-    }
-    if (is_overtaken && loop_now(server->loop) - request->started >= PROPOSAL_STALE_NS) {
-        server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
-        return;
-    }
-    node_settled(server->node, request->position);
-    request->handed_at = 0;
-    request->position = 0;
-    node_propose_again(server->node, request->attachment, request->flow, request->started);
 }
 
 /* ---- ends ------------------------------------------------------------------------------------- */

@@ -26,6 +26,8 @@ struct request_hooks {
     bool (*is_fenced)(const struct server *server);
     /* Returns why a write may not be proposed, or STATUS_OK. It may complete the request's message. */
     enum status (*admit_write)(struct server *server, struct server_request *request);
+    /* Returns true while no write may be proposed. */
+    bool (*holds_writes)(const struct server *server);
     /* Proposes a change of the membership, finishes it, or moves it to REQUEST_PROMOTING. */
     void (*change_members)(struct server *server, struct server_request *request);
     /* Returns true if a read index with this context was requested by somebody else. */
@@ -54,6 +56,8 @@ bool requests_are_idle(const struct server *server);
 void requests_free(struct server *server);
 
 /* submit.c */
+/* Takes a new request into REQUEST_REFUSING. */
+void server__await_refusal(struct server *server, struct server_request *request);
 /* Ends a request before it is done; counts a write whose outcome stays unknown. */
 void server__give_up(struct server *server, struct server_request *request, enum status status);
 
@@ -84,13 +88,21 @@ void server__attach(struct server *server, struct server_request *request,
 void server__detach(struct server *server, struct server_request *request);
 /* The request that waits for this entry, or NULL. */
 struct server_request *server__proposer(struct server *server, const struct raft_entry *entry);
-/* node_hooks.returned: proposes the entry again if its request still waits. */
-void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, bool is_overtaken);
 void server__finish(struct server *server, struct server_request *request, enum status status);
 void server__finish_all(struct server *server, enum request_state state, enum status status);
 /* Ends all waiting requests, except those that wait for the lessor or for a job. */
 void server__refuse_waiting(struct server *server, enum status status);
 void server__call_done(struct server *server);
+
+/* resubmit.c. The first three are node_hooks.taken, .returned and .holds. */
+void server__on_proposal_taken(void *ctx, void *attached, uint64_t position);
+void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, raft_term term,
+                                  bool is_overtaken);
+bool server__awaits_lost(void *ctx);
+/* Call it before proposals are forwarded to `leader`. */
+void server__note_recipient(struct server *server, raft_id leader);
+/* Call it before each entry is applied. */
+void server__note_entry(struct server *server, const struct raft_entry *entry);
 
 /* auth.c */
 /* Returns true if the reply to a successful Authenticate needs server__answer_login(). */

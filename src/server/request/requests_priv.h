@@ -47,6 +47,16 @@ void server__end_hold(struct server *server, struct server_request *request);
 bool server__is_too_large(const struct server *server, const struct server_request *request,
                           const struct raft_payload *payload);
 
+/* resubmit.c */
+struct resubmission {
+    raft_index seen_index; /* of the last entry that was searched for its request */
+    raft_term seen_term;
+    mono_ns unprovable_until; /* A proposal up to this time may have been applied unseen. */
+    raft_term proposed_term;  /* of the last proposal of a request */
+    raft_term awaited_term;   /* New proposals wait for its first entry, until `awaits_until`. */
+    mono_ns awaits_until;
+};
+
 struct requests {
     struct request_hooks hooks;
     struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of their coming */
@@ -59,6 +69,7 @@ struct requests {
     unsigned next_lane;
     struct list held[READ_LANES]; /* the held writes, by their connection and in their order */
     uint64_t held_lanes;          /* bit i is set if held[i] may have requests */
+    struct resubmission resubmission;
 
     struct list lease_questions; /* for the leader, not asked yet */
     struct lease_window lease_window;

@@ -125,6 +125,13 @@ void server_reject(struct server *server, struct server_request *request, enum s
     server__kick(server);
 }
 
+void server__await_refusal(struct server *server, struct server_request *request)
+{
+    ASSERT(request->refusal_sweeps > 0);
+    reset(request);
+    server__move(server, request, REQUEST_REFUSING);
+}
+
 void server_submit(struct server *server, struct server_request *request)
 {
     reset(request);

@@ -35,9 +35,15 @@ static bool takes_read_index(struct server *server, raft_index index, struct sli
     return timekeeper_read_index(server, index, context) || lease_desk_read_index(server, context);
 }
 
+static bool holds_writes(const struct server *server)
+{
+    return !standing_may(server, MAY_PROPOSE);
+}
+
 const struct request_hooks server__request_hooks = {
     .is_fenced = server_is_fenced,
     .admit_write = admit_write,
+    .holds_writes = holds_writes,
     .change_members = server__change_members,
     .takes_read_index = takes_read_index,
     .rejects_read_index = divergence_rejects_read_index,
@@ -57,5 +63,5 @@ bool server_is_current(const struct server *server)
     raft_status(node_raft(server->node), &raft);
     const struct machine *machine = server->machine;
     return server__is_published(server) && !machine_is_alone(machine) &&
-           machine->applied >= raft.hard_state.commit;
+           machine->applied >= raft.hard_state.commit && !progress_is_catching_up(server);
 }

@@ -11,6 +11,7 @@ struct runtime {
     struct member_set *founders; /* of a new cluster, until the start */
     struct founder_check *founder_check;
     mono_ns heartbeat_at; /* when this leader sent its last; 0: none yet */
+    mono_ns warn_at;      /* An invalid extension is not logged before this time. */
 
     uint64_t turn;         /* counts the turns of the loop */
     uint64_t entry_turn;   /* in which the large entry under way was worked on last */

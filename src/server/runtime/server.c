@@ -33,15 +33,6 @@ static void on_step(struct hook *hook)
     server__begin_reads(server);
 }
 
-/* From now on the request's outcome is unknown until its entry is applied. */
-static void on_proposal_taken(void *ctx, void *attached, uint64_t position)
-{
-    const struct server *server = ctx;
-    struct server_request *request = attached;
-    request->handed_at = loop_now(server->loop);
-    request->position = position;
-}
-
 static uint64_t apply_room(void *ctx)
 {
     const struct server *server = ctx;
@@ -180,7 +171,8 @@ struct node_hooks server__node_hooks(struct server *server)
         .apply = is_traced ? server__time_and_apply : server__apply_entries,
         .written = is_traced ? server__time_written : NULL,
         .read_index = server__on_read_index,
-        .taken = on_proposal_taken,
+        .taken = server__on_proposal_taken,
+        .holds = server__awaits_lost,
         .apply_room = apply_room,
         .returned = server__on_proposal_returned,
         .changed = on_changed,

@@ -71,6 +71,7 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
     if (entry->index <= server->machine->applied) {
         return true; /* another member's state has it */
     }
+    server__note_entry(server, entry);
     server__charge(server, request);
     if (request != NULL) {
         own = (struct machine_request){

@@ -13,7 +13,9 @@ static bool receive(struct server *server, struct raft_message *message)
 {
     struct peer_extensions extensions;
     struct term_history history;
-    if (peer_extensions_take(message, &history, &extensions) != ERR_OK) {
+    if (peer_extensions_take(message, &history, &extensions) != ERR_OK &&
+        loop_now(server->loop) >= server->runtime->warn_at) {
+        server->runtime->warn_at = loop_now(server->loop) + 10 * NS_PER_SEC;
         LOG_WARN(&server->log, "ignored an invalid history of terms in a Raft message",
                  log_hex("remote-member-id", message->from));
     }
@@ -90,6 +92,7 @@ static bool is_removed(void *ctx, raft_id id)
 bool server__may_forward(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
+    server__note_recipient(ctx, leader);
     return server__reaches(ctx, leader) && peers_has_room(server->peers, leader);
 }
 

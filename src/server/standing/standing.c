@@ -32,10 +32,11 @@ bool server_is_fenced(const struct server *server)
     return !standing_may(server, MAY_SHOW_DATA);
 }
 
-void server_on_fence(struct server *server, void (*fenced)(void *ctx), void *ctx)
+void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_newly_fenced),
+                       void *ctx)
 {
-    server->standing->on_fence = fenced;
-    server->standing->on_fence_ctx = ctx;
+    server->standing->on_service = notify;
+    server->standing->on_service_ctx = ctx;
 }
 
 /* ---- the verdict on the data ----------------------------------------------------------------- */
@@ -172,7 +173,8 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
     struct member_state from = standing->state;
     struct member_state to = member_state_next(from, evidence, forks_is_successor(server));
     bool confirms_copy = standing->is_copy && evidence == EVIDENCE_LIKE_MAJORITY;
-    if (to.phase == from.phase && to.data == from.data && !confirms_copy) {
+    if (to.phase == from.phase && to.data == from.data && to.service == from.service &&
+        !confirms_copy) {
         return false;
     }
     unsigned lost = enter(server, to);
@@ -186,11 +188,14 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
     if ((lost & MAY_RUN) != 0) {
         begin_exit(server, detail);
     }
+    refusals_update(server);
     if ((lost & MAY_SHOW_DATA) != 0) {
+        refusals_sweep(server);
         /* Proposed writes may still be applied. */
         server__finish_all(server, REQUEST_PROPOSED, STATUS_TIMEOUT);
         server__refuse_waiting(server, STATUS_FENCED);
-        standing->has_open_streams = true;
+        standing->is_newly_fenced = true;
+        standing->has_news = true;
     }
     server__kick(server);
     return true;
@@ -207,6 +212,7 @@ bool standing_admits(struct server *server, const struct raft_message *message,
         return false;
     }
     comparison_read(server, message, extensions);
+    progress_read(server, message, extensions);
     return true;
 }
 
@@ -215,6 +221,7 @@ struct peer_extensions standing_extensions(struct server *server,
 {
     struct peer_extensions extensions = {0};
     comparison_write(server, message, &extensions);
+    progress_write(server, message, &extensions);
     forks_write(server, message, &extensions);
     return extensions;
 }
@@ -256,9 +263,10 @@ static void standing_turn(struct server *server)
 {
     struct standing *standing = server->standing;
     watch_own_log(server);
-    if (standing->has_open_streams && standing->on_fence != NULL) {
-        standing->has_open_streams = false;
-        standing->on_fence(standing->on_fence_ctx);
+    if (standing->has_news && standing->on_service != NULL) {
+        standing->on_service(standing->on_service_ctx, standing->is_newly_fenced);
+        standing->has_news = false;
+        standing->is_newly_fenced = false;
     }
 }
 

@@ -7,6 +7,7 @@
  *   guard.c        the own disk was rolled back
  *   survey.c       the hosts of --join serve without this member
  *   comparison.c   the data differs from that of other members
+ *   progress.c     this member does not keep up with the cluster; refusals.c then sends its clients away
  *
  * Threads: loop thread only. */
 #ifndef SERVER_STANDING_STANDING_H
@@ -22,8 +23,11 @@ extern const struct duty standing_duty;
 extern const struct duty comparison_duty;
 extern const struct duty digests_duty;
 extern const struct duty divergence_duty;
+extern const struct duty electorate_duty;
 extern const struct duty forks_duty;
 extern const struct duty guard_duty;
+extern const struct duty progress_duty;
+extern const struct duty refusals_duty;
 extern const struct duty succession_duty;
 extern const struct duty survey_duty;
 
@@ -42,6 +46,11 @@ struct member_state standing_state(const struct server *server);
 /* Returns true if the state has changed. `detail` is one line for the operator; only evidence that ends the
  * process needs it. */
 bool standing_report(struct server *server, enum evidence evidence, const char *detail);
+
+/* Returns true from the start until this member has caught up with a leader, or has found none. */
+bool progress_is_catching_up(const struct server *server);
+/* Refuses the waiting requests that their clients will repeat elsewhere. Call it before failing the others. */
+void refusals_sweep(struct server *server);
 
 /* ---- messages -------------------------------------------------------------------------------- */
 

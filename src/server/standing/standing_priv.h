@@ -15,16 +15,21 @@ struct standing {
     struct errbuf detail; /* of the evidence that ends the process */
     mono_ns exit_at;      /* 0: no exit is due. */
     bool is_marked;
-    bool has_open_streams; /* The API has not been told of the fence yet. */
-    void (*on_fence)(void *ctx);
-    void *on_fence_ctx;
+    void (*on_service)(void *ctx, bool is_newly_fenced);
+    void *on_service_ctx;
+    bool is_newly_fenced;
+
+    bool has_news; /* on_service() is due in this iteration of the loop. */
 
     /* Each is opaque outside its detector. */
     struct comparison *comparison;
     struct digests *digests;
     struct divergence *divergence;
+    struct electorate *electorate;
     struct forks *forks;
     struct guard *guard;
+    struct keeping_up *progress;
+    struct refusals *refusals;
     struct succession *succession;
     struct survey *survey;
 };
@@ -52,6 +57,16 @@ bool guard_report_outgrown(struct server *server, enum evidence evidence, member
 bool guard_detects_rival(struct server *server, const struct raft_message *message);
 /* Call it when a leader's history conflicts with this member's (forks.h). */
 void guard_on_other_history(struct server *server, const struct raft_message *message);
+
+/* progress.c. Call progress_write() after comparison_write(). */
+void progress_read(struct server *server, const struct raft_message *message,
+                   const struct peer_extensions *extensions);
+void progress_write(struct server *server, const struct raft_message *message,
+                    struct peer_extensions *extensions);
+/* electorate.c: returns true if a quorum, with this member, has just had no contact with a leader. */
+bool electorate_is_leaderless(const struct server *server);
+/* refusals.c: call it when the state has changed. */
+void refusals_update(struct server *server);
 
 /* comparison.c */
 void comparison_write(struct server *server, const struct raft_message *message,

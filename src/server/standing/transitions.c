@@ -9,6 +9,7 @@ enum subject {
     OF_PHASE,
     OF_PHASE_UNLESS_SUCCESSOR,
     OF_DATA,
+    OF_SERVICE,
 };
 
 static const struct transition {
@@ -31,14 +32,21 @@ static const struct transition {
     [EVIDENCE_UNLIKE_MAJORITY] = {OF_DATA, ANY, DATA_OUTVOTED},
     [EVIDENCE_LIKE_MAJORITY] = {OF_DATA, ANY, DATA_SOUND},
     [EVIDENCE_NEW_DATA] = {OF_DATA, ANY, DATA_SOUND},
+    [EVIDENCE_PROGRESS] = {OF_SERVICE, ANY, SERVICE_NORMAL},
+    [EVIDENCE_DELAY] = {OF_SERVICE, IN(SERVICE_NORMAL), SERVICE_DELAYED},
+    [EVIDENCE_ELECTION] = {OF_SERVICE, IN(SERVICE_NORMAL) | IN(SERVICE_CUT_OFF), SERVICE_DELAYED},
+    [EVIDENCE_ISOLATION] = {OF_SERVICE, ANY, SERVICE_CUT_OFF},
+    [EVIDENCE_STALL] = {OF_SERVICE, ~IN(SERVICE_BEHIND), SERVICE_STALLED},
+    [EVIDENCE_LAG] = {OF_SERVICE, ANY, SERVICE_BEHIND},
 };
 
-#define TAKES_PART (MAY_RUN | MAY_VOTE | MAY_CAMPAIGN | MAY_LEAD | MAY_SHOW_DATA)
+#define SERVES (MAY_SHOW_DATA | MAY_PROPOSE | MAY_SERVE)
+#define TAKES_PART (MAY_RUN | MAY_VOTE | MAY_CAMPAIGN | MAY_LEAD | SERVES)
 
 /* A peer that lists a restored member as published is its predecessor (succession.c), so it must not publish yet. A
  * removed member still tells the others that its removal is committed. */
 static const unsigned phase_permits[PHASE_COUNT] = {
-    [PHASE_REPLAYING] = MAY_RUN | MAY_SHOW_DATA,
+    [PHASE_REPLAYING] = MAY_RUN | SERVES,
     [PHASE_RESTORED] = TAKES_PART,
     [PHASE_ACTIVE] = TAKES_PART | MAY_PUBLISH | MAY_RESYNC,
     [PHASE_REMOVED] = MAY_RUN | MAY_VOTE | MAY_SHOW_DATA,
@@ -51,6 +59,9 @@ struct member_state member_state_next(struct member_state state, enum evidence e
     const struct transition *row = &transitions[evidence];
     if (row->subject == OF_DATA) {
         state.data = (row->from & IN(state.data)) != 0 ? (enum data_verdict)row->to : state.data;
+    } else if (row->subject == OF_SERVICE) {
+        state.service =
+            (row->from & IN(state.service)) != 0 ? (enum service_level)row->to : state.service;
     } else if ((row->from & IN(state.phase)) != 0 && (row->subject == OF_PHASE || !is_successor)) {
         state.phase = (enum member_phase)row->to;
     }
@@ -62,7 +73,10 @@ unsigned member_state_permits(struct member_state state, enum config_inconsisten
 {
     unsigned denied = 0;
     if (state.data != DATA_SOUND && action != CONFIG_INCONSISTENCY_REPORT) {
-        denied |= MAY_SHOW_DATA | MAY_LEAD;
+        denied |= SERVES | MAY_LEAD;
+    }
+    if (state.service != SERVICE_NORMAL) {
+        denied |= state.service == SERVICE_DELAYED ? MAY_PROPOSE : MAY_PROPOSE | MAY_SERVE;
     }
     if (state.data != DATA_OUTVOTED || action != CONFIG_INCONSISTENCY_RESYNC) {
         denied |= MAY_RESYNC;

@@ -1,8 +1,8 @@
 /* What a member may do, as a pure function of the evidence that it has seen. docs/reference/member-states.md has the
  * diagram.
  *
- * A member is in one phase of its life, and its data has one verdict. A piece of evidence changes at most one of the
- * two, and the member may do what both permit.
+ * A member is in one phase of its life, its data has one verdict, and its service has one level. A piece of evidence
+ * changes at most one of the three, and the member may do what all of them permit.
  *
  * Threads: any; the functions hold no state. */
 #ifndef SERVER_STANDING_TRANSITIONS_H
@@ -30,6 +30,15 @@ enum data_verdict {
     DATA_COUNT,
 };
 
+enum service_level {
+    SERVICE_NORMAL,
+    SERVICE_DELAYED, /* It may be failing, or the cluster is electing a leader. */
+    SERVICE_CUT_OFF,
+    SERVICE_STALLED,
+    SERVICE_BEHIND,
+    SERVICE_COUNT,
+};
+
 enum evidence {
     EVIDENCE_REPLAYED,
     EVIDENCE_UNUSED_RESTORE,
@@ -41,13 +50,20 @@ enum evidence {
     EVIDENCE_ALLEGED_REMOVAL,
     EVIDENCE_UNKNOWN_MEMBER, /* A member serves that this only voter has never heard of. */
     EVIDENCE_OTHER_CLUSTER,  /* The hosts of --join serve another cluster instead of this one. */
-    /* The remaining evidence changes the verdict on the data. */
+    /* These change the verdict on the data. */
     EVIDENCE_VERDICT_LOST,
     EVIDENCE_UNLIKE_LEADER,
     EVIDENCE_LIKE_LEADER,
     EVIDENCE_UNLIKE_MAJORITY,
     EVIDENCE_LIKE_MAJORITY,
     EVIDENCE_NEW_DATA, /* A leader has sent it, or an operator has chosen it. */
+    /* These change the service level. */
+    EVIDENCE_PROGRESS,
+    EVIDENCE_DELAY,
+    EVIDENCE_ELECTION, /* A quorum that it reaches has no leader either. */
+    EVIDENCE_ISOLATION,
+    EVIDENCE_STALL,
+    EVIDENCE_LAG,
     EVIDENCE_COUNT,
 };
 
@@ -59,12 +75,15 @@ enum permission {
     MAY_PUBLISH = 1 << 4,   /* It tells the cluster that it has run. */
     MAY_SHOW_DATA = 1 << 5, /* to clients and in snapshots. Without this, it is fenced. */
     MAY_RESYNC = 1 << 6,
+    MAY_PROPOSE = 1 << 7, /* Without this, new writes wait here, where they can still be refused. */
+    MAY_SERVE = 1 << 8,   /* Without this, it sends clients to other members. */
 };
 
 /* Zero is the state at the start of a process. */
 struct member_state {
     enum member_phase phase;
     enum data_verdict data;
+    enum service_level service;
 };
 
 /* `is_successor`: the member's cluster has been restored or forced. */

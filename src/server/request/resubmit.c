@@ -1,0 +1,128 @@
+/* Proposes a write again when its first proposal provably never applies. There are two proofs:
+ *
+ *   returned  The member that it was forwarded to has sent it back (server/forwarding.h).
+ *   lost      Only the leader of the proposal's term may append it, and this member has seen every entry up to one
+ *             of a later term. That needs a leader that honours stamps, and no snapshot in between.
+ *
+ * Without a proof, timeout.c ends the request with an unknown outcome. */
+#include "server/request/requests_priv.h"
+
+#include "base/planted.h"
+#include "server/proposal_queue.h"
+
+/* A change of the membership has no stamp. */
+static bool is_in_flight(const struct server_request *request)
+{
+    return request->state == REQUEST_PROPOSED && request->handed_at != 0 &&
+           !request_changes_members(request->kind);
+}
+
+void server__on_proposal_taken(void *ctx, void *attached, uint64_t position)
+{
+    const struct server *server = ctx;
+    struct server_request *request = attached;
+    request->handed_at = loop_now(server->loop);
+    request->position = position;
+    if (!request_changes_members(request->kind)) {
+        request->term = raft_current_term(node_raft(server->node));
+        server->requests->resubmission.proposed_term = request->term;
+    }
+}
+
+/* While a request waits, its client has not moved on, so its place among newer writes does not matter.
+ * But a client can give up without canceling, so a stale request does not follow newer ones. */
+static void propose_again(struct server *server, struct server_request *request, bool is_overtaken)
+{
+    if (is_overtaken && loop_now(server->loop) - request->started >= PROPOSAL_STALE_NS) {
+        server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
+        return;
+    }
+    node_settled(server->node, request->position);
+    request->handed_at = 0;
+    request->position = 0;
+    node_propose_again(server->node, request->attachment, request->flow, request->started);
+}
+
+/* A return from another term is that of an earlier proposal, which has been found lost meanwhile. */
+void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, raft_term term,
+                                  bool is_overtaken)
+{
+    struct server_request *request =
+        entry->type == RAFT_ENTRY_NORMAL ? server__proposer(ctx, entry) : NULL;
+    if (request != NULL && is_in_flight(request) &&
+        (request->term == term || PLANTED(late_return_counts))) {
+        propose_again(ctx, request, is_overtaken);
+    }
+}
+
+/* ---- lost proposals -------------------------------------------------------------------------- */
+
+void server__note_recipient(struct server *server, raft_id leader)
+{
+    if (peers_release(server->peers, leader).family != PEER_ETCDC) {
+        server->requests->resubmission.unprovable_until = loop_now(server->loop);
+    }
+}
+
+/* A queued message may reach the recipient's next process, which may be another release. */
+static bool has_other_release(const struct server *server)
+{
+    for (size_t i = 0; i < server->connected.count; i++) {
+        enum peer_family family = peers_release(server->peers, server->connected.ids[i]).family;
+        if (family != PEER_ETCDC && family != PEER_UNIDENTIFIED) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Without `by_id`, this member would not have recognized the request's entry. */
+static bool ends_before(const struct server *server, const struct server_request *request,
+                        raft_term term)
+{
+    return is_in_flight(request) && request->term < term && request->by_id.hash != 0 &&
+           request->handed_at > server->requests->resubmission.unprovable_until;
+}
+
+void server__note_entry(struct server *server, const struct raft_entry *entry)
+{
+    struct resubmission *state = &server->requests->resubmission;
+    bool begins_term = entry->term > state->seen_term;
+    if (entry->index != state->seen_index + 1 && !PLANTED(skipped_is_lost)) {
+        state->unprovable_until = loop_now(server->loop);
+    }
+    state->seen_index = entry->index;
+    state->seen_term = entry->term;
+    if (!begins_term || has_other_release(server)) {
+        return;
+    }
+    LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
+        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
+        if (ends_before(server, request, entry->term)) {
+            propose_again(server, request, state->proposed_term > request->term);
+        }
+    }
+    server__kick(server);
+}
+
+/* The wait is bounded, because on a leader it also delays the writes of other members. */
+bool server__awaits_lost(void *ctx)
+{
+    struct server *server = ctx;
+    struct resubmission *state = &server->requests->resubmission;
+    raft_term term = raft_current_term(node_raft(server->node));
+    if (state->seen_term >= term) {
+        return false;
+    }
+    if (state->awaited_term != term) {
+        state->awaited_term = term;
+        state->awaits_until = 0;
+        LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
+            if (ends_before(server, CONTAINER_OF(link, struct server_request, link), term)) {
+                state->awaits_until = loop_now(server->loop) + server__election_ns(server);
+                break;
+            }
+        }
+    }
+    return loop_now(server->loop) < state->awaits_until;
+}

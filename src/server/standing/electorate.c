@@ -1,0 +1,89 @@
+/* Tells an election from a partition. A member without contact to a leader asks the voters whether they have one. If
+ * a quorum has none, no other member could serve its clients, and their watches need not move. */
+#include "server/standing/standing_priv.h"
+
+#define RESPONSE_LEN_MAX 256
+
+struct elector {
+    struct server *server;
+    member_id id;
+    struct peer_call *call;
+    mono_ns leaderless_until; /* Its last "false" counts until then. */
+};
+
+struct electorate {
+    struct elector of[RAFT_MEMBERS_MAX]; /* by position among the voters */
+};
+
+/* A "true" leaves the previous response valid: the new leader's first message is then on its way here. A failed
+ * request is no evidence, and src/peer logs the state of the link. */
+static void on_response(void *ctx, const struct peer_answer *answer)
+{
+    struct elector *elector = ctx;
+    const struct server *server = elector->server;
+    elector->call = NULL;
+    if (answer->status == 200 && answer->cluster_id == server->machine->cluster_id &&
+        slice_eq_str(answer->body, "false")) {
+        elector->leaderless_until = loop_now(server->loop) + server__election_ns(server) / 2;
+    }
+}
+
+bool electorate_is_leaderless(const struct server *server)
+{
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    size_t count = 0;
+    for (size_t i = 0; i < voters->count; i++) {
+        const struct elector *elector = &server->standing->electorate->of[i];
+        count +=
+            voters->ids[i] == server->machine->member_id ||
+            (elector->id == voters->ids[i] && loop_now(server->loop) < elector->leaderless_until);
+    }
+    return count > voters->count / 2;
+}
+
+static void electorate_tick(struct server *server)
+{
+    if (server->standing->state.service == SERVICE_NORMAL || server_has_contact(server)) {
+        return;
+    }
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    const struct peer_question question = {.method = "GET",
+                                           .path = "/members/contact",
+                                           .timeout_ns = server__election_ns(server),
+                                           .answer_max = RESPONSE_LEN_MAX,
+                                           .is_frequent = true};
+    for (size_t i = 0; i < voters->count; i++) {
+        struct elector *elector = &server->standing->electorate->of[i];
+        if (elector->id != voters->ids[i]) {
+            peer_call_cancel(&elector->call);
+            *elector = (struct elector){.server = server, .id = voters->ids[i]};
+        }
+        if (elector->call == NULL && server__reaches(server, elector->id) &&
+            peers_release(server->peers, elector->id).family == PEER_ETCDC) {
+            elector->call = peers_ask(server->peers, elector->id, &question, on_response, elector);
+        }
+    }
+}
+
+static void electorate_load(struct server *server)
+{
+    server->standing->electorate = NEW(struct electorate);
+}
+
+static void electorate_stop(struct server *server)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        peer_call_cancel(&server->standing->electorate->of[i].call);
+    }
+}
+
+static void electorate_free(struct server *server)
+{
+    mem_free(server->standing->electorate);
+    server->standing->electorate = NULL;
+}
+
+const struct duty electorate_duty = {.load = electorate_load,
+                                     .tick = electorate_tick,
+                                     .stop = electorate_stop,
+                                     .free = electorate_free};

@@ -1,0 +1,296 @@
+/* Reports whether this member keeps up with its cluster. It times three waits, and starts each again when it ends:
+ *
+ *   contact  for a message of a leader that hears this member; on the leader, for responses of a quorum
+ *   log      until its WAL has the entries that the cluster had committed at the start of the wait
+ *   apply    until it has applied what the leader had applied then
+ *
+ * The last two compare with other members, so they end at once if all are equally slow. A wait is judged against
+ * the recent ones, so a member that is slow but steady keeps its clients, which may have no other endpoint.
+ * Time is counted in ticks: a pause of this process says nothing about its links or its disk. */
+#include "server/standing/standing_priv.h"
+
+#include "base/planted.h"
+#include "codec/proto/raftpb.h"
+
+/* A heartbeat with ordinary jitter arrives before the third tick. */
+#define DELAY_TICKS 3
+/* A lag that exceeds the usual deadlines is never accepted as steady. */
+#define STEADY_MS_MAX 5000
+/* A restarted member that is still behind accepts clients after this time, so that it can be examined. */
+#define CATCH_UP_MS_MAX 60000
+
+struct wait {
+    uint64_t age;      /* in ticks; at least 1 */
+    uint64_t usual;    /* the longest recent wait, which decays */
+    raft_index target; /* unused for the contact */
+    bool is_unproven;  /* No wait has ended in time since the start, or since a long outage. */
+};
+
+struct keeping_up {
+    struct wait contact;
+    struct wait log;
+    struct wait apply;
+    bool has_message; /* of the leader, since the last tick */
+    bool is_unheard;  /* The leader's last heartbeat said so. */
+    /* These come from the leader's last messages; 0: unknown. */
+    raft_index leader_commit;
+    raft_index leader_applied;
+    raft_index removal_at;  /* The entry that proposes this member's removal. */
+    uint64_t removal_ticks; /* that are left for it to be applied */
+    uint64_t ticks;
+};
+
+/* ---- waits ----------------------------------------------------------------------------------- */
+
+static uint64_t steady_ticks_max(const struct server *server)
+{
+    return DELAY_TICKS + STEADY_MS_MAX / server->config->heartbeat_ms;
+}
+
+static uint64_t delay_limit(const struct server *server, const struct wait *wait)
+{
+    uint64_t ticks = budget_least(2 * wait->usual, steady_ticks_max(server));
+    return ticks > DELAY_TICKS && !PLANTED(slow_is_stalled) ? ticks : DELAY_TICKS;
+}
+
+static bool is_delayed(const struct server *server, const struct wait *wait)
+{
+    return wait->is_unproven || wait->age >= delay_limit(server, wait);
+}
+
+static bool is_overdue(const struct server *server, const struct wait *wait)
+{
+    return wait->age >= delay_limit(server, wait) + server->config->election_ticks / 2;
+}
+
+static void restart(const struct server *server, struct wait *wait, raft_index target)
+{
+    wait->is_unproven = wait->age > steady_ticks_max(server);
+    wait->usual -= wait->usual > 0;
+    if (!wait->is_unproven && wait->age > wait->usual) {
+        wait->usual = wait->age;
+    }
+    wait->age = 1;
+    wait->target = target;
+}
+
+/* Between ticks, only a delayed wait ends: that resumes service at once, and leaves the others their phase. */
+static void follow(const struct server *server, struct wait *wait, raft_index own,
+                   raft_index others, bool is_tick)
+{
+    wait->target = budget_least(wait->target, others);
+    if (own < wait->target) {
+        wait->age += is_tick;
+    } else if (is_tick || is_delayed(server, wait)) {
+        restart(server, wait, others);
+    }
+}
+
+/* What this member knows of the cluster's progress is stale. */
+static void forget_targets(struct keeping_up *state)
+{
+    state->log = (struct wait){.age = 1, .target = UINT64_MAX, .is_unproven = true};
+    state->apply = state->log;
+}
+
+/* ---- contact --------------------------------------------------------------------------------- */
+
+/* Returns true, on the leader, if a quorum and member `id` have responded within fewer than `ticks`. */
+static bool hears(const struct server *server, raft_id id, uint64_t ticks)
+{
+    const struct raft *raft = node_raft(server->node);
+    size_t voters = 0;
+    size_t heard = 0;
+    for (size_t i = 0; i < raft_peer_count(raft); i++) {
+        struct raft_peer_status peer;
+        raft_peer(raft, i, &peer);
+        bool is_heard = peer.id == server->machine->member_id ||
+                        peer.freshness + ticks > server->config->election_ticks;
+        if (peer.id == id && !is_heard) {
+            return false;
+        }
+        voters += !peer.is_learner;
+        heard += !peer.is_learner && is_heard;
+    }
+    return heard > voters / 2;
+}
+
+static void follow_contact(struct server *server, bool is_tick)
+{
+    struct keeping_up *state = server->standing->progress;
+    struct wait *wait = &state->contact;
+    bool has_contact =
+        server->is_leader ? hears(server, RAFT_NONE, 2) : state->has_message && !state->is_unheard;
+    if (!has_contact) {
+        wait->age += is_tick;
+    } else if (is_tick || is_delayed(server, wait)) {
+        /* An outage or an election says nothing about the jitter of the link. */
+        wait->age =
+            wait->age >= server->config->election_ticks || wait->is_unproven ? 1 : wait->age;
+        restart(server, wait, 0);
+    }
+    state->has_message = state->has_message && !is_tick;
+}
+
+bool server_has_contact(const struct server *server)
+{
+    return !is_delayed(server, &server->standing->progress->contact);
+}
+
+/* ---- the verdict ----------------------------------------------------------------------------- */
+
+static enum evidence judge_without_contact(struct server *server)
+{
+    struct keeping_up *state = server->standing->progress;
+    if (!is_overdue(server, &state->contact)) {
+        return EVIDENCE_DELAY;
+    }
+    if (electorate_is_leaderless(server)) {
+        return EVIDENCE_ELECTION;
+    }
+    forget_targets(state);
+    return EVIDENCE_ISOLATION;
+}
+
+static enum evidence judge_with_contact(struct server *server, bool is_tick)
+{
+    struct keeping_up *state = server->standing->progress;
+    raft_index applied = server->machine->applied;
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    if (server->is_leader) {
+        state->leader_commit = 0;
+        state->leader_applied = 0;
+    } else if (state->leader_commit == 0 && state->leader_applied == 0 && !server->has_published) {
+        return EVIDENCE_DELAY; /* A heartbeat of upstream etcd does not show how far the cluster is. */
+    }
+    raft_index commit = raft.hard_state.commit;
+    follow(server, &state->log, raft.stable,
+           commit > state->leader_commit ? commit : state->leader_commit, is_tick);
+    follow(server, &state->apply, applied, state->leader_applied, is_tick);
+    if (is_overdue(server, &state->log) || is_overdue(server, &state->apply)) {
+        bool waits_for_wal = raft.stable != 0 && raft.stable < state->log.target &&
+                             raft.last_index >= state->log.target;
+        return waits_for_wal ? EVIDENCE_STALL : EVIDENCE_LAG;
+    }
+    bool may_be_removed = state->removal_ticks > 0 && applied < state->removal_at;
+    return is_delayed(server, &state->log) || is_delayed(server, &state->apply) || may_be_removed
+               ? EVIDENCE_DELAY
+               : EVIDENCE_PROGRESS;
+}
+
+static bool is_exempt(const struct server *server)
+{
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    return !server->config->client_failover || !standing_may(server, MAY_CAMPAIGN) ||
+           voters->count == 0 ||
+           (voters->count == 1 && voters->ids[0] == server->machine->member_id);
+}
+
+static void judge(struct server *server, bool is_tick)
+{
+    follow_contact(server, is_tick);
+    if (is_exempt(server)) {
+        (void)standing_report(server, EVIDENCE_PROGRESS, NULL);
+    } else if (server_has_contact(server)) {
+        (void)standing_report(server, judge_with_contact(server, is_tick), NULL);
+    } else {
+        (void)standing_report(server, judge_without_contact(server), NULL);
+    }
+}
+
+bool progress_is_catching_up(const struct server *server)
+{
+    const struct keeping_up *state = server->standing->progress;
+    return !is_exempt(server) && (state->log.is_unproven || state->apply.is_unproven) &&
+           !is_overdue(server, &state->contact) && !server_is_fenced(server) &&
+           state->ticks < CATCH_UP_MS_MAX / server->config->heartbeat_ms;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+/* A member never learns the outcome of a write that follows its removal in the log. */
+static void look_for_removal(struct server *server, const struct raft_entry *entry)
+{
+    struct raftpb_conf_change change;
+    if (entry->type == RAFT_ENTRY_CONF_CHANGE && !is_exempt(server) &&
+        raftpb_conf_change_decode(raft_payload_slice(entry->payload), &change) == ERR_OK &&
+        change.type == RAFTPB_REMOVE_NODE && change.node_id == server->machine->member_id) {
+        server->standing->progress->removal_at = entry->index;
+        server->standing->progress->removal_ticks = server->config->election_ticks;
+        (void)standing_report(server, EVIDENCE_DELAY, NULL);
+    }
+}
+
+void progress_read(struct server *server, const struct raft_message *message,
+                   const struct peer_extensions *extensions)
+{
+    struct keeping_up *state = server->standing->progress;
+    if ((message->type != RAFT_MSG_APP && message->type != RAFT_MSG_HEARTBEAT) ||
+        message->term < raft_current_term(node_raft(server->node))) {
+        return;
+    }
+    state->has_message = true;
+    if (message->type == RAFT_MSG_APP) {
+        state->is_unheard = state->is_unheard && message->from == server->leader;
+        state->leader_commit = message->commit;
+        for (size_t i = 0; i < message->entry_count; i++) {
+            look_for_removal(server, &message->entries[i]);
+        }
+        return;
+    }
+    state->leader_applied = extensions->notice.sample_index;
+    state->is_unheard = (extensions->notice.flags & NOTICE_UNHEARD) != 0;
+    if (state->is_unheard && state->contact.age < DELAY_TICKS) {
+        state->contact.age = DELAY_TICKS; /* The leader has waited that long. */
+        judge(server, false);
+    }
+}
+
+void progress_write(struct server *server, const struct raft_message *message,
+                    struct peer_extensions *extensions)
+{
+    uint64_t delay_ns = DELAY_TICKS * server->config->heartbeat_ms * NS_PER_MS;
+    if (extensions->notice.flags != 0 &&
+        loop_now(server->loop) - server->leader_since >= delay_ns &&
+        !hears(server, message->to, DELAY_TICKS)) {
+        extensions->notice.flags |= NOTICE_UNHEARD;
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void progress_turn(struct server *server)
+{
+    if (server->standing->state.service != SERVICE_NORMAL) {
+        judge(server, false);
+    }
+}
+
+static void progress_tick(struct server *server)
+{
+    struct keeping_up *state = server->standing->progress;
+    if (!standing_may(server, MAY_VOTE)) {
+        return;
+    }
+    state->ticks++;
+    state->removal_ticks -= state->removal_ticks > 0;
+    judge(server, true);
+}
+
+static void progress_load(struct server *server)
+{
+    struct keeping_up *state = NEW(struct keeping_up);
+    state->contact = (struct wait){.age = 1, .is_unproven = true};
+    forget_targets(state);
+    server->standing->progress = state;
+}
+
+static void progress_free(struct server *server)
+{
+    mem_free(server->standing->progress);
+    server->standing->progress = NULL;
+}
+
+const struct duty progress_duty = {
+    .load = progress_load, .turn = progress_turn, .tick = progress_tick, .free = progress_free};
