@@ -56,8 +56,10 @@ OPTIONS_cover := -Ddebug=false -Doptimization=2 -Dbenches=false -Dfailpoints=tru
 FOUND_asan = $(shell command -v c++)
 
 # $(call configure,KIND[,CC=...]): sets build/KIND up, and again when its options have changed here.
+# With --reconfigure, Meson 1.0 ignores new values of base options such as b_lto.
 define configure
 @echo '$(OPTIONS_$(1))$(FOUND_$(1))' | cmp -s - build/$(1)/make-options || { \
+    { test ! -f build/$(1)/build.ninja || $(MESON) configure build/$(1) $(filter -Db_%,$(OPTIONS_$(1))) >/dev/null; } && \
     $(2) $(MESON) setup $$(test ! -f build/$(1)/build.ninja || echo --reconfigure) build/$(1) \
         $(OPTIONS_$(1)) && echo '$(OPTIONS_$(1))$(FOUND_$(1))' >build/$(1)/make-options; }
 endef
