@@ -77,7 +77,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long check unit corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
-        bench-conditions bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
+        bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -256,6 +256,10 @@ bench-compare: deps-test release ## compare with upstream etcd, into bench/resul
 
 bench-conditions: deps-test release ## compare with upstream etcd on slow networks and disks (root, FUSE); P=edge for one profile
 	@bench/bench-conditions $(P)
+
+bench-availability: deps-test release ## compare with upstream etcd what clients see when a member fails (root); see ARGS=--help
+	@tools/setup availability
+	@bench/bench-availability $(ARGS)
 
 bench-kubernetes: deps-test release ## compare with upstream etcd under a Kubernetes load; options in ARGS=, see ARGS=--help
 	@bench/bench-kubernetes $(ARGS)
