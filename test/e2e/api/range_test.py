@@ -123,6 +123,7 @@ def requests(revision):
 
 
 @test
+@long_tier
 def large_replies_are_those_of_a_real_etcd():
     """One put a revision where order by revision is asked for, so that nothing ties."""
     other = Server(binary=which("etcd"), flags=["--max-txn-ops=1000"]).start()

@@ -193,6 +193,7 @@ def a_joined_member_changes_its_address() -> None:
 
 
 @test
+@long_tier
 def members_on_one_machine_join_over_loopback() -> None:
     first = Server(name="m1").start()
     joiners = [Local(name, first) for name in ("m2", "m3")]

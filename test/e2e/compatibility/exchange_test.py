@@ -10,7 +10,7 @@ import signal
 import subprocess
 import time
 
-from harness import Server, alarm_comes, contains, ctl, equal, pick_seed, run, scratch, test, which
+from harness import Server, alarm_comes, contains, ctl, equal, long_tier, pick_seed, run, scratch, test, which
 from datadir import (Directory, check_db, consistent_index, files, long_form, must, need, note, observe, revision,
                      rows, same)
 from pbtiny import Client, compare, delete_request, message, op, parse, put_request, txn_request
@@ -139,6 +139,7 @@ def snapshots_and_kills_at_small_counts():
 
 
 @test
+@long_tier
 def segments_are_cut_by_either_side():
     """Over 64 MB in each turn, so that the log of one continues in segments of the other."""
     need("etcd", "etcdctl")
@@ -302,6 +303,7 @@ def lease_entries_that_are_only_in_the_log_are_applied():
 
 
 @test
+@long_tier
 def the_shortest_lease_is_the_one_of_go():
     def fill(server):
         client = Client(server)

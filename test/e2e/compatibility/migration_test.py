@@ -98,6 +98,7 @@ def with_members_of_3_6():
 
 
 @test
+@long_tier
 def with_members_of_3_7():
     works_with(official("3.7") + "/etcd")
 

@@ -4,7 +4,7 @@ import signal
 import subprocess
 import threading
 
-from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, if_official, official, run, test
+from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, if_official, long_tier, official, run, test
 from certificates import Authority, SecureServer
 from cluster import Cluster
 
@@ -237,6 +237,7 @@ shown = authority.sign("server", "IP:127.0.0.1")
 
 
 @test
+@long_tier
 def a_certificate_is_a_login_while_roles_change():
     """A write that a change of the roles has overtaken is refused, and sent again."""
     server = SecureServer(authority, shown, client=authority.sign("root", use="clientAuth"), flags=["--bcrypt-cost", "4"]).start()

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, run, test, wait_until
+from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, long_tier, run, test, wait_until
 from certificates import Authority, SecureServer
 from cluster import Cluster
 
@@ -85,6 +85,7 @@ def titles(text: str) -> list[list[str]]:
 
 
 @test
+@long_tier
 def top_shows_latencies_and_the_busiest_clients() -> None:
     server = Server().start()
     for command, kind in ((["put"], "writes"), (["range", "foo"], "reads")):

@@ -4,7 +4,7 @@ import base64
 import signal
 import time
 
-from harness import Server, contains, equal, run, test, wait_until, which
+from harness import Server, contains, equal, long_tier, run, test, wait_until, which
 from client_common import Running, both, ctl, servers
 
 
@@ -218,6 +218,7 @@ def progress_comes_by_itself_with_the_flag():
 
 
 @test
+@long_tier
 def a_watch_goes_on_over_restarts_without_a_gap_and_without_a_double():
     for server in servers():
         one = Running(server, "watch", "r", "--prefix", "--rev", "1")

@@ -154,6 +154,7 @@ def packages_of_an_older_release_are_upgraded():
 
 
 @test
+@long_tier
 def an_installation_starts_the_service_and_does_not_wait_for_it():
     """A member of three is ready when a second one runs, and that one may be installed next."""
     machine = Machine()

@@ -218,6 +218,7 @@ def a_lost_machine() -> None:
 
 
 @test
+@long_tier
 def a_lost_disk() -> None:
     with Machines(has_backup=True) as machines:
         for lose in (Machine.lose_all, Machine.kill):
@@ -227,6 +228,7 @@ def a_lost_disk() -> None:
 
 
 @test
+@long_tier
 def a_full_disk() -> None:
     disk = mounted(400 << 20)
     with Machines(disks={"m3": disk}) as machines:
@@ -363,6 +365,7 @@ def one_from_3_4() -> None:
 
 
 @test
+@long_tier
 def one_from_3_7() -> None:
     one_from_go("3.7", RUNS)
 

@@ -13,7 +13,7 @@ import struct
 import time
 from collections import Counter
 
-from harness import Server, equal, pick_seed, run, scratch, test
+from harness import Server, equal, long_tier, pick_seed, run, scratch, test
 from acked import everything, hash_kv
 from datadir import long_form
 from pbtiny import Client, delete_request, message, op, put_request, txn_request
@@ -300,6 +300,7 @@ def rot(kind, last_signal, per_part):
 
 
 @test
+@long_tier
 def a_flipped_bit_in_the_log_of_a_killed_member():
     rot("log", 9, 4)
 

@@ -423,6 +423,7 @@ def a_file_system_that_becomes_full_under_load_loses_nothing_small_writes():
 
 
 @test
+@long_tier
 def a_file_system_that_becomes_full_under_load_loses_nothing_large_writes():
     runs_full(5 * MIB, 300000)
 

@@ -7,7 +7,7 @@ import threading
 import time
 from pathlib import Path
 
-from harness import ETCDCTL, Server, contains, ctl, equal, run, test, wait_until
+from harness import ETCDCTL, Server, contains, ctl, equal, long_tier, run, test, wait_until
 from acked import Load, hash_kv
 from datadir import long_form
 from cluster import Cluster, same_state
@@ -214,6 +214,7 @@ def a_member_dies_while_it_serves_a_lease_or_a_watcher():
 
 
 @test
+@long_tier
 def a_follower_dies_at_each_point_of_taking_a_database():
     need_build()
     flags = ["--snapshot-count=10", "--snapshot-catchup-entries=5", "--snapshot-catchup-bytes=0"]

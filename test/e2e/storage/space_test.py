@@ -174,11 +174,13 @@ def a_full_ext4_is_waited_out():
 
 
 @test
+@long_tier
 def a_nearly_full_ext4_is_waited_out():
     full_and_back("ext4", 40 * MIB, 700000)
 
 
 @test
+@long_tier
 def a_full_disk_that_cannot_allocate_ahead_is_waited_out():
     """As on some network file systems: EOPNOTSUPP."""
     full_and_back("ext4", 0, 100000, env={"LD_PRELOAD": shim(), "BADFS": "fallocate:/:0:95"})

@@ -216,6 +216,7 @@ def disagreements(chains, got, wanted):
 
 
 @test
+@long_tier
 def servers_and_clients_judge_each_form_as_upstream():
     chains = [Chain(**form) for form in ACCEPTED + REJECTED]
     wanted = [True] * len(ACCEPTED) + [False] * len(REJECTED)

@@ -237,6 +237,7 @@ def a_value_of_a_megabyte_is_shown_in_part_and_edited():
 
 
 @test
+@long_tier
 def the_tree_follows_a_separator_of_ones_own():
     server, browser = shared()
     put(server, "user:7:name", "ada")

@@ -208,6 +208,7 @@ def certificates_are_shown_and_checked():
 
 
 @test
+@long_tier
 def users_roles_and_passwords_are_managed_alike():
     root = "-u root:pw "
     compare(["user list", "user add root:pw", "user add root:pw", "user add ann:a:b", "user list", "user get ann",
