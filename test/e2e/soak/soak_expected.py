@@ -12,9 +12,6 @@ class Known(NamedTuple):
 
 
 EXPECTED_FAILURES = (
-    # Issue 68: a client does not notice a member's failure.
-    Known("a member that is cut off or stalled keeps its clients", "", "availability: "),
-    Known("a learner at the address of a replaced voter ends watches", "learner", r"error: .*: watched: .*not supported for learner"),
     # Issue 69: the library and the proxies.
     Known("the library's STM reads at a future revision", "", r"error: library\S* bank: transact: .*future revision"),
     Known("a member without a leader ends a watch of the library", "", r"error: library.*: watched: .*no leader"),
@@ -29,6 +26,7 @@ EXPECTED_FAILURES = (
     Known("the backup exits if a limit rejects its first request", "limits",
           r"(?s)stopped: the backup exited with 1: .*\nError: [^\n]*limit exceeded"),
     # Faults of other programs.
+    Known("clientv3 ends a watch that resumes at a learner", "learner", r"error: .*: watched: .*not supported for learner"),
     Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords",
           r"error: clientv3.*: watched: .*(invalid auth token|revision of auth store is old)"),
     Known("clientv3 ends a watch if the login for a new stream fails", "passwords",
