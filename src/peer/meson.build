@@ -17,6 +17,7 @@ peer_dep = declare_dependency(link_with: peer_lib, dependencies: [net_dep, stora
 
 units += [
   ['term_history', files('term_history_test.c'), peer_dep],
+  ['extensions', files('extensions_test.c'), peer_dep],
   ['peer_serve', files('peer_serve_test.c', 'peer_fixture.c'), peer_dep],
   ['peer_snapshot', files('peer_snapshot_test.c', 'peer_fixture.c'), peer_dep],
   ['peers', files('peers_test.c', 'peer_fixture.c'), peer_dep],
@@ -26,6 +27,7 @@ units += [
 
 fuzzers += [
   ['term_history', files('term_history_fuzz.c'), peer_dep],
+  ['extensions', files('extensions_fuzz.c'), peer_dep],
   ['peer_codec', files('peer_codec_fuzz.c'), peer_dep],
   ['peer_snapshot', files('peer_snapshot_fuzz.c', 'peer_fixture.c'), peer_dep],
 ]
