@@ -102,13 +102,12 @@ enum err rollback_explain(const struct config *config, enum side_file mark, cons
                           struct errbuf *why)
 {
     if (mark == SIDE_FILE_DIVERGED) {
-        return errf(
-            why, ERR_CORRUPT,
-            "this member's data has diverged from the cluster because a member's disk was "
-            "rolled back (member/diverged: %.200s). Back up %s, which may hold the only copy "
-            "of acknowledged writes. Then replace this member, or restart it with "
-            "--force-new-cluster to rebuild the cluster",
-            evidence, config->data_dir);
+        return errf(why, ERR_CORRUPT,
+                    "this member's data has diverged from the cluster after a restore or a disk "
+                    "rollback (member/diverged: %.200s). Back up %s, which may hold the only copy "
+                    "of acknowledged writes. Then replace this member, or use --force-new-cluster "
+                    "to keep its data and discard the cluster's data",
+                    evidence, config->data_dir);
     }
     return errf(why, ERR_CORRUPT,
                 "the data directory %s was rolled back or has lost acknowledged writes "
@@ -137,8 +136,8 @@ FALLIBLE rollback_clear(const struct config *config, struct disk *disk, struct e
             LOG_WARN(
                 &log,
                 config->force_new_cluster
-                    ? "continuing with --force-new-cluster, although the data directory is an "
-                      "outdated copy that lacks acknowledged writes"
+                    ? "continuing with --force-new-cluster, although the data directory is "
+                      "marked; acknowledged writes that only other members have are lost"
                     : "removing a marker file, because the data that it judged has been replaced",
                 log_str("data-dir", config->data_dir), log_str("mark", side_file_name(marks[i])));
             TRY(side_file_remove(disk, config_member_dir(config), marks[i], why));

@@ -3,11 +3,10 @@
 #include "env/sim/sim.h"
 #include "unit.h"
 
-static void discard(void *ctx, enum log_level level, struct slice line)
+static void collect(void *ctx, enum log_level level, struct slice line)
 {
-    UNUSED(ctx);
     UNUSED(level);
-    UNUSED(line);
+    buf_append(ctx, line.data, line.len);
 }
 
 static int64_t no_time(void *ctx)
@@ -16,23 +15,30 @@ static int64_t no_time(void *ctx)
     return 0;
 }
 
-TEST(rollback, no_directory_is_set_aside_or_deleted_beyond_the_limit)
+static struct config *load_config(struct disk *disk, struct buf *log)
 {
     static const char *const argv[] = {"etcd", "--data-dir=/data"};
     static const char *const environment[] = {NULL};
-    struct disk *disk = sim_disk_new();
-    struct env *env = sim_env_new(1, disk);
     struct config *config = NULL;
-    struct errbuf why;
     int status = 0;
     const struct config_input input = {.argc = (int)ARRAY_LEN(argv),
                                        .argv = argv,
                                        .environ = environment,
                                        .disk = disk,
                                        .clock = no_time,
-                                       .standard_out = {discard, NULL},
-                                       .standard_error = {discard, NULL}};
+                                       .standard_out = {collect, log},
+                                       .standard_error = {collect, log}};
     assert_int_equal(config_load(&input, &config, &status), CONFIG_RUN);
+    return config;
+}
+
+TEST(rollback, no_directory_is_set_aside_or_deleted_beyond_the_limit)
+{
+    struct disk *disk = sim_disk_new();
+    struct env *env = sim_env_new(1, disk);
+    struct buf log = {0};
+    struct config *config = load_config(disk, &log);
+    struct errbuf why;
     for (unsigned kept = 0; kept <= ROLLBACK_KEPT_MAX; kept++) {
         bool is_full = kept == ROLLBACK_KEPT_MAX;
         assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
@@ -42,6 +48,27 @@ TEST(rollback, no_directory_is_set_aside_or_deleted_beyond_the_limit)
         assert_int_equal(disk_exists(disk, "/data/member/rolled-back"), is_full);
     }
     config_free(&config);
+    buf_fini(&log);
     sim_env_free(&env);
+    sim_disk_free(&disk);
+}
+
+TEST(rollback, a_diverged_member_is_told_what_forcing_a_new_cluster_discards)
+{
+    struct disk *disk = sim_disk_new();
+    struct buf log = {0};
+    struct config *config = load_config(disk, &log);
+    struct errbuf why;
+    assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
+    assert_int_equal(rollback_mark(config, disk, SIDE_FILE_DIVERGED, "evidence", true, &why),
+                     ERR_OK);
+    assert_int_equal(rollback_check(config, disk, &why), ERR_CORRUPT);
+    assert_non_null(strstr(why.text, "restore"));
+    assert_non_null(strstr(why.text, "discard the cluster's data"));
+    config->force_new_cluster = true;
+    assert_int_equal(rollback_clear(config, disk, &why), ERR_OK);
+    assert_non_null(strstr(buf_cstr(&log), "that only other members have"));
+    config_free(&config);
+    buf_fini(&log);
     sim_disk_free(&disk);
 }
