@@ -242,12 +242,14 @@ def _restore_member(site, member, source, keeps_wal=False):
 
 
 def _restore_one_early(site, source):
-    """A mistake: one restored member starts while the old cluster still runs."""
+    """One restored member starts while the old cluster still runs. Returns the members that need no second restore."""
     leader = site.leader()
     early = next(member for member in site.members if member is not leader)
     _restore_member(site, early, source)
     early.start()
     time.sleep(3)
+    if early.release == "current":
+        return [early]  # it must wait, and keep the restored data
     has_refused = not early.is_running()
     early.accept_exit()
     return [early] if has_refused else []  # otherwise it may have received the old data
