@@ -527,7 +527,7 @@ static void warn_if_alone(const struct server *server)
         url_map_parse(&arena, slice_str(server->config->initial_cluster), &map, NULL) == ERR_OK &&
         map.count > 1) {
         LOG_ERROR(&server->log,
-                  "this member was first started as a single-member cluster and has not joined the "
+                  "this member runs as a single-member cluster, without the "
                   "other members in --initial-cluster: that flag is ignored after the first start",
                   log_hex("cluster-id", server->machine->cluster_id),
                   log_str("initial-cluster", server->config->initial_cluster),

@@ -337,10 +337,10 @@ def clusters_of_one_that_were_meant_as_one_are_noticed() -> None:
     servers[0].flags = ["--initial-cluster", ",".join(f"{server.name}={server.peer_url}" for server in servers)]
     servers[0].restart()
     end = time.monotonic() + 60
-    while "first started as" not in servers[0].logged():
+    while "runs as a single-member" not in servers[0].logged():
         assert time.monotonic() < end, servers[0].logged()
         time.sleep(0.05)
-    equal("first started as" in servers[1].logged(), False)
+    equal("runs as a single-member" in servers[1].logged(), False)
     stop(*servers)
 
 
