@@ -58,7 +58,7 @@ struct http_call_options {
     size_t field_count;
     struct slice body; /* {NULL, 0}: the request has none, or handler->room() asks for it */
     /* Leaves its connection to a later call that keeps, too, or takes one. It may break just then:
-     * for requests that may be done twice, and whose failure is tried again. */
+     * for requests that may be lost, or that their caller tries again. */
     bool keeps;
     uint64_t connect_ns; /* for TCP, without the TLS handshake; 0: no limit but the system's */
     uint64_t silence_ns; /* from then on: without one byte that came or left; 0: none */
