@@ -496,3 +496,40 @@ TEST(recovery, a_recovered_cluster_stays_recovered)
     }
     assert_int_equal(failures, 0);
 }
+
+/* The restore gives m1 an ID that the predecessor has removed. The other hosts then start from their old disks. */
+TEST(recovery, a_predecessor_that_has_replaced_a_restored_member_neither_stops_nor_absorbs_it)
+{
+    struct run run = {.procedure = ROLLING, .token = "etcd-cluster", .has_join = true};
+    struct disk *images[VOTERS];
+    cluster_create(&run.cluster, 1, HOSTS);
+    build_predecessor(&run);
+    crash(&run, 0);
+    disk_remove_tree(sim_host_disk(host_at(&run, 0)), "/data");
+    add_member(&run, 0, PREDECESSOR);
+    advance(&run, NS_PER_SEC);
+    crash_all(&run);
+    for (unsigned at = 0; at < VOTERS; at++) {
+        images[at] = sim_disk_clone(sim_host_disk(host_at(&run, at)));
+        restore(&run, at, SUCCESSOR);
+    }
+    start_side(&run, SUCCESSOR);
+    (void)settle(&run, SUCCESSOR);
+    advance(&run, NS_PER_SEC);
+    crash_all(&run);
+    for (unsigned at = 0; at < VOTERS; at++) {
+        if (at > 0) {
+            sim_host_restore(host_at(&run, at), images[at]);
+            run.hosts[at].side = PREDECESSOR;
+        }
+        sim_disk_free(&images[at]);
+        start(&run, at);
+    }
+    cluster_run(&run.cluster, 30 * NS_PER_SEC);
+    assert_string_equal(run.failure.text, "");
+    assert_int_equal(standing_state(cluster_server(&run.cluster, 0)).phase, PHASE_ACTIVE);
+    assert_false(serves(&run, 0));
+    assert_false(disk_exists(sim_host_disk(host_at(&run, 0)), "/data/member/rolled-back"));
+    sim_disk_free(&run.snapshot);
+    sim_free(&run.cluster.sim);
+}

@@ -33,6 +33,24 @@ void peers__refuse(const struct peers *peers, struct http_request *request, unsi
     http_reply(request, status, fields, is_stream ? 4 : 3, slice_str(body));
 }
 
+/* Status 410 stops the sender. It does not apply to one whose cluster was recovered without this member. */
+static void refuse_removed(const struct peers *peers, struct http_request *request, raft_id from)
+{
+    const struct peers_hooks *hooks = &peers->options.hooks;
+    struct slice text;
+    uint64_t succession = 0;
+    LOG_WARN(&peers->log, "rejected stream from remote peer because it was removed",
+             log_str("local-member-id", peers->id_text), log_hex("remote-peer-id-from", from));
+    if (hooks->lacks_term != NULL && http_header(request, PEER_SUCCESSION_FIELD, &text) &&
+        slice_hex_to_u64(text, &succession) == ERR_OK &&
+        hooks->lacks_term(hooks->ctx, succession)) {
+        peers__refuse(peers, request, 412,
+                      "the peer is not part of this restore or forced new cluster");
+    } else {
+        peers__refuse(peers, request, 410, "removed member");
+    }
+}
+
 static bool has_method(struct http_request *request, const char *method)
 {
     const struct http_field fields[] = {
@@ -174,9 +192,7 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
         return;
     }
     if (hooks->is_removed(hooks->ctx, from)) {
-        LOG_WARN(&peers->log, "rejected stream from remote peer because it was removed",
-                 log_str("local-member-id", peers->id_text), log_hex("remote-peer-id-from", from));
-        peers__refuse(peers, request, 410, "removed member");
+        refuse_removed(peers, request, from);
         return;
     }
     remember_remote(peers, request, from);

@@ -56,6 +56,10 @@ struct peers_hooks {
     void (*removed)(void *ctx, raft_id reporter);
     /* Was this member removed? Its streams are answered with 410. */
     bool (*is_removed)(void *ctx, raft_id id);
+    /* Returns the ID of this member's last succession (peer/term_history.h), or 0. May be NULL. */
+    uint64_t (*succession)(void *ctx);
+    /* Returns true if this member's history lacks the term with that ID. May be NULL. */
+    bool (*lacks_term)(void *ctx, uint64_t id);
 };
 
 struct tls;

@@ -162,6 +162,8 @@ size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELD
 #define PEER_PRIORITY_FIELD "X-Leader-Priority"
 /* The presence of this field announces PEER_ETCDC. */
 #define PEER_DIALECTS_FIELD "X-Dialects"
+/* This field carries peers_hooks.succession in hexadecimal, unless that is 0. */
+#define PEER_SUCCESSION_FIELD "X-Succession"
 /* `version` is the value of X-Server-Version. `family` is PEER_UNIDENTIFIED if the exchange does not name it. */
 void peer__identify(struct peer *peer, enum peer_family family, struct slice version);
 uint64_t peers__dial_ns(const struct peers *peers);

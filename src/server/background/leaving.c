@@ -96,7 +96,8 @@ static void on_member_list(void *ctx, const struct peer_answer *answer)
         has_successor = is_successor(server, row, &id);
     }
     arena_fini(&arena);
-    if (has_successor) {
+    /* The list may be that of a recovered cluster's predecessor. */
+    if (has_successor && !succession_is_unproven(server, id)) {
         /* The peers dial again when their streams to this host's previous process have timed out. */
         server->duties->leaving->successor = id;
         server->duties->leaving->give_up_at =

@@ -223,6 +223,8 @@ void server__peers_open(struct server *server)
                   .identified = dialects_on_peer_identified,
                   .room = on_peer_room,
                   .removed = succession_on_removal_report,
+                  .succession = forks_succession_id,
+                  .lacks_term = forks_lacks_term,
                   .is_removed = is_removed},
     };
     if (options.local_address != NULL) {

@@ -86,6 +86,24 @@ bool forks_has_succession(const struct server *server, const struct term_history
     return own_succession(server) != NULL && term_history_includes(theirs, own_succession(server));
 }
 
+uint64_t forks_succession_id(void *ctx)
+{
+    const struct term_record *succession = own_succession(ctx);
+    return succession == NULL ? 0 : succession->id;
+}
+
+bool forks_lacks_term(void *ctx, uint64_t id)
+{
+    const struct server *server = ctx;
+    const struct term_history *history = &server->standing->forks->history;
+    for (size_t i = 0; i < history->count; i++) {
+        if (history->records[i].id == id) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Returns the last entry up to `high` that has the term of entry `low`. */
 static raft_index end_of_term(const struct raft *raft, raft_index low, raft_index high)
 {

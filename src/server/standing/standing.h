@@ -62,8 +62,10 @@ struct peer_extensions standing_extensions(struct server *server,
                                            const struct raft_message *message);
 /* Call it after Raft has dropped `message` with ERR_INVALID. */
 void guard_on_invalid_message(struct server *server, const struct raft_message *message);
-/* The hook peers_hooks.removed; `ctx` is the server. */
+/* peers_hooks.removed, .succession and .lacks_term; `ctx` is the server. */
 void succession_on_removal_report(void *ctx, raft_id reporter);
+uint64_t forks_succession_id(void *ctx);
+bool forks_lacks_term(void *ctx, uint64_t id);
 /* Returns true if a machine of the predecessor may still run under the ID of this member of the cluster. */
 bool succession_is_unproven(const struct server *server, member_id id);
 
