@@ -27,6 +27,7 @@ struct run {
     struct client_watch *watches[MEMBERS];
     unsigned endpoint; /* the only one of the model, or ANY_MEMBER */
     unsigned turn[2];  /* the round robins of gets and of puts */
+    uint64_t deadline_ns;
     unsigned sent;
     unsigned pending;
     unsigned failed;
@@ -104,7 +105,7 @@ static void begin_request(struct run *run, bool is_put)
     snprintf(key, sizeof(key), "k%u", run->sent++);
     put.key = pb_binary(slice_str(key));
     *attempt = (struct attempt){
-        .run = run, .is_put = is_put, .deadline = sim_now(run->cluster.sim) + DEADLINE_NS};
+        .run = run, .is_put = is_put, .deadline = sim_now(run->cluster.sim) + run->deadline_ns};
     pb_encode(&put, &attempt->request);
     timer_init(&attempt->backoff, send_attempt);
     timer_start(run->loop, &attempt->backoff, sim_now(run->cluster.sim));
@@ -146,7 +147,7 @@ static void run_open(struct run *run, uint64_t seed, const char *flag)
     const char *const flags[] = {flag, NULL};
     const struct client_watch_options keys = {.key = SLICE("k"), .range_end = SLICE("l")};
     struct errbuf why;
-    *run = (struct run){.endpoint = ANY_MEMBER};
+    *run = (struct run){.endpoint = ANY_MEMBER, .deadline_ns = DEADLINE_NS};
     cluster_open(&run->cluster, seed, MEMBERS, flags);
     struct sim_host *host = run->cluster.clock;
     run->loop = sim_host_loop(host);
@@ -266,6 +267,22 @@ TEST(availability, a_single_endpoint_outlasts_a_short_fault)
         assert_true(run.refused > 0);
         assert_int_equal(run.failed, 0);
     }
+}
+
+TEST(availability, a_read_with_a_long_deadline_outlasts_a_long_fault)
+{
+    struct run run;
+    run_open(&run, 1, NULL);
+    run.endpoint = run.cluster.followers[0];
+    run.deadline_ns = 60 * NS_PER_SEC;
+    inject(&run, ISOLATED, run.endpoint);
+    sim_enter(run.cluster.clock);
+    begin_request(&run, false);
+    sim_leave(run.cluster.clock);
+    cluster_run(&run.cluster, 50 * NS_PER_SEC);
+    run_close(&run);
+    assert_in_range(run.refused, 1, ATTEMPTS_MAX - 1);
+    assert_int_equal(run.failed, 0);
 }
 
 TEST(availability, a_slow_but_steady_member_serves_a_single_endpoint)

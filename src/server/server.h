@@ -78,8 +78,7 @@ void server_submit(struct server *server, struct server_request *request);
 /* Completes a new request with `status` instead of serving it. done() follows as for server_submit(). */
 void server_reject(struct server *server, struct server_request *request, enum status status);
 /* Returns server_request.refusal_sweeps for a client that fails over. `deadline` is UINT64_MAX if there is none. */
-uint8_t server_refusal_sweeps(const struct server *server, enum request_kind kind,
-                              mono_ns deadline);
+uint8_t server_refusal_sweeps(const struct server *server, bool is_repeatable, mono_ns deadline);
 /* Returns true if the server has taken this new request, to complete it with STATUS_NOT_SERVING. Call it before the
  * request is charged to any limit. */
 bool server_turns_away(struct server *server, struct server_request *request);

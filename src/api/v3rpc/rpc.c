@@ -418,6 +418,7 @@ static void begin_login(struct api *api, struct rpc_call *rpc)
     struct server_request *request = &rpc->request;
     const Etcdserverpb__AuthenticateRequest *login = request->message;
     struct errbuf why;
+    request->flow.connection = grpc_call_origin(rpc->call)->connection;
     if (server_turns_away(api->server, request)) {
         return;
     }
@@ -505,8 +506,10 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
         return;
     }
     if (rpc__fails_over(call)) {
+        bool is_repeatable = !request_is_write(rpc->request.kind) ||
+                             method_get(request_type(row->request)->method)->is_repeatable;
         rpc->request.refusal_sweeps =
-            server_refusal_sweeps(api->server, rpc->request.kind, grpc_call_deadline(call));
+            server_refusal_sweeps(api->server, is_repeatable, grpc_call_deadline(call));
     }
     if (rpc->request.kind == REQUEST_AUTHENTICATE) {
         begin_login(api, rpc);

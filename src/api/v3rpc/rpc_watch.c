@@ -79,10 +79,15 @@ struct watch_call {
     struct timer tick;
     struct rpc_lasting lasting;
     struct limit_stream limit;
-    uint64_t unsent; /* events sent since the stream's output was empty */
-    int64_t
-        compacted; /* The client could resume all its watches while this was the compact revision. */
+    uint64_t unsent;   /* events sent since the stream's output was empty */
+    int64_t compacted; /* The compact revision at which the client could resume all its watches. */
+    int64_t sent_at_revision; /* The store's, when the last events were sent. */
 };
+
+static int64_t revision_of(const struct rpc_watch *watch)
+{
+    return mvcc_revision(server_machine(watch->api->server)->mvcc);
+}
 
 /* ---- sending -------------------------------------------------------------------------------- */
 
@@ -268,6 +273,7 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
     }
     if (grpc_call_queued(w->call) == 0) {
         w->unsent = 0;
+        w->sent_at_revision = revision_of(w->watch);
     }
     w->unsent += batch->body->event_count;
     limit_stream_charge(&w->limit, batch->body->len);
@@ -561,7 +567,7 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
 {
     struct watch_call *w = CONTAINER_OF(lasting, struct watch_call, lasting);
     if (why == STATUS_NOT_SERVING && w->compacted != compact_revision_of(w->watch) &&
-        resumes_after_progress(w->call)) {
+        (resumes_after_progress(w->call) || w->sent_at_revision < revision_of(w->watch))) {
         w->compacted = compact_revision_of(w->watch);
         watch_stream_ask_progress(w->stream);
         return;

@@ -145,8 +145,8 @@ static const char *explain_silence(const struct evaluation *e, const char *error
     return strstr(error, "timed out") == NULL
                ? error
                : arena_printf(e->arena,
-                              "%s; the member may be out of file descriptors, overloaded, or "
-                              "behind a firewall",
+                              "%s; the member may be out of file descriptors, overloaded, "
+                              "behind a firewall, or still catching up after its start",
                               error);
 }
 

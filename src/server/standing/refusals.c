@@ -5,16 +5,29 @@
  * long as the request would have waited here. */
 #include "server/standing/standing_priv.h"
 
+#include "base/digest.h"
 #include "base/planted.h"
 
 #define SWEEPS_PER_REQUEST_TIMEOUT 90
-/* At a member that has a leader, a read waits beyond the request timeout. A long deadline slows its attempts. */
-#define READ_SWEEPS_MAX 4
+/* A client also repeats a read after each request timeout, up to its deadline. So a call that keeps coming back for
+ * RETURNING_SWEEPS waits for more sweeps, the more time it has left. Its attempts then last up to 110 s. */
+#define RETURNING_SWEEPS 12
+#define SWEEPS_PER_TIMEOUT_LEFT 4
+#define SWEEPS_MAX 16
+#define SERIES_SLOTS 1024
+
+/* Attempts without a pause, in numbers of sweeps. Calls that share a slot are only refused more slowly. */
+struct series {
+    uint32_t first;
+    uint32_t last;
+};
 
 struct refusals {
     struct server *server;
     struct timer sweep; /* It runs while the member may not serve. */
     const char *reason; /* the latest; a static string */
+    uint32_t sweep_count;
+    struct series series[SERIES_SLOTS]; /* by the hash of connection and request */
     struct metric *serving;
     struct metric *refused;
 };
@@ -49,15 +62,28 @@ const char *server_count_refusal(struct server *server)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-uint8_t server_refusal_sweeps(const struct server *server, enum request_kind kind, mono_ns deadline)
+uint8_t server_refusal_sweeps(const struct server *server, bool is_repeatable, mono_ns deadline)
 {
     mono_ns now = loop_now(server->loop);
-    if ((kind != REQUEST_RANGE && kind != REQUEST_TXN_READ) || deadline <= now ||
-        standing_may(server, MAY_SERVE) || !server_may_reach_leader(server)) {
+    if (standing_may(server, MAY_SERVE) || !is_repeatable || deadline <= now) {
         return 1;
     }
     uint64_t timeouts = (deadline - now) / (uint64_t)config_request_timeout_ns(server->config);
-    return (uint8_t)budget_least(1 + timeouts, READ_SWEEPS_MAX);
+    return (uint8_t)budget_least(1 + SWEEPS_PER_TIMEOUT_LEFT * timeouts, SWEEPS_MAX);
+}
+
+static void pace(struct refusals *refusals, struct server_request *request)
+{
+    uint64_t hash = hash64(request->flow.connection, request->encoded);
+    struct series *series = &refusals->series[hash % SERIES_SLOTS];
+    uint32_t now = refusals->sweep_count;
+    series->first = now > series->last + 1 ? now : series->first;
+    if (now - series->first < RETURNING_SWEEPS) {
+        request->refusal_sweeps = 1;
+    }
+    if (now + request->refusal_sweeps > series->last) {
+        series->last = now + request->refusal_sweeps;
+    }
 }
 
 /* Clients repeat other reads after the fence's own error, which tells them more. */
@@ -67,6 +93,9 @@ static bool needs_service(const struct server *server, const struct server_reque
     if (server_is_fenced(server)) {
         return way == REQUEST_BY_LOG || request->kind == REQUEST_TXN_READ;
     }
+    if (request->kind == REQUEST_LEASE_TIME_TO_LIVE) {
+        return !server_may_reach_leader(server);
+    }
     return way == REQUEST_BY_LOG || (way == REQUEST_BY_READ_INDEX && !request->is_serializable);
 }
 
@@ -75,6 +104,9 @@ bool server_turns_away(struct server *server, struct server_request *request)
     if (request->refusal_sweeps == 0 || !timer_running(&server->standing->refusals->sweep) ||
         standing_may(server, MAY_SERVE) || !needs_service(server, request)) {
         return false;
+    }
+    if (request->refusal_sweeps > 1) {
+        pace(server->standing->refusals, request);
     }
     server__await_refusal(server, request);
     return true;
@@ -121,6 +153,7 @@ static void schedule_sweep(struct server *server)
 static void on_sweep(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct refusals, sweep)->server;
+    server->standing->refusals->sweep_count++;
     LIST_FOR_EACH (requests_in(server, REQUEST_REFUSING), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (--request->refusal_sweeps == 0) {
@@ -144,6 +177,7 @@ void refusals_update(struct server *server)
     server->standing->has_news = true;
     if (reason != NULL) {
         LOG_WARN(&server->log, "sending clients to other members", log_str("reason", reason));
+        refusals->sweep_count += 2 * SWEEPS_MAX; /* ends the series of the last outage */
         schedule_sweep(server);
     } else {
         LOG_INFO(&server->log, "accepting all clients again");

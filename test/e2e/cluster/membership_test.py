@@ -173,7 +173,8 @@ def a_removed_member_sends_its_clients_away_at_once():
     put.start()
     ctl(other, "member", "remove", member_id(victim))
     put.join()
-    equal(said, ["UNAVAILABLE", "etcdserver: server stopped"])
+    equal(said[0], "UNAVAILABLE")
+    contains(("etcdserver: server stopped", "there is no connection available"), said[1])  # forwarded, or not
     equal(ended(victim), 0)
 
 
