@@ -319,6 +319,16 @@ static void reject_additions(struct run *run)
     }
 }
 
+/* Copying and hashing the unused end of the database would take half of the test's time. */
+static void cut_reserve(struct disk *disk)
+{
+    struct file *file = NULL;
+    assert_int_equal(disk_open(disk, "/data/member/snap/db", FILE_READ | FILE_WRITE, &file, NULL),
+                     ERR_OK);
+    assert_int_equal(file_truncate(file, (uint64_t)512 << 10, NULL), ERR_OK);
+    file_close(&file);
+}
+
 static void build_predecessor(struct run *run)
 {
     unsigned initial = run->procedure == RESTORED_ALONE ? 1 : VOTERS;
@@ -330,6 +340,7 @@ static void build_predecessor(struct run *run)
     advance(run, 300 * NS_PER_MS);
     run->snapshot = sim_disk_clone(sim_host_disk(host_at(run, 0)));
     sim_disk_crash(run->snapshot, SIM_CRASH_LOSE, 0);
+    cut_reserve(run->snapshot);
     if (draw(run, 3) == 0) {
         for (unsigned at = 0; at < initial; at++) {
             restore(run, at, PREDECESSOR);

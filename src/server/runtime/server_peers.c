@@ -142,7 +142,8 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     watch_heartbeats(server, messages, count);
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
-        if (backpressure_withholds(server, &messages[i])) {
+        if (backpressure_withholds(server, &messages[i]) ||
+            succession_withholds(server, &messages[i])) {
             peers_send(server->peers, messages + sent, i - sent);
             sent = i + 1;
             continue;

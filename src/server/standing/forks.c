@@ -23,6 +23,7 @@ struct forks {
     bool is_unsaved;
     bool has_crossed;
     bool is_successor;
+    bool has_stored_succession;
     raft_index observed;         /* The history covers the committed log up to this entry. */
     struct leadership committer; /* This leader has last advanced the commit index. */
     struct leadership compared;  /* This leader's history agrees with the own one. */
@@ -156,7 +157,14 @@ static void save(struct server *server)
     }
     forks->is_unsaved = false;
     term_history_encode(&forks->history, &bytes);
-    state_file_store(forks->file, PLANTED(history_not_stored) ? SLICE_EMPTY : buf_slice(&bytes));
+    struct slice contents = PLANTED(history_not_stored) ? SLICE_EMPTY : buf_slice(&bytes);
+    /* Only the succession tells the first entries from the predecessor's, so it is durable before them. */
+    if (forks->is_successor && !forks->has_stored_succession) {
+        state_file_store_now(forks->file, contents);
+    } else {
+        state_file_store(forks->file, contents);
+    }
+    forks->has_stored_succession = own_succession(server) != NULL;
     buf_fini(&bytes);
 }
 
@@ -184,6 +192,15 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
         forks->adopted = (struct leadership){.id = heartbeat->from, .term = heartbeat->term};
     }
     save(server);
+}
+
+static void adopt_succession(struct server *server, const struct term_history *leaders)
+{
+    const struct term_record *succession = term_history_succession(leaders);
+    if (succession != NULL && server->standing->state.phase == PHASE_RESTORED) {
+        record(server, &(struct term_record){.term = succession->term, .id = succession->id});
+        save(server);
+    }
 }
 
 bool forks_has_crossed(const struct server *server)
@@ -352,6 +369,7 @@ bool forks_reject(struct server *server, const struct raft_message *message,
     }
     if (message->type == RAFT_MSG_HEARTBEAT) {
         forks->compared = (struct leadership){.id = message->from, .term = message->term};
+        adopt_succession(server, theirs);
     }
     if (message->type == RAFT_MSG_HEARTBEAT &&
         message->term == raft_current_term(node_raft(server->node))) {
@@ -425,6 +443,7 @@ static void forks_load(struct server *server)
     raft_status(node_raft(server->node), &status);
     term_history_truncate(&forks->history, status.hard_state.term, status.last_index);
     observe(server);
+    forks->has_stored_succession = own_succession(server) != NULL;
 }
 
 static void forks_stop(struct server *server)

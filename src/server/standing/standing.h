@@ -57,6 +57,8 @@ void refusals_sweep(struct server *server);
 /* Shows an incoming message to the detectors. Returns true if it is for Raft. */
 bool standing_admits(struct server *server, const struct raft_message *message,
                      const struct peer_extensions *extensions);
+/* Returns true if an outgoing message must be dropped, because its recipient may be a predecessor. */
+bool succession_withholds(struct server *server, const struct raft_message *message);
 /* Returns what the detectors add to an outgoing message; valid until the next call into this module. */
 struct peer_extensions standing_extensions(struct server *server,
                                            const struct raft_message *message);

@@ -10,7 +10,10 @@
  *   - The sender is not a known member, and has not shown the succession. If it was added while this member was down,
  *     it lists one of this member's peers. The predecessor of a cluster that began with one member lists none.
  *
- * A predecessor is ignored and logged. It is asked again every second, because its host may be restored next. */
+ * A predecessor is ignored and logged. It is asked again every second, because its host may be restored next.
+ *
+ * Entries carry no history. A predecessor that received them would follow this leader, and forward writes to it. So a
+ * peer gets entries only after it has accepted the history, with a vote or with a response to a heartbeat. */
 #include "server/standing/standing_priv.h"
 
 #include "bootstrap/bootstrapped.h"
@@ -27,6 +30,9 @@ struct inquiry {
     struct peer_call *call;
     mono_ns ask_at;
     bool is_admitted;
+    raft_term
+        accepted_in; /* It has accepted this member's history in this term, at `accepted_at`. */
+    mono_ns accepted_at;
 };
 
 struct succession {
@@ -165,6 +171,29 @@ static bool is_of_first_election(const struct raft_message *message, const struc
     return raft->lead == raft->id && message->term <= raft->hard_state.term;
 }
 
+static void note_acceptance(struct server *server, const struct raft_message *message)
+{
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP ||
+        (message->type == RAFT_MSG_VOTE_RESP && !message->reject)) {
+        struct inquiry *inquiry = inquiry_of(server, message->from);
+        inquiry->accepted_in = message->term;
+        inquiry->accepted_at = loop_now(server->loop);
+    }
+}
+
+/* After a reconnect, another data directory may run at the peer's address. */
+bool succession_withholds(struct server *server, const struct raft_message *message)
+{
+    mono_ns connected_at = 0;
+    if (message->type != RAFT_MSG_APP || !forks_is_successor(server)) {
+        return false;
+    }
+    const struct inquiry *inquiry = inquiry_of(server, message->to);
+    return inquiry->accepted_in != message->term ||
+           (peers_active_since(server->peers, message->to, &connected_at) &&
+            connected_at > inquiry->accepted_at);
+}
+
 bool succession_doubts(struct server *server, const struct raft_message *message,
                        const struct term_history *history)
 {
@@ -173,10 +202,13 @@ bool succession_doubts(struct server *server, const struct raft_message *message
     if (!forks_is_successor(server)) {
         return false;
     }
+    note_acceptance(server, message);
     raft_status(node_raft(server->node), &raft);
     if (message->term == raft.hard_state.term && message->term > INITIAL_TERM &&
         (message->from == raft.lead || message->from == raft.hard_state.vote)) {
-        return false;
+        /* The request for that vote had no succession yet. */
+        return message->type == RAFT_MSG_APP && message->from != raft.lead &&
+               is_newly_restored(server);
     }
     /* A new member replays old memberships until it reaches its own addition. */
     bool is_stranger = member_set_find(members, message->from) == NULL &&
