@@ -344,6 +344,19 @@ static raft_term find_foreign_tail(const struct raft *raft, const struct term_hi
     return 0;
 }
 
+/* Until its first commit, a successor's history conflicts with nothing, but its log is shorter than what its predecessor
+ * has committed. Returns the term of the own last committed entry in that case, or 0. */
+static raft_term find_discarded_commit(const struct server *server,
+                                       const struct peer_extensions *extensions)
+{
+    const struct term_record *succession = term_history_succession(extensions->history);
+    raft_index commit = server_commit_index(server);
+    raft_term term = term_at(node_raft(server->node), commit);
+    bool is_discarded = succession != NULL && term < succession->term &&
+                        extensions->notice.flags != 0 && extensions->notice.last_index < commit;
+    return is_discarded ? term : 0;
+}
+
 bool forks_reject(struct server *server, const struct raft_message *message,
                   const struct peer_extensions *extensions)
 {
@@ -364,6 +377,7 @@ bool forks_reject(struct server *server, const struct raft_message *message,
     const struct term_record *conflict = term_history_compare(&forks->history, theirs);
     raft_term term =
         conflict != NULL ? conflict->term : find_foreign_tail(node_raft(server->node), theirs);
+    term = term != 0 ? term : find_discarded_commit(server, extensions);
     if (term != 0) {
         return on_conflict(server, message, theirs, term);
     }
