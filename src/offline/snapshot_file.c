@@ -96,9 +96,9 @@ struct copying {
     const struct snapshot_copy *copy;
     struct file *source;
     struct file *target;
-    struct sha256 *sha;
-    uint8_t *data;   /* STEP bytes */
-    uint64_t needed; /* the length of the database, according to its meta page */
+    struct sha256 *sha; /* NULL if the hash is not checked */
+    uint8_t *data;      /* STEP bytes */
+    uint64_t needed;    /* the length of the database, according to its meta page */
     uint64_t copied;
     bool has_digest;
     uint8_t digest[SHA256_LEN]; /* the one in the source */
@@ -120,7 +120,9 @@ static FALLIBLE copy_all(struct copying *c, struct errbuf *why)
             len -= SHA256_LEN;
             memcpy(c->digest, c->data + len, SHA256_LEN);
         }
-        sha256_update(c->sha, c->data, len);
+        if (c->sha != NULL) {
+            sha256_update(c->sha, c->data, len);
+        }
         TRY(file_pwrite(c->target, c->data, len, c->copied, why));
         c->copied += len;
         if (c->copy->progress != NULL && done <= total) {
@@ -187,7 +189,7 @@ FALLIBLE snapshot_file_copy(const struct snapshot_copy *copy, struct errbuf *why
         return errf(why, err, "open %s: no such file or directory", copy->source);
     }
     TRY(err);
-    c.sha = sha256_new();
+    c.sha = copy->skip_hash_check ? NULL : sha256_new();
     c.data = mem_alloc(STEP);
     err = disk_open(copy->disk, copy->target, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &c.target,
                     why);
