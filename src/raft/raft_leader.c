@@ -322,7 +322,11 @@ static void handle_append_accepted(struct raft *raft, struct progress *pr,
 {
     bool is_self = pr->id == raft->config.id;
     bool is_news = progress_update(pr, m->index);
-    if (!is_news && !(pr->match == m->index && pr->state == RAFT_PEER_PROBE)) {
+    /* The response to a message of an earlier term has index 0, too. Upstream takes it for the end of the probe, and
+     * sends a snapshot to a follower that needs none. */
+    bool ends_probe =
+        pr->state == RAFT_PEER_PROBE && pr->match == m->index && (m->index > 0 || pr->next == 1);
+    if (!is_news && !ends_probe) {
         return;
     }
     leave_or_refill_window(raft, pr, m->index);

@@ -607,3 +607,24 @@ TEST(raft, the_same_calls_have_the_same_effects)
     raft_free(&rafts[0]);
     raft_free(&rafts[1]);
 }
+
+TEST(raft, the_response_to_a_message_of_an_earlier_term_does_not_end_a_probe)
+{
+    struct raft *raft = leader_of_three();
+    struct raft_message stale = {.type = RAFT_MSG_APP_RESP, .to = 1, .from = 3, .term = 2};
+    struct raft_message vote = {.type = RAFT_MSG_VOTE_RESP, .to = 1, .from = 2, .term = 3};
+    struct raft_peer_status peer;
+    assert_int_equal(raft_step(raft, &stale), ERR_OK);
+    settle(raft);
+    raft_campaign(raft);
+    settle(raft);
+    assert_int_equal(raft_step(raft, &vote), ERR_OK);
+    settle(raft);
+    assert_int_equal(raft_get_state(raft), RAFT_LEADER);
+    stale.term = 3;
+    assert_int_equal(raft_step(raft, &stale), ERR_OK);
+    raft_peer(raft, 2, &peer);
+    assert_int_equal(peer.state, RAFT_PEER_PROBE);
+    assert_int_equal(peer.next, 2);
+    raft_free(&raft);
+}
