@@ -135,6 +135,7 @@ HTTP = {
     # As upstream, the peer port is protected by peer TLS, not by users.
     "peer": [
         *((f"GET {path}", ANYONE, 200) for path in ("/version", "/members", "/members/links", "/downgrade/enabled", "/raft/probing")),
+        ("GET /members/contact", ANYONE, 200),
         ("GET /members/hashkv", ANYONE, 200, "{}"),
         *((f"GET {path}", ANYONE, 405) for path in ("/leases", "/leases/internal", "/raft", "/raft/snapshot")),
         ("POST /raft/stream/message/12", ANYONE, 405),
