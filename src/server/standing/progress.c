@@ -32,7 +32,7 @@ struct keeping_up {
     struct wait apply;
     bool has_message; /* of the leader, since the last tick */
     bool is_unheard;  /* The leader's last heartbeat said so. */
-    /* These come from the leader's last messages; 0: unknown. */
+    /* The leader's indexes, from its last messages; 0: unknown. */
     raft_index leader_commit;
     raft_index leader_applied;
     raft_index removal_at;  /* The entry that proposes this member's removal. */

@@ -50,14 +50,14 @@ enum evidence {
     EVIDENCE_ALLEGED_REMOVAL,
     EVIDENCE_UNKNOWN_MEMBER, /* A member serves that this only voter has never heard of. */
     EVIDENCE_OTHER_CLUSTER,  /* The hosts of --join serve another cluster instead of this one. */
-    /* These change the verdict on the data. */
+    /* Evidence that changes the verdict on the data. */
     EVIDENCE_VERDICT_LOST,
     EVIDENCE_UNLIKE_LEADER,
     EVIDENCE_LIKE_LEADER,
     EVIDENCE_UNLIKE_MAJORITY,
     EVIDENCE_LIKE_MAJORITY,
     EVIDENCE_NEW_DATA, /* A leader has sent it, or an operator has chosen it. */
-    /* These change the service level. */
+    /* Evidence that changes the service level. */
     EVIDENCE_PROGRESS,
     EVIDENCE_DELAY,
     EVIDENCE_ELECTION, /* A quorum that it reaches has no leader either. */
