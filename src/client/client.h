@@ -4,8 +4,8 @@
  * It connects to every endpoint at once and sends calls to those that stand, in turn. A call waits
  * for a connection until its deadline. A call that failed is sent again when that is safe
  * (clientv3's unary interceptor): reads when the server was not available, writes only when no
- * server can have seen them. Beyond clientv3, with several endpoints a member that has no leader is
- * passed over, where it would let the call wait.
+ * server can have seen them. Beyond clientv3, with several endpoints a member that has no leader or is
+ * stalled is passed over, where it would let the call wait. client/recovery.h has the policy.
  *
  * It knows messages only as bytes, but for Authenticate. Streams are in client_stream.h.
  *
@@ -18,6 +18,7 @@
 
 #include "base/log.h"
 #include "client/endpoint.h"
+#include "client/recovery.h"
 #include "codec/proto/grpc.h"
 #include "env/loop.h"
 #include "net/tls/tls.h"
@@ -80,10 +81,13 @@ void client_free(struct client **client);
 
 /* How a call ended; borrowed until done() returns. */
 struct client_result {
-    uint32_t status;     /* an enum grpc_status, or what else the server sent */
-    const char *message; /* the server's or the transport's own words */
-    const char *error;   /* as clientv3 shows it: "etcdserver: key not found",
+    uint32_t status;             /* an enum grpc_status, or what else the server sent */
+    const char *message;         /* the server's or the transport's own words */
+    const char *error;           /* as clientv3 shows it: "etcdserver: key not found",
                           * "context deadline exceeded", "rpc error: code = … desc = …"; "" if OK */
+    enum client_failure failure; /* of a call that has failed, or of any stream */
+    bool
+        has_stray_attempt; /* An attempt of the call had an unknown outcome, and may be applied at any later time. */
 };
 
 /* Exactly once. `reply` is empty unless the status is GRPC_OK; borrowed until it returns. */
@@ -96,6 +100,9 @@ struct client_call {
     mono_ns deadline;            /* UINT64_MAX: none */
     const struct remote *remote; /* the only endpoint to ask; NULL: any */
     bool is_repeatable;          /* changes nothing: may be sent again when it may have been seen */
+    bool
+        is_persistent; /* A repeatable call that belongs to an object, and ends only as client/recovery.h says. */
+    bool is_established;                  /* That object is. */
     const struct grpc_metadata *metadata; /* its own, CLIENT_METADATA_OWN_MAX at most; borrowed */
     size_t metadata_count;
     client_done_fn *done;
@@ -106,13 +113,19 @@ struct client_call {
     struct timer timer;
     mono_ns began; /* for the log */
     struct grpc_stream *stream;
-    unsigned attempt;
+    struct remote *at;    /* of the last attempt */
+    mono_ns sent_at;      /* likewise */
+    uint64_t login_count; /* likewise */
+    struct client_recovery recovery;
+    unsigned timeouts;
     unsigned leaderless; /* members that refused it because they have no leader */
     unsigned refusals;   /* by members that cannot serve */
     int state;
     bool is_login;
     bool needs_leader; /* this attempt is for a member that has one */
     bool was_sent;
+    bool is_moving; /* The attempt was canceled at a stalled member. */
+    bool has_stray_attempt;
     bool had_token; /* in the last attempt */
 };
 
@@ -144,8 +157,5 @@ bool client_error_is_etcd(const char *message);
 void client_error_format(uint32_t status, const char *message, struct buf *out);
 /* The status of an error text in either of those forms, or GRPC_UNKNOWN. Never GRPC_OK. */
 uint32_t client_error_status(const char *text);
-/* May a call that ended so be sent again? `unseen`: no server can have seen it. */
-bool client_error_is_retryable(uint32_t status, const char *message, bool is_repeatable,
-                               size_t endpoint_count);
 
 #endif

@@ -118,7 +118,6 @@ static void claim_start(struct etcd__call *call)
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
     struct client_contender_options options = {
         .client = claim->client->client,
-        .watcher = claim->client->watcher,
         .lease = claim->lease,
         .name = buf_slice(&claim->name),
         .value = buf_slice(&claim->value),

@@ -200,13 +200,9 @@ static void on_end(struct client_stream *upstream, const struct client_result *r
     struct renewal_stream *stream = upstream->ctx;
     struct client *client = stream->renewals->proxy->client;
     struct loop *loop = stream->renewals->proxy->loop;
-    bool is_passing = result->status == GRPC_OK || result->status == GRPC_UNAVAILABLE ||
-                      result->status == GRPC_INTERNAL ||
-                      client_error_is_retryable(result->status, result->message, true,
-                                                client_endpoint_count(client));
-    if (is_passing) {
+    if (result->failure == CLIENT_FAILURE_OUTAGE) {
         timer_start(loop, &stream->timer,
-                    loop_now(loop) + client_stream_pause_ns(client, stream->attempts++));
+                    loop_now(loop) + client_recovery_pause_ns(client, ++stream->attempts));
         return;
     }
     timer_stop(loop, &stream->timer);

@@ -171,6 +171,8 @@ void h2_urgency(struct h2 *h2, int32_t id, uint32_t urgency);
 void h2_ping(struct h2 *h2);
 bool h2_owes_pong(const struct h2 *h2); /* the answer to a PING waits */
 void h2_pong(struct h2 *h2);            /* until now */
+/* Returns the peer's SETTINGS_MAX_CONCURRENT_STREAMS. */
+uint32_t h2_peer_streams_max(struct h2 *h2);
 /* GOAWAY with the largest id: the peer should open no more streams. */
 void h2_shutdown_notice(struct h2 *h2);
 /* GOAWAY with the last stream seen: streams in progress go on. */

@@ -98,6 +98,12 @@ void h2_urgency(struct h2 *h2, int32_t id, uint32_t urgency)
     nghttp2_session_change_extpri_stream_priority(h2->session, id, &priority, 1);
 }
 
+uint32_t h2_peer_streams_max(struct h2 *h2)
+{
+    return nghttp2_session_get_remote_settings(h2->session,
+                                               NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+}
+
 void h2_ping(struct h2 *h2)
 {
     int rv = nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, NULL);

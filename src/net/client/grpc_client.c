@@ -48,6 +48,7 @@ grpc__stream_end(struct grpc_stream *stream, uint32_t status, const char *format
         return;
     }
     stream->is_ended = true;
+    conn->lasting_count -= stream->is_lasting;
     stream->status = status;
     timer_stop(conn->loop, &stream->timer);
     if (format != NULL) {
@@ -453,7 +454,7 @@ static void on_input(struct stream *stream, struct slice bytes)
 {
     struct grpc_conn *conn = conn_of(stream);
     conn->heard_at = loop_now(conn->loop);
-    conn->inputs++;
+    conn->received_bytes += bytes.len;
     if (conn->is_silent) {
         conn->is_silent = false;
         timer_stop(conn->loop, &conn->silence);
@@ -718,6 +719,16 @@ bool grpc_conn_is_resolving(const struct grpc_conn *conn)
 bool grpc_conn_is_lost(const struct grpc_conn *conn)
 {
     return conn->state == CONN_LOST;
+}
+
+bool grpc_conn_is_draining(const struct grpc_conn *conn)
+{
+    return conn->is_draining;
+}
+
+uint64_t grpc_conn_received_bytes(const struct grpc_conn *conn)
+{
+    return conn->received_bytes;
 }
 
 bool grpc_conn_is_silent(const struct grpc_conn *conn)

@@ -19,6 +19,7 @@ struct grpc_stream;
 enum grpc_drain {
     GRPC_DRAIN_USUAL,
     GRPC_DRAIN_TOO_MANY_PINGS, /* ping less often (gRFC A8) */
+    GRPC_DRAIN_FULL, /* Lasting calls occupy most of the streams that the server allows. */
 };
 
 struct tls;
@@ -44,7 +45,7 @@ struct grpc_conn_options {
      * too, and one that expects TLS. Calls that are started earlier leave as soon as they can. */
     void (*on_state)(struct grpc_conn *conn, const char *why, void *ctx);
     /* Told at most once, while it stands: it takes no further calls, because the server has sent
-     * GOAWAY or there are no stream ids left. Those that run go on; it is lost behind the last one.
+     * GOAWAY or there are no streams left. Those that run go on; it is lost behind the last one.
      * May be NULL. */
     void (*on_draining)(struct grpc_conn *conn, enum grpc_drain why, void *ctx);
     void *ctx;
@@ -61,6 +62,8 @@ void grpc_conn_close(struct grpc_conn **conn);
  * connection. */
 void grpc_conn_drain(struct grpc_conn *conn);
 bool grpc_conn_is_lost(const struct grpc_conn *conn);
+bool grpc_conn_is_draining(const struct grpc_conn *conn); /* also before on_draining() */
+uint64_t grpc_conn_received_bytes(const struct grpc_conn *conn);
 bool grpc_conn_is_resolving(const struct grpc_conn *conn); /* waits for the DNS; safe on NULL */
 /* A call has timed out in silence, and the answer to the ping has not come: see above. */
 bool grpc_conn_is_silent(const struct grpc_conn *conn);
@@ -113,6 +116,9 @@ void grpc_stream_close_send(struct grpc_stream *stream);                 /* half
 bool grpc_stream_writable(struct grpc_stream *stream);
 /* While paused no message() comes, and the server runs into our window. */
 void grpc_stream_pause(struct grpc_stream *stream, bool paused);
+/* Declares that a call of either kind may stay open indefinitely. Calls beyond the server's limit of concurrent streams
+ * are queued, and would wait forever behind such calls, so the connection drains before they reach the limit. */
+void grpc_stream_set_lasting(struct grpc_stream *stream);
 /* Resets it; the end (GRPC_CANCELED) comes from the loop. */
 void grpc_stream_cancel(struct grpc_stream *stream);
 /* Cancels when it has not ended; no callback comes any more. NULLs; NULL is fine. */

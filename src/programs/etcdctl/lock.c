@@ -173,7 +173,6 @@ static int holder_contend(struct holder *holder, const char *name, const char *v
 {
     struct client_contender_options options = {
         .client = holder->ctl->client,
-        .watcher = holder->watcher,
         .lease = client_session_lease(holder->session),
         .name = slice_str(name),
         .value = slice_str(value),

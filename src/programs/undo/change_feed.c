@@ -250,7 +250,7 @@ static void stream_open(struct change_feed *feed, struct stream *stream,
 {
     stream_close(stream);
     stream->heard = now_of(feed);
-    stream->watcher = client_watcher_new(feed->options.store->client, true);
+    stream->watcher = client_watcher_new_strict(feed->options.store->client);
     stream->watch = client_watch_start(stream->watcher, options, fn, feed);
 }
 

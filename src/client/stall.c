@@ -1,0 +1,141 @@
+/* Finds the member that holds an attempt without working on it, and moves attempts away from it.
+ *
+ * A fixed time limit cannot tell a stalled member from an expensive request or a busy cluster, where a retry only adds
+ * load. So an attempt that is overdue makes the client check its member with a cheap linearizable read:
+ *
+ *   0.0 s  A call is sent to A.
+ *   0.5 s  It is overdue. A gets a check. If A responds, the call stays.
+ *   1.0 s  A has not responded, and is suspect. B and C get a check.
+ *          B responds, so A is stalled: what may be repeated moves, and new calls avoid A until it passes a check.
+ *
+ * If no member responds, nothing moves. A check that times out in silence ends the connection (grpc_client.h), and with
+ * it the writes that could not move. */
+#include "client/client_priv.h"
+
+#include "base/planted.h"
+#include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
+#include "rpc.pb-c.h"
+
+#define CHECK_TIMEOUT_NS (7 * NS_PER_SEC)
+/* On a connection that receives this much in CLIENT_OVERDUE_NS, the response may be queued behind other data. */
+#define BUSY_BYTES 4096
+
+static void evacuate_suspects(struct client *client)
+{
+    for (size_t i = 0; i < client->count; i++) {
+        struct remote *remote = client->remotes[i];
+        if (remote->stall.state == STALL_SUSPECT) {
+            remote->stall.state = STALL_CONFIRMED;
+            LOG_INFO(client->log, "avoiding a stalled endpoint",
+                     log_str("endpoint", remote->endpoint.text));
+            client__calls_leave(client, remote);
+            client__streams_leave(client, remote);
+        }
+    }
+}
+
+static void check_on_message(struct grpc_stream *stream, struct slice message, void *ctx)
+{
+    UNUSED(stream);
+    UNUSED(message);
+    UNUSED(ctx);
+}
+
+/* A refusal, such as of an expired token, also shows that the member works. */
+static void check_on_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+{
+    struct remote *remote = ctx;
+    struct client *client = remote->client;
+    bool has_passed =
+        result->status == GRPC_OK ||
+        client_failure_of(client, result->status, result->message, true) != CLIENT_FAILURE_OUTAGE;
+    ASSERT(stream == remote->stall.check);
+    grpc_stream_free(&remote->stall.check);
+    if (has_passed) {
+        client__stall_reset(remote);
+        remote->stall.passed_at = loop_now(client->loop);
+        evacuate_suspects(client);
+    }
+}
+
+static void check_start(struct remote *remote)
+{
+    static const struct grpc_stream_handler handler = {.message = check_on_message,
+                                                       .end = check_on_end};
+    struct client *client = remote->client;
+    if (remote->stall.check != NULL || !remote->is_up) {
+        return;
+    }
+    struct grpc_metadata metadata[CLIENT_METADATA_MAX];
+    size_t count = client__metadata(client, true, metadata);
+    metadata[count++] = client__needs_leader;
+    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    struct buf message = {0};
+    request.linearizable = true;
+    pb_encode(&request, &message);
+    remote->stall.check =
+        grpc_stream_open(remote->conn, method_path(METHOD_MEMBER_LIST), metadata, count,
+                         loop_now(client->loop) + CHECK_TIMEOUT_NS, &handler, remote);
+    grpc_stream_send(remote->stall.check, buf_slice(&message));
+    grpc_stream_close_send(remote->stall.check);
+    buf_fini(&message);
+}
+
+static uint64_t received_bytes(const struct remote *remote)
+{
+    return remote->is_up ? grpc_conn_received_bytes(remote->conn) : 0;
+}
+
+static void await_check(struct remote *remote)
+{
+    struct loop *loop = remote->client->loop;
+    check_start(remote);
+    remote->stall.received_bytes = received_bytes(remote);
+    timer_start(loop, &remote->stall.timer, loop_now(loop) + CLIENT_OVERDUE_NS);
+}
+
+static void on_check_overdue(struct timer *timer)
+{
+    struct remote *remote = CONTAINER_OF(timer, struct remote, stall.timer);
+    struct client *client = remote->client;
+    struct stall *stall = &remote->stall;
+    if (stall->state == STALL_CHECKING &&
+        received_bytes(remote) < stall->received_bytes + BUSY_BYTES) {
+        stall->state = STALL_SUSPECT;
+    }
+    for (size_t i = 0; i < client->count && stall->state == STALL_SUSPECT; i++) {
+        check_start(client->remotes[i]);
+    }
+    if (remote->is_up) {
+        await_check(remote);
+    }
+}
+
+void client__stall_init(struct remote *remote)
+{
+    timer_init(&remote->stall.timer, on_check_overdue);
+}
+
+void client__stall_check(struct remote *remote, mono_ns since)
+{
+    struct stall *stall = &remote->stall;
+    if (remote->client->count == 1 || remote->is_removed || stall->passed_at > since ||
+        PLANTED(stall_unnoticed)) {
+        return;
+    }
+    /* An attempt is at a member that is known to be stalled if there was no better one at the time. */
+    if (stall->state != STALL_CHECKING) {
+        stall->state = stall->state == STALL_NONE ? STALL_CHECKING : STALL_SUSPECT;
+    }
+    if (!timer_running(&stall->timer)) {
+        await_check(remote);
+    }
+}
+
+void client__stall_reset(struct remote *remote)
+{
+    remote->stall.state = STALL_NONE;
+    grpc_stream_free(&remote->stall.check);
+    timer_stop(remote->client->loop, &remote->stall.timer);
+}
