@@ -50,6 +50,7 @@ if cmocka_dep.found()
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['availability', files('availability_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
+    ['library', files('library_test.c', 'library_fixture.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
     ['limits', files('limits_test.c', 'cluster_fixture.c'), sim_dep],
     ['operator', files('operator_test.c') + operator_fixture, [sim_dep, offline_dep]],
     ['operator_scenarios', files('operator_scenarios_test.c') + operator_fixture, [sim_dep, offline_dep]],
