@@ -16,7 +16,10 @@ static void login_end(struct client *client, const struct client_result *result)
     client->is_logging_in = false;
     client_login_fn *done = client->login_done;
     client->login_done = NULL;
-    client->login_count += result->status == GRPC_OK;
+    if (result->status == GRPC_OK) {
+        client->login_count++;
+        client->is_check_refused = false;
+    }
     client__calls_login_ended(client, result->status == GRPC_OK ? NULL : result);
     client__streams_login_ended(client, result->status == GRPC_OK ? NULL : result);
     if (done != NULL) {

@@ -30,6 +30,7 @@ struct stall {
     struct timer timer;
     uint64_t received_bytes; /* by the connection, when the timer was started */
     mono_ns passed_at;
+    bool is_health_check;
 };
 
 /* One endpoint and its connection. */
@@ -90,7 +91,8 @@ struct client {
     const char *username;
     const char *password;
     struct buf token;
-    uint64_t login_count; /* of successful logins; identifies the token */
+    uint64_t login_count;  /* of successful logins; identifies the token */
+    bool is_check_refused; /* stall.c: with the current token, or without one */
     struct list calls;
     struct list fresh;     /* calls whose first attempt is due */
     struct task begin;     /* makes it */

@@ -9,7 +9,10 @@
  *          B responds, so A is stalled: what may be repeated moves, and new calls avoid A until it passes a check.
  *
  * If no member responds, nothing moves. A check that times out in silence ends the connection (grpc_client.h), and with
- * it the writes that could not move. */
+ * it the writes that could not move.
+ *
+ * Servers log each read that lacks a valid token. A client that cannot get one, such as a proxy, therefore checks the
+ * members of idle streams with gRPC's health service, which only shows that their process responds. */
 #include "client/client_priv.h"
 
 #include "base/planted.h"
@@ -17,6 +20,7 @@
 #include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
+#define HEALTH_PATH "/grpc.health.v1.Health/Check"
 #define CHECK_TIMEOUT_NS (7 * NS_PER_SEC)
 /* On a connection that receives this much in CLIENT_OVERDUE_NS, the response may be queued behind other data. */
 #define BUSY_BYTES 4096
@@ -50,16 +54,24 @@ static void check_on_end(struct grpc_stream *stream, const struct grpc_result *r
     bool has_passed =
         result->status == GRPC_OK ||
         client_failure_of(client, result->status, result->message, true) != CLIENT_FAILURE_OUTAGE;
+    bool is_refused =
+        result->status == GRPC_UNAUTHENTICATED || result->status == GRPC_INVALID_ARGUMENT;
     ASSERT(stream == remote->stall.check);
     grpc_stream_free(&remote->stall.check);
+    if (is_refused && !client->is_check_refused) {
+        client->is_check_refused = true;
+        client__login_start(client);
+    }
     if (has_passed) {
         client__stall_reset(remote);
         remote->stall.passed_at = loop_now(client->loop);
+    }
+    if (has_passed && !remote->stall.is_health_check) {
         evacuate_suspects(client);
     }
 }
 
-static void check_start(struct remote *remote)
+static void check_start(struct remote *remote, bool is_health_check)
 {
     static const struct grpc_stream_handler handler = {.message = check_on_message,
                                                        .end = check_on_end};
@@ -68,15 +80,17 @@ static void check_start(struct remote *remote)
         return;
     }
     struct grpc_metadata metadata[CLIENT_METADATA_MAX];
-    size_t count = client__metadata(client, true, metadata);
+    size_t count = client__metadata(client, !is_health_check, metadata);
     metadata[count++] = client__needs_leader;
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     struct buf message = {0};
-    request.linearizable = true;
+    request.linearizable =
+        !is_health_check; /* The request for the server's health is an empty message. */
+    remote->stall.is_health_check = is_health_check;
     pb_encode(&request, &message);
-    remote->stall.check =
-        grpc_stream_open(remote->conn, method_path(METHOD_MEMBER_LIST), metadata, count,
-                         loop_now(client->loop) + CHECK_TIMEOUT_NS, &handler, remote);
+    remote->stall.check = grpc_stream_open(
+        remote->conn, is_health_check ? HEALTH_PATH : method_path(METHOD_MEMBER_LIST), metadata,
+        count, loop_now(client->loop) + CHECK_TIMEOUT_NS, &handler, remote);
     grpc_stream_send(remote->stall.check, buf_slice(&message));
     grpc_stream_close_send(remote->stall.check);
     buf_fini(&message);
@@ -90,7 +104,7 @@ static uint64_t received_bytes(const struct remote *remote)
 static void await_check(struct remote *remote)
 {
     struct loop *loop = remote->client->loop;
-    check_start(remote);
+    check_start(remote, false);
     remote->stall.received_bytes = received_bytes(remote);
     timer_start(loop, &remote->stall.timer, loop_now(loop) + CLIENT_OVERDUE_NS);
 }
@@ -105,7 +119,7 @@ static void on_check_overdue(struct timer *timer)
         stall->state = STALL_SUSPECT;
     }
     for (size_t i = 0; i < client->count && stall->state == STALL_SUSPECT; i++) {
-        check_start(client->remotes[i]);
+        check_start(client->remotes[i], false);
     }
     if (remote->is_up) {
         await_check(remote);
@@ -123,6 +137,10 @@ void client__stall_check(struct remote *remote, mono_ns since)
     if (remote->client->count == 1 || remote->is_removed || stall->passed_at > since ||
         PLANTED(stall_unnoticed)) {
         return;
+    }
+    bool is_idle = loop_now(remote->client->loop) - since >= CLIENT_IDLE_NS / 2;
+    if (stall->state == STALL_NONE && is_idle && remote->client->is_check_refused) {
+        check_start(remote, true);
     }
     /* An attempt is at a member that is known to be stalled if there was no better one at the time. */
     if (stall->state != STALL_CHECKING) {
