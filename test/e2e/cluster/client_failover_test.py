@@ -52,6 +52,8 @@ def only_clients_that_repeat_a_call_are_refused():
     equal([member.get(path)[0] for path in ("/health", "/livez")], [503, 200])
     equal(member.metric("etcdc_server_serving"), 0)
     wait_for_log(member, REASON)
+    probe = begin(member, "/grpc.health.v1.Health/Check", fields=[("grpc-timeout", "5S")])
+    expect_health(probe, NOT_SERVING)
     patient = begin(member, "/etcdserverpb.KV/Put", put_request(b"patient", b"v"), [("user-agent", "grpc-go/1.60.0")])
     expect_refusal(begin(member, "/etcdserverpb.KV/Range", range_request(b"k"), CLIENTV3))
     for other in others:
