@@ -27,6 +27,7 @@ struct client;
 struct client_call;
 struct remote;
 struct grpc_metadata;
+struct grpc_sink;
 
 #define CLIENT_ENDPOINTS_MAX 1024
 #define CLIENT_REQUEST_MAX ((size_t)2 * 1024 * 1024) /* unless told otherwise */
@@ -48,6 +49,7 @@ struct client_options {
     uint64_t keepalive_timeout_ns; /* 0: the connection's default */
     size_t request_max;            /* 0: CLIENT_REQUEST_MAX */
     size_t reply_max;              /* 0: CLIENT_REPLY_MAX */
+    uint32_t first_window;         /* as in grpc_conn_options */
     const char *username;          /* NULL or "": no authentication */
     const char *password;
     const char *token;      /* a signed one, sent instead of logging in; NULL or "": none */
@@ -105,6 +107,8 @@ struct client_call {
     bool is_established;                  /* That object is. */
     const struct grpc_metadata *metadata; /* its own, CLIENT_METADATA_OWN_MAX at most; borrowed */
     size_t metadata_count;
+    struct grpc_sink *sink; /* Receives a large response of each attempt; may be NULL. */
+    bool is_final_attempt;  /* The owner sets it when it has passed on a part of the response. */
     client_done_fn *done;
     void *ctx;
     /* The client's. */

@@ -192,6 +192,8 @@ static void call_reply(const struct grpc_result *result, struct slice reply, voi
     call->stream = NULL;
     if (result->status == GRPC_OK) {
         call_end(call, GRPC_OK, "", reply);
+    } else if (call->is_final_attempt) {
+        call_end(call, result->status, result->message, SLICE_EMPTY);
     } else {
         call_failed(call, result);
     }
@@ -268,6 +270,9 @@ static void call_send(struct client_call *call)
     call->login_count = client->login_count;
     call->stream = grpc_unary(remote->conn, call->path, call->request, metadata, count,
                               attempt_deadline(call), call_reply, call);
+    if (call->sink != NULL) {
+        grpc_stream_set_sink(call->stream, call->sink);
+    }
     if (waits_for_others(call)) {
         grpc_stream_set_lasting(call->stream);
     }
@@ -365,8 +370,8 @@ void client__calls_leave(struct client *client, const struct remote *remote)
 {
     LIST_FOR_EACH (&client->calls, node) {
         struct client_call *call = CONTAINER_OF(node, struct client_call, link);
-        if (call->state == CALL_RUNNING && call->at == remote && call->is_repeatable &&
-            call->remote == NULL) {
+        if (call->state == CALL_RUNNING && call->at == remote && !call->is_final_attempt &&
+            call->is_repeatable && call->remote == NULL) {
             call->is_moving = true;
             grpc_stream_cancel(call->stream);
         }

@@ -85,6 +85,7 @@ struct client {
     struct task bury; /* closes the lost ones of `draining` */
     size_t request_max;
     size_t reply_max;
+    uint32_t first_window;
     uint64_t dial_timeout_ns;
     uint64_t keepalive_ns;
     uint64_t keepalive_timeout_ns;

@@ -166,6 +166,9 @@ void h2_trailers(struct h2 *h2, int32_t id, const struct h2_field *fields, size_
 void h2_resume(struct h2 *h2, int32_t id); /* pull() may have something again */
 void h2_reset(struct h2 *h2, int32_t id, enum h2_code code);
 void h2_consume(struct h2 *h2, int32_t id, size_t len); /* bytes that data() kept */
+/* Widens the receive window of a stream whose headers have been sent to at least `size`. A fixed
+ * window does not grow with h2_options.window_max. */
+void h2_widen(struct h2 *h2, int32_t id, uint32_t size, bool is_fixed);
 /* Lower goes first (RFC 9218): 0 to 7, 3 is the default. */
 void h2_urgency(struct h2 *h2, int32_t id, uint32_t urgency);
 void h2_ping(struct h2 *h2);

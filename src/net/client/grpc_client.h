@@ -39,7 +39,10 @@ struct grpc_conn_options {
      * sent: grpc-go's servers count such pings as abuse, and end the connection. */
     uint64_t keepalive_ns;
     uint64_t keepalive_timeout_ns; /* 0: 20 s */
-    int32_t first_stream_id;       /* 0: 1; for tests */
+    /* The smallest window that grpc_stream_set_window() can set; 0: 4 MiB. Other calls still get
+     * 4 MiB, at the cost of one frame. */
+    uint32_t first_window;
+    int32_t first_stream_id; /* 0: 1; for tests */
     /* Told once when the connection stands (why NULL), and once when it is lost (a sentence). May
      * be NULL. It stands when the server has sent something: the kernel connects a hanging process,
      * too, and one that expects TLS. Calls that are started earlier leave as soon as they can. */
@@ -123,5 +126,23 @@ void grpc_stream_set_lasting(struct grpc_stream *stream);
 void grpc_stream_cancel(struct grpc_stream *stream);
 /* Cancels when it has not ended; no callback comes any more. NULLs; NULL is fine. */
 void grpc_stream_free(struct grpc_stream **stream);
+
+/* ---- backpressure ------------------------------------------------------------------------- */
+
+/* Receives a unary response in pieces if it does not fit into the connection's first_window. The
+ * call's `reply` is then empty. */
+struct grpc_sink {
+    uint32_t window; /* at the start of the call */
+    void (*begin)(struct grpc_sink *sink, uint32_t len);
+    /* The bytes are borrowed. They occupy the window until grpc_stream_consume(). */
+    void (*piece)(struct grpc_sink *sink, struct slice bytes);
+};
+
+/* Must be called before the loop turns. The sink is borrowed until the call is done. */
+void grpc_stream_set_sink(struct grpc_stream *stream, struct grpc_sink *sink);
+/* Sets how many bytes the server may send ahead, and stops the automatic growth. A window cannot
+ * shrink once the request has been sent. */
+void grpc_stream_set_window(struct grpc_stream *stream, uint32_t window);
+void grpc_stream_consume(struct grpc_stream *stream, size_t len);
 
 #endif

@@ -259,6 +259,31 @@ void grpc_stream_set_lasting(struct grpc_stream *stream)
     }
 }
 
+void grpc_stream_set_sink(struct grpc_stream *stream, struct grpc_sink *sink)
+{
+    ASSERT(stream->unary != NULL);
+    ASSERT(stream->conn->options.first_window > GRPC_PREFIX_LEN);
+    stream->sink = sink;
+    stream->window = sink->window;
+}
+
+void grpc_stream_set_window(struct grpc_stream *stream, uint32_t window)
+{
+    stream->window = window;
+    if (stream->id != 0) {
+        h2_widen(stream->conn->h2, stream->id, window, true);
+        stream_touch(&stream->conn->stream);
+    }
+}
+
+void grpc_stream_consume(struct grpc_stream *stream, size_t len)
+{
+    if (stream->id != 0) {
+        h2_consume(stream->conn->h2, stream->id, len);
+        stream_touch(&stream->conn->stream);
+    }
+}
+
 void grpc_stream_cancel(struct grpc_stream *stream)
 {
     if (stream->is_ended) {

@@ -83,7 +83,10 @@ struct grpc_stream {
 
     /* Response. */
     struct grpc_deframer deframer;
-    struct buf reply; /* unary */
+    uint32_t window; /* 0: automatic */
+    struct grpc_sink *sink;
+    uint32_t sink_left; /* The bytes of the message that the sink has yet to receive. */
+    struct buf reply;   /* unary */
     struct buf inflated;
     struct buf paused;
     size_t paused_at; /* The bytes of `paused` before this offset have been delivered. */
