@@ -222,7 +222,8 @@ static uint64_t queued_share(const struct grpc_call *call)
     if (call->method != NULL && call->method->kind == GRPC_BIDI) {
         return 0;
     }
-    uint64_t bytes = call->body.len + (call->has_source ? SOURCE_STATE_BYTES : 0);
+    uint64_t bytes =
+        call->body.len + (call->has_source ? SOURCE_STATE_BYTES + call->source.held_bytes : 0);
     return bytes < CALL_QUEUED_MAX ? bytes : CALL_QUEUED_MAX;
 }
 

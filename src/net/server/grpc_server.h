@@ -121,6 +121,8 @@ struct grpc_chunk {
  * its length. */
 struct grpc_source {
     uint64_t len;
+    uint64_t
+        held_bytes; /* What the source buffers counts towards its connection's unsent responses. */
     /* ERR_AGAIN: enough for this turn of the loop; asked again in the next. Any other error resets
      * the stream (the message can no longer be completed). */
     enum err (*next)(void *ctx, size_t want, struct grpc_chunk *out);
