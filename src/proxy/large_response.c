@@ -117,6 +117,7 @@ static void start_source(struct large_response *response, uint64_t len)
     const struct grpc_source source = {
         .len = len,
         .held_bytes = response->is_in_pieces ? PACING_FIRST_WINDOW : len,
+        .is_repeatable = response->kind == REWRITE_RANGE,
         .next = response_next,
         .sleeps = response_sleeps,
         .close = response_close,

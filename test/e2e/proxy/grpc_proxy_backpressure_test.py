@@ -57,8 +57,9 @@ def stalled_reads_take_little_memory_and_can_continue() -> None:
             assert peer.ended(1)
             check_rows(peer.body(1)[5:])
         server.kill()
-        resume(peers[2])
-        equal(peers[2].reset_of(1), "INTERNAL_ERROR")
+        for peer, code in (peers[2], "REFUSED_STREAM"), (peers[-1], "INTERNAL_ERROR"):  # A client may repeat only the Range.
+            resume(peer)
+            equal(peer.reset_of(1), code)
         client.close()
         proxy.stop()
 
