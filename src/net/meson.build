@@ -22,6 +22,7 @@ net_lib = static_library('net', files(
   'server/http_web.c',
   'server/rpc_metrics.c',
   'stream.c',
+  'tls/tls_bio.c',
   'tls/tls_chain.c',
   'tls/tls_context.c',
   'tls/tls_crl.c',

@@ -52,7 +52,7 @@ struct tls {
 };
 
 void tls__unref(struct tls *tls);
-/* tls_sock.c: how OpenSSL reads and writes there. */
+/* tls_bio.c: returns the methods by which OpenSSL reads and writes a socket's buffers. */
 BIO_METHOD *tls__bio_new(void);
 /* tls_sock.c: returns NULL unless the socket uses TLS. */
 const SSL *tls__ssl_of(const struct sock *sock);
