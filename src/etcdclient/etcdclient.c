@@ -111,8 +111,6 @@ static bool start(struct etcd_client *client)
 {
     const struct etcd_config *config = &client->config;
     struct errbuf why = {{0}};
-    client->env = posix_env_new();
-    posix_env_sleep_at_once(client->env);
     client->loop = loop_new(client->env);
     make_log(client);
     struct client_options options = {
@@ -144,6 +142,12 @@ static bool start(struct etcd_client *client)
 static void thread_main(void *ctx)
 {
     struct etcd_client *client = ctx;
+    struct errbuf why = {{0}};
+    if (posix_env_new_embedded(&client->env, &why) != ERR_OK) {
+        etcd__error(&client->start_error, ETCD_RESOURCE_EXHAUSTED, why.text);
+        started(client);
+        return;
+    }
     bool is_good = start(client);
     if (is_good) {
         etcd__loop_run(client);

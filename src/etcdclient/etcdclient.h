@@ -121,8 +121,9 @@ struct etcd_options {
 
 /* Connects in the background; with a user name it waits for the login.
  *
- * ETCD_INVALID_ARGUMENT  no endpoint, or one that makes no sense or is NULL
- * else                   why the login failed */
+ * ETCD_INVALID_ARGUMENT    no endpoint, or one that makes no sense or is NULL
+ * ETCD_RESOURCE_EXHAUSTED  the system refuses descriptors or a thread
+ * else                     why the login failed */
 int etcd_open(const struct etcd_options *options, struct etcd_client **out,
               struct etcd_error *error);
 

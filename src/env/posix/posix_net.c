@@ -205,7 +205,10 @@ struct posix_sock *posix__sock_new(struct posix_net *net, int fd, int family)
     }
     int failed = uv_poll_init(&net->env->uv, &sock->poll, fd);
     if (failed != 0) {
-        fatal("cannot poll a socket: %s", uv_strerror(failed));
+        mem_free(sock);
+        close(fd);
+        errno = -failed;
+        return NULL;
     }
     net->sock_count++;
     return sock;
@@ -466,6 +469,10 @@ static bool accept_one(struct posix_listener *listener)
         return false;
     }
     struct posix_sock *sock = posix__sock_new(net, fd, listener->addr.any.sa_family);
+    if (sock == NULL) {
+        starve(listener);
+        return false;
+    }
     struct sock_addr addr;
     posix__format_addr(&peer, &addr);
     listener->accept(&sock->sock, &addr, listener->ctx);
