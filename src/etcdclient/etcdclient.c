@@ -1,6 +1,7 @@
 /* The handle: opening, its thread, closing. */
 #include "etcdclient/etcdclient_priv.h"
 
+#include "client/client_priv.h"
 #include "env/posix/posix_process.h"
 
 const char *etcd_client_version(void)
@@ -9,12 +10,6 @@ const char *etcd_client_version(void)
 }
 
 /* ---- what the program hears of ------------------------------------------------------------- */
-
-static int64_t log_clock(void *ctx)
-{
-    const struct etcd_client *client = ctx;
-    return env_now_wall(client->env);
-}
 
 /* A log line, or what has become of a connection. */
 struct telling {
@@ -71,8 +66,7 @@ static void make_log(struct etcd_client *client)
     struct log_options options = {
         .level = LOG_LEVEL_INFO,
         .format = LOG_FORMAT_JSON,
-        .clock = log_clock,
-        .clock_ctx = client,
+        .clock = posix_log_clock,
         .sinks = {{.fn = log_sink, .ctx = client}},
         .sink_count = 1,
     };
@@ -127,11 +121,13 @@ static bool start(struct etcd_client *client)
         .on_connection = config->on_connection == NULL ? NULL : on_connection,
         .connection_ctx = client,
     };
+    options.tls.is_embedded = true;
     enum err err = client_new(client->env, client->loop, &options, &client->client, &why);
     if (err != ERR_OK) {
         etcd__error(&client->start_error, ETCD_INVALID_ARGUMENT, why.text);
         return false;
     }
+    client->has_tls = client->client->tls != NULL;
     client->keeper = client_keeper_new(client->client);
     client->watcher = client_watcher_new(client->client, true);
     etcd__loop_begin(client);
@@ -160,9 +156,9 @@ static void thread_main(void *ctx)
     client_free(&client->client);
     bool are_watches_closed = loop_due(client->loop) == UINT64_MAX; /* they have timers */
     ASSERT(are_watches_closed);
-    log_core_free(&client->log_core);
     loop_free(&client->loop);
     posix_env_free(&client->env);
+    log_core_free(&client->log_core); /* The last TLS jobs may have logged. */
     if (!is_good) {
         started(client);
     }

@@ -17,10 +17,14 @@
  * The queue is emptied once a turn of the loop: only a thread that finds it empty wakes the loop. */
 #include "etcdclient/etcdclient_priv.h"
 
+#include "net/tls/tls_host.h"
+
 /* Calls in a row, none of which overlapped another, before the loop is lent. */
 #define LONE_CALLS_MIN 16
 /* How long the loop stays free without a call before the handle's thread takes it back. */
 #define FREE_NS (10 * NS_PER_MS)
+/* TLS has its buffers on the stack. A thread with less free stack does not borrow the loop. */
+#define TLS_STACK_BYTES ((size_t)512 * 1024)
 
 /* ---- tasks ------------------------------------------------------------------------------- */
 
@@ -118,6 +122,10 @@ static void on_drain(struct task *task)
 
 static bool borrow(struct etcd_client *client)
 {
+    if (client->has_tls &&
+        (posix_thread_stack_left() < TLS_STACK_BYTES || !tls_host_has_no_errors())) {
+        return false;
+    }
     posix_monitor_enter(client->monitor);
     bool is_free = client->loop_at == ETCD__LOOP_FREE && list_empty(&client->queue);
     if (is_free) {
@@ -154,6 +162,9 @@ void etcd__run_and_wait(struct etcd_client *client, struct etcd__task *task)
     while (!atomic_load(&client->is_wanted) &&
            (!posix_gate_is_open(&task->gate) || loop_due(client->loop) == 0)) {
         loop_turn(client->loop, true);
+    }
+    if (client->has_tls) {
+        tls_host_clear_errors();
     }
     give_back(client);
     posix_thread_let_go(kept);

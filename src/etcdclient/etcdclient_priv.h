@@ -65,6 +65,7 @@ struct etcd_client {
     struct posix_gate telling;     /* opened behind it */
     atomic_bool is_wanted;         /* the loop, while it is lent */
     struct etcd_error start_error; /* before has_started */
+    bool has_tls;                  /* It is constant once the handle is open. */
     atomic_size_t requests;        /* under way, when there is a limit */
     /* Only in a handle that is dispatched; under the monitor. */
     struct list events;       /* tasks for etcd_dispatch() */

@@ -27,6 +27,7 @@ net_lib = static_library('net', files(
   'tls/tls_context.c',
   'tls/tls_crl.c',
   'tls/tls_expiry.c',
+  'tls/tls_host.c',
   'tls/tls_known.c',
   'tls/tls_mixed.c',
   'tls/tls_names.c',

@@ -51,8 +51,10 @@ struct tls_options {
     const char *min_version; /* "TLS1.2", "TLS1.3"; none: TLS 1.2 */
     const char *max_version;
     struct tls_names ciphers; /* of TLS 1.2, by their names in Go; none: the strong ones */
-    const char *rejected;     /* the log's message for a failed handshake; borrowed */
-    const struct log *log;    /* borrowed; may be NULL */
+    /* For libetcdclient: shares OpenSSL with a host program (tls_host.h), and logs only on the loop thread. */
+    bool is_embedded;
+    const char *rejected;  /* the log's message for a failed handshake; borrowed */
+    const struct log *log; /* borrowed; may be NULL */
 };
 
 /* Reads the files. ERR_INVALID, or what reading them failed with. */

@@ -42,7 +42,8 @@ static long bio_ctrl(BIO *bio, int command, long number, void *pointer)
 
 BIO_METHOD *tls__bio_new(void)
 {
-    BIO_METHOD *bio = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "socket");
+    /* The type has no index: a process has only 127 of them, and nothing looks this BIO up. */
+    BIO_METHOD *bio = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "socket");
     BIO_meth_set_read(bio, bio_read);
     BIO_meth_set_write(bio, bio_write);
     BIO_meth_set_ctrl(bio, bio_ctrl);
@@ -53,18 +54,23 @@ FALLIBLE tls__ssl_new(struct tls_sock *sock, SSL_CTX *context, uint64_t generati
                       const char *name)
 {
     struct tls *tls = sock->tls;
+    if (!tls_host_enter()) {
+        return ERR_CLOSED;
+    }
     BIO *bio = BIO_new(tls->bio);
     sock->ssl = SSL_new(context);
     sock->peer.generation = generation;
     sock->peer.validity = (struct tls_validity){.begins = INT64_MIN, .ends = INT64_MAX};
     if (sock->ssl == NULL || bio == NULL) {
         BIO_free(bio);
+        tls_host_leave();
         return ERR_INVALID;
     }
     BIO_set_data(bio, sock);
     BIO_set_init(bio, 1);
     SSL_set_bio(sock->ssl, bio, bio);
     SSL_set_app_data(sock->ssl, &sock->peer);
+    tls_host_leave();
     if (tls->options.is_server) {
         SSL_set_accept_state(sock->ssl);
         return ERR_OK;

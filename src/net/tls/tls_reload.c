@@ -101,9 +101,12 @@ static void load_some(struct tls *tls, enum tls_file first, enum tls_file last)
 static void parse_files(struct job *job)
 {
     struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
-    load_some(tls, TLS_FILE_CERT, TLS_FILE_KEY);
-    load_some(tls, TLS_FILE_CA, TLS_FILE_CA);
-    load_some(tls, TLS_FILE_CRL, TLS_FILE_CRL);
+    if (tls_host_enter()) {
+        load_some(tls, TLS_FILE_CERT, TLS_FILE_KEY);
+        load_some(tls, TLS_FILE_CA, TLS_FILE_CA);
+        load_some(tls, TLS_FILE_CRL, TLS_FILE_CRL);
+        tls_host_leave();
+    }
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
         buf_fini(&tls->read[i]);
     }
@@ -114,7 +117,7 @@ static void finish_refresh(struct job *job)
     struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
     tls->is_refreshing = false;
     if (tls->next != NULL) {
-        SSL_CTX_free(tls->context);
+        tls__context_free(tls->context);
         tls->context = tls->next;
         tls->next = NULL;
         tls->generation++;

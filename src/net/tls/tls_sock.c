@@ -67,7 +67,10 @@ static void sock_free(struct tls_sock *sock)
     if (sock->is_working || sock->is_calling) {
         return; /* comes again behind it */
     }
-    SSL_free(sock->ssl);
+    if (tls_host_enter()) {
+        SSL_free(sock->ssl);
+        tls_host_leave();
+    }
     mem_free(sock->peer.name);
     buf_fini(&sock->peer.unverified_names);
     buf_fini(&sock->in);
@@ -222,7 +225,14 @@ static void shake(struct tls_sock *sock)
 
 static void on_job_run(struct job *job)
 {
-    shake(CONTAINER_OF(job, struct tls_sock, job));
+    struct tls_sock *sock = CONTAINER_OF(job, struct tls_sock, job);
+    if (tls_host_enter()) {
+        shake(sock);
+        tls_host_leave();
+    } else {
+        sock->outcome = OUTCOME_FAILED;
+        errf(&sock->why, ERR_CLOSED, TLS_HOST_EXITING);
+    }
 }
 
 static void after_shaking(struct tls_sock *sock)
@@ -258,7 +268,7 @@ static void work(struct tls_sock *sock)
     const struct tls *tls = sock->tls;
     if (sock->ssl == NULL && tls__ssl_new(sock, tls->context, tls->generation,
                                           sock->dial == NULL ? "" : sock->dial->name) != ERR_OK) {
-        handshake_failed(sock, "out of memory");
+        handshake_failed(sock, "tls: OpenSSL cannot create a connection");
         return;
     }
     sock->stage = STAGE_SHAKING;
@@ -456,10 +466,14 @@ static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_ou
     if (sock->at_eof) {
         return ERR_EOF;
     }
+    if (!tls_host_enter()) {
+        return ERR_CLOSED;
+    }
     struct buf held = sock->in; /* came with the end of the handshake, or was left over */
     sock->in = (struct buf){0};
     sock->feed = buf_slice(&held);
     enum err err = read_plain(sock, cipher, data, len, &got);
+    tls_host_leave();
     buf_append_slice(&sock->in, sock->feed);
     sock->feed = SLICE_EMPTY;
     buf_fini(&held);
@@ -508,6 +522,9 @@ static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct bat
     UNINITIALIZED uint8_t record[RECORD_LEN];
     size_t len = 0;
     bool is_ok = true;
+    if (!tls_host_enter()) {
+        return false;
+    }
     batch->len = 0;
     sock->batch = batch;
     while (is_ok && *len_out < BATCH_LEN && (len = gather(from, record)) > 0) {
@@ -516,6 +533,7 @@ static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct bat
         *len_out += len;
     }
     sock->batch = NULL;
+    tls_host_leave();
     return is_ok;
 }
 
@@ -533,7 +551,7 @@ static enum err net_writev(struct sock *base, const struct iov *iov, size_t coun
     for (;;) {
         size_t len = 0;
         if (!encrypt_batch(sock, &from, &batch, &len)) {
-            ERR_clear_error();
+            tls_host_clear_errors();
             return ERR_CLOSED;
         }
         if (len == 0) {
@@ -575,8 +593,11 @@ static void net_want_write(struct sock *base, bool wanted)
 static bool say_end(struct tls_sock *sock)
 {
     enum err err;
-    ERR_clear_error();
-    SSL_shutdown(sock->ssl);
+    if (tls_host_enter()) {
+        ERR_clear_error();
+        SSL_shutdown(sock->ssl);
+        tls_host_leave();
+    }
     return push_rest(sock, &err);
 }
 
