@@ -190,6 +190,9 @@ void etcd__uncount(struct etcd__call *call);
 /* Ends it because the handle is being closed. */
 void etcd__close_call(struct etcd__call *call);
 
+/* Keeps a canceler for an operation that starts further calls with it, until etcd_canceler_free(). Safe on NULL. */
+struct etcd_canceler *etcd__canceler_ref(struct etcd_canceler *canceler);
+
 /* ---- sessions ------------------------------------------------------------------------------ */
 
 struct opening;
